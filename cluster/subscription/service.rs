@@ -368,6 +368,14 @@ impl Subscriptions for Service {
         Ok(Claimed { subscription, token })
     }
 
+    async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, Refusal> {
+        self.check(id)?;
+        let invalid = || Refusal::new(Code::TokenInvalid, "the token was not issued for this subscription");
+        let fence = self.token_key().await?.verify(token).ok_or_else(invalid)?;
+        let known = self.find(id).await?.filter(|known| known.number == fence.number);
+        Ok(known.ok_or_else(invalid)?.owner)
+    }
+
     async fn acknowledge(
         &self,
         id: &str,

@@ -91,6 +91,10 @@ impl Subscriptions for SubscriptionGuard {
         self.subscriptions.claim(id, worker).await
     }
 
+    async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, Refusal> {
+        self.subscriptions.authenticate(id, token).await
+    }
+
     /// The wake's token is the login.
     async fn acknowledge(
         &self,

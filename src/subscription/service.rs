@@ -76,6 +76,12 @@ pub trait Subscriptions: Send + Sync + 'static {
     /// Gives the wake to a worker.
     async fn claim(&self, id: &str, worker: String) -> Result<Claimed, Refusal>;
 
+    /// Verifies a wake's token, so that the front end can refuse a request before it reads the body. Returns the login
+    /// whose limits the request counts against. The refusal does not reveal whether the subscription exists.
+    async fn authenticate(&self, _id: &str, _token: &str) -> Result<Option<Owner>, Refusal> {
+        Ok(None)
+    }
+
     /// Moves cursors, and begins the lease anew or ends the wake. Says whether another wake follows.
     async fn acknowledge(
         &self,

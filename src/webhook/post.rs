@@ -35,12 +35,24 @@ impl Poster {
     /// # Errors
     /// When the library for TLS does not work.
     pub fn new(networks: Networks, resolver: Arc<dyn Resolver>) -> Result<Self, rustls::Error> {
+        Self::trusting(networks, resolver, RootCertStore::empty())
+    }
+
+    /// As [`Poster::new`], and trusts the `extra` CAs besides the system's.
+    ///
+    /// # Errors
+    /// As [`Poster::new`].
+    pub fn trusting(
+        networks: Networks,
+        resolver: Arc<dyn Resolver>,
+        extra: RootCertStore,
+    ) -> Result<Self, rustls::Error> {
         let judge = Judge { resolver, networks };
         let mut http = HttpConnector::new_with_resolver(judge.clone());
         http.enforce_http(false);
         http.set_connect_timeout(Some(CONNECT_TIMEOUT));
         let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls()?)
+            .with_tls_config(tls(extra)?)
             .https_or_http()
             .enable_http1()
             .wrap_connector(http);
@@ -74,12 +86,11 @@ impl Poster {
     }
 }
 
-/// Trusts whom the system trusts.
-fn tls() -> Result<ClientConfig, rustls::Error> {
+/// Trusts `roots` and the system's CAs.
+fn tls(mut roots: RootCertStore) -> Result<ClientConfig, rustls::Error> {
     let found = rustls_native_certs::load_native_certs();
-    let mut roots = RootCertStore::empty();
-    let (added, _) = roots.add_parsable_certificates(found.certs);
-    if added == 0 {
+    roots.add_parsable_certificates(found.certs);
+    if roots.is_empty() {
         tracing::warn!(errors = ?found.errors, "this system has no certificates: webhooks by HTTPS will fail");
     }
     let provider = Arc::new(rustls::crypto::ring::default_provider());
