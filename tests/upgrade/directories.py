@@ -20,7 +20,7 @@ DATA = Path(__file__).parent / "data"
 # ephemeral range. The first one serves as a lock for all of them. It is also where a cluster's webhooks go; single nodes have
 # ports of their own for that, as several are read at a time.
 PORTS = range(31_400, 31_404)
-WEBHOOKS = range(31_404, 31_408)
+WEBHOOKS = range(31_404, 31_412)
 NODES = 3
 
 
@@ -38,6 +38,8 @@ class Recording:
     port: int | None = None
     # A recording with which it begins: its cluster version is raised.
     older: str | None = None
+    # Whether it is a backup of the running node instead of its data directory.
+    is_backup: bool = False
 
     @property
     def has_logins(self) -> bool:
@@ -56,6 +58,11 @@ RECORDINGS = {
     "3/file-killed": Recording("file", 1, True, 3, WEBHOOKS[2]),
     "3/raised": Recording("redb", 1, False, 3, WEBHOOKS[3], "redb-killed"),
     "3/cluster": Recording("redb", NODES, True, 3, PORTS[0]),
+    "4/redb-killed": Recording("redb", 1, True, 4, WEBHOOKS[4]),
+    "4/file-killed": Recording("file", 1, True, 4, WEBHOOKS[5]),
+    "4/redb-ended": Recording("redb", 1, False, 4, WEBHOOKS[6]),
+    "4/backup": Recording("redb", 1, False, 4, WEBHOOKS[7], is_backup=True),
+    "4/cluster": Recording("redb", NODES, True, 4, PORTS[0]),
 }
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -92,10 +93,14 @@ def fill_one(recording: Recording, weir: Path, home: Path) -> Claims:
         time.sleep(UPKEEP_S)
         write([node], second_chapter(recording))
         claims = work(recording, node)
+        if recording.is_backup:
+            node.operate("cluster", "backup", str(home / "backup")).check_returncode()
         if recording.is_killed:
             node.kill()
         else:
             node.end()
+    if recording.is_backup:
+        shutil.rmtree(home / "node-1")
     return claims
 
 

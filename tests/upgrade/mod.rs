@@ -69,6 +69,21 @@ fn a_cluster_of_version_3_opens_whole() {
 }
 
 #[test]
+fn single_nodes_of_cluster_version_4_open_whole() {
+    check("recordings.py", &["4/redb-ended", "4/redb-killed", "4/file-killed"]);
+}
+
+#[test]
+fn a_cluster_of_version_4_opens_whole() {
+    check("recordings.py", &["4/cluster"]);
+}
+
+#[test]
+fn a_backup_of_cluster_version_4_is_restored_whole() {
+    check("recordings.py", &["4/backup"]);
+}
+
+#[test]
 fn nothing_that_programs_rely_on_is_gone() {
     check("interface.py", &[]);
 }

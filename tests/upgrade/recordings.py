@@ -56,6 +56,10 @@ class Comparer:
     def __init__(self, name: str) -> None:
         self.name = name
         self.told: dict[str, list[Recorded]] = json.loads((DATA / f"{name}.json").read_text())
+        if RECORDINGS[name].is_backup:
+            # A restore changes all entity tags.
+            for exchange in chain(self.told["stored"], self.told["writes"], self.told["stored still"]):
+                exchange["answer"].get("headers", {}).pop("etag", None)
 
     def ask(self, part: str, nodes: Sequence[Node]) -> None:
         differences = compare(nodes, self.told[part])
@@ -104,12 +108,21 @@ def check(name: str, recording: Recording, weir: Path) -> None:
     visit(name, recording, weir, Comparer(name))
 
 
+def restore(weir: Path, home: Path) -> None:
+    """Makes a data directory of a recorded backup."""
+    done = run(weir, ["cluster", "restore", str(home / "backup"), "--data-dir", str(home / "node-1")])
+    if done.returncode != 0:
+        raise Failure(f"the backup was not restored: {done.stderr}")
+
+
 def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> None:
     """Opens an unpacked recording twice, and asks for all that it holds, has it written on, and asks again: also after the
     cluster version was raised."""
     with tempfile.TemporaryDirectory(prefix="weir-") as directory, ExitStack() as stack:
         home = Path(directory)
         unpack(name, home)
+        if recording.is_backup:
+            restore(weir, home)
         port = stack.enter_context(held(recording.port))
         nodes = servers(recording, weir, home)
         with running(nodes):
