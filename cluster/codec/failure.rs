@@ -51,7 +51,7 @@ fn unavailable(why: &str) -> &'static str {
 }
 
 /// Faults have codes from 100 on, for every operation.
-fn fault_to_pb(fault: &Fault) -> pb::Failure {
+pub(crate) fn fault_to_pb(fault: &Fault) -> pb::Failure {
     match fault {
         Fault::Unavailable(why) => with_text(100, unavailable(why)),
         Fault::Overloaded => failure(101),
@@ -59,17 +59,28 @@ fn fault_to_pb(fault: &Fault) -> pb::Failure {
         Fault::StorageFull => failure(103),
         Fault::Storage(what) => with_text(104, what),
         Fault::TooLarge => failure(105),
+        // Older releases take this for a failure of the storage. `a` is never 0.
+        Fault::Damaged { cause, from, resume } => pb::Failure {
+            a: from.map_or(1, |from| from.position() + 2),
+            b: resume.map_or(0, Offset::position),
+            ..with_text(104, cause)
+        },
         // The front end decides these. They never reach a group.
         Fault::LoginNeeded | Fault::Forbidden(_) | Fault::LimitReached { .. } => with_text(100, UNAVAILABLE[0]),
     }
 }
 
-fn fault_from_pb(failure: &pb::Failure) -> Result<Fault, Malformed> {
+pub(crate) fn fault_from_pb(failure: &pb::Failure) -> Result<Fault, Malformed> {
     Ok(match failure.code {
         100 => Fault::Unavailable(unavailable(&failure.text)),
         101 => Fault::Overloaded,
         102 => Fault::OutcomeUnknown,
         103 => Fault::StorageFull,
+        104 if failure.a > 0 => Fault::Damaged {
+            cause: failure.text.clone(),
+            from: failure.a.checked_sub(2).and_then(Offset::new),
+            resume: Offset::new(failure.b).filter(|_| failure.b > 0),
+        },
         104 => Fault::Storage(failure.text.clone()),
         105 => Fault::TooLarge,
         _ => return Err(Malformed),

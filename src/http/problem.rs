@@ -91,6 +91,7 @@ codes! {
     Unavailable = SERVICE_UNAVAILABLE "unavailable" "The service cannot take this request now";
     OutcomeUnknown = SERVICE_UNAVAILABLE "outcome-unknown" "It is unknown whether this write was done";
     StorageFull = INSUFFICIENT_STORAGE "storage-full" "The storage is full";
+    DataDamaged = INTERNAL_SERVER_ERROR "data-damaged" "The stored data is damaged";
     Internal = INTERNAL_SERVER_ERROR "internal" "The server failed";
 }
 

@@ -87,6 +87,16 @@ impl From<Fault> for Problem {
             Fault::LimitReached { retry_after_seconds } => {
                 Self::new(Code::LimitReached, "nothing was done").with_text("retry-after", &retry_after_seconds)
             }
+            Fault::Damaged { cause, from, resume } => {
+                tracing::debug!(%cause, "a read found no intact copy");
+                let from = from.map(|from| format!(" from offset {from}")).unwrap_or_default();
+                let resume = resume.map(|at| format!("; the next intact message is at offset {at}"));
+                let resume = resume.unwrap_or_default();
+                Self::new(
+                    Code::DataDamaged,
+                    format!("no reachable replica has an intact copy of the data{from}{resume}"),
+                )
+            }
             Fault::Storage(cause) => {
                 tracing::error!(%cause, "the storage failed");
                 Self::new(Code::Internal, "the storage failed; the server's log says how")

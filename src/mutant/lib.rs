@@ -41,6 +41,8 @@ pub enum Mutant {
     DropLastOnTruncate,
     /// A snapshot lacks one row.
     SkipRowInSnapshot,
+    /// A store verifies no checksums, so damage is served and copied.
+    SkipVerification,
     /// Each replica removes expired streams by its own clock.
     ExpireByLocalClock,
     /// An SSE client that reconnects does not get what was appended in the meantime.
@@ -58,7 +60,7 @@ pub enum Mutant {
 }
 
 /// All bugs with their names.
-pub const MUTANTS: [(Mutant, &str); 14] = [
+pub const MUTANTS: [(Mutant, &str); 15] = [
     (Mutant::AnswerBeforeFsync, "answer-before-fsync"),
     (Mutant::AnswerBeforeQuorum, "answer-before-quorum"),
     (Mutant::ReadWithoutBarrier, "read-without-barrier"),
@@ -66,6 +68,7 @@ pub const MUTANTS: [(Mutant, &str); 14] = [
     (Mutant::ReuseReplicaId, "reuse-replica-id"),
     (Mutant::DropLastOnTruncate, "drop-last-on-truncate"),
     (Mutant::SkipRowInSnapshot, "skip-row-in-snapshot"),
+    (Mutant::SkipVerification, "skip-verification"),
     (Mutant::ExpireByLocalClock, "expire-by-local-clock"),
     (Mutant::SkipAfterReconnect, "skip-after-reconnect"),
     (Mutant::ForkBeforeRetain, "fork-before-retain"),

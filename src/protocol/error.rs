@@ -38,6 +38,16 @@ pub enum Fault {
     /// The storage failed. The text is for the log, not for the client.
     #[error("the storage failed: {0}")]
     Storage(String),
+    /// The stored data that the operation needs is damaged, and no intact copy could be read.
+    #[error("the stored data is damaged: {cause}")]
+    Damaged {
+        /// What is damaged. The text is for the log, not for the client.
+        cause: String,
+        /// Where the damage begins, if it is in the stream's payload.
+        from: Option<Offset>,
+        /// Where the next intact message begins, if that is known.
+        resume: Option<Offset>,
+    },
 }
 
 /// Why a stream was not created.
@@ -186,4 +196,43 @@ pub enum ListError {
     /// See [`Fault`].
     #[error(transparent)]
     Fault(#[from] Fault),
+}
+
+/// The error of a read-only operation, which may be a [`Fault`].
+pub trait AsFault: From<Fault> {
+    /// The fault, if this error is one.
+    fn as_fault(&self) -> Option<&Fault>;
+}
+
+impl AsFault for Fault {
+    fn as_fault(&self) -> Option<&Fault> {
+        Some(self)
+    }
+}
+
+impl AsFault for HeadError {
+    fn as_fault(&self) -> Option<&Fault> {
+        if let Self::Fault(fault) = self {
+            Some(fault)
+        } else {
+            None
+        }
+    }
+}
+
+impl AsFault for ReadError {
+    fn as_fault(&self) -> Option<&Fault> {
+        if let Self::Fault(fault) = self {
+            Some(fault)
+        } else {
+            None
+        }
+    }
+}
+
+impl AsFault for ListError {
+    fn as_fault(&self) -> Option<&Fault> {
+        let Self::Fault(fault) = self;
+        Some(fault)
+    }
 }

@@ -45,7 +45,7 @@ pub mod streams;
 pub mod time;
 
 pub use content_type::ContentType;
-pub use error::{AppendError, CreateError, DeleteError, Fault, HeadError, ListError, ReadError};
+pub use error::{AppendError, AsFault, CreateError, DeleteError, Fault, HeadError, ListError, ReadError};
 pub use etag::{ETag, Incarnation, Reach};
 pub use lengths::Lengths;
 pub use lifetime::Lifetime;

@@ -11,6 +11,7 @@ use weir_protocol::{
 };
 
 use crate::command::{Applied, Batch, Command, Op, Outcome};
+use crate::damage::{Damage, Phase, RowRange, ScrubCursor, Scrubbed};
 use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
 use crate::moment::Moment;
@@ -177,6 +178,53 @@ pub trait Storage: Send + Sync + 'static {
         Ok(false)
     }
 
+    /// About how many bytes a copy of the store would have. Reads all records.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    fn copy_bytes(&self) -> Result<u64, StorageError> {
+        Ok(0)
+    }
+
+    /// The damage that an operation has met since the store was opened or rewritten.
+    fn damage(&self) -> Option<Damage> {
+        None
+    }
+
+    /// Verifies about `max_bytes` of the store, and advances `cursor`. Reads and writes go on.
+    ///
+    /// # Errors
+    /// [`StorageError`]. Damage is a result, not an error.
+    fn scrub(&self, cursor: &mut ScrubCursor, _max_bytes: u64) -> Result<Scrubbed, StorageError> {
+        cursor.0 = Phase::Done;
+        Ok(Scrubbed::default())
+    }
+
+    /// Payload for [`Storage::patch_rows`] of another replica; `None` unless this store has all of it.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    fn export_rows(&self, _range: &RowRange) -> Result<Option<Bytes>, StorageError> {
+        Ok(None)
+    }
+
+    /// Replaces payload that a scrub has reported as lost. [`Storage::rewrite`] completes the repair.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    fn patch_rows(&self, _range: &RowRange, _rows: Bytes) -> Result<(), StorageError> {
+        Err(StorageError::Io("this backend has no replicas".to_owned()))
+    }
+
+    /// Copies the store into new files, as [`Storage::shrink`] does. That leaves behind damage in data that is no longer
+    /// needed. Returns whether it succeeded.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    fn rewrite(&self) -> Result<bool, StorageError> {
+        Ok(false)
+    }
+
     /// Whether [`Op::Expire`] with this cutoff would find anything to do.
     ///
     /// # Errors
@@ -304,6 +352,11 @@ pub trait Export: Send + Sync {
     /// # Errors
     /// [`StorageError`].
     fn piece(&self, cursor: &Bytes, max_bytes: usize) -> Result<(Bytes, Option<Bytes>), StorageError>;
+
+    /// Whether so much was written since the view was taken that it keeps a large part of the store from being reused.
+    fn is_stale(&self) -> bool {
+        false
+    }
 
     /// Hashes the replicated state: stores that applied the same commands in the same order have the same hash. How
     /// commands were batched, the value of [`Batch::applied`] and the progress of housekeeping do not affect it. Reads the

@@ -1,10 +1,10 @@
 //! Errors of a backend.
 
 use thiserror::Error;
-use weir_protocol::Fault;
+use weir_protocol::{Fault, Offset};
 
-/// A backend failed. The operation had no effect. After any error but [`StorageError::Full`], the store refuses writes
-/// until it is opened again.
+/// A backend failed. The operation had no effect. After a write has failed with any error but
+/// [`StorageError::Full`], the store refuses writes until it is opened again.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum StorageError {
     /// The disk has no space. Nothing was written, and writes work again once there is space.
@@ -13,6 +13,16 @@ pub enum StorageError {
     /// Stored bytes differ from what was written.
     #[error("the store is damaged: {0}")]
     Damaged(String),
+    /// A part of a stream's payload differs from what was written.
+    #[error("the store is damaged: the payload from byte {from}")]
+    DamagedRows {
+        /// The first damaged position.
+        from: u64,
+        /// The next intact position, if there is one.
+        until: Option<u64>,
+        /// The first message boundary from there on.
+        resume: Option<u64>,
+    },
     /// A newer program wrote the store or the log, with a version of the rules that this program does not know.
     #[error(
         "a newer Weir wrote this: it has version {0}, and this program knows versions up to {newest}. Start a program that knows it",
@@ -28,6 +38,16 @@ pub enum StorageError {
 }
 
 impl StorageError {
+    /// What is damaged, if this error reports damage.
+    #[must_use]
+    pub fn damage(&self) -> Option<String> {
+        match self {
+            Self::Damaged(cause) => Some(cause.clone()),
+            Self::DamagedRows { from, .. } => Some(format!("the payload from byte {from}")),
+            Self::Full | Self::Newer(_) | Self::Io(_) | Self::Failed(_) => None,
+        }
+    }
+
     /// A panic under a lock may have left the state behind it inconsistent.
     pub(crate) fn panicked() -> Self {
         Self::Failed("a thread panicked while it wrote".to_owned())
@@ -38,6 +58,16 @@ impl From<StorageError> for Fault {
     fn from(error: StorageError) -> Self {
         match error {
             StorageError::Full => Self::StorageFull,
+            StorageError::Damaged(cause) => Self::Damaged {
+                cause,
+                from: None,
+                resume: None,
+            },
+            StorageError::DamagedRows { from, resume, .. } => Self::Damaged {
+                cause: error.damage().unwrap_or_default(),
+                from: Offset::new(from),
+                resume: resume.and_then(Offset::new),
+            },
             other => Self::Storage(other.to_string()),
         }
     }

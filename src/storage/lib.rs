@@ -5,6 +5,7 @@
 //! | `contract` | the trait [`Storage`], which every backend implements |
 //! | `command` | commands, batches and their outcomes |
 //! | `error` | errors of a backend |
+//! | `damage` | reports of damage, and the scrub that looks for it |
 //! | `version` | the version of the rules, which a command raises |
 //! | `moment` | time on two clocks: wall clock for instants, steady clock for durations |
 //! | `rules/` | what each operation does, the same for every backend |
@@ -33,6 +34,7 @@
 
 mod command;
 mod contract;
+mod damage;
 mod entry;
 mod error;
 mod file;
@@ -52,13 +54,14 @@ mod version;
 
 pub use command::{Applied, Batch, Change, Command, Expired, Op, Outcome, Retain};
 pub use contract::{Export, Import, Inherited, PendingCheckpoint, ProducerTable, Storage};
+pub use damage::{Damage, RowRange, ScrubCursor, Scrubbed};
 pub use entry::{Entry, KeyRange};
 pub use error::StorageError;
 pub use file::{FileOptions, FileStorage};
 pub use limits::{LATE_FORK, MAX_FORK_DEPTH, UNSETTLED_END};
 pub use memory::MemoryStorage;
 pub use moment::Moment;
-pub use redb::{RealFiles, RedbOptions, RedbStorage, StoreFiles};
+pub use redb::{ExportVerifier, RealFiles, RedbOptions, RedbStorage, StoreFiles};
 pub use reference::{
     Boundary, Fetched, ForkOf, Probed, RETAINED_FOR_MS, Reference, ReferenceCursor, ReferencePage, RemoteRange,
     ResolvedOrigin, Retained,

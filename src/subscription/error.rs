@@ -126,7 +126,7 @@ impl From<Fault> for Refusal {
             Fault::OutcomeUnknown => Code::OutcomeUnknown,
             Fault::StorageFull => Code::StorageFull,
             Fault::TooLarge => Code::TooLarge,
-            Fault::Storage(_) => Code::Internal,
+            Fault::Storage(_) | Fault::Damaged { .. } => Code::Internal,
             Fault::LoginNeeded => Code::LoginNeeded,
             Fault::Forbidden(_) => Code::Forbidden,
             Fault::LimitReached { .. } => Code::LimitReached,

@@ -43,10 +43,11 @@ use self::tables::{Tables, View};
 use self::writer::Writer;
 use crate::command::{Applied, Batch};
 use crate::contract::Storage;
+use crate::damage::{Damage, Phase, ScrubCursor, Scrubbed, StreamCursor};
 use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
 use crate::moment::Moment;
-use crate::rows::Rows as _;
+use crate::rows::{Lookup as _, Rows as _};
 use crate::rules;
 use crate::version::RulesVersion;
 
@@ -66,7 +67,9 @@ pub struct FileStorage {
     /// Held during housekeeping.
     maintenance: Mutex<()>,
     /// Locked against other processes.
-    _lock: File,
+    _lock: Lock,
+    /// The first damage that a scrub found in a stream that still exists.
+    damage: Mutex<Option<Damage>>,
 }
 
 impl FileStorage {
@@ -87,6 +90,7 @@ impl FileStorage {
             writer: Mutex::new(Writer::new(redo)),
             maintenance: Mutex::default(),
             _lock: lock,
+            damage: Mutex::default(),
         })
     }
 
@@ -116,11 +120,22 @@ impl FileStorage {
     }
 }
 
-fn lock(dir: &std::path::Path) -> Result<File, StorageError> {
+/// The lock of a store's directory.
+#[derive(Debug)]
+struct Lock(File);
+
+impl Drop for Lock {
+    /// Closing the file is not enough: a child process shares the lock between its fork and its exec.
+    fn drop(&mut self) {
+        let _ = self.0.unlock();
+    }
+}
+
+fn lock(dir: &std::path::Path) -> Result<Lock, StorageError> {
     let path = dir.join("lock");
     let lock = File::options().write(true).create(true).truncate(false).open(path)?;
     match lock.try_lock() {
-        Ok(()) => Ok(lock),
+        Ok(()) => Ok(Lock(lock)),
         Err(std::fs::TryLockError::WouldBlock) => Err(StorageError::Io(format!(
             "{} is in use by another process",
             dir.display()
@@ -185,6 +200,31 @@ impl Storage for FileStorage {
 
     fn checkpoint(&self) -> Result<(), StorageError> {
         self.write(|writer| writer.sync(&self.tables, &self.files))
+    }
+
+    fn damage(&self) -> Option<Damage> {
+        self.damage.lock().ok()?.clone()
+    }
+
+    /// Only payload is read from the files. Everything else is in memory, and was verified when the store was opened.
+    fn scrub(&self, cursor: &mut ScrubCursor, max_bytes: u64) -> Result<Scrubbed, StorageError> {
+        let mut step = Scrubbed::default();
+        let streams = match &cursor.0 {
+            Phase::Start => StreamCursor::default(),
+            Phase::Streams(streams) => streams.clone(),
+            Phase::Tables(_) | Phase::Pages(_) | Phase::Done => return Ok(step),
+        };
+        let tables = writer::read(&self.tables)?;
+        let view = self.view(&tables);
+        let next = streams.scrub(&view, max_bytes, &mut step)?;
+        cursor.0 = next.map_or(Phase::Done, Phase::Streams);
+        let exists = |damage: &Damage| {
+            let record = damage.stream.as_ref().and_then(|name| view.stream(name).ok()?);
+            record.map(|record| record.id) == damage.rows.as_ref().map(|rows| rows.stream_id)
+        };
+        let mut first = self.damage.lock().map_err(|_| StorageError::panicked())?;
+        *first = first.take().filter(exists).or_else(|| step.damage.first().cloned());
+        Ok(step)
     }
 
     fn has_due(&self, cutoff: Moment) -> Result<bool, StorageError> {

@@ -304,3 +304,11 @@ fn many_logs_are_written_and_synced_with_few_files_open() {
         assert_eq!(store.length(name), expected);
     }
 }
+
+#[test]
+fn a_dropped_store_unlocks_even_if_a_child_process_shares_the_file() {
+    let store = Store::new();
+    let _inherited = store.storage._lock.0.try_clone().unwrap();
+    assert!(open(&store.dir).is_err());
+    store.reopen();
+}

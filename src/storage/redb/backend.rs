@@ -1,31 +1,40 @@
-//! The file under redb, with two changes to redb's behaviour.
+//! The file under redb, with three changes to redb's behaviour.
 //!
 //! - Dropping a store undoes what was not durable. On close, redb would make it durable, but it may be ahead of the owner's
 //!   log, and lack what the owner writes only with checkpoints.
 //! - If the owner chooses so, a write on a full disk waits for space. After a failed write, redb refuses all others until
 //!   the file is opened again.
+//! - Each page is verified when it is read (`pages`).
 
 use std::io;
 use std::ops::Bound;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use ::redb::{BackendError, Builder, Database, StorageBackend};
 
+use super::containment::{contain, reject};
 use super::fault;
+use super::page_format::{HEADER_BYTES, Header};
+use super::pages::{DamagedPage, PageCursor, Pages, ScrubbedPages};
+use crate::damage::Damage;
 use crate::error::StorageError;
 
 /// Pause between two attempts of a write that waits for space.
 const SPACE_PAUSE: Duration = Duration::from_millis(100);
 
-/// Switches that the store sets for its file.
+/// The state that a store shares with its file.
 #[derive(Debug, Default)]
 pub(super) struct Control {
     is_abandoned: AtomicBool,
     waits_for_space: AtomicBool,
     file_bytes: AtomicU64,
+    written_bytes: AtomicU64,
+    file: OnceLock<Arc<dyn StorageBackend>>,
+    pub(super) pages: Pages,
+    damage: Mutex<Option<Damage>>,
 }
 
 impl Control {
@@ -44,6 +53,48 @@ impl Control {
         self.file_bytes.load(Ordering::Relaxed)
     }
 
+    /// How much was written to the file since it was opened.
+    pub(super) fn written_bytes(&self) -> u64 {
+        self.written_bytes.load(Ordering::Relaxed)
+    }
+
+    /// See [`crate::Storage::damage`].
+    pub(super) fn damage(&self) -> Option<Damage> {
+        self.damage.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Records damage. The first report stays, unless a later one can name the stream.
+    pub(super) fn record_damage(&self, damage: Damage) {
+        let mut first = self.damage.lock().unwrap_or_else(PoisonError::into_inner);
+        if first
+            .as_ref()
+            .is_none_or(|first| first.stream.is_none() && damage.stream.is_some())
+        {
+            *first = Some(damage);
+        }
+    }
+
+    /// Records `error` if it is damage.
+    pub(super) fn record_error(&self, error: &StorageError) {
+        if let Some(cause) = error.damage() {
+            self.record_damage(Damage::new(cause));
+        }
+    }
+
+    /// Runs a read of the file, and records the damage that it meets.
+    pub(super) fn read<T>(&self, read: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
+        contain(read).flatten().inspect_err(|error| self.record_error(error))
+    }
+
+    /// See [`Pages::scrub`].
+    pub(super) fn scrub_pages(&self, cursor: &mut PageCursor, max_bytes: u64) -> Result<ScrubbedPages, StorageError> {
+        let file = self
+            .file
+            .get()
+            .ok_or_else(|| StorageError::Io("the file is not open".to_owned()))?;
+        Ok(self.pages.scrub(&**file, cursor, max_bytes))
+    }
+
     /// From now on a write that finds no space waits for it.
     pub(super) fn wait_for_space(&self) {
         self.waits_for_space.store(true, Ordering::Release);
@@ -56,14 +107,39 @@ pub(super) fn open(
     file: Box<dyn StorageBackend>,
     control: &Arc<Control>,
 ) -> Result<Database, StorageError> {
-    let control = Arc::clone(control);
+    let file = control.file.get_or_init(|| file.into());
     control.file_bytes.store(file.len()?, Ordering::Relaxed);
-    builder.create_with_backend(Backend { file, control }).map_err(fault)
+    let committed = read_header(&**file)?.filter(|header| header.is_two_phase);
+    let needs_recovery = committed.is_none() && control.file_bytes() > 0;
+    if let Some(header) = committed {
+        control.pages.reset(header);
+    }
+    let backend = Backend {
+        file: Arc::clone(file),
+        control: Arc::clone(control),
+    };
+    let database = builder.create_with_backend(backend).map_err(fault)?;
+    if needs_recovery && let Some(header) = read_header(&**file)? {
+        // Recovery has verified all pages and left some in redb's cache, so their children's checksums must be read here.
+        control.pages.reset(header);
+        let mut cursor = PageCursor::default();
+        while !control.scrub_pages(&mut cursor, u64::MAX)?.is_done {}
+    }
+    Ok(database)
+}
+
+fn read_header(file: &dyn StorageBackend) -> io::Result<Option<Header>> {
+    if file.len()? < HEADER_BYTES as u64 {
+        return Ok(None);
+    }
+    let mut bytes = [0; HEADER_BYTES];
+    file.read(0, &mut bytes)?;
+    Ok(Header::parse(&bytes))
 }
 
 #[derive(Debug)]
 struct Backend {
-    file: Box<dyn StorageBackend>,
+    file: Arc<dyn StorageBackend>,
     control: Arc<Control>,
 }
 
@@ -92,16 +168,30 @@ fn is_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
+/// Whether the error is that of a bad sector or a truncated file.
+fn is_unreadable(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::UnexpectedEof || error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+}
+
 impl StorageBackend for Backend {
     fn len(&self) -> io::Result<u64> {
         self.file.len()
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read(offset, out)
+        let verified = match self.file.read(offset, out) {
+            Ok(()) => self.control.pages.verify(offset, out),
+            Err(error) if is_unreadable(&error) => Err(DamagedPage::at(offset)),
+            Err(error) => return Err(error),
+        };
+        verified.map_err(|page| {
+            self.control.record_damage(Damage::new(page.to_string()));
+            reject(page)
+        })
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
+        self.control.pages.forget(&(len..u64::MAX));
         self.write_with(|| self.file.set_len(len))?;
         self.control.file_bytes.store(len, Ordering::Relaxed);
         Ok(())
@@ -116,7 +206,12 @@ impl StorageBackend for Backend {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.write_with(|| self.file.write(offset, data))
+        let bytes = data.len() as u64;
+        self.control.pages.forget(&(offset..offset + bytes));
+        self.write_with(|| self.file.write(offset, data))?;
+        self.control.pages.record(offset, data);
+        self.control.written_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(())
     }
 
     fn close(&self) -> io::Result<()> {

@@ -9,6 +9,9 @@ use std::ops::ControlFlow;
 use ::redb::ReadTransaction;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::chunk::{
+    ENTRIES_TABLE, EXPIRY_TABLE, FORKS_TABLE, META_TABLE, OUTBOX_TABLE, PRODUCERS_TABLE, ROWS_TABLE, STREAMS_TABLE,
+};
 use super::export::visit;
 use super::fault;
 use super::tables::{FORMAT_KEY, GARBAGE, NEXT_ID_KEY, ROWS, decode_row, encode_format};
@@ -16,16 +19,6 @@ use crate::entry::SECRETS;
 use crate::error::StorageError;
 use crate::row::RowRef;
 use crate::version::RulesVersion;
-
-/// Numbers of the tables in an export.
-const META_TABLE: u8 = 0;
-const STREAMS_TABLE: u8 = 1;
-const ROWS_TABLE: u8 = 2;
-const PRODUCERS_TABLE: u8 = 3;
-const FORKS_TABLE: u8 = 4;
-const EXPIRY_TABLE: u8 = 5;
-const OUTBOX_TABLE: u8 = 7;
-const ENTRIES_TABLE: u8 = 8;
 
 /// # Errors
 /// [`StorageError`], also when a row is damaged.

@@ -1,34 +1,24 @@
-//! Exports a whole store in chunks, while others write, and builds a store from them.
-//!
-//! A chunk is a sequence of records, each
-//!
-//! ```text
-//! table (1) | key length (4, little-endian) | value length (4, little-endian) | key | value
-//! ```
-//!
-//! ordered by table and key. A cursor is the table and key of the last record before it.
+//! Exports a whole store in verified chunks, while others write. A cursor is the table and key of the last record before it.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ::redb::{Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _, TableDefinition, WriteTransaction};
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use ::redb::{ReadTransaction, ReadableTable as _, TableDefinition};
+use bytes::{BufMut, Bytes, BytesMut};
 use weir_mutant::Mutant;
 use weir_protocol::StreamName;
 use weir_protocol::producer::ProducerState;
 
-use super::backend;
-use super::commit::{self, End};
+use super::chunk::{self, ROWS_TABLE, number, pair, put};
 use super::fault;
-use super::files::{self, StoreFiles};
+use super::scrub::stream_name;
 use super::store::Open;
 use super::tables::{
-    self, ENTRIES, EXPIRY, FORKS, FORMAT_KEY, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS, decode_format,
-    decode_record,
+    ENTRIES, EXPIRY, FORKS, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS, decode_record, row_key, row_stream,
 };
-use crate::contract::{Export, Import, ProducerTable};
+use crate::contract::{Export, ProducerTable};
+use crate::damage::Damage;
 use crate::error::StorageError;
 use crate::record::{State, StreamRecord};
 use crate::reference::ForkOf;
@@ -36,20 +26,44 @@ use crate::rules::unmarked;
 
 const TABLES: u8 = 9;
 
+/// A view is stale once the store has written a quarter of its size, but at least this much.
+const MIN_STALE_BYTES: u64 = 16 << 20;
+
 /// A view of a store. The store cannot reuse the pages it shows, so it should not live longer than necessary.
-pub(super) struct RedbExport(
-    ReadTransaction,
-    #[expect(dead_code, reason = "held while it is read")] Arc<Open>,
-);
+pub(super) struct RedbExport {
+    transaction: ReadTransaction,
+    file: Arc<Open>,
+    /// The file's count of written bytes at which the view becomes stale.
+    stale_at_bytes: u64,
+}
 
 impl RedbExport {
+    /// The cursor after the last possible row.
+    pub(super) const AFTER_ROWS: &[u8] = b"\x02\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff";
+
     pub(super) fn begin(file: &Arc<Open>) -> Result<Self, StorageError> {
-        Ok(Self(file.database.begin_read().map_err(fault)?, Arc::clone(file)))
+        Ok(Self {
+            transaction: file.begin_read()?,
+            file: Arc::clone(file),
+            stale_at_bytes: file.control.written_bytes() + MIN_STALE_BYTES.max(file.control.file_bytes() / 4),
+        })
+    }
+
+    /// Verifies a record. A damaged row is reported with the name of its stream.
+    fn verify(&self, table: u8, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
+        chunk::verify(table, key, value).map_err(|error| match (table, key.try_into(), error.damage()) {
+            (ROWS_TABLE, Ok(key), Some(cause)) => {
+                let damage = Damage::new(cause).of(stream_name(&self.file, row_stream(key)));
+                self.file.control.record_damage(damage.clone());
+                StorageError::Damaged(damage.to_string())
+            }
+            _ => error,
+        })
     }
 
     /// Shows every stream's record.
     fn streams(&self, mut visit: impl FnMut(StreamName, StreamRecord)) -> Result<(), StorageError> {
-        let table = self.0.open_table(STREAMS).map_err(fault)?;
+        let table = self.transaction.open_table(STREAMS).map_err(fault)?;
         for entry in table.range::<&str>(..).map_err(fault)? {
             let (name, value) = entry.map_err(fault)?;
             let record = decode_record(name.value(), value.value())?;
@@ -58,10 +72,8 @@ impl RedbExport {
         }
         Ok(())
     }
-}
 
-impl Export for RedbExport {
-    fn piece(&self, cursor: &Bytes, max_bytes: usize) -> Result<(Bytes, Option<Bytes>), StorageError> {
+    fn chunk(&self, cursor: &Bytes, max_bytes: usize) -> Result<(Bytes, Option<Bytes>), StorageError> {
         let mut piece = BytesMut::new();
         let mut last = cursor.clone();
         let (table, after) = match cursor.split_first() {
@@ -70,15 +82,19 @@ impl Export for RedbExport {
         };
         let mut after = after.map(<[u8]>::to_vec);
         for table in table..TABLES {
-            let mut is_full = false;
+            let (mut is_full, mut verified) = (false, Ok(()));
             let is_skipped = table == 3 && weir_mutant::is(Mutant::ForgetProducers);
             let mut skips = is_skipped || table == 2 && after.is_none() && weir_mutant::is(Mutant::SkipRowInSnapshot);
-            visit(&self.0, table, after.take().as_deref(), &mut |key, value| {
+            visit(&self.transaction, table, after.take().as_deref(), &mut |key, value| {
                 if std::mem::replace(&mut skips, is_skipped) {
                     return ControlFlow::Continue(());
                 }
                 if !piece.is_empty() && piece.len() + value.len() > max_bytes {
                     is_full = true;
+                    return ControlFlow::Break(());
+                }
+                verified = self.verify(table, key, value);
+                if verified.is_err() {
                     return ControlFlow::Break(());
                 }
                 put(&mut piece, table, key, value);
@@ -88,15 +104,26 @@ impl Export for RedbExport {
                 last = cursor.freeze();
                 ControlFlow::Continue(())
             })?;
+            verified?;
             if is_full {
                 return Ok((piece.freeze(), Some(last)));
             }
         }
         Ok((piece.freeze(), None))
     }
+}
+
+impl Export for RedbExport {
+    fn piece(&self, cursor: &Bytes, max_bytes: usize) -> Result<(Bytes, Option<Bytes>), StorageError> {
+        self.file.control.read(|| self.chunk(cursor, max_bytes))
+    }
+
+    fn is_stale(&self) -> bool {
+        self.file.control.written_bytes() >= self.stale_at_bytes
+    }
 
     fn digest(&self) -> Result<u128, StorageError> {
-        super::digest::digest(&self.0)
+        self.file.control.read(|| super::digest::digest(&self.transaction))
     }
 
     fn producers(&self) -> Result<ProducerTable, StorageError> {
@@ -108,7 +135,13 @@ impl Export for RedbExport {
                 names.insert(record.id, stream);
             }
         })?;
-        for entry in self.0.open_table(PRODUCERS).map_err(fault)?.iter().map_err(fault)? {
+        for entry in self
+            .transaction
+            .open_table(PRODUCERS)
+            .map_err(fault)?
+            .iter()
+            .map_err(fault)?
+        {
             let (key, value) = entry.map_err(fault)?;
             let ((id, producer), (epoch, last_seq)) = (key.value(), value.value());
             if let Some(of_stream) = names.get(&id).and_then(|name| producers.get_mut(name)) {
@@ -134,17 +167,8 @@ impl Export for RedbExport {
     }
 }
 
-fn put(piece: &mut BytesMut, table: u8, key: &[u8], value: &[u8]) {
-    piece.reserve(9 + key.len() + value.len());
-    piece.put_u8(table);
-    piece.put_u32_le(u32::try_from(key.len()).unwrap_or(u32::MAX));
-    piece.put_u32_le(u32::try_from(value.len()).unwrap_or(u32::MAX));
-    piece.put_slice(key);
-    piece.put_slice(value);
-}
-
 /// The tables whose keys are texts.
-fn by_text(table: u8) -> TableDefinition<'static, &'static str, &'static [u8]> {
+pub(super) fn by_text(table: u8) -> TableDefinition<'static, &'static str, &'static [u8]> {
     match table {
         0 => META,
         1 => STREAMS,
@@ -174,17 +198,11 @@ pub(super) fn visit(
                 }
             }
         }
-        2 => {
-            let table = transaction.open_table(ROWS).map_err(fault)?;
-            let after: Option<[u8; 16]> = after.map(TryInto::try_into).transpose().map_err(|_| damaged())?;
-            let from = after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-            for entry in table.range::<&[u8; 16]>((from, Bound::Unbounded)).map_err(fault)? {
-                let (key, value) = entry.map_err(fault)?;
-                if visit(key.value(), value.value()).is_break() {
-                    return Ok(());
-                }
-            }
-        }
+        2 => visit_rows(
+            transaction,
+            after.map(TryInto::try_into).transpose().map_err(|_| damaged())?,
+            visit,
+        )?,
         3 => {
             let table = transaction.open_table(PRODUCERS).map_err(fault)?;
             let after = after.map(pair).transpose()?;
@@ -237,118 +255,35 @@ pub(super) fn visit(
     Ok(())
 }
 
+/// Visits the rows after a key, without those of removed streams.
+fn visit_rows(
+    transaction: &ReadTransaction,
+    mut after: Option<[u8; 16]>,
+    visit: Visit<'_>,
+) -> Result<(), StorageError> {
+    let rows = transaction.open_table(ROWS).map_err(fault)?;
+    let garbage = transaction.open_table(GARBAGE).map_err(fault)?;
+    'seek: loop {
+        let from = after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+        for entry in rows.range::<&[u8; 16]>((from, Bound::Unbounded)).map_err(fault)? {
+            let (key, value) = entry.map_err(fault)?;
+            let id = row_stream(key.value());
+            // A damaged key can be out of order, and must not move the cursor back.
+            if Some(row_key(id, u64::MAX)) > after && garbage.get(id).map_err(fault)?.is_some() {
+                after = Some(row_key(id, u64::MAX));
+                continue 'seek;
+            }
+            if visit(key.value(), value.value()).is_break() {
+                break;
+            }
+        }
+        return Ok(());
+    }
+}
+
 fn pair_bytes((number, text): (u64, &str)) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(8 + text.len());
     bytes.extend_from_slice(&number.to_be_bytes());
     bytes.extend_from_slice(text.as_bytes());
     bytes
-}
-
-fn pair(bytes: &[u8]) -> Result<(u64, &str), StorageError> {
-    let split = bytes.split_at_checked(8);
-    let (head, text) = split.ok_or_else(|| StorageError::Damaged("a key of an export".to_owned()))?;
-    let text = std::str::from_utf8(text).map_err(|_| StorageError::Damaged("a key of an export".to_owned()))?;
-    Ok((number(head)?, text))
-}
-
-fn number(bytes: &[u8]) -> Result<u64, StorageError> {
-    let bytes = bytes.try_into();
-    bytes
-        .map(u64::from_be_bytes)
-        .map_err(|_| StorageError::Damaged("a number of an export".to_owned()))
-}
-
-/// A store that is being imported. It is unusable before [`Import::finish`].
-pub(super) struct RedbImport {
-    database: Database,
-    path: PathBuf,
-    files: Arc<dyn StoreFiles>,
-}
-
-impl RedbImport {
-    /// Begins a store at `path`, and removes an existing file there.
-    pub(super) fn begin(path: &Path, cache_bytes: usize, files: Arc<dyn StoreFiles>) -> Result<Self, StorageError> {
-        files::remove_any(&*files, path)?;
-        let mut builder = Database::builder();
-        builder.set_cache_size(cache_bytes);
-        Ok(Self {
-            database: backend::open(&builder, files.open(path)?, &Arc::default())?,
-            path: path.to_owned(),
-            files,
-        })
-    }
-}
-
-impl Import for RedbImport {
-    fn put(&mut self, mut piece: Bytes) -> Result<(), StorageError> {
-        let transaction = commit::begin(&self.database, End::Lazy)?;
-        while piece.has_remaining() {
-            let damaged = || StorageError::Damaged("a piece of an export".to_owned());
-            if piece.remaining() < 9 {
-                return Err(damaged());
-            }
-            let table = piece.get_u8();
-            let (key, value) = (piece.get_u32_le() as usize, piece.get_u32_le() as usize);
-            if piece.remaining() < key.saturating_add(value) {
-                return Err(damaged());
-            }
-            let key = piece.split_to(key);
-            let value = piece.split_to(value);
-            // Refuses a newer version before importing anything else, and long before the new store replaces an old one.
-            if table == 0 && key == FORMAT_KEY.as_bytes() {
-                decode_format(&value)?;
-            }
-            insert(&transaction, table, &key, &value)?;
-        }
-        transaction.commit().map_err(fault)
-    }
-
-    fn finish(self: Box<Self>) -> Result<(), StorageError> {
-        let transaction = commit::begin(&self.database, End::Checkpoint)?;
-        // Empty tables must exist as well.
-        tables::create_all(&transaction)?;
-        transaction.commit().map_err(fault)?;
-        let Self { database, path, files } = *self;
-        drop(database);
-        Ok(files.sync(&path)?)
-    }
-}
-
-fn insert(transaction: &WriteTransaction, table: u8, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
-    let damaged = || StorageError::Damaged("a record of an export".to_owned());
-    match table {
-        0 | 1 | 8 => {
-            let mut table = transaction.open_table(by_text(table)).map_err(fault)?;
-            let key = std::str::from_utf8(key).map_err(|_| damaged())?;
-            table.insert(key, value).map_err(fault)?;
-        }
-        2 => {
-            let mut table = transaction.open_table(ROWS).map_err(fault)?;
-            let key: &[u8; 16] = key.try_into().map_err(|_| damaged())?;
-            table.insert(key, value).map_err(fault)?;
-        }
-        3 => {
-            let mut table = transaction.open_table(PRODUCERS).map_err(fault)?;
-            let (epoch, last_seq) = value.split_at_checked(8).ok_or_else(damaged)?;
-            table
-                .insert(pair(key)?, (number(epoch)?, number(last_seq)?))
-                .map_err(fault)?;
-        }
-        4 | 5 => {
-            let mut table = transaction
-                .open_table(if table == 4 { FORKS } else { EXPIRY })
-                .map_err(fault)?;
-            table.insert(pair(key)?, ()).map_err(fault)?;
-        }
-        6 => {
-            let mut table = transaction.open_table(GARBAGE).map_err(fault)?;
-            table.insert(number(key)?, ()).map_err(fault)?;
-        }
-        7 => {
-            let mut table = transaction.open_table(OUTBOX).map_err(fault)?;
-            table.insert(number(key)?, value).map_err(fault)?;
-        }
-        _ => return Err(damaged()),
-    }
-    Ok(())
 }

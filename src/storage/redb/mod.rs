@@ -12,19 +12,30 @@
 //! | `maintain`, `compaction_candidates` | removing garbage, joining small rows |
 //! | `shrink` | copying the store into a smaller file |
 //! | `space` | checking the disk's free space before writes |
-//! | `export`, `digest` | reading a whole store for a snapshot, and its hash |
+//! | `export`, `import`, `chunk` | copying a whole store in chunks; their format and verification |
+//! | `digest` | the hash of a store |
+//! | `pages`, `page_format` | verifying each page that redb reads |
+//! | `containment` | failing only the read that meets a damaged page |
+//! | `scrub`, `patch` | verifying a whole store; replacing damaged rows |
 //! | `backend`, `files` | the file under redb; the file system behind a trait |
 //! | `tests/` | a store whose locks are held |
 
 mod backend;
+mod chunk;
 mod commit;
 mod compaction_candidates;
+mod containment;
 mod digest;
 mod export;
 mod files;
+mod import;
 mod maintain;
 mod memtable;
 mod merged_view;
+mod page_format;
+mod pages;
+mod patch;
+mod scrub;
 mod shrink;
 mod space;
 mod store;
@@ -33,25 +44,30 @@ mod tables;
 mod tests;
 mod view;
 
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ::redb::{Builder, Database, ReadableTable as _, TableHandle as _};
 use bytes::Bytes;
 use weir_protocol::{
-    Fault, HeadError, ListError, ListPage, ListRequest, Offset, ReadError, ReadFrom, ReadResult, StreamMetadata,
-    StreamName,
+    AsFault, Fault, HeadError, ListError, ListPage, ListRequest, Offset, ReadError, ReadFrom, ReadResult,
+    StreamMetadata, StreamName,
 };
 
+pub use self::chunk::ExportVerifier;
 use self::commit::End;
-use self::export::{RedbExport, RedbImport};
+use self::containment::contain;
+use self::export::RedbExport;
 pub use self::files::{RealFiles, StoreFiles};
+use self::import::RedbImport;
+pub(crate) use self::pages::PageCursor;
 use self::space::Space;
-use self::store::Store;
+use self::store::{Snapshot, Store};
 use self::tables::{ENTRIES, FORMAT_KEY, META, decode_format, encode_format};
-use self::view::View;
 use crate::command::{Applied, Batch};
 use crate::contract::{Export, Import, Inherited, PendingCheckpoint, Storage};
+use crate::damage::{Damage, RowRange, ScrubCursor, Scrubbed};
 use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
 use crate::moment::Moment;
@@ -59,6 +75,9 @@ use crate::reference::{Fetched, Reference, ReferenceCursor, ReferencePage, Remot
 use crate::rows::{Mutations, Rows as _};
 use crate::rules;
 use crate::version::RulesVersion;
+
+/// About how much a stream takes besides its name and payload.
+const RECORD_BYTES: u64 = 128;
 
 /// Options for opening a store.
 #[derive(Debug, Clone)]
@@ -137,6 +156,47 @@ impl RedbStorage {
     pub fn import_in(options: &RedbOptions, files: Arc<dyn StoreFiles>) -> Result<Box<dyn Import>, StorageError> {
         Ok(Box::new(RedbImport::begin(&options.path, options.cache_bytes, files)?))
     }
+
+    /// Runs a read on a view of everything applied.
+    fn with_view<T>(&self, read: impl FnOnce(&Snapshot) -> Result<T, StorageError>) -> Result<T, StorageError> {
+        self.store.open().control.read(|| read(&self.store.snapshot()?))
+    }
+
+    /// Like [`Self::with_view`], for a client's read of `stream`.
+    fn serve<T, E: AsFault>(
+        &self,
+        stream: Option<&StreamName>,
+        read: impl FnOnce(&Snapshot) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let result = self.store.snapshot().and_then(|view| contain(|| read(&view)));
+        result
+            .unwrap_or_else(|error| Err(Fault::from(error).into()))
+            .map_err(|error| match error.as_fault() {
+                Some(Fault::Damaged { cause, .. }) => {
+                    self.store
+                        .open()
+                        .control
+                        .record_damage(Damage::new(cause.clone()).of(stream.cloned()));
+                    error
+                }
+                // redb refuses all reads after a write has met damage.
+                Some(Fault::Storage(_)) => self
+                    .damage()
+                    .map_or(error, |damage| Fault::from(StorageError::Damaged(damage.cause)).into()),
+                _ => error,
+            })
+    }
+
+    /// Runs optional work. If it meets damage, it is rolled back, and the store keeps serving.
+    fn housekeeping(&self, work: impl FnOnce() -> Result<bool, StorageError>) -> Result<bool, StorageError> {
+        self.store.latch(|| match work() {
+            Err(error) if error.damage().is_some() => {
+                self.store.open().control.record_error(&error);
+                Ok(false)
+            }
+            result => result,
+        })
+    }
 }
 
 /// Creates an empty store beside its path, and moves it there when it is complete. If a power loss interrupts the creation
@@ -209,43 +269,38 @@ impl Storage for RedbStorage {
     }
 
     fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64, now: Moment) -> Result<ReadResult, ReadError> {
-        let view = self.store.snapshot().map_err(Fault::from)?;
-        rules::read(&view, name, from, max_bytes, now)
+        self.serve(Some(name), |view| rules::read(view, name, from, max_bytes, now))
     }
 
     fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
-        let view = self.store.snapshot().map_err(Fault::from)?;
-        rules::head(&view, name, now)
+        self.serve(Some(name), |view| rules::head(view, name, now))
     }
 
     fn inherited(&self, name: &StreamName, now: Moment) -> Result<Inherited, ReadError> {
-        let view = self.store.snapshot().map_err(Fault::from)?;
-        rules::inherited(&view, name, now)
+        self.serve(Some(name), |view| rules::inherited(view, name, now))
     }
 
     fn fetch(&self, place: &RemoteRange, from: Offset, max_bytes: u64) -> Result<Fetched, ReadError> {
-        let view = self.store.snapshot().map_err(Fault::from)?;
-        rules::fetch(&view, place, from, max_bytes)
+        self.serve(Some(&place.source), |view| rules::fetch(view, place, from, max_bytes))
     }
 
     fn outbox(&self, limit: usize) -> Result<Vec<Reference>, StorageError> {
-        self.store.snapshot()?.outbox(limit)
+        self.with_view(|view| view.outbox(limit))
     }
 
     fn references(&self, after: Option<&ReferenceCursor>, limit: usize) -> Result<ReferencePage, StorageError> {
         if self.store.snapshot()?.has_fork_changes() {
             self.store.write(|_| self.store.flush())?;
         }
-        View::begin(&self.store.open())?.references(after, limit)
+        self.with_view(|view| view.lower.lower.references(after, limit))
     }
 
     fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
-        let view = self.store.snapshot().map_err(Fault::from)?;
-        rules::list(&view, request, now)
+        self.serve(None, |view| rules::list(view, request, now))
     }
 
     fn applied(&self) -> Result<Option<Bytes>, StorageError> {
-        self.store.snapshot()?.applied()
+        self.with_view(|view| view.applied())
     }
 
     fn rules(&self) -> Result<RulesVersion, StorageError> {
@@ -253,11 +308,11 @@ impl Storage for RedbStorage {
     }
 
     fn entries(&self, from: &str, until: &str, limit: usize) -> Result<Vec<Entry>, StorageError> {
-        self.store.snapshot()?.entries(from, until, limit)
+        self.with_view(|view| view.entries(from, until, limit))
     }
 
     fn entries_of(&self, first: &KeyRange, second: &KeyRange, limit: usize) -> Result<Vec<Entry>, StorageError> {
-        rules::entries_of(&self.store.snapshot()?, first, second, limit)
+        self.with_view(|view| rules::entries_of(view, first, second, limit))
     }
 
     fn has_room(&self, payload_bytes: u64) -> Result<bool, StorageError> {
@@ -296,20 +351,22 @@ impl Storage for RedbStorage {
     }
 
     fn has_due(&self, cutoff: Moment) -> Result<bool, StorageError> {
-        self.store.snapshot()?.has_due(cutoff)
+        self.with_view(|view| view.has_due(cutoff))
     }
 
     fn export(&self) -> Result<Option<Box<dyn Export>>, StorageError> {
-        self.store.write(|_| {
+        let export = self.store.write(|_| {
             self.store.check_room()?;
             self.store.flush()?;
-            Ok(Some(Box::new(RedbExport::begin(&self.store.open())?) as Box<dyn Export>))
-        })
+            // Only a failed write makes the store refuse further ones.
+            Ok(RedbExport::begin(&self.store.open()))
+        })??;
+        Ok(Some(Box::new(export)))
     }
 
     fn maintain(&self) -> Result<bool, StorageError> {
         let mut file = self.store.lock_file()?;
-        self.store.latch(|| {
+        self.housekeeping(|| {
             let room = self.store.space.headroom()?;
             let (more, freed_bytes) =
                 maintain::maintain(&self.store.open().database, &mut file, room).map_err(latched)?;
@@ -319,7 +376,38 @@ impl Storage for RedbStorage {
     }
 
     fn shrink(&self) -> Result<bool, StorageError> {
-        self.store.latch(|| self.store.shrink(&self.options, &self.files))
+        self.housekeeping(|| self.store.shrink(&self.options, &self.files))
+    }
+
+    fn copy_bytes(&self) -> Result<u64, StorageError> {
+        let mut bytes = 0;
+        self.with_view(|view| {
+            view.streams("", None, &mut |name, record| {
+                bytes += RECORD_BYTES + name.as_str().len() as u64 + record.tail.position() - record.base.position();
+                ControlFlow::Continue(())
+            })
+        })?;
+        Ok(shrink::copy_bytes(bytes))
+    }
+
+    fn damage(&self) -> Option<Damage> {
+        self.store.open().control.damage()
+    }
+
+    fn scrub(&self, cursor: &mut ScrubCursor, max_bytes: u64) -> Result<Scrubbed, StorageError> {
+        scrub::scrub(&self.store.open(), cursor, max_bytes)
+    }
+
+    fn export_rows(&self, range: &RowRange) -> Result<Option<Bytes>, StorageError> {
+        self.with_view(|view| patch::export_rows(view, range))
+    }
+
+    fn patch_rows(&self, range: &RowRange, rows: Bytes) -> Result<(), StorageError> {
+        self.store.patch_rows(range, rows)
+    }
+
+    fn rewrite(&self) -> Result<bool, StorageError> {
+        self.housekeeping(|| self.store.rewrite(&self.options, &self.files))
     }
 }
 
@@ -335,6 +423,11 @@ fn latched(error: StorageError) -> StorageError {
 /// Converts redb's errors.
 fn fault(error: impl Into<::redb::Error>) -> StorageError {
     match error.into() {
+        ::redb::Error::Io(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+            StorageError::Damaged(error.to_string())
+        }
+        // No release has written an older format of redb.
+        error @ ::redb::Error::UpgradeRequired(_) => StorageError::Damaged(error.to_string()),
         ::redb::Error::Io(error) => error.into(),
         ::redb::Error::Corrupted(what) => StorageError::Damaged(what),
         error @ ::redb::Error::PreviousIo => StorageError::Failed(error.to_string()),

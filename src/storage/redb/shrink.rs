@@ -11,8 +11,9 @@ use std::sync::Arc;
 use ::redb::{Database, ReadableDatabase as _};
 use bytes::Bytes;
 
-use super::export::{RedbExport, RedbImport};
+use super::export::RedbExport;
 use super::files::{self, StoreFiles};
+use super::import::RedbImport;
 use super::store::{Open, Store};
 use super::tables::ROWS;
 use super::{RedbOptions, backend, fault};
@@ -40,7 +41,7 @@ pub(super) struct Look {
 }
 
 /// The size of a copy of this much: pages are not filled to the last byte.
-fn copy_bytes(live_bytes: u64) -> u64 {
+pub(super) fn copy_bytes(live_bytes: u64) -> u64 {
     live_bytes + live_bytes / 4
 }
 
@@ -53,6 +54,11 @@ impl Store {
         if !self.is_worth_a_copy(&self.open())? {
             return Ok(false);
         }
+        self.rewrite(options, files)
+    }
+
+    /// Copies the store into a new file, if that fits. Returns whether it did.
+    pub(super) fn rewrite(&self, options: &RedbOptions, files: &Arc<dyn StoreFiles>) -> Result<bool, StorageError> {
         let mut file = self.lock_file()?;
         let open = self.open();
         if file.is_dirty {
@@ -109,7 +115,7 @@ impl Store {
             }
         }
         // This reads the whole store, so it must not hold the lock that checkpoints need.
-        let live_bytes = live_bytes(&open.database)?;
+        let live_bytes = open.control.read(|| live_bytes(&open.database))?;
         self.lock_file()?.look = Some(Look {
             freed_bytes,
             live_bytes,

@@ -9,17 +9,17 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
-use ::redb::Database;
+use ::redb::{Database, ReadTransaction, ReadableDatabase as _};
 
 use super::backend::Control;
 use super::commit::{self, End};
 use super::compaction_candidates::CompactionCandidates;
-use super::latched;
 use super::memtable::Memtable;
 use super::merged_view::MergedView;
 use super::shrink::Look;
 use super::space::{Headroom, Space};
 use super::view::View;
+use super::{fault, latched};
 use crate::error::StorageError;
 use crate::limits::MAX_REMOVED_FORKS;
 use crate::rows::Mutations;
@@ -43,6 +43,13 @@ pub(super) type Snapshot = MergedView<MergedView<View>>;
 pub(super) struct Open {
     pub(super) database: Database,
     pub(super) control: Arc<Control>,
+}
+
+impl Open {
+    /// Begins a read transaction, which reads the root of redb's catalog.
+    pub(super) fn begin_read(&self) -> Result<ReadTransaction, StorageError> {
+        self.control.read(|| self.database.begin_read().map_err(fault))
+    }
 }
 
 /// One redb file, and what belongs over it.
@@ -167,6 +174,7 @@ impl Store {
         let result = work();
         match &result {
             Err(error) if *error != StorageError::Full => {
+                self.open().control.record_error(error);
                 let _ = self.failure.set(error.clone());
             }
             _ => {}

@@ -23,6 +23,7 @@
 
 use ::redb::{TableDefinition, WriteTransaction};
 use bytes::{Buf, BufMut, Bytes};
+use weir_mutant::Mutant;
 
 use super::fault;
 use crate::error::StorageError;
@@ -78,6 +79,11 @@ pub(super) fn row_key(id: u64, start: u64) -> [u8; 16] {
     key[..8].copy_from_slice(&id.to_be_bytes());
     key[8..].copy_from_slice(&start.to_be_bytes());
     key
+}
+
+/// The stream id in a row's key.
+pub(super) fn row_stream(key: &[u8; 16]) -> u64 {
+    (u128::from_be_bytes(*key) >> 64) as u64
 }
 
 /// The position in a row's key.
@@ -166,5 +172,6 @@ pub(super) fn decode_entry(key: &str, value: &[u8]) -> Result<Bytes, StorageErro
 /// What follows the checksum, if that is right.
 fn checked<'a>(key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
     let (mut sum, body) = value.split_at_checked(4)?;
-    (sum.get_u32_le() == crc32c::crc32c_append(crc32c::crc32c(key), body)).then_some(body)
+    let is_intact = sum.get_u32_le() == crc32c::crc32c_append(crc32c::crc32c(key), body);
+    (is_intact || weir_mutant::is(Mutant::SkipVerification)).then_some(body)
 }

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use ::redb::{Key, ReadOnlyTable, ReadTransaction, ReadableDatabase as _, TableDefinition, Value};
+use ::redb::{Key, ReadOnlyTable, ReadTransaction, TableDefinition, Value};
 use weir_protocol::producer::ProducerState;
 use weir_protocol::{StreamName, Timestamp};
 
@@ -12,7 +12,7 @@ use super::fault;
 use super::store::Open;
 use super::tables::{
     ENTRIES, EXPIRY, FORKS, META, NEXT_ID_KEY, OUTBOX, PRODUCERS, ROWS, STREAMS, decode_entry, decode_record,
-    decode_reference, decode_row, row_key,
+    decode_reference, decode_row, row_key, row_start,
 };
 use crate::entry::Entry;
 use crate::error::StorageError;
@@ -36,7 +36,7 @@ pub(super) struct View {
 impl View {
     pub(super) fn begin(file: &Arc<Open>) -> Result<Self, StorageError> {
         Ok(Self {
-            transaction: file.database.begin_read().map_err(fault)?,
+            transaction: file.begin_read()?,
             streams: OnceCell::new(),
             rows: OnceCell::new(),
             producers: OnceCell::new(),
@@ -130,9 +130,12 @@ impl Lookup for View {
             Some(entry) => *entry.map_err(fault)?.0.value(),
             None => at,
         };
-        for entry in rows.range::<&[u8; 16]>(&begin..=&last).map_err(fault)? {
+        let mut entries = rows.range::<&[u8; 16]>(&begin..=&last).map_err(fault)?;
+        while let Some(entry) = entries.next() {
             let (key, value) = entry.map_err(fault)?;
-            let row = decode_row(key.value(), value.value())?;
+            let Ok(row) = decode_row(key.value(), value.value()) else {
+                return Err(damaged_rows(row_start(key.value()), entries));
+            };
             if row.end() > from && visit(row).is_break() {
                 break;
             }
@@ -228,6 +231,27 @@ impl Rows for View {
         let bytes = bytes.map_err(|_| StorageError::Damaged("the next stream id".to_owned()))?;
         Ok(u64::from_be_bytes(bytes))
     }
+}
+
+/// The error for a damaged row at position `from`. The rows that follow it tell where the damage ends.
+fn damaged_rows(from: u64, following: ::redb::Range<'_, &'static [u8; 16], &'static [u8]>) -> StorageError {
+    let (mut until, mut resume) = (None, None);
+    for (key, value) in following.map_while(Result::ok) {
+        let Ok(row) = decode_row(key.value(), value.value()) else {
+            continue;
+        };
+        until = until.or(Some(row.start));
+        let rest_of_message = if row.continues {
+            row.lengths.first().copied()
+        } else {
+            Some(0)
+        };
+        resume = rest_of_message.map(|bytes| row.start + u64::from(bytes));
+        if resume.is_some() {
+            break;
+        }
+    }
+    StorageError::DamagedRows { from, until, resume }
 }
 
 fn stored_name(name: &str) -> Result<StreamName, StorageError> {

@@ -2,6 +2,7 @@
 
 use std::ops::{ControlFlow, Range};
 
+use crate::damage::continue_if;
 use crate::error::StorageError;
 use crate::record::{ForkRecord, StreamRecord};
 use crate::reference::RemoteRange;
@@ -69,7 +70,8 @@ pub(crate) fn visit<L: Lookup>(
             at = piece.end();
             let flow = visit(piece);
             ended = flow.is_break();
-            flow
+            // The next row is not this segment's, and may be damaged.
+            continue_if(!ended && at < segment.until)
         })?;
         if ended {
             return Ok(());

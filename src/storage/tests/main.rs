@@ -10,6 +10,7 @@
 //! | `keeping` | persistence, and concurrent readers |
 //! | `between` | forks between groups |
 //! | `recovery` | the file backend with damaged files |
+//! | `damage` | the redb backend with flipped bits; scrubs, exports and patches |
 //! | `model/` | random operations, compared with a simple model |
 //! | `crash/` | processes that are killed while they write |
 //! | `support` | helpers |
@@ -21,6 +22,7 @@ mod batches;
 mod between;
 mod crash;
 mod create;
+mod damage;
 mod deletes;
 mod expiry;
 mod forks;

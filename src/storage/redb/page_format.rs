@@ -1,0 +1,207 @@
+//! The parts of redb's file format that page verification needs. redb documents the format in its `docs/design.md`.
+//!
+//! The file is a Merkle tree: the header has the checksums of two catalogs, a catalog has those of its tables' roots, and a
+//! branch has those of its children. Parsers return `None` for bytes that do not have the expected structure.
+
+use std::ops::Range;
+
+use xxhash_rust::xxh3::xxh3_128;
+
+pub(super) const PAGE_BYTES: u64 = 4096;
+pub(super) const HEADER_BYTES: usize = 320;
+
+const FORMAT_VERSION: u8 = 3;
+const LEAF: u8 = 1;
+const BRANCH: u8 = 2;
+
+/// Flags in the header.
+const SECOND_SLOT_IS_PRIMARY: u8 = 1;
+const TWO_PHASE_COMMIT: u8 = 4;
+
+/// The shape of a B-tree's pages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Tree {
+    /// `None` for variable width.
+    key_bytes: Option<u8>,
+    value_bytes: Option<u8>,
+    /// Whether the values are table definitions.
+    is_catalog: bool,
+}
+
+const CATALOG: Tree = Tree {
+    key_bytes: None,
+    value_bytes: None,
+    is_catalog: true,
+};
+
+/// The shape of the table `rows`.
+pub(super) const ROWS: Tree = Tree {
+    key_bytes: Some(16),
+    value_bytes: None,
+    is_catalog: false,
+};
+
+/// A parent's reference to a page.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Child {
+    pub(super) offset: u64,
+    /// The page has `PAGE_BYTES << order` bytes.
+    pub(super) order: u8,
+    /// The low bits of redb's checksum.
+    pub(super) checksum: u32,
+    pub(super) tree: Tree,
+}
+
+/// The file's header.
+pub(super) struct Header {
+    pub(super) regions: Regions,
+    pub(super) roots: Vec<Child>,
+    /// Whether the last commit is known to be complete. Otherwise redb verifies the file, and may roll the commit back.
+    pub(super) is_two_phase: bool,
+}
+
+/// Maps page numbers to offsets.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Regions {
+    header_pages: u64,
+    data_pages: u64,
+}
+
+fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
+    Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?))
+}
+
+fn offset_at(page: &[u8], at: usize) -> Option<usize> {
+    usize::try_from(u32_at(page, at)?).ok()
+}
+
+fn key_count(page: &[u8]) -> Option<usize> {
+    let count = u16::from_le_bytes(*page.get(2..)?.first_chunk()?);
+    (count > 0).then_some(count.into())
+}
+
+impl Header {
+    pub(super) fn parse(bytes: &[u8; HEADER_BYTES]) -> Option<Self> {
+        let flags = bytes[9];
+        let slot = &bytes[64 + 128 * usize::from(flags & SECOND_SLOT_IS_PRIMARY)..];
+        if slot[0] != FORMAT_VERSION || u64::from(u32_at(bytes, 12)?) != PAGE_BYTES {
+            return None;
+        }
+        let regions = Regions {
+            header_pages: u32_at(bytes, 16)?.into(),
+            data_pages: u32_at(bytes, 20)?.into(),
+        };
+        let roots = [(slot[1], 8), (slot[2], 40)]
+            .into_iter()
+            .filter(|(exists, _)| *exists != 0);
+        let roots = roots.map(|(_, at)| regions.child(slot, at, at + 8, CATALOG));
+        Some(Self {
+            regions,
+            roots: roots.collect::<Option<_>>()?,
+            is_two_phase: flags & TWO_PHASE_COMMIT != 0,
+        })
+    }
+}
+
+impl Regions {
+    fn child(self, bytes: &[u8], number_at: usize, checksum_at: usize, tree: Tree) -> Option<Child> {
+        let number = u64::from_le_bytes(*bytes.get(number_at..)?.first_chunk()?);
+        let order = u8::try_from(number >> 59).ok()?;
+        let (region, index) = ((number >> 20) & 0xF_FFFF, number & (0xF_FFFF >> order));
+        let page = 1 + region * (self.header_pages + self.data_pages) + self.header_pages + (index << order);
+        Some(Child {
+            offset: page.checked_mul(PAGE_BYTES)?,
+            order,
+            checksum: u32_at(bytes, checksum_at)?,
+            tree,
+        })
+    }
+
+    /// The pages that a verified page refers to.
+    pub(super) fn children(self, page: &[u8], tree: Tree) -> Vec<Child> {
+        if page.first() == Some(&BRANCH) {
+            let count = key_count(page).map_or(0, |keys| keys + 1);
+            let child = |number| self.child(page, 8 + 16 * count + 8 * number, 8 + 16 * number, tree);
+            return (0..count).filter_map(child).collect();
+        }
+        let definitions = tree.is_catalog.then(|| tree.values(page)).flatten().unwrap_or_default();
+        let roots = definitions.into_iter().map(|value| self.table_root(&page[value]));
+        roots.flatten().collect()
+    }
+
+    /// `None` for an empty table.
+    fn table_root(self, definition: &[u8]) -> Option<Child> {
+        let definition: &[u8; 52] = definition.first_chunk()?;
+        let width = |at: usize| (definition[at] != 0).then_some(definition[at + 1]);
+        let tree = Tree {
+            key_bytes: width(42),
+            value_bytes: width(47),
+            is_catalog: false,
+        };
+        self.child(definition, 10, 18, tree).filter(|_| definition[9] != 0)
+    }
+}
+
+impl Tree {
+    /// The low bits of redb's checksum, which covers the used part of a page.
+    pub(super) fn checksum(self, page: &[u8]) -> Option<u32> {
+        let end = if page.first() == Some(&BRANCH) {
+            let keys = key_count(page)?;
+            let children_end = 8 + 24 * (keys + 1);
+            match self.key_bytes {
+                Some(width) => children_end + usize::from(width) * keys,
+                None => offset_at(page, children_end + 4 * (keys - 1))?,
+            }
+        } else {
+            self.values(page)?.last()?.end
+        };
+        Some(xxh3_128(page.get(..end)?) as u32)
+    }
+
+    /// Where a leaf has its values. The ranges are consecutive, and lie within the page.
+    fn values(self, page: &[u8]) -> Option<Vec<Range<usize>>> {
+        let count = key_count(page).filter(|_| page.first() == Some(&LEAF))?;
+        let offsets_bytes = |width: Option<u8>| if width.is_some() { 0 } else { 4 * count };
+        let value_ends_at = 4 + offsets_bytes(self.key_bytes);
+        let mut start = match self.key_bytes {
+            Some(width) => value_ends_at + offsets_bytes(self.value_bytes) + usize::from(width) * count,
+            None => offset_at(page, value_ends_at - 4)?,
+        };
+        let value = |number: usize| {
+            let end = match self.value_bytes {
+                Some(width) => start + usize::from(width),
+                None => offset_at(page, value_ends_at + 4 * number)?,
+            };
+            let range = std::mem::replace(&mut start, end)..end;
+            page.get(range.clone()).map(|_| range)
+        };
+        (0..count).map(value).collect()
+    }
+}
+
+/// A leaf of the table `rows`.
+pub(super) struct RowsLeaf<'a> {
+    /// Everything before the values.
+    pub(super) index: &'a [u8],
+    pub(super) rows: Vec<(&'a [u8; 16], &'a [u8])>,
+}
+
+impl<'a> RowsLeaf<'a> {
+    /// A page does not name its table, but only `rows` has ascending keys of two small big-endian numbers. All
+    /// other tables have text or little-endian numbers there.
+    pub(super) fn parse(page: &'a [u8]) -> Option<Self> {
+        let values = ROWS.values(page)?;
+        let index = &page[..values.first()?.start];
+        let (keys, _) = index[4 + 4 * values.len()..].as_chunks::<16>();
+        let has_stream_id = |key: &[u8; 16]| key[..4] == [0; 4] && key[4..8] != [0; 4] && key[8] == 0;
+        let is_rows = keys.iter().all(has_stream_id) && keys.is_sorted_by(|left, right| left < right);
+        is_rows.then(|| Self {
+            index,
+            rows: keys
+                .iter()
+                .zip(values)
+                .map(|(key, value)| (key, &page[value]))
+                .collect(),
+        })
+    }
+}

@@ -1,0 +1,88 @@
+//! Replaces damaged rows with the same payload from another replica, whose rows may be cut differently.
+
+use std::ops::{ControlFlow, Range};
+
+use bytes::{Bytes, BytesMut};
+
+use super::chunk::{self, ROWS_TABLE};
+use super::commit::{self, End};
+use super::fault;
+use super::scrub::stream_name;
+use super::store::Store;
+use super::tables::{ROWS, decode_row, row_head, row_key};
+use crate::damage::{RowRange, continue_if};
+use crate::error::StorageError;
+use crate::row::{Row, RowRef};
+use crate::rows::Lookup;
+
+/// See [`crate::Storage::export_rows`].
+pub(super) fn export_rows(view: &impl Lookup, range: &RowRange) -> Result<Option<Bytes>, StorageError> {
+    let (mut at, until) = (range.positions.start, range.positions.end);
+    let mut chunk = BytesMut::new();
+    view.rows(range.stream_id, at, &mut |row| {
+        if row.start > at || at >= until {
+            return ControlFlow::Break(());
+        }
+        let row = slice(&row, at..row.end().min(until));
+        let key = row_key(range.stream_id, at);
+        chunk::put(
+            &mut chunk,
+            ROWS_TABLE,
+            &key,
+            &[&row_head(&key, &row), &*row.payload].concat(),
+        );
+        at = row.end();
+        continue_if(at < until)
+    })?;
+    Ok((at == until).then(|| chunk.freeze()))
+}
+
+/// The part of a row at `positions`, with the same message boundaries.
+fn slice(row: &RowRef<'_>, positions: Range<u64>) -> Row {
+    let (from, until) = ((positions.start - row.start) as u32, (positions.end - row.start) as u32);
+    let (mut lengths, mut continues) = (Vec::new(), row.continues || from > 0);
+    let mut end = 0;
+    for length in &row.lengths {
+        end += length;
+        continues &= end != from;
+        if end > from && end <= until {
+            lengths.push((end - from).min(*length));
+        }
+    }
+    Row {
+        start: positions.start,
+        continues,
+        lengths,
+        payload: row.payload.take(from as usize..until as usize),
+    }
+}
+
+impl Store {
+    /// See [`crate::Storage::patch_rows`].
+    pub(super) fn patch_rows(&self, range: &RowRange, mut chunk: Bytes) -> Result<(), StorageError> {
+        let _file = self.lock_file()?;
+        let (open, id) = (self.open(), range.stream_id);
+        // Rows of a stream that was removed meanwhile would never be collected.
+        if stream_name(&open, id).is_none() {
+            return Ok(());
+        }
+        let transaction = commit::begin(&open.database, End::Lazy)?;
+        let mut rows = transaction.open_table(ROWS).map_err(fault)?;
+        let (mut at, until) = (range.positions.start, range.positions.end);
+        rows.retain_in::<&[u8; 16], _>(&row_key(id, at)..&row_key(id, until), |_, _| false)
+            .map_err(fault)?;
+        while let Some(record) = chunk::take(&mut chunk)? {
+            // The checksum covers the key, so this also rejects rows of another stream or position.
+            let key = row_key(id, at);
+            at = decode_row(&key, &record.value)?.end();
+            rows.insert(&key, &*record.value).map_err(fault)?;
+        }
+        if at != until {
+            return Err(StorageError::Damaged(
+                "the rows from another replica are incomplete".to_owned(),
+            ));
+        }
+        drop(rows);
+        transaction.commit().map_err(fault)
+    }
+}

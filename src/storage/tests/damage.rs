@@ -1,0 +1,331 @@
+//! A store with flipped bits returns what was written, or reports damage. It never passes the damage on.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use bytes::Bytes;
+use weir_protocol::producer::ProducerHeaders;
+use weir_protocol::{Fault, Lifetime, ReadError, ReadFrom};
+use weir_storage::{
+    Batch, Command, Damage, ExportVerifier, FileOptions, FileStorage, Moment, Op, RedbOptions, RedbStorage,
+    ScrubCursor, Storage, StorageError,
+};
+
+use crate::support::{at, fork, name, text, text_stream, texts};
+
+const STREAMS: usize = 120;
+
+fn options(path: &Path, cache_bytes: usize) -> RedbOptions {
+    RedbOptions {
+        path: path.to_owned(),
+        cache_bytes,
+        waits_for_space: false,
+    }
+}
+
+/// Without a cache, every read goes to the file.
+fn open(path: &Path) -> RedbStorage {
+    RedbStorage::open(&options(path, 0)).unwrap()
+}
+
+fn apply(store: &dyn Storage, ops: impl IntoIterator<Item = Op>) {
+    let commands = ops.into_iter().map(|op| Command {
+        at: Moment::default(),
+        op,
+    });
+    store
+        .apply(Batch {
+            commands: commands.collect(),
+            applied: Some("applied".into()),
+            durable: false,
+        })
+        .unwrap();
+    store.checkpoint().unwrap();
+}
+
+fn payload(number: usize) -> String {
+    format!("payload {number:03} ").repeat(10)
+}
+
+/// Streams with producers, deadlines and forks: enough for branch pages.
+fn fill(store: &dyn Storage) {
+    let ops = (0..STREAMS).flat_map(|number| {
+        let stream = format!("stream/{number}");
+        let (mut create, mut append) = (text_stream(), text(&payload(number)));
+        create.lifetime = Lifetime::Ttl(1000);
+        append.producer = ProducerHeaders::parse(Some("the-producer"), Some("0"), Some("0")).unwrap();
+        [
+            Op::Create(name(&stream), create),
+            Op::Append(name(&stream), append),
+            Op::Create(name(&format!("fork/{number}")), fork(&stream, None, 0)),
+        ]
+    });
+    apply(store, ops);
+}
+
+/// A stream of several rows, written in batches of `per_batch` messages.
+fn fill_long(store: &dyn Storage, per_batch: usize) {
+    apply(store, [Op::Create(name("long"), text_stream())]);
+    let messages: Vec<String> = (0..12)
+        .map(|number| format!("message {number:02} {}", ".".repeat(50_000)))
+        .collect();
+    for batch in messages.chunks(per_batch) {
+        apply(
+            store,
+            batch.iter().map(|message| Op::Append(name("long"), text(message))),
+        );
+    }
+}
+
+fn flip(path: &Path, offset: usize, bit: usize) {
+    let file = File::options().read(true).write(true).open(path).unwrap();
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, offset as u64).unwrap();
+    file.write_all_at(&[byte[0] ^ (1 << bit)], offset as u64).unwrap();
+}
+
+fn positions(bytes: &[u8], needle: &str) -> Vec<usize> {
+    let found: Vec<usize> = (0..bytes.len())
+        .filter(|at| bytes[*at..].starts_with(needle.as_bytes()))
+        .collect();
+    assert!(!found.is_empty(), "{needle}");
+    found
+}
+
+fn flip_text(path: &Path, needle: &str) {
+    for offset in positions(&fs::read(path).unwrap(), needle) {
+        flip(path, offset, 0);
+    }
+}
+
+fn scrub(store: &dyn Storage) -> Vec<Damage> {
+    let (mut cursor, mut damage) = (ScrubCursor::default(), Vec::new());
+    while !cursor.is_done() {
+        damage.extend(store.scrub(&mut cursor, 100_000).unwrap().damage);
+    }
+    damage
+}
+
+fn export(store: &dyn Storage) -> Result<Bytes, StorageError> {
+    Ok(store.export()?.unwrap().piece(&Bytes::new(), usize::MAX)?.0)
+}
+
+/// Checks that nothing wrong is returned, and that the scrub finds whatever reads meet. Returns whether they met damage.
+fn check(store: &dyn Storage, intact: &Bytes, case: &str) -> bool {
+    let mut has_failed = false;
+    for number in (0..STREAMS).step_by(7) {
+        match store.read(
+            &name(&format!("fork/{number}")),
+            ReadFrom::Start,
+            1 << 20,
+            Moment::default(),
+        ) {
+            Ok(read) => assert_eq!(texts(&read), [payload(number)], "{case}"),
+            Err(ReadError::Fault(Fault::Damaged { .. })) => has_failed = true,
+            Err(other) => panic!("{case}: {other}"),
+        }
+    }
+    match export(store) {
+        Ok(chunk) => assert!(chunk == intact, "{case}: the export has changed"),
+        Err(error) => {
+            assert!(error.damage().is_some(), "{case}: {error}");
+            has_failed = true;
+        }
+    }
+    assert!(
+        !has_failed || (store.damage().is_some() && !scrub(store).is_empty()),
+        "{case}"
+    );
+    has_failed
+}
+
+/// Offsets and bits in each used page: in its header, its index, and its contents.
+fn flips(file: &[u8]) -> Vec<(usize, usize)> {
+    let pages = file
+        .chunks(4096)
+        .enumerate()
+        .skip(1)
+        .filter(|(_, page)| matches!(page[0], 1 | 2));
+    let within = |number: usize| {
+        [
+            number % 4,
+            4 + number % 60,
+            64 + number * 37 % 400,
+            500 + number * 101 % 1500,
+        ]
+    };
+    pages
+        .flat_map(|(number, _)| within(number).map(|at| (number * 4096 + at, (number + at) % 8)))
+        .collect()
+}
+
+#[test]
+fn bits_that_flip_under_an_open_store_fail_only_the_reads_that_meet_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    let store = open(&path);
+    fill(&store);
+    let (intact, mut met) = (export(&store).unwrap(), 0);
+    for (offset, bit) in flips(&fs::read(&path).unwrap()) {
+        flip(&path, offset, bit);
+        met += usize::from(check(&store, &intact, &format!("byte {offset}, bit {bit}")));
+        flip(&path, offset, bit);
+    }
+    assert!(met > 50, "{met}");
+    assert!(!check(&store, &intact, "restored"));
+    assert_eq!(scrub(&store), []);
+}
+
+#[test]
+fn bits_that_flip_in_a_closed_store_are_found() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    fill(&open(&path));
+    let (intact, mut met) = (export(&open(&path)).unwrap(), 0);
+    let file = fs::read(&path).unwrap();
+    for (offset, bit) in flips(&file) {
+        fs::write(&path, &file).unwrap();
+        flip(&path, offset, bit);
+        let case = format!("byte {offset}, bit {bit}");
+        match RedbStorage::open(&options(&path, 1 << 20)) {
+            Ok(store) => met += usize::from(check(&store, &intact, &case)),
+            Err(error) => {
+                assert!(error.damage().is_some(), "{case}: {error}");
+                met += 1;
+            }
+        }
+    }
+    assert!(met > 50, "{met}");
+}
+
+#[test]
+fn a_scrub_reads_the_file_behind_the_cache() {
+    for (needle, stream) in [("payload 007", Some(name("stream/7"))), ("the-producer", None)] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("store");
+        let store = RedbStorage::open(&options(&path, 16 << 20)).unwrap();
+        fill(&store);
+        assert_eq!(scrub(&store), []);
+        flip_text(&path, needle);
+        assert_eq!(scrub(&store)[0].stream, stream);
+    }
+}
+
+#[test]
+fn a_write_does_not_build_on_a_damaged_table() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    let store = open(&path);
+    fill(&store);
+    flip_text(&path, "the-producer");
+    let mut retry = text("again");
+    retry.producer = ProducerHeaders::parse(Some("the-producer"), Some("0"), Some("0")).unwrap();
+    let applied = store.apply_one(Op::Append(name("stream/1"), retry), Moment::default());
+    assert!(matches!(applied, Err(StorageError::Damaged(_))), "{applied:?}");
+    assert!(store.damage().is_some());
+}
+
+#[test]
+fn damaged_payload_is_not_copied_and_a_patch_restores_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    let other = open(&dir.path().join("other"));
+    fill_long(&other, 5);
+    fill_long(&open(&path), 12);
+    flip_text(&path, "message 06");
+    let store = open(&path);
+    let read = |from, max_bytes| store.read(&name("long"), at(from), max_bytes, Moment::default());
+    let Err(ReadError::Fault(Fault::Damaged {
+        from: Some(from),
+        resume: Some(resume),
+        ..
+    })) = read(0, 1 << 20)
+    else {
+        panic!("the range is not named");
+    };
+    assert_eq!(texts(&read(0, from.position()).unwrap()).len(), 5);
+    assert!(texts(&read(resume.position(), 1).unwrap())[0].starts_with("message 08"));
+    assert!(export(&store).unwrap_err().to_string().contains(r#"stream "long""#));
+    assert_eq!(store.rewrite(), Ok(false));
+    for store in [&store, &other] {
+        apply(store, [Op::Append(name("long"), text("more"))]);
+    }
+
+    let lost = scrub(&store).remove(0).rows.unwrap();
+    assert!(store.export_rows(&lost).is_err());
+    assert!(store.patch_rows(&lost, Bytes::new()).is_err());
+    store
+        .patch_rows(&lost, other.export_rows(&lost).unwrap().unwrap())
+        .unwrap();
+    assert_eq!(store.rewrite(), Ok(true));
+    assert_eq!((scrub(&store), store.damage()), (vec![], None));
+    let digest = |store: &RedbStorage| store.export().unwrap().unwrap().digest().unwrap();
+    assert_eq!(digest(&store), digest(&other));
+}
+
+#[test]
+fn compaction_gives_a_damaged_row_no_new_checksum() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    let store = open(&path);
+    apply(&store, [Op::Create(name("small"), text_stream())]);
+    for number in 0..300 {
+        store
+            .append(&name("small"), text(&payload(number)), Moment::default())
+            .unwrap();
+    }
+    flip_text(&path, "payload 290");
+    while store.maintain().unwrap() {}
+    assert!(store.damage().is_some());
+    apply(&store, [Op::Append(name("small"), text("more"))]);
+    assert_eq!(scrub(&store)[0].rows.as_ref().unwrap().positions, 290 * 120..291 * 120);
+}
+
+#[test]
+fn an_import_refuses_damaged_and_missing_records() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(&dir.path().join("store"));
+    fill(&store);
+    let intact = export(&store).unwrap();
+    let flipped = |needle| {
+        let mut chunk = intact.to_vec();
+        chunk[positions(&intact, needle)[0]] ^= 1;
+        Bytes::from(chunk)
+    };
+    let cut = store
+        .export()
+        .unwrap()
+        .unwrap()
+        .piece(&Bytes::new(), positions(&intact, "payload 050")[0])
+        .unwrap()
+        .0;
+    for chunk in [intact.clone(), flipped("payload 007"), flipped("text/plain"), cut] {
+        let mut import = RedbStorage::import(&options(&dir.path().join("copy"), 0)).unwrap();
+        let imported = import.put(chunk.clone()).and_then(|()| import.finish());
+        assert_eq!(imported.is_ok(), chunk == intact, "{imported:?}");
+        let mut verifier = ExportVerifier::default();
+        assert_eq!(verifier.put(chunk).and_then(|()| verifier.finish()), imported);
+    }
+}
+
+#[test]
+fn the_file_backend_is_scrubbed_too() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = FileStorage::open(&FileOptions {
+        dir: dir.path().to_owned(),
+    })
+    .unwrap();
+    fill_long(&store, 12);
+    assert_eq!(scrub(&store), []);
+    let log = fs::read_dir(dir.path().join("streams"))
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap();
+    flip_text(&log.path(), "message 06");
+    assert_eq!(scrub(&store)[0].stream, Some(name("long")));
+    assert!(store.damage().is_some());
+    store.delete(&name("long"), Moment::default()).unwrap();
+    assert_eq!((scrub(&store), store.damage()), (vec![], None));
+}
