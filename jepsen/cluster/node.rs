@@ -123,6 +123,16 @@ impl Node {
         &self.data_dir
     }
 
+    /// Runs `weir cluster` against this node, and returns what it printed.
+    ///
+    /// # Errors
+    /// When the command fails.
+    pub(crate) async fn operate(&self, args: &[&str]) -> Result<String, Error> {
+        let url = format!("http://{}", self.addresses.admin);
+        let args = [&["cluster", "--admin-url", &url], args].concat();
+        super::command::run(&self.launch.binary.to_string_lossy(), &args).await
+    }
+
     /// Adds flags for all later starts.
     pub(crate) fn add_flags(&mut self, flags: &[String]) {
         self.launch.flags.extend_from_slice(flags);

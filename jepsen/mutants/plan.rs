@@ -51,6 +51,8 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         // A deposed leader's followers have entries that the new leader lacks, so they truncate.
         Mutant::DropLastOnTruncate => (Workload::Queue, &[Kind::Partition], 45),
         Mutant::SkipRowInSnapshot => (Workload::Queue, &[Kind::Kill, Kind::Partition], 40),
+        // Damaged bytes reach readers and new replicas, and the scrub finds nothing.
+        Mutant::SkipVerification => (Workload::Queue, &[Kind::BitRot], 45),
         // One replica removes streams that the others keep.
         Mutant::ExpireByLocalClock => (Workload::Ttl, &[Kind::Clock], 45),
         // Clients of the node with the wrong clock find streams gone, and so do all clients when it leads.
@@ -68,7 +70,10 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         // A node with a lost disk must be able to join again while two of its group's three replicas are away.
         run.nodes = 5;
     }
-    let needs_snapshots = matches!(mutant, Mutant::ForgetProducers | Mutant::SkipRowInSnapshot);
+    let needs_snapshots = matches!(
+        mutant,
+        Mutant::ForgetProducers | Mutant::SkipRowInSnapshot | Mutant::SkipVerification
+    );
     Some(MutantPlan {
         mutant,
         run,

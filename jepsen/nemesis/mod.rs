@@ -12,6 +12,7 @@
 //! | `power` | Power loss, with the loss of unsynced data |
 //! | `disk` | Full, slow and read-only disks |
 //! | `damage` | Files with flipped bits, and truncated files |
+//! | `bit_rot` | Flipped bits in stores, which the cluster must repair, with backups and replaced nodes |
 //! | `old_copy` | Files restored to an earlier state |
 //! | `wipe` | A lost disk |
 //! | `member` | Nodes that join and leave, and replicas that move |
@@ -19,6 +20,7 @@
 //! | `operator` | An operator's reactions: add, remove and replace nodes |
 
 pub(crate) mod amnesia;
+pub(crate) mod bit_rot;
 pub(crate) mod clock;
 pub(crate) mod damage;
 pub(crate) mod disk;
@@ -56,6 +58,7 @@ pub(crate) enum Kind {
     DiskSlow,
     DiskReadOnly,
     Damage,
+    BitRot,
     OldCopy,
     Wipe,
     Member,
@@ -66,7 +69,7 @@ pub(crate) enum Kind {
 }
 
 /// All kinds, with their names and descriptions.
-pub(crate) const KINDS: [(Kind, &str, &str); 18] = [
+pub(crate) const KINDS: [(Kind, &str, &str); 19] = [
     (
         Kind::Kill,
         "kill",
@@ -93,6 +96,11 @@ pub(crate) const KINDS: [(Kind, &str, &str); 18] = [
         Kind::Damage,
         "damage",
         "flipped bits, and files cut short, on as many nodes as groups can do without",
+    ),
+    (
+        Kind::BitRot,
+        "bit-rot",
+        "flipped bits in one node's stores, then a backup or a replaced node, and a scrub",
     ),
     (Kind::OldCopy, "old-copy", "files as they were some time before"),
     (Kind::Wipe, "wipe", "a disk that is lost, and a new node in its place"),
@@ -132,7 +140,7 @@ impl Kind {
     pub(crate) fn missing(self, machine: &Machine) -> Option<String> {
         match self {
             Self::Kill | Self::Pause | Self::Partition | Self::Transfer | Self::Restart => None,
-            Self::Damage | Self::OldCopy | Self::Wipe | Self::Amnesia | Self::Member => None,
+            Self::Damage | Self::BitRot | Self::OldCopy | Self::Wipe | Self::Amnesia | Self::Member => None,
             Self::Packet => machine.switch.missing(),
             Self::Clock | Self::OneClock => machine.faketime.missing(),
             Self::Power | Self::PowerAll => machine.power.missing(),
@@ -143,7 +151,10 @@ impl Kind {
 
     /// Whether the fault needs a spare node.
     pub(crate) const fn needs_spare(self) -> bool {
-        matches!(self, Self::Damage | Self::OldCopy | Self::Wipe | Self::Member)
+        matches!(
+            self,
+            Self::Damage | Self::BitRot | Self::OldCopy | Self::Wipe | Self::Member
+        )
     }
 
     /// Whether each node needs a clock of its own.
@@ -170,6 +181,7 @@ impl Kind {
             Self::DiskSlow => disk::slow(stage).await,
             Self::DiskReadOnly => disk::read_only(stage).await,
             Self::Damage => damage::strike(stage).await,
+            Self::BitRot => bit_rot::strike(stage).await,
             Self::OldCopy => old_copy::strike(stage).await,
             Self::Wipe => wipe::strike(stage).await,
             Self::Amnesia => amnesia::strike(stage).await,

@@ -78,7 +78,7 @@ pub(super) fn plans(profile: Profile, seed: u64) -> Box<dyn Iterator<Item = Plan
 }
 
 fn ci(seed: u64) -> Vec<Plan> {
-    use Kind::{Clock, Kill, Packet, Partition, Pause, PowerAll};
+    use Kind::{BitRot, Clock, Kill, Packet, Partition, Pause, PowerAll};
     vec![
         Plan::new(Workload::Queue, &[Kill, Pause, Partition], 32, seed),
         Plan {
@@ -88,6 +88,7 @@ fn ci(seed: u64) -> Vec<Plan> {
         Plan::new(Workload::Tail, &[Pause, Clock], 26, seed + 2),
         Plan::new(Workload::Live, &[Partition], 22, seed + 3),
         Plan::new(Workload::Queue, &[PowerAll], 22, seed + 4),
+        Plan::new(Workload::Producer, &[BitRot], 25, seed + 5),
     ]
 }
 

@@ -1,0 +1,112 @@
+//! Flips bits in the stores of one node, running or stopped, and then makes the cluster copy data: it takes a backup through
+//! that node, or replaces another node. The cluster must repair itself, and the node must not exit.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use super::operator;
+use super::stage::{Stage, names};
+use crate::cluster::Error;
+use crate::history::UNREPAIRED;
+
+const PAGE_BYTES: usize = 4096;
+
+/// Most flipped bits per store. Many of them hit free pages.
+const MOST_BITS: usize = 24;
+
+/// Time limit for a backup, and for the repair.
+const LIMIT: Duration = Duration::from_secs(60);
+
+pub(super) async fn strike(stage: &mut Stage) -> Result<(), Error> {
+    let Some(&id) = stage.pick_expendable().await.first() else {
+        return Ok(());
+    };
+    if !operator::wait_at_rest(stage).await {
+        return Ok(());
+    }
+    let open = stage.begin("damage-rot", names(&[id]));
+    // A restart empties the node's cache, so that its next reads and writes meet the damage.
+    let restarts = stage.rng.u8(..3) > 0;
+    if restarts {
+        stage.cluster.node(id).hold().await.end().await?;
+    }
+    let dir = stage.cluster.node(id).data_dir().join("groups");
+    let flipped = flip_in_stores(&dir, &mut stage.rng).map_err(Error::io(dir.display()))?;
+    if restarts {
+        stage.cluster.start_node(id).await?;
+    }
+    let mut said = vec![format!(
+        "{flipped} bits flipped{}",
+        if restarts { " during a restart" } else { "" }
+    )];
+    let mut results = Vec::new();
+    if stage.rng.bool() {
+        let backup = tempfile::tempdir().map_err(Error::io("a directory for a backup"))?;
+        let path = backup.path().to_string_lossy();
+        results.push(insist(stage, id, &["backup", &path]).await);
+        results.push(stage.cluster.node(id).operate(&["verify", &path]).await);
+    }
+    if stage.rng.bool() && operator::wait_at_rest(stage).await {
+        said.push(operator::replace(stage, id % stage.cluster.size() + 1).await?);
+    }
+    results.push(insist(stage, id, &["scrub"]).await);
+    for result in results {
+        match result {
+            Ok(text) => said.push(text.trim().to_owned()),
+            Err(error) => {
+                let failure = stage.begin(UNREPAIRED, names(&[id]));
+                stage.end(failure, true, error.to_string());
+            }
+        }
+    }
+    stage.end(open, flipped > 0, said.join("; "));
+    Ok(())
+}
+
+/// Repeats a command of `weir cluster` until it succeeds: the node may still be starting.
+async fn insist(stage: &Stage, id: u32, args: &[&str]) -> Result<String, Error> {
+    let deadline = tokio::time::Instant::now() + LIMIT;
+    loop {
+        let result = stage.cluster.node(id).operate(args).await;
+        if result.is_ok() || tokio::time::Instant::now() >= deadline {
+            return result;
+        }
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+}
+
+/// Returns how many bits were flipped.
+fn flip_in_stores(groups: &Path, rng: &mut Rng) -> io::Result<usize> {
+    let mut flipped = 0;
+    for replica in fs::read_dir(groups)? {
+        match flip_in_store(&replica?.path().join("streams.redb"), rng) {
+            Ok(count) => flipped += count,
+            // A running node may remove or shrink the store meanwhile.
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(flipped)
+}
+
+/// Picks pages rather than bytes, so that records, branches and redb's own tables are hit as well as payload.
+fn flip_in_store(path: &Path, rng: &mut Rng) -> io::Result<usize> {
+    let (bytes, file) = (fs::read(path)?, File::options().read(true).write(true).open(path)?);
+    let used = bytes.chunks(PAGE_BYTES).enumerate().filter_map(|(number, page)| {
+        let last = page.iter().rposition(|byte| !matches!(*byte, 0 | u8::MAX))?;
+        Some(number * PAGE_BYTES..=number * PAGE_BYTES + last)
+    });
+    let count = if rng.bool() { 1 } else { rng.usize(2..=MOST_BITS) };
+    let pages = rng.choose_multiple(used, count);
+    for page in &pages {
+        let (at, mut byte) = (rng.usize(page.clone()) as u64, [0]);
+        file.read_exact_at(&mut byte, at)?;
+        file.write_all_at(&[byte[0] ^ (1 << rng.u8(..8))], at)?;
+    }
+    Ok(pages.len())
+}
