@@ -2,6 +2,7 @@
 //! reconciler carries it out.
 
 mod alone;
+mod dead;
 mod leaders;
 mod moves;
 mod rebalance;
@@ -9,6 +10,7 @@ mod remove;
 mod voters;
 
 pub use alone::leave_others;
+pub use dead::{assuming_lost, feasible_moves};
 pub use leaders::leader_balance;
 pub use moves::{is_stranded, next_moves};
 pub use rebalance::rebalance_moves;

@@ -94,7 +94,7 @@ fn replica_on(state: &MetaState, info: &GroupInfo, accepts: impl Fn(NodeState) -
         .map(|replica| replica.id)
 }
 
-fn in_use(state: &MetaState, info: &GroupInfo) -> usize {
+pub(super) fn in_use(state: &MetaState, info: &GroupInfo) -> usize {
     info.replicas
         .iter()
         .filter(|replica| state.node(replica.node).is_some_and(|node| node.state.in_use()))

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use weir_meta::plan::{
-    is_stranded, leader_balance, leave_others, may_remove, meta_voters, next_moves, rebalance_moves,
+    assuming_lost, feasible_moves, is_stranded, leader_balance, leave_others, may_remove, meta_voters, next_moves,
+    rebalance_moves,
 };
 use weir_meta::{GroupId, MetaCommand, MetaState, NodeId, NodeState, Reason, ReplicaId};
 
@@ -335,4 +336,28 @@ fn one_node_takes_everything_over_from_lost_ones() {
     assert_eq!(next_moves(&state, 4), []);
     // Their disks cannot register again.
     state.apply(MetaCommand::RegisterNode(node(1, ""))).unwrap_err();
+}
+
+#[test]
+fn groups_without_a_majority_do_not_hold_up_the_replacement_of_dead_nodes() {
+    let mut state = bootstrapped(32, 3, &[""; 6]);
+    let dead: Vec<NodeId> = nodes_of(&state, GroupId(1)).into_iter().take(2).collect();
+    let on_dead = |state: &MetaState| -> Vec<usize> {
+        let count = |group| {
+            nodes_of(state, GroupId(group))
+                .iter()
+                .filter(|node| dead.contains(node))
+                .count()
+        };
+        (1..=32).map(count).collect()
+    };
+    let before = on_dead(&state);
+    assert!(before.contains(&1));
+    for _ in 0..32 {
+        let commands = feasible_moves(&assuming_lost(&state, &dead), 1);
+        apply_all(&mut state, &commands);
+        assert!(finish_all(&mut state) <= 1);
+    }
+    let expected: Vec<usize> = before.into_iter().map(|count| if count == 2 { 2 } else { 0 }).collect();
+    assert_eq!(on_dead(&state), expected);
 }

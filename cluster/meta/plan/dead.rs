@@ -1,0 +1,36 @@
+//! Planning around nodes that have not responded for a long time.
+
+use super::next_moves;
+use crate::command::MetaCommand;
+use crate::ids::NodeId;
+use crate::state::{GroupInfo, MetaState, NodeState};
+
+/// A copy of `state` for the planners, in which the `dead` nodes are lost. The replicated state keeps them in use, so a node
+/// that returns takes part again by itself.
+pub fn assuming_lost(state: &MetaState, dead: &[NodeId]) -> MetaState {
+    let mut state = state.clone();
+    for (node, info) in &mut state.nodes {
+        if dead.contains(node) && info.state.in_use() {
+            let draining = info.state == NodeState::Draining;
+            info.state = NodeState::Lost { draining };
+        }
+    }
+    state
+}
+
+/// Like [`next_moves`], without the groups that have lost their majority. Their moves cannot proceed, and would hold up those
+/// of the other groups.
+pub fn feasible_moves(state: &MetaState, max_parallel: usize) -> Vec<MetaCommand> {
+    let has_majority = |info: &GroupInfo| super::moves::in_use(state, info) * 2 > info.replicas.len();
+    let stuck = state.groups().values().filter(|info| !has_majority(info)).count();
+    let moving = state
+        .groups()
+        .values()
+        .filter(|info| info.change.is_some() && has_majority(info));
+    let mut commands = next_moves(state, max_parallel.saturating_add(stuck));
+    commands.retain(|command| {
+        matches!(command, MetaCommand::StartMove { group, .. } if state.group(*group).is_some_and(has_majority))
+    });
+    commands.truncate(max_parallel.saturating_sub(moving.count()));
+    commands
+}
