@@ -59,10 +59,10 @@ pub(crate) struct DiskSpace {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Room {
-    free_bytes: u64,
+pub(crate) struct Room {
+    pub(crate) free_bytes: u64,
     /// Space that new writes may not use.
-    reserved_bytes: u64,
+    pub(crate) reserved_bytes: u64,
 }
 
 impl DiskSpace {
@@ -82,6 +82,11 @@ impl DiskSpace {
     pub(crate) fn count_memtables(&self, memtable_bytes: impl Fn() -> u64 + Send + Sync + 'static) {
         // There is one replica manager for each disk.
         let _ = self.memtable_bytes.set(Box::new(memtable_bytes));
+    }
+
+    /// A file on this disk that has no name, so that a crash leaves nothing behind.
+    pub(crate) fn temporary_file(&self) -> io::Result<File> {
+        tempfile::tempfile_in(self.dir.as_ref().ok_or(io::ErrorKind::Unsupported)?)
     }
 
     /// Free bytes on the disk, if the file system reports them.
@@ -105,6 +110,16 @@ impl DiskSpace {
         }
     }
 
+    /// Whether a follower may take entries. They were accepted already, so they may use half of the reserve. The other half
+    /// is for checkpoints, and for the copies that give space back.
+    pub(crate) fn has_room_to_follow(&self) -> bool {
+        let halved = |room: Room| Room {
+            reserved_bytes: room.reserved_bytes / 2,
+            ..room
+        };
+        self.has_room() || self.look().is_none_or(|room| self.has(halved(room), 0))
+    }
+
     /// Whether it will be a while until there is no room: time enough for others to take over what needs it. The journal
     /// stops to grow before the rest does.
     pub(crate) fn has_plenty(&self) -> bool {
@@ -113,7 +128,7 @@ impl DiskSpace {
     }
 
     /// If the file system does not report free space, writes are accepted, and fail when the disk is full.
-    fn has_room_for(&self, bytes: u64) -> bool {
+    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
         self.look().is_none_or(|room| self.has(room, bytes))
     }
 
@@ -125,7 +140,8 @@ impl DiskSpace {
             || room.free_bytes >= needed_bytes.saturating_add(memtable_bytes().saturating_mul(FILE_BYTES_PER_BYTE))
     }
 
-    fn look(&self) -> Option<Room> {
+    /// `None` if the file system does not report free space.
+    pub(crate) fn look(&self) -> Option<Room> {
         let disk = statvfs(self.dir.as_ref()?).ok()?;
         let total_bytes = disk.f_blocks.saturating_mul(disk.f_frsize);
         Some(Room {

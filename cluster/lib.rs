@@ -34,6 +34,7 @@
 //! | `fork/` | forks of streams in other groups |
 //! | `subscription/` | subscriptions: notes of appends, wakes, deliveries |
 //! | `backup/` | backups of a running cluster, and restoring them |
+//! | `repair/` | scrubs, and rebuilding replicas that are damaged or out of space |
 //! | `codec/` | encoding of commands, outcomes and reads |
 //! | `node/` | a node's lifecycle: open, bootstrap, background tasks, close |
 //! | `control/` | the control plane: bootstrap, membership, placement of replicas, upgrades |
@@ -78,6 +79,7 @@ mod peer;
 mod platform;
 mod probe;
 mod raft;
+mod repair;
 mod report;
 mod router;
 mod routing;
@@ -87,15 +89,20 @@ mod time;
 mod version;
 
 pub use admin::{
-    Admin, AdminError, ClusterStatus, GroupStatus, NodeStatus, NotReady, ReplicaHash, ReplicaLine, SurveyedNode,
+    Admin, AdminError, ClusterStatus, GroupStatus, Health, NodeScrub, NodeStatus, NotReady, RepairReport, ReplicaHash,
+    ReplicaLine, ReplicaProblem, SurveyedNode,
 };
-pub use backup::{BackupError, Manifest, Restored, Token as BackupToken, group_file, restore};
+pub use backup::{
+    BackupError, GroupFile, Manifest, Restored, Token as BackupToken, group_file, is_unfinished_part, restore,
+    verify_group,
+};
 pub use clock::SystemClock;
 pub use control::{BootstrapError, CommandError, DiskError, IdentityError, StorageKind, UpgradeError};
 pub use node::{CloseError, Node, NodeOptions, OpenError};
 pub use platform::{Connect, Connection, Network, PeerListener, Platform, StepJournal, Threads};
 pub use probe::{Done, Probe, Replay, SubscriptionWork};
 pub use raft::ReplicaView;
+pub use repair::RepairOptions;
 pub use report::{ReplicaReport, Report};
 pub use subscription::NextKey;
 pub use version::Versions;

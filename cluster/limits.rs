@@ -229,6 +229,9 @@ pub(crate) const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout for each step of a read: the read barrier, a free thread, the response of another node.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A follower that needs longer than this to reach a read index forwards reads until it has caught up.
+pub(crate) const MAX_READ_LAG: Duration = Duration::from_secs(1);
+
 /// Reads of one group that may wait for the next round of the read barrier.
 pub(crate) const MAX_WAITING_READS: usize = 65_536;
 

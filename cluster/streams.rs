@@ -7,15 +7,15 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_protocol::{
-    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, HeadError, ListError,
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError, ListError,
     ListPage, ListRequest, Read, ReadError, ReadResult, StreamMetadata, StreamName, Streams, TailWatch,
 };
 use weir_storage::{Op, Outcome};
 
 use crate::codec::{Malformed, read_from_pb, read_response_to_pb};
 use crate::fork::Forks;
-use crate::group::Group;
-use crate::peer::MemoryPermit;
+use crate::group::{Group, read_reply};
+use crate::peer::{MemoryPermit, Status};
 use crate::router::{NO_GROUP, Router, mixed_up};
 
 /// The streams of all groups.
@@ -38,13 +38,20 @@ impl ClusterStreams {
         &self,
         group: &Group,
         name: &StreamName,
-        read: Read,
+        mut read: Read,
         permit: &mut MemoryPermit,
     ) -> Result<ReadResult, ReadError> {
-        match group.read(name, read, permit).await {
-            // Only a local replica returns this. Other nodes resolve it themselves.
-            Err(ReadError::Elsewhere) => self.forks.read_inherited(group, name, read, permit).await,
-            response => response,
+        loop {
+            let result = match group.read(name, read, permit).await {
+                // Only a local replica returns this. Other nodes resolve it themselves.
+                Err(ReadError::Elsewhere) => self.forks.read_inherited(group, name, read, permit).await,
+                result => result,
+            };
+            if !matches!(result, Err(ReadError::Fault(Fault::Damaged { .. }))) || read.max_bytes <= 1 {
+                return result;
+            }
+            // No replica has all of the range, but one may have its beginning.
+            read.max_bytes = read.max_bytes.div_ceil(8);
         }
     }
 
@@ -54,10 +61,13 @@ impl ClusterStreams {
         group: &Group,
         body: Bytes,
         permit: &mut MemoryPermit,
-    ) -> Result<Bytes, Malformed> {
+    ) -> Result<(Status, Bytes), Malformed> {
         let (name, read) = read_from_pb(&pb::ReadRequest::decode(body)?)?;
-        let reply = read_response_to_pb(self.read_from(group, &name, read, permit).await);
-        Ok(reply.encode_to_vec().into())
+        let result = match group.read_local(&name, read, permit).await {
+            Err(ReadError::Elsewhere) => self.forks.read_inherited(group, &name, read, permit).await,
+            result => result,
+        };
+        Ok(read_reply(result, read_response_to_pb))
     }
 }
 

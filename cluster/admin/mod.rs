@@ -3,9 +3,11 @@
 //! | file | contents |
 //! |---|---|
 //! | `status` | the status of the cluster, its nodes and its groups |
+//! | `health` | unhealthy replicas, warnings, scrubs |
 //! | `readiness` | whether this node is ready |
 //! | `shutdown` | transferring leadership before this node ends |
 
+mod health;
 mod readiness;
 mod shutdown;
 mod status;
@@ -21,6 +23,7 @@ use tokio::sync::watch;
 use weir_meta::{GroupId, MetaCommand, MetaError, MetaOutcome, MetaState, NodeId, TOKENS_VERSION};
 use weir_subscription::{Code, Subscriptions};
 
+pub use health::{Health, NodeScrub, RepairReport, ReplicaProblem};
 pub use readiness::NotReady;
 pub use status::{ClusterStatus, GroupStatus, NodeStatus, ReplicaLine, SurveyedNode};
 
@@ -29,8 +32,10 @@ use crate::control::{
     CommandError, Commands, MetaGroupState, ReplicaManager, UpgradeError, Upgrader, transfer_leadership,
 };
 use crate::failure_detector::FailureDetector;
+use crate::group::Ailment;
 use crate::peer::Peers;
 use crate::raft::ReplicatedState;
+use crate::repair::Repairs;
 use crate::report::Report;
 use crate::subscription::{NextKey, Service};
 
@@ -43,6 +48,7 @@ pub struct Admin {
     peers: Arc<Peers>,
     upgrader: Arc<Upgrader>,
     subscriptions: Arc<Service>,
+    pub(crate) repairs: Arc<Repairs>,
     node: NodeId,
     /// Held while a state is hashed. One hash at a time is enough load.
     hashing: Arc<tokio::sync::Mutex<()>>,
@@ -62,7 +68,7 @@ pub enum AdminError {
     /// The replica that has to act does not respond.
     #[error("{0}")]
     Unavailable(String),
-    /// This node can never do it.
+    /// This node cannot do it, and a retry alone will not help.
     #[error("{0}")]
     Impossible(String),
 }
@@ -91,8 +97,9 @@ impl Admin {
         peers: Arc<Peers>,
         upgrader: Arc<Upgrader>,
         subscriptions: Arc<Service>,
-        node: NodeId,
+        repairs: Arc<Repairs>,
     ) -> Self {
+        let node = NodeId(manager.context().node);
         let failure_detector = FailureDetector {
             commands: Arc::downgrade(&commands),
             machine: Arc::downgrade(&machine),
@@ -108,6 +115,7 @@ impl Admin {
             peers,
             upgrader,
             subscriptions,
+            repairs,
             node,
             hashing: Arc::default(),
             asking: Arc::default(),
@@ -224,7 +232,11 @@ impl Admin {
         let failed =
             |error: String| AdminError::Unavailable(format!("the state of group {group} cannot be read: {error}"));
         let read = read.map_err(|error| failed(error.to_string()))?;
-        let state = read.map_err(|error| failed(error.to_string()))?;
+        let state = read.map_err(|error| {
+            self.check_intact(group)
+                .err()
+                .unwrap_or_else(|| failed(error.to_string()))
+        })?;
         Ok(ReplicaHash {
             group,
             node: self.node.0,
@@ -234,11 +246,23 @@ impl Admin {
         })
     }
 
+    /// Fails if this node's replica of `group` is known to be damaged.
+    fn check_intact(&self, group: u64) -> Result<(), AdminError> {
+        match self.manager.group(group).and_then(|group| group.ailment()) {
+            Some((_, Ailment::Damaged(damage))) => Err(AdminError::Impossible(format!(
+                "the replica of group {group} on node {} is damaged: {damage}. `weir cluster status` shows its repair",
+                self.node
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// All that `group` holds, with whatever was acknowledged before this call, as a backup has it.
     ///
     /// # Errors
     /// [`AdminError`], also when this node has no replica of the group.
     pub async fn backup(&self, group: u64) -> Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>, AdminError> {
+        self.check_intact(group)?;
         let known = self.manager.group(group).filter(|group| group.local().is_some());
         let unknown = || AdminError::Unknown(format!("there is no replica of group {group} on this node"));
         let exported = known.ok_or_else(unknown)?.export().await;
@@ -250,6 +274,11 @@ impl Admin {
         })?;
         let state = self.state();
         let cluster = state.cluster().map(|cluster| cluster.id.to_string());
-        Ok(backup::stream(&cluster.unwrap_or_default(), group, export))
+        Ok(backup::stream(
+            &cluster.unwrap_or_default(),
+            group,
+            export,
+            Arc::clone(&self.manager.context().disk),
+        ))
     }
 }

@@ -4,6 +4,7 @@ use thiserror::Error;
 use weir_meta::{MetaState, NodeState};
 
 use super::Admin;
+use crate::group::Ailment;
 
 /// Why a node is not ready.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -20,13 +21,19 @@ pub enum NotReady {
     /// The cluster has marked the node as removed or lost.
     #[error("the cluster has taken this node out; with an empty data directory it joins as a new one")]
     TakenOut,
+    /// A replica is closed until its store is rebuilt.
+    #[error("a replica here is being rebuilt; `weir cluster status` says why")]
+    Rebuilding,
+    /// A replica has fallen behind for lack of disk space.
+    #[error("a replica here is behind because the disk is full: delete streams, or enlarge the disk")]
+    DiskFull,
 }
 
 impl Admin {
     /// Whether this node hosts every replica that it should, and each has caught up with a leader since it was opened. This
     /// includes replicas that it is about to get for groups that lack one. A rolling restart must wait for this before it
-    /// stops the next node. Having caught up once is enough: a node that has lost its majority is no less ready than the
-    /// others.
+    /// stops the next node. A node whose replica falls far behind is not ready either, but one that has lost its
+    /// majority is no less ready than the others.
     ///
     /// # Errors
     /// The reason why the node is not ready.
@@ -45,7 +52,15 @@ impl Admin {
             return Err(NotReady::TakenOut);
         }
         for (id, replica) in own {
-            let local = self.manager.group(id.0).and_then(|group| group.local());
+            let group = self.manager.group(id.0).ok_or(NotReady::Replicas)?;
+            let local = group.local();
+            match group.ailment().map(|(_, ailment)| ailment) {
+                Some(Ailment::DiskFull) => return Err(NotReady::DiskFull),
+                Some(Ailment::Lagging) => return Err(NotReady::Behind),
+                Some(Ailment::Damaged(_)) if local.is_none() => return Err(NotReady::Rebuilding),
+                // A damaged replica that is open still votes, and serves what is intact. It may be the only one.
+                Some(Ailment::Damaged(_)) | None => {}
+            }
             match local.filter(|local| local.replica.id() == replica.id.0) {
                 None => return Err(NotReady::Replicas),
                 Some(local) if !local.is_caught_up() => {

@@ -39,8 +39,8 @@ pub struct ClusterStatus {
     pub wanted_replicas: usize,
     /// How many replicas each group should have once there are as many nodes.
     pub replication_factor: u32,
-    /// Whether all is as it should be: every group has a leader that may lead, all its replicas answer, and nothing is left to
-    /// move or to elect into the meta group.
+    /// Whether all is as it should be: every group has a leader that may lead, all its replicas respond and are healthy,
+    /// and nothing is left to move or to elect into the meta group.
     pub settled: bool,
     /// The nodes.
     pub nodes: Vec<NodeStatus>,
@@ -159,7 +159,8 @@ impl Admin {
                 .filter(|group| group.leader.is_none())
                 .map(|group| group.id)
                 .collect(),
-            settled: is_planned(&state)
+            settled: is_planned(&self.repairs.without_dead_nodes(&state))
+                && self.health().problems.is_empty()
                 && meta_leader.is_some()
                 && groups.iter().all(|group| group.leader.is_some())
                 && silent_nodes.is_empty()

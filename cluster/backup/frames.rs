@@ -10,7 +10,7 @@ use std::io::{self, Read};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-const HEAD_BYTES: usize = 8;
+pub(super) const HEAD_BYTES: usize = 8;
 
 /// A frame, with all that belongs to it.
 pub(super) fn frame(body: &[u8]) -> Bytes {

@@ -1,7 +1,7 @@
 //! What a backup has, in the file that is written last.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader};
+use std::io::{self, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -9,11 +9,12 @@ use serde_json::value::RawValue;
 use weir_journal::RealDisk;
 use weir_meta::{MetaCommand, MetaState, TokenInfo};
 
-use super::frames::{Broken, Frames};
-use super::{BackupError, FORMAT};
+use super::frames::{Broken, Frames, HEAD_BYTES};
+use super::{BackupError, FORMAT, verify_group};
 use crate::control::write_atomically;
 
 const FILE: &str = "backup.json";
+const TITLE: &str = "weir backup: group";
 
 /// What a backup has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,9 +84,22 @@ pub fn group_file(backup: &Path, group: u64) -> PathBuf {
     backup.join(format!("group-{group}"))
 }
 
+/// Whether this is a file that a backup writes before its manifest. A user's file of the same name is not.
+#[must_use]
+pub fn is_unfinished_part(path: &Path) -> bool {
+    let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    let has_title = || {
+        let mut start = Vec::new();
+        let read =
+            File::open(path).and_then(|file| file.take((HEAD_BYTES + TITLE.len()) as u64).read_to_end(&mut start));
+        read.is_ok() && (start.is_empty() || start.ends_with(TITLE.as_bytes()))
+    };
+    name.strip_suffix(".new") == Some(FILE) || (name.starts_with("group-") && has_title())
+}
+
 /// What a group's file begins with: a file of another group or cluster is not taken for this one.
 pub(super) fn title(cluster: &str, group: u64) -> String {
-    format!("weir backup: group {group} of cluster {cluster}")
+    format!("{TITLE} {group} of cluster {cluster}")
 }
 
 /// What every version of the file says.
@@ -115,14 +129,7 @@ impl Manifest {
         groups: u64,
         tokens: Vec<Token>,
     ) -> Result<Self, BackupError> {
-        let check = |group| {
-            let mut file = GroupReader::open(backup, cluster, group)?;
-            while file.next()?.is_some() {}
-            fs::File::open(&file.path)
-                .and_then(|file| file.sync_all())
-                .map_err(|source| failed(&file.path, source))?;
-            Ok(file.extent())
-        };
+        let check = |group| verify_group(backup, cluster, group, |_| {});
         let manifest = Self {
             cluster: cluster.to_owned(),
             begun_at,
@@ -130,10 +137,23 @@ impl Manifest {
             groups: (1..=groups).map(check).collect::<Result<_, _>>()?,
             tokens,
         };
-        let path = backup.join(FILE);
-        let text = manifest.text().map_err(|error| failed(&path, error.into()))?;
-        write_atomically(&RealDisk, backup, FILE, &text).map_err(|source| failed(&path, source))?;
+        manifest.write(backup)?;
         Ok(manifest)
+    }
+
+    /// Completes a backup whose group files are verified.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub fn write(&self, backup: &Path) -> Result<(), BackupError> {
+        for path in (1..=self.groups.len() as u64).map(|group| group_file(backup, group)) {
+            File::open(&path)
+                .and_then(|file| file.sync_all())
+                .map_err(|source| failed(&path, source))?;
+        }
+        let path = backup.join(FILE);
+        let text = self.text().map_err(|error| failed(&path, error.into()))?;
+        write_atomically(&RealDisk, backup, FILE, &text).map_err(|source| failed(&path, source))
     }
 
     fn text(&self) -> Result<Vec<u8>, serde_json::Error> {
@@ -147,7 +167,10 @@ impl Manifest {
     }
 
     /// What `backup` has.
-    pub(super) fn read(backup: &Path) -> Result<Self, BackupError> {
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub fn read(backup: &Path) -> Result<Self, BackupError> {
         let path = backup.join(FILE);
         let text = match fs::read(&path) {
             Ok(text) => text,

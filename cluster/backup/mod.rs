@@ -5,6 +5,7 @@
 //! | `frames` | a file with checksums, written and read piece by piece |
 //! | `manifest` | the file that is written last: without it a backup is not whole |
 //! | `stream` | what a group holds, as a node sends it |
+//! | `verify` | verifying a backup without restoring it |
 //! | `restore` | the data directory of a new cluster's first node |
 //! | `forks` | forks that a backup has without their source |
 //! | `subscriptions` | subscriptions that know their streams from another moment |
@@ -24,16 +25,18 @@ mod manifest;
 mod restore;
 mod stream;
 mod subscriptions;
+mod verify;
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 use weir_storage::StorageError;
 
-pub use manifest::{Manifest, Token, group_file};
+pub use manifest::{GroupFile, Manifest, Token, group_file, is_unfinished_part};
 pub use restore::{Restored, restore};
 pub(crate) use stream::stream;
+pub use verify::verify_group;
 
 /// The layout of a backup.
 const FORMAT: u32 = 1;
@@ -79,4 +82,22 @@ pub enum BackupError {
         /// Why.
         source: StorageError,
     },
+}
+
+impl BackupError {
+    /// An error while importing `file` into `store`. It names the one that is at fault.
+    fn of_import(source: StorageError, file: &Path, store: &Path) -> Self {
+        let path = file.to_owned();
+        match (source.damage(), source) {
+            (Some(what), _) => Self::Damaged { path, what },
+            (None, newer @ StorageError::Newer(_)) => Self::Newer {
+                path,
+                what: newer.to_string(),
+            },
+            (None, source) => Self::Store {
+                path: store.to_owned(),
+                source,
+            },
+        }
+    }
 }

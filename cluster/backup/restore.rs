@@ -163,13 +163,7 @@ impl Store {
             waits_for_space: false,
         };
         let from = file.path.clone();
-        let failed = |source| match source {
-            StorageError::Newer(_) => BackupError::Newer {
-                path: from.clone(),
-                what: source.to_string(),
-            },
-            source => store_error(&path, source),
-        };
+        let failed = |source| BackupError::of_import(source, &from, &path);
         let mut import = RedbStorage::import(&options).map_err(failed)?;
         while let Some(piece) = file.next()? {
             import.put(piece).map_err(failed)?;

@@ -48,6 +48,12 @@ pub enum BootstrapError {
     /// The list of nodes does not contain this node.
     #[error("the list of nodes does not have this node's own address {0}")]
     NotListed(String),
+    /// A backup was restored on several nodes of one list.
+    #[error(
+        "this data directory was restored from a backup, but a node before this one in `nodes` belongs to another cluster. Each \
+         restore makes a cluster of its own: restore on one node only, and start the others with empty data directories"
+    )]
+    RestoredSeparately,
 }
 
 /// Bootstraps a cluster or joins one. Retries until that succeeds.
@@ -97,6 +103,26 @@ pub(crate) async fn bootstrap(introduced: &Introduced, peers: &Arc<Peers>) -> Re
         }
         if reminder.is_due() {
             tracing::warn!(asked = ?reasons, "the cluster is not formed yet; this node goes on trying");
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Checks, before a restored node first serves, that the nodes before it in the list belong to no cluster. Of several nodes that
+/// were restored separately, only the first one passes.
+pub(crate) async fn check_restored(introduced: &Introduced, peers: &Arc<Peers>) -> Result<(), BootstrapError> {
+    let own = introduced.node.addresses.peer.as_str();
+    let position = introduced.listed.iter().position(|address| address == own);
+    let earlier = &introduced.listed[..position.unwrap_or(0)];
+    let mut reminder = Reminder::new();
+    loop {
+        match look_around(earlier, &introduced.node, peers).await {
+            Around::AllNew(..) => return Ok(()),
+            Around::Cluster => return Err(BootstrapError::RestoredSeparately),
+            Around::Missing(reasons) if reminder.is_due() => {
+                tracing::warn!(asked = ?reasons, "this restored node waits for the nodes before it in the list");
+            }
+            Around::Missing(_) => {}
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }

@@ -81,10 +81,13 @@ pub(crate) async fn run(
             continue;
         }
         let latest = survey.latest();
-        let is_better_off = |node: u64| latest.get(&node).is_some_and(|response| response.trouble.is_empty());
         let local = manager.groups().into_iter().filter_map(|group| group.local());
         let replicas = local.map(|local| Arc::clone(&local.replica)).chain([Arc::clone(&meta)]);
         for replica in replicas.filter(|replica| replica.is_leader()) {
+            let is_better_off = |node: u64| {
+                let response = latest.get(&node);
+                response.is_some_and(|response| response.trouble.is_empty() && response.is_healthy_in(replica.group()))
+            };
             if let Some(target) = target(&replica, &is_better_off)
                 && let Err(error) = replica.transfer_leadership(target).await
             {

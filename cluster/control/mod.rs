@@ -44,7 +44,7 @@ mod survey;
 mod upgrade;
 
 pub use bootstrap::BootstrapError;
-pub(crate) use bootstrap::{Introduced, bootstrap};
+pub(crate) use bootstrap::{Introduced, bootstrap, check_restored};
 pub use commands::CommandError;
 pub(crate) use commands::Commands;
 pub(crate) use discovery::Discovery;

@@ -7,17 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use weir_meta::plan::{leader_balance, meta_voters, next_moves, rebalance_moves};
+use weir_meta::plan::{feasible_moves, leader_balance, meta_voters, rebalance_moves};
 use weir_meta::{GroupId, MetaCommand, MetaState, NodeId, NodeState, ReplicaId};
 
 use super::commands::Commands;
 use super::fitness::Fitness;
 use super::group_calls::transfer_leadership;
 use super::meta_group_state::MetaGroupState;
-use super::survey::{Survey, Surveyed, in_use};
+use super::survey::{Survey, in_use};
 use crate::limits::CAUGHT_UP_ENTRIES;
 use crate::peer::Peers;
 use crate::raft::{ExpectedMembership, ReplicaStatus};
+use crate::repair::Repairs;
 
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
 
@@ -40,6 +41,7 @@ pub(crate) struct Reconciler {
     pub(crate) peers: Arc<Peers>,
     pub(crate) survey: Arc<Survey>,
     pub(crate) fitness: Arc<Fitness>,
+    pub(crate) repairs: Arc<Repairs>,
 }
 
 /// Runs rounds forever. On nodes that do not lead the meta group, they do nothing.
@@ -63,10 +65,11 @@ pub(crate) async fn run(reconciler: Reconciler) {
         if state.cluster().is_none() {
             continue;
         }
-        let leaders = reconciler.groups(&state, is_balanced).await;
-        reconciler.plan(&state, is_balanced.then_some(&leaders)).await;
+        let living = reconciler.repairs.without_dead_nodes(&state);
+        let leaders = reconciler.groups(&living, is_balanced).await;
+        reconciler.plan(&living, is_balanced.then_some(&leaders)).await;
         // The groups must not wait for a slow change of the meta group's members. The next round tries again.
-        let members = reconciler.meta_members(&state);
+        let members = reconciler.meta_members(&state, &living);
         if tokio::time::timeout(MEMBERS_TIMEOUT, members).await.is_err() {
             tracing::warn!("a change of the meta group's members takes long");
         }
@@ -94,8 +97,8 @@ impl Reconciler {
         matches!(tokio::time::timeout(CONFIRM_TIMEOUT, confirmed).await, Ok(Some(())))
     }
 
-    /// Makes every node in use a member of the meta group, and some of them voters.
-    async fn meta_members(&self, state: &MetaState) {
+    /// Makes every node in use a member of the meta group, and some of those in `living` voters.
+    async fn meta_members(&self, state: &MetaState, living: &MetaState) {
         let replica = self.commands.replica();
         let status = replica.status();
         // All decisions here are based on this membership. A leader that was replaced meanwhile must not undo later
@@ -120,7 +123,7 @@ impl Reconciler {
         }
         let voters = all_voters(&status);
         let current: BTreeSet<ReplicaId> = voters.iter().copied().map(ReplicaId).collect();
-        let wanted: BTreeSet<u64> = meta_voters(state, &current).into_iter().map(|id| id.0).collect();
+        let wanted: BTreeSet<u64> = meta_voters(living, &current).into_iter().map(|id| id.0).collect();
         let ready = wanted
             .iter()
             .all(|id| voters.contains(id) || is_caught_up(&status, *id));
@@ -167,9 +170,14 @@ impl Reconciler {
     /// Starts moves. If there are none, and `leaders` has the leaders of all groups, also balances the leaders over the
     /// nodes.
     async fn plan(&self, state: &MetaState, leaders: Option<&BTreeMap<GroupId, NodeId>>) {
-        let mut commands = next_moves(state, MAX_MOVES);
+        let mut commands = feasible_moves(state, MAX_MOVES);
         if commands.is_empty() && state.moves() == 0 {
             commands = rebalance_moves(state, MAX_MOVES);
+            // A dead node is the emptiest one, and this node may not have watched it for long enough to know.
+            let reach = self.peers.reachability();
+            commands.retain(
+                |command| !matches!(command, MetaCommand::StartMove { to: Some(to), .. } if reach.is_silent(to.0)),
+            );
         }
         for command in &commands {
             if let Err(error) = self.commands.run(command).await {
@@ -183,12 +191,18 @@ impl Reconciler {
             }
             // A node may have ended or started since the last survey. Groups that go to it then take no writes for seconds.
             let responses = self.survey.round(in_use(state)).await;
-            let is_fit = |node: NodeId| match node.0 == self.survey.node() {
-                true => self.fitness.is_fit_to_lead(),
-                false => responses.get(&node.0).is_some_and(Surveyed::is_fit_to_lead),
+            let is_fit = |node: NodeId, group: u64| {
+                if node.0 == self.survey.node() {
+                    self.fitness.is_fit_to_lead()
+                        && self.repairs.problems().iter().all(|problem| problem.group != group)
+                } else {
+                    responses
+                        .get(&node.0)
+                        .is_some_and(|node| node.is_fit_to_lead() && node.is_healthy_in(group))
+                }
             };
             for (group, from, to) in wanted {
-                if !is_fit(to) {
+                if !is_fit(to, group.0) {
                     continue;
                 }
                 let Some(info) = state.group(group) else { continue };

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -14,13 +14,13 @@ use tokio::sync::oneshot;
 use weir_journal::{Disk, ReplicaKey, SubmitError};
 use weir_meta::{GroupId, MetaState, NodeId};
 use weir_storage::{
-    FileOptions, FileStorage, MemoryStorage, RedbOptions, RedbStorage, Storage, StorageError, StoreFiles,
+    Damage, FileOptions, FileStorage, MemoryStorage, RedbOptions, RedbStorage, Storage, StorageError, StoreFiles,
 };
 
 use super::first_election::first_election;
 use crate::blocking::{has_threads, on_its_own_thread};
 use crate::damaged_files::ADVICE;
-use crate::group::{Group, LocalReplica, NodeContext, StoreKind, StreamsState};
+use crate::group::{Ailment, Group, LocalReplica, NodeContext, Offline, StoreKind, StreamsState};
 use crate::raft::{OpenReplicaError, RaftSettings, Replica, ReplicaOptions, become_only_member};
 use crate::routing::RoutingTable;
 use crate::version::Versions;
@@ -78,6 +78,20 @@ pub(crate) enum HostError {
     State { path: PathBuf, source: std::io::Error },
     #[error(transparent)]
     Replica(#[from] OpenReplicaError),
+}
+
+impl HostError {
+    /// What is damaged, if a copy of another replica's store would help.
+    fn damage(&self) -> Option<String> {
+        match self {
+            Self::Store { source, .. } => source.damage(),
+            Self::State { source, .. } => source.get_ref()?.downcast_ref::<StorageError>()?.damage(),
+            Self::Replica(error) => error
+                .is_state_lost
+                .then(|| "the file is missing, or older than the log".to_owned()),
+            Self::Directory { .. } => None,
+        }
+    }
 }
 
 fn advice(error: &StorageError) -> String {
@@ -186,8 +200,13 @@ impl ReplicaManager {
             if let Some(gone) = local.filter(|id| own.is_none_or(|own| own.id.0 != *id)) {
                 self.remove_replica(&group, gone).await;
             }
-            if let Some(own) = own.filter(|_| group.local().is_none()) {
-                self.host(&group, own.id.0, state).await?;
+            group.set_offline(
+                group
+                    .offline()
+                    .filter(|offline| own.is_some_and(|own| own.id.0 == offline.replica)),
+            );
+            if let Some(own) = own.filter(|_| group.local().is_none() && group.offline().is_none()) {
+                self.host_or_await_rebuild(&group, own.id.0, state).await?;
             }
         }
         self.sweep(state).await;
@@ -216,8 +235,41 @@ impl ReplicaManager {
         Arc::clone(group)
     }
 
-    fn replica_dir(&self, group: u64, replica: u64) -> PathBuf {
+    pub(crate) fn replica_dir(&self, group: u64, replica: u64) -> PathBuf {
         replica_dir(&self.options.dir, group, replica)
+    }
+
+    pub(crate) fn options(&self) -> &StoreOptions {
+        &self.options
+    }
+
+    /// Keeps replicas from being opened or removed until the result is dropped. `None` during shutdown.
+    pub(crate) async fn lock(&self) -> Option<tokio::sync::MutexGuard<'_, bool>> {
+        Some(self.is_ended.lock().await).filter(|is_ended| !**is_ended)
+    }
+
+    /// Opens a replica. If its store is damaged, the replica stays offline, and the node serves its other groups. Needs
+    /// [`Self::lock`].
+    pub(crate) async fn host_or_await_rebuild(
+        &self,
+        group: &Arc<Group>,
+        replica: u64,
+        state: &MetaState,
+    ) -> Result<(), HostError> {
+        let offline = match self.host(group, replica, state).await {
+            Ok(()) => None,
+            Err(error) => {
+                let cause = error.damage().filter(|_| group.can_be_rebuilt()).ok_or(error)?;
+                let (ailment, machine) = (Ailment::Damaged(Damage::new(cause)), Weak::new());
+                Some(Offline {
+                    replica,
+                    ailment,
+                    machine,
+                })
+            }
+        };
+        group.set_offline(offline);
+        Ok(())
     }
 
     async fn host(&self, group: &Arc<Group>, replica: u64, state: &MetaState) -> Result<(), HostError> {
@@ -257,7 +309,15 @@ impl ReplicaManager {
         });
         // It applies what the log has beyond the store.
         let opened = AssertUnwindSafe(opened).catch_unwind().await;
-        let replica = opened.map_err(|_| torn(&dir))??;
+        let replica = opened
+            .map_err(|_| torn(&dir))?
+            .map_err(|error| match machine.store().damage() {
+                Some(damage) => HostError::Store {
+                    path: dir,
+                    source: StorageError::Damaged(damage.to_string()),
+                },
+                None => error.into(),
+            })?;
         tracing::info!(group = group.id(), replica = replica.id(), "hosting a replica");
         group.set_local(Some(Arc::new(LocalReplica::new(Arc::clone(&replica), machine))));
         if let Some(initial_members) = initial_members {

@@ -21,6 +21,7 @@ use crate::group::GroupRequest;
 use crate::limits::READ_TIMEOUT;
 use crate::peer::{ClusterName, Dispatch, Incoming, MemoryPermit, Method, Reply, Status, TrafficClass};
 use crate::raft::{Appends, ExpectedMembership, Replica, WriteError};
+use crate::repair::Repairs;
 use crate::streams::ClusterStreams;
 use crate::time::ClusterTime;
 use crate::version::Compatibility;
@@ -81,6 +82,7 @@ pub(crate) struct MemberParts {
     pub(crate) commands: Arc<Commands>,
     pub(crate) machine: Arc<MetaGroupState>,
     pub(crate) manager: Arc<ReplicaManager>,
+    pub(crate) repairs: Arc<Repairs>,
     pub(crate) streams: Arc<ClusterStreams>,
 }
 
@@ -115,7 +117,16 @@ impl Incoming for Stream {
         }
         if method == Method::Append {
             match self.dispatcher.replica(&frame) {
-                Some(replica) => self.appends.take(&replica, frame, reply),
+                Some(replica) => {
+                    let group = self
+                        .dispatcher
+                        .member
+                        .get()
+                        .and_then(|parts| parts.manager.group(frame.group));
+                    self.appends.take(&replica, frame, reply, |request| {
+                        group.is_none_or(|group| group.admits_entries(request))
+                    });
+                }
                 None => drop(tokio::spawn(reply.send(Status::WrongReplica, Bytes::new()))),
             }
             return;
@@ -181,6 +192,13 @@ impl Dispatcher {
                 Some(parts) => parts.commands.serve(frame.body).await,
                 None => (Status::Unavailable, NOTHING),
             },
+            Method::Scrub => match (self.member.get(), pb::ScrubRequest::decode(frame.body)) {
+                (Some(parts), Ok(request)) => (Status::Done, parts.repairs.scrub(request).encode_to_vec().into()),
+                (None, _) => (Status::Unavailable, NOTHING),
+                (_, Err(_)) => (Status::Malformed, NOTHING),
+            },
+            Method::Copy => self.group_request(method, frame, permit).await,
+            Method::Snapshot if frame.group != 0 => self.group_request(method, frame, permit).await,
             Method::Vote | Method::PreVote | Method::TransferLeader | Method::Snapshot => match self.replica(&frame) {
                 Some(replica) => replica.handle(method, frame.body).await,
                 None => (Status::WrongReplica, NOTHING),
@@ -251,7 +269,7 @@ impl Dispatcher {
         }
         if let (Method::Read, Some(parts)) = (method, self.member.get()) {
             return match parts.streams.serve_read(&group, frame.body, permit).await {
-                Ok(body) => (Status::Done, body),
+                Ok(response) => response,
                 Err(Malformed) => (Status::Malformed, NOTHING),
             };
         }
@@ -289,6 +307,9 @@ impl Dispatcher {
             node: self.node.load(Ordering::Relaxed),
             process: self.process.id,
             running_ms: self.process.running_ms(),
+            problems: asker
+                .and(self.member.get())
+                .map_or_else(Vec::new, |parts| parts.repairs.problems()),
             removed: asker.is_some_and(|asker| asker.state == NodeState::Removed),
             asker_address: asker.map_or_else(String::new, |asker| asker.addresses.peer.to_string()),
         }

@@ -32,6 +32,8 @@ pub(crate) struct Surveyed {
     agreed_ahead_ms: Option<i64>,
     /// Why it should not lead groups. Empty if it may.
     pub(crate) trouble: String,
+    /// Its replicas that are not healthy.
+    pub(crate) problems: Vec<pb::ReplicaProblem>,
     /// Whether its replicas have not caught up since it was started.
     is_starting: bool,
     /// Its steady clock, if that is set.
@@ -56,6 +58,7 @@ impl Surveyed {
             ahead_ms: ahead(hello.wall),
             agreed_ahead_ms: ahead(hello.agreed_wall),
             trouble: hello.trouble,
+            problems: hello.problems,
             is_starting: hello.starting,
             steady: (hello.steady != 0).then(|| Timestamp::from_millis(hello.steady)),
         }
@@ -66,6 +69,11 @@ impl Surveyed {
             own_ms: self.ahead_ms?,
             agreed_ms: self.agreed_ahead_ms,
         })
+    }
+
+    /// Whether its replica of `group`, if it has one, is healthy.
+    pub(crate) fn is_healthy_in(&self, group: u64) -> bool {
+        self.problems.iter().all(|problem| problem.group != group)
     }
 
     /// Whether groups may be handed over to it now.

@@ -3,16 +3,16 @@
 use bytes::Bytes;
 use prost::Message as _;
 use weir_proto::entry as pb;
-use weir_protocol::{Fault, Offset, Read, ReadError, StreamName};
+use weir_protocol::{Consistency, Fault, Offset, Read, ReadError, StreamName};
 use weir_storage::{Fetched, Inherited, Moment, Reference, ReferenceCursor, ReferencePage, RemoteRange};
 
+use super::failover::{NOT_SERVING, read_reply};
 use super::remote::NOBODY;
 use super::{Group, renew};
 use crate::codec::{Malformed, fetch_from_pb, fetch_to_pb, fetched_from_pb, fetched_to_pb};
 use crate::limits::READ_TIMEOUT;
 use crate::peer::{MemoryPermit, Method, Status};
 
-const NOT_HERE: Fault = Fault::Unavailable("this node has no replica of the stream any more");
 const MISSING: &str = "the source of a fork is missing";
 
 impl Group {
@@ -32,7 +32,7 @@ impl Group {
     /// Looks up a fork whose data begins in another group. Returns where that data is, and the fork's metadata. Renews
     /// the fork's TTL if `read` does.
     pub(crate) async fn inherited(&self, name: &StreamName, read: Read) -> Result<Inherited, ReadError> {
-        let local = self.local().ok_or(NOT_HERE)?;
+        let local = self.local().ok_or(NOT_SERVING)?;
         let now = self.now();
         let wanted = name.clone();
         let inherited = self.with_storage(&local, move |storage| storage.inherited(&wanted, now));
@@ -50,11 +50,23 @@ impl Group {
         max_bytes: u64,
         permit: &mut MemoryPermit,
     ) -> Result<Fetched, ReadError> {
-        if self.serving().is_none() {
+        let result = self.fetch_local(place, from, max_bytes, permit).await;
+        let remote = |_| async {
             let request = fetch_to_pb(place, from, max_bytes);
             let reply: pb::FetchReply = self.ask(Method::Fetch, &request, READ_TIMEOUT).await?;
-            return fetched_from_pb(reply).map_err(|_| NOBODY)?;
-        }
+            fetched_from_pb(reply).map_err(|_| NOBODY)?
+        };
+        self.with_failover(result, Consistency::Eventual, remote).await
+    }
+
+    async fn fetch_local(
+        &self,
+        place: &RemoteRange,
+        from: Offset,
+        max_bytes: u64,
+        permit: &mut MemoryPermit,
+    ) -> Result<Fetched, ReadError> {
+        self.serving().ok_or(NOT_SERVING)?;
         permit.acquire(max_bytes).await?;
         let fetched = self.fetch_here(place, from, max_bytes).await?;
         if fetched != Fetched::Behind {
@@ -70,7 +82,7 @@ impl Group {
     }
 
     async fn fetch_here(&self, place: &RemoteRange, from: Offset, max_bytes: u64) -> Result<Fetched, ReadError> {
-        let local = self.local().ok_or(NOT_HERE)?;
+        let local = self.local().ok_or(NOT_SERVING)?;
         let place = place.clone();
         self.with_storage(&local, move |storage| storage.fetch(&place, from, max_bytes))
             .await?
@@ -82,13 +94,15 @@ impl Group {
         permit: &mut MemoryPermit,
     ) -> Result<(Status, Bytes), Malformed> {
         let (place, from, max_bytes) = fetch_from_pb(&pb::FetchRequest::decode(body)?)?;
-        let reply = fetched_to_pb(self.fetch(&place, from, max_bytes, permit).await);
-        Ok((Status::Done, reply.encode_to_vec().into()))
+        Ok(read_reply(
+            self.fetch_local(&place, from, max_bytes, permit).await,
+            fetched_to_pb,
+        ))
     }
 
     /// Pending releases in the local replica's outbox.
     pub(crate) async fn outbox(&self, limit: usize) -> Result<Vec<Reference>, Fault> {
-        let local = self.local().ok_or(NOT_HERE)?;
+        let local = self.local().ok_or(NOT_SERVING)?;
         Ok(self
             .with_storage(&local, move |storage| storage.outbox(limit))
             .await??)
@@ -100,7 +114,7 @@ impl Group {
         after: Option<ReferenceCursor>,
         limit: usize,
     ) -> Result<ReferencePage, Fault> {
-        let local = self.local().ok_or(NOT_HERE)?;
+        let local = self.local().ok_or(NOT_SERVING)?;
         Ok(self
             .with_storage(&local, move |storage| storage.references(after.as_ref(), limit))
             .await??)

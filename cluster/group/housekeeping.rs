@@ -1,5 +1,6 @@
 //! Background work of a group: checkpoints, expiry, and store maintenance.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use weir_protocol::Timestamp;
@@ -23,6 +24,7 @@ pub(super) async fn make_checkpoints(group: Weak<Group>) {
         let Some(local) = group.local() else {
             continue;
         };
+        local.copies.end_idle();
         // When the disk runs out of space, write the stores out while that is still possible.
         let has_space = group.has_space();
         let is_due = round.is_multiple_of(CHECKPOINT_EVERY) || !has_space;
@@ -84,10 +86,11 @@ pub(super) async fn maintain_store(group: Weak<Group>) {
 }
 
 impl Group {
-    /// Stops the node because a store failed. Returns `false`, and does nothing, if the replica was removed meanwhile:
-    /// then it has stopped, not failed.
+    /// Stops the node because a store failed. Returns `false`, and leaves the node running, if the replica was
+    /// removed meanwhile or will be rebuilt.
     fn fail(&self, local: &Arc<LocalReplica>, what: &str, error: &str) -> bool {
-        let is_failure = self.is_current(local);
+        local.has_failed.store(true, Ordering::Relaxed);
+        let is_failure = self.is_current(local) && !self.survives_failure(local);
         if is_failure {
             tracing::error!(group = self.id, error, "{what}");
             self.context.failed.send_replace(Some(error.to_owned()));
@@ -171,8 +174,8 @@ async fn give_back(group: &Group, local: &Arc<LocalReplica>) -> Result<(), Stora
     if disk.has_room() || !group.is_current(local) {
         return Ok(());
     }
-    let storage = local.machine.store();
-    let given = blocking(move || storage.shrink()).await;
+    let machine = Arc::clone(&local.machine);
+    let given = blocking(move || machine.replace_file(|store| store.shrink())).await;
     given
         .map_err(|error| StorageError::Failed(error.to_string()))?
         .map(drop)

@@ -9,6 +9,9 @@
 //! | `renew` | TTL renewals caused by reads |
 //! | `watch` | waking subscribers when a stream changes |
 //! | `remote` | reads and watches of a group without a local replica |
+//! | `failover` | which replica serves a read |
+//! | `lag`, `health` | a follower that is behind or out of space; what is wrong with the local replica |
+//! | `copy` | copies of the store for replicas that are being repaired |
 //! | `serve` | requests from other nodes |
 //! | `subscription` | commands and reads of subscriptions |
 //! | `fork` | forks across groups: inherited data, references, releases |
@@ -19,10 +22,14 @@
 
 mod attempt;
 mod batch;
+mod copy;
 mod dedup_table;
+mod failover;
 mod fast_path;
 mod fork;
+mod health;
 mod housekeeping;
+mod lag;
 mod leader_hint;
 mod propose;
 mod read;
@@ -49,6 +56,9 @@ use weir_proto::entry as pb;
 use weir_protocol::{StreamName, TailWatch};
 use weir_storage::Moment;
 
+use self::copy::CopySessions;
+use self::failover::ForwardedReads;
+use self::lag::Lag;
 use self::propose::Proposer;
 use self::read_barrier::ReadBarrier;
 use self::renew::Renewals;
@@ -60,7 +70,11 @@ use crate::routing::Routing;
 use crate::time::ClusterTime;
 use crate::version::Compatibility;
 
+pub(crate) use copy::MAX_COPIED_ROWS_BYTES;
+pub(crate) use failover::read_reply;
+pub(crate) use health::{Ailment, Offline};
 pub(crate) use serve::GroupRequest;
+pub(crate) use staging::rebuild_file;
 pub(crate) use streams_state::{StoreKind, StreamsState};
 pub(crate) use subscription::{Conditions, Work};
 pub(crate) use watch::Watchers;
@@ -97,6 +111,9 @@ pub(crate) struct Group {
     this: Weak<Self>,
     context: Arc<NodeContext>,
     local: RwLock<Option<Arc<LocalReplica>>>,
+    /// Set instead of `local` while the replica waits for a rebuild.
+    offline: Mutex<Option<Offline>>,
+    forwarded: ForwardedReads,
     /// Last known leader, from another node's redirect hint. Used when no local replica knows the leader.
     hint: RwLock<LeaderHint>,
     proposer: Proposer,
@@ -122,6 +139,10 @@ pub(crate) struct LocalReplica {
     caught_up: AtomicBool,
     /// Signalled after each checkpoint.
     checkpointed: Arc<Notify>,
+    lag: Lag,
+    /// Whether a checkpoint or maintenance has failed.
+    has_failed: AtomicBool,
+    copies: CopySessions,
 }
 
 impl LocalReplica {
@@ -131,6 +152,9 @@ impl LocalReplica {
             machine,
             caught_up: AtomicBool::new(false),
             checkpointed: Arc::default(),
+            lag: Lag::default(),
+            has_failed: AtomicBool::new(false),
+            copies: CopySessions::default(),
         }
     }
 
@@ -152,16 +176,24 @@ impl LocalReplica {
         batch.settled = (has_two_clocks && now.settled < now.wall).then_some(now.settled.as_millis());
     }
 
+    /// The disk does not get back the space of deleted streams, but the store can reuse it.
+    fn can_reuse_space(&self) -> bool {
+        self.machine.store().reusable_bytes() >= MIN_REUSABLE_BYTES
+    }
+
     /// Whether the replica has caught up since it was opened. See the field.
     pub(crate) fn is_caught_up(&self) -> bool {
         self.caught_up.load(Ordering::Relaxed)
     }
 }
 
-/// Makes a new local replica catch up once, even without reads. The node is ready only after that.
+/// Runs the read barrier until a new or lagging local replica has caught up, even without reads.
 async fn catch_up(group: Weak<Group>) {
     while let Some(group) = group.upgrade() {
-        if group.local().is_none_or(|local| local.is_caught_up()) {
+        if group
+            .local()
+            .is_none_or(|local| local.is_caught_up() && local.lag.duration().is_none())
+        {
             return;
         }
         if group.barrier().await.is_err() {
@@ -181,6 +213,8 @@ impl Group {
             this: this.clone(),
             context,
             local: RwLock::default(),
+            offline: Mutex::default(),
+            forwarded: ForwardedReads::default(),
             hint: RwLock::default(),
             proposer,
             barrier,
@@ -214,9 +248,15 @@ impl Group {
         self.local.read().clone()
     }
 
-    /// The local replica, if it can serve requests. A replica that was just added has almost no data, and may need
-    /// minutes to get the rest.
+    /// The local replica, if it can serve reads without a long wait.
     pub(crate) fn serving(&self) -> Option<Arc<LocalReplica>> {
+        self.voting()
+            .filter(|local| local.lag.duration().is_none() || local.replica.is_leader())
+    }
+
+    /// The local replica, if it is a voter. A replica that was just added has almost no data, and may need minutes to get
+    /// the rest.
+    fn voting(&self) -> Option<Arc<LocalReplica>> {
         self.local().filter(|local| local.replica.is_voter())
     }
 
@@ -225,7 +265,7 @@ impl Group {
     pub(crate) fn failure(&self) -> Option<String> {
         let local = self.local()?;
         let failure = local.replica.failure()?;
-        self.is_current(&local).then_some(failure)
+        (self.is_current(&local) && !self.survives_failure(&local)).then_some(failure)
     }
 
     /// Whether `local` is still the local replica. A replica is removed from here before it is closed and its files are
@@ -268,8 +308,7 @@ impl Group {
     pub(crate) fn has_space(&self) -> bool {
         let local = self.local();
         let is_short = local.as_ref().is_some_and(|local| local.machine.is_short());
-        // The disk does not get back the space of deleted streams, but the store can reuse it.
-        let can_reuse = || local.is_some_and(|local| local.machine.store().reusable_bytes() >= MIN_REUSABLE_BYTES);
+        let can_reuse = || local.is_some_and(|local| local.can_reuse_space());
         !is_short && self.context.journal.space() == SpaceStatus::Ok && (self.context.disk.has_room() || can_reuse())
     }
 
@@ -284,7 +323,7 @@ impl Group {
     /// Ignores a replica without a vote. It may have been removed from the group, and then never learns of a new
     /// leader.
     fn leader(&self) -> Option<(u64, u64)> {
-        let own = self.serving().and_then(|local| local.replica.leader().leader);
+        let own = self.voting().and_then(|local| local.replica.leader().leader);
         own.or_else(|| self.hint.read().leader)
     }
 

@@ -9,6 +9,7 @@ use weir_protocol::{
 };
 use weir_storage::{Export, Moment, Storage};
 
+use super::failover::NOT_SERVING;
 use super::{Group, LocalReplica, renew};
 use crate::blocking::blocking;
 use crate::limits::{LISTED_BYTES, READ_TIMEOUT, RESPONSE_OVERHEAD_BYTES};
@@ -30,9 +31,18 @@ impl Group {
         read: Read,
         permit: &mut MemoryPermit,
     ) -> Result<ReadResult, ReadError> {
-        let Some(local) = self.readable(read.consistency).await? else {
-            return self.read_remote(name, &read).await;
-        };
+        let result = self.read_local(name, read, permit).await;
+        let remote = |consistency| self.read_remote(name, Read { consistency, ..read });
+        self.with_failover(result, read.consistency, remote).await
+    }
+
+    pub(crate) async fn read_local(
+        &self,
+        name: &StreamName,
+        read: Read,
+        permit: &mut MemoryPermit,
+    ) -> Result<ReadResult, ReadError> {
+        let local = self.readable(read.consistency).await?.ok_or(NOT_SERVING)?;
         permit.acquire(read.max_bytes).await?;
         let now = local.now(&self.context.time);
         let wanted = name.clone();
@@ -48,9 +58,17 @@ impl Group {
     }
 
     pub(crate) async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {
-        let Some(local) = self.readable(consistency).await? else {
-            return self.head_remote(name, consistency).await;
-        };
+        let result = self.head_local(name, consistency).await;
+        let remote = |consistency| self.head_remote(name, consistency);
+        self.with_failover(result, consistency, remote).await
+    }
+
+    pub(super) async fn head_local(
+        &self,
+        name: &StreamName,
+        consistency: Consistency,
+    ) -> Result<StreamMetadata, HeadError> {
+        let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
         let now = local.now(&self.context.time);
         let name = name.clone();
         self.with_storage(&local, move |storage| storage.head(&name, now))
@@ -64,9 +82,18 @@ impl Group {
         consistency: Consistency,
         permit: &mut MemoryPermit,
     ) -> Result<ListPage, ListError> {
-        let Some(local) = self.readable(consistency).await? else {
-            return self.list_remote(&request, consistency).await;
-        };
+        let result = self.list_local(request.clone(), consistency, permit).await;
+        let remote = |consistency| self.list_remote(&request, consistency);
+        self.with_failover(result, consistency, remote).await
+    }
+
+    pub(super) async fn list_local(
+        &self,
+        request: ListRequest,
+        consistency: Consistency,
+        permit: &mut MemoryPermit,
+    ) -> Result<ListPage, ListError> {
+        let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
         permit
             .acquire(LISTED_BYTES.saturating_mul(request.limit as u64))
             .await?;
@@ -94,13 +121,15 @@ impl Group {
         let Some(local) = self.serving() else {
             return Ok(None);
         };
-        let must_wait = consistency == Consistency::Linearizable || !local.is_caught_up();
+        let must_wait =
+            consistency == Consistency::Linearizable || !local.is_caught_up() || !self.forwarded.are_covered();
         if !must_wait || weir_mutant::is(Mutant::ReadWithoutBarrier) {
             return Ok(Some(local));
         }
         match self.barrier().await {
             // The replica was removed from this node while the read waited.
             Err(_) if !self.is_current(&local) => Ok(None),
+            Err(NOT_SERVING) => Ok(None),
             result => result.map(Some),
         }
     }

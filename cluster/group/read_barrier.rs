@@ -12,8 +12,9 @@ use tokio::time::Instant;
 use weir_proto::raft as pb;
 use weir_protocol::{Fault, Timestamp};
 
+use super::failover::NOT_SERVING;
 use super::{Group, LocalReplica};
-use crate::limits::{LEADER_CHECK_INTERVAL, LEADER_PAUSE, MAX_WAITING_READS, READ_TIMEOUT};
+use crate::limits::{LEADER_CHECK_INTERVAL, LEADER_PAUSE, MAX_READ_LAG, MAX_WAITING_READS, READ_TIMEOUT};
 use crate::peer::{Address, CallError, Method, Status, TrafficClass};
 use crate::raft::{LeaderHint, WriteError};
 
@@ -89,6 +90,10 @@ pub(super) async fn run(group: Weak<Group>, mut waiting: mpsc::Receiver<Waiter>)
             },
             None => Err(NO_LEADER),
         };
+        if matches!(result, Err(NOT_SERVING)) {
+            // The next round waits until the replica has caught up.
+            waiters.extend(std::iter::from_fn(|| waiting.try_recv().ok()));
+        }
         for waiter in waiters {
             let _ = waiter.send(result.clone());
         }
@@ -110,15 +115,24 @@ async fn until_changed<T>(work: impl Future<Output = T>, has_changed: impl Fn() 
 impl Group {
     async fn round(&self, local: &Arc<LocalReplica>) -> Result<(), Fault> {
         let deadline = Instant::now() + READ_TIMEOUT;
+        let forwarded = self.forwarded.count();
         // Removing the replica waits until nothing holds it, so a round ends when that begins.
         while self.is_current(local) {
             // The vote for the leader that is asked, or for an earlier one.
             let vote = local.replica.view().vote;
             if let Some(index) = self.read_index(local).await {
                 let applied = until_changed(local.replica.applied(index), || local.replica.view().vote != vote);
-                match tokio::time::timeout_at(deadline, applied).await {
+                let may_forward = local.lag.duration().is_none() && !local.replica.is_leader();
+                let limit = if may_forward {
+                    Instant::now() + MAX_READ_LAG
+                } else {
+                    deadline
+                };
+                match tokio::time::timeout_at(limit, applied).await {
                     Ok(Some(Ok(()))) => {
                         local.caught_up.store(true, Ordering::Relaxed);
+                        local.lag.end();
+                        self.forwarded.cover(forwarded);
                         // The read's time of day must not be this machine's alone, which may be wrong.
                         self.context.time.compared().await;
                         return Ok(());
@@ -126,6 +140,11 @@ impl Group {
                     // The index may be that of an entry that the new leader does not have. It would then never be
                     // applied.
                     Ok(None) => continue,
+                    // Too slow, or stopped by damage.
+                    _ if may_forward => {
+                        self.fall_behind(local);
+                        return Err(NOT_SERVING);
+                    }
                     _ => return Err(NO_LEADER),
                 }
             }

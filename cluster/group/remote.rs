@@ -14,15 +14,15 @@ use weir_protocol::{
 };
 
 use super::Group;
-use crate::codec::{head_response_from_pb, list_response_from_pb, read_response_from_pb, read_to_pb};
+use crate::codec::{fault_from_pb, head_response_from_pb, list_response_from_pb, read_response_from_pb, read_to_pb};
 use crate::limits::{LEADER_CHECK_INTERVAL, LEADER_PAUSE, READ_TIMEOUT, WAIT_TIMEOUT};
-use crate::peer::{Address, CallError, Method, TrafficClass};
+use crate::peer::{Address, CallError, Method, Status, TrafficClass};
 
 pub(super) const NOBODY: Fault = Fault::Unavailable("no node that has this stream answers now");
 
 impl Group {
-    pub(super) async fn read_remote(&self, name: &StreamName, read: &Read) -> Result<ReadResult, ReadError> {
-        let reply: pb::ReadReply = self.ask(Method::Read, &read_to_pb(name, read), READ_TIMEOUT).await?;
+    pub(super) async fn read_remote(&self, name: &StreamName, read: Read) -> Result<ReadResult, ReadError> {
+        let reply: pb::ReadReply = self.ask(Method::Read, &read_to_pb(name, &read), READ_TIMEOUT).await?;
         read_response_from_pb(reply).map_err(|_| NOBODY)?
     }
 
@@ -55,7 +55,7 @@ impl Group {
         list_response_from_pb(reply).map_err(|_| NOBODY)?
     }
 
-    /// Sends a request to one replica after the other, the leader first, until one responds.
+    /// Sends a request to one replica after the other, the leader first, until one responds with intact data.
     pub(super) async fn ask<R: Message + Default>(
         &self,
         method: Method,
@@ -72,9 +72,9 @@ impl Group {
         };
         let body = Bytes::from(request.encode_to_vec());
         let deadline = Instant::now() + timeout;
-        let mut attempt = 0;
-        while Instant::now() < deadline && !self.is_out_of_reach() {
-            if let Some((replica, node)) = self.who_reads(attempt) {
+        let (mut attempt, mut damaged, mut failure) = (0, Vec::new(), NOBODY);
+        while Instant::now() < deadline && !self.is_out_of_reach(&damaged) {
+            if let Some((replica, node)) = self.who_reads(attempt, &damaged) {
                 let address = Address {
                     node,
                     group: self.id,
@@ -91,6 +91,17 @@ impl Group {
                 };
                 match response {
                     Ok(response) => return R::decode(response).map_err(|_| NOBODY),
+                    Err(CallError::Refused {
+                        status: Status::Damaged,
+                        body,
+                    }) => {
+                        let fault = pb::Failure::decode(body)
+                            .ok()
+                            .and_then(|fault| fault_from_pb(&fault).ok());
+                        failure = fault.unwrap_or(NOBODY);
+                        damaged.push(node);
+                        continue;
+                    }
                     Err(error) if error.is_away() => self.forget_leader(replica),
                     // The replica may only be overloaded. It still leads, so writes still go to it.
                     Err(_) => {}
@@ -99,18 +110,16 @@ impl Group {
             attempt += 1;
             tokio::time::sleep(LEADER_PAUSE).await;
         }
-        Err(NOBODY)
+        Err(failure)
     }
 
-    /// Whether all other nodes with a replica have been silent for a while.
-    fn is_out_of_reach(&self) -> bool {
-        let view = self.context.routing.now();
-        let mut others = view
-            .replicas(self.id)
-            .iter()
-            .filter(|(_, node)| *node != self.context.node);
-        let reach = self.context.peers.reachability();
-        others.clone().next().is_some() && others.all(|(_, node)| reach.is_silent(*node))
+    /// Whether all other nodes with a replica have been silent for a while, or are among the `damaged` ones.
+    fn is_out_of_reach(&self, damaged: &[u64]) -> bool {
+        let (others, reach) = (self.other_replicas(), self.context.peers.reachability());
+        !others.is_empty()
+            && others
+                .iter()
+                .all(|(_, node)| reach.is_silent(*node) || damaged.contains(node))
     }
 
     async fn falls_silent(&self, node: u64) {
@@ -120,9 +129,10 @@ impl Group {
     }
 
     /// The remote replica to ask next: on even attempts the leader, on odd ones the others in turn.
-    fn who_reads(&self, attempt: usize) -> Option<(u64, u64)> {
+    fn who_reads(&self, attempt: usize, damaged: &[u64]) -> Option<(u64, u64)> {
         let reach = self.context.peers.reachability();
-        let is_elsewhere = |(_, node): &(u64, u64)| *node != self.context.node && !reach.is_silent(*node);
+        let is_elsewhere =
+            |(_, node): &(u64, u64)| *node != self.context.node && !reach.is_silent(*node) && !damaged.contains(node);
         let leader = self.leader().filter(is_elsewhere);
         let view = self.context.routing.now();
         let mut others = view.replicas(self.id).iter().copied().filter(is_elsewhere);

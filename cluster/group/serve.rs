@@ -9,6 +9,8 @@ use weir_proto::{entry as pb, raft};
 use weir_protocol::{HeadError, ListRequest, StreamName, TailEvent, TailWatch as _, Timestamp};
 
 use super::attempt::AttemptError;
+use super::copy::serve_copy;
+use super::failover::read_reply;
 use super::leader_hint::encode_hint;
 use super::{Group, LocalReplica};
 use crate::blocking::by_size;
@@ -38,6 +40,8 @@ impl Group {
         let response = match method {
             Method::Propose => self.serve_propose(local, body).await,
             Method::ReadIndex => Ok(self.serve_read_index(local).await),
+            Method::Snapshot => Ok(self.serve_snapshot(local, body).await),
+            Method::Copy => serve_copy(local, body).await,
             Method::Head => self.serve_head(body).await,
             Method::Wait => self.serve_wait(body).await,
             Method::List => self.serve_list(body, permit).await,
@@ -87,8 +91,8 @@ impl Group {
     async fn serve_head(&self, body: Bytes) -> Result<Reply, Malformed> {
         let request = pb::HeadRequest::decode(body)?;
         let name = StreamName::new(&request.name).map_err(|_| Malformed)?;
-        let response = self.head(&name, consistency(request.eventual)).await;
-        Ok((Status::Done, head_response_to_pb(&response).encode_to_vec().into()))
+        let response = self.head_local(&name, consistency(request.eventual)).await;
+        Ok(read_reply(response, |response| head_response_to_pb(&response)))
     }
 
     async fn serve_list(&self, body: Bytes, permit: &mut MemoryPermit) -> Result<Reply, Malformed> {
@@ -100,8 +104,10 @@ impl Group {
             limit: usize::try_from(request.limit).map_err(|_| Malformed)?,
             with_expired: request.with_expired,
         };
-        let reply = list_response_to_pb(self.list(request, consistency, permit).await);
-        Ok((Status::Done, reply.encode_to_vec().into()))
+        Ok(read_reply(
+            self.list_local(request, consistency, permit).await,
+            list_response_to_pb,
+        ))
     }
 
     /// Long-polls a stream: responds when its state differs from what the caller knows, or after a timeout.
@@ -110,7 +116,7 @@ impl Group {
         let name = StreamName::new(&request.name).map_err(|_| Malformed)?;
         let mut watch = Arc::clone(&self.watchers).watch(&name);
         let mut reply = pb::WaitReply::default();
-        match self.head(&name, weir_protocol::Consistency::Eventual).await {
+        match self.head_local(&name, weir_protocol::Consistency::Eventual).await {
             Ok(metadata) => {
                 reply.next_offset = metadata.next_offset.position();
                 reply.closed = metadata.closed;

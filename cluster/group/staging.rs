@@ -17,6 +17,11 @@ const MAX_FILES: u32 = 4;
 /// Free disk space that receiving a snapshot never uses.
 const KEPT_BYTES: u64 = 32 << 20;
 
+/// The file in which the replacement of a damaged or full store is built.
+pub(crate) fn rebuild_file(store: &Path) -> PathBuf {
+    store.with_extension("rebuild")
+}
+
 /// The staging files of one replica.
 #[derive(Debug)]
 pub(super) struct Staging {
@@ -44,7 +49,7 @@ impl Staging {
         };
         // The last path is what earlier versions used.
         let left = (0..MAX_FILES).map(|number| staging.path(number));
-        for path in left.chain([store.with_extension("incoming")]) {
+        for path in left.chain([rebuild_file(store), store.with_extension("incoming")]) {
             remove_any(&**files, &path)?;
         }
         Ok(Arc::new(staging))
@@ -100,7 +105,7 @@ fn remove_any(files: &dyn StoreFiles, path: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use weir_storage::RedbOptions;
+    use weir_storage::{RedbOptions, RedbStorage, Storage as _};
 
     use super::*;
     use crate::group::StreamsState;
@@ -149,6 +154,28 @@ mod tests {
         target.install(newer, newer_position.clone()).unwrap();
         assert_eq!(target.position().unwrap(), newer_position);
         assert_eq!(incoming(here.path()), 0);
+    }
+
+    #[test]
+    fn a_snapshot_waits_for_a_copy_that_would_overwrite_it() {
+        let [here, from] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let target = machine(here.path(), 3);
+        let source = machine(from.path(), 7);
+        let (staged, position) = send(&source, target.receive().unwrap());
+        std::thread::scope(|scope| {
+            target.replace_file(|store| {
+                scope.spawn(|| target.install(staged, position).unwrap());
+                std::thread::sleep(std::time::Duration::from_millis(300));
+                assert_eq!(store.rewrite(), Ok(true));
+            });
+        });
+        drop(target);
+        let options = RedbOptions {
+            path: here.path().join("streams.redb"),
+            cache_bytes: 1 << 20,
+            waits_for_space: true,
+        };
+        assert_eq!(RedbStorage::open(&options).unwrap().applied(), source.store().applied());
     }
 
     #[test]

@@ -49,6 +49,8 @@ pub(crate) struct StreamsState {
     /// Only for a store that snapshots can replace, as is `staging`.
     mark: Option<Arc<SnapshotMark>>,
     staging: Option<Arc<Staging>>,
+    /// Held while the store's file is being replaced. Locked before `replicated`.
+    replacing: Mutex<()>,
     watchers: Arc<Watchers>,
     /// Whether committed entries wait for disk space.
     is_short: AtomicBool,
@@ -145,6 +147,7 @@ impl StreamsState {
             replicated: Mutex::new(Replicated::default()),
             mark,
             staging,
+            replacing: Mutex::default(),
             watchers,
             is_short: AtomicBool::new(false),
             releases: OnceLock::new(),
@@ -218,6 +221,12 @@ impl StreamsState {
     /// The current store. A caller that holds it while a snapshot is installed goes on reading the old one.
     pub(crate) fn store(&self) -> Arc<dyn Storage> {
         Arc::clone(&self.store.read())
+    }
+
+    /// Runs work that replaces the store's file with a copy. No snapshot is installed meanwhile: the copy would overwrite it.
+    pub(crate) fn replace_file<T>(&self, work: impl FnOnce(&dyn Storage) -> T) -> T {
+        let _replacing = self.replacing.lock();
+        work(&*self.store())
     }
 
     /// Whether committed entries wait for disk space on this node. Then nothing more should be proposed.
@@ -483,6 +492,7 @@ impl ReplicatedState for StreamsState {
         };
         let other = |_| io::Error::other("a snapshot of another kind");
         let staged = staged.0.downcast::<StagedFile>().map_err(other)?;
+        let _replacing = self.replacing.lock();
         let mut replicated = self.replicated();
         // Verify the snapshot before it replaces a valid store.
         let received = RedbOptions {

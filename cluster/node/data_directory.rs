@@ -8,7 +8,7 @@ use weir_journal::Disk;
 use super::options::{NodeOptions, OpenError};
 use crate::blocking::has_threads;
 use crate::control::StorageKind;
-use crate::control::{Identity, Introduced, Member, bootstrap};
+use crate::control::{Identity, Introduced, Member, bootstrap, check_restored};
 use crate::disk_space::DiskSpace;
 use crate::peer::Peers;
 use crate::platform::Network;
@@ -66,11 +66,14 @@ impl DataDirectory {
         network: &Network,
         versions: &Arc<Compatibility>,
     ) -> Result<Member, OpenError> {
-        if let Some(member) = &self.identity.member {
-            return Ok(member.clone());
-        }
         let (nobody, versions) = (Arc::default(), Arc::clone(versions));
         let bootstrap_peers = Arc::new(Peers::new(String::new(), 0, nobody, network.clone(), versions));
+        if let Some(member) = &self.identity.member {
+            if !member.started && !member.bootstrap.is_empty() {
+                check_restored(introduced, &bootstrap_peers).await?;
+            }
+            return Ok(member.clone());
+        }
         let member = bootstrap(introduced, &bootstrap_peers).await?;
         self.identity.member = Some(member.clone());
         self.save()?;

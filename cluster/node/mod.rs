@@ -37,6 +37,7 @@ use crate::control::{MetaGroupState, ReplicaManager};
 use crate::limits::{HOUSEKEEPING_INTERVAL, LEADER_PAUSE};
 use crate::probe::Probe;
 use crate::raft::Replica;
+use crate::repair::RepairOptions;
 use crate::streams::ClusterStreams;
 use crate::subscription::Service;
 use crate::time::ClusterTime;
@@ -78,6 +79,11 @@ impl Node {
     #[must_use]
     pub fn subscriptions(&self) -> Arc<dyn Subscriptions> {
         Arc::clone(&self.subscriptions) as Arc<dyn Subscriptions>
+    }
+
+    /// Replaces the default [`RepairOptions`].
+    pub fn configure_repairs(&self, options: RepairOptions) {
+        self.admin.repairs.configure(options);
     }
 
     /// Has webhooks posted by `transport`. Without one, subscriptions that need it are refused.

@@ -23,6 +23,7 @@ use crate::limits::READS_UNDER_WAY;
 use crate::peer::{Addresses, Peers};
 use crate::platform::{Network, Threads};
 use crate::raft::{RaftSettings, Replica, ReplicaOptions};
+use crate::repair::Repairs;
 use crate::router::Router;
 use crate::routing::{Routing, RoutingTable};
 use crate::streams::ClusterStreams;
@@ -135,10 +136,17 @@ impl Node {
         let manager = Arc::new(ReplicaManager::new(Arc::new(context), stores));
         manager.count_memtables();
         let streams = Arc::new(ClusterStreams::new(Router::new(routing.clone(), Arc::clone(&manager))));
+        let survey = Arc::new(Survey::new(Arc::clone(&peers.peers), Arc::clone(time), member.node.0));
+        let repairs = Arc::new(Repairs::new(
+            Arc::clone(&manager),
+            Arc::clone(&meta.machine),
+            Arc::clone(&survey),
+        ));
         // From here on, other nodes can reach this node's replicas.
         endpoint.let_in(MemberParts {
             cluster: member.cluster.to_string(),
             can_replicate: options.storage == StorageKind::Redb,
+            repairs: Arc::clone(&repairs),
             commands: Arc::clone(&meta.commands),
             machine: Arc::clone(&meta.machine),
             manager: Arc::clone(&manager),
@@ -164,7 +172,6 @@ impl Node {
         peers.addresses.update(addresses(&state));
         routing.replace(routing_table(&state));
         // Sets the clocks before anything depends on them.
-        let survey = Arc::new(Survey::new(Arc::clone(&peers.peers), Arc::clone(time), member.node.0));
         survey.round(in_use(&state)).await;
         let followed = match forces_new_cluster {
             true => manager.follow_as_only_node(&state).await,
@@ -190,6 +197,7 @@ impl Node {
             addresses: peers.addresses,
             routing,
             survey,
+            repairs,
             streams: Arc::clone(&streams),
             subscriptions: Arc::clone(&subscriptions),
             upgrade_after: options.upgrade_after,

@@ -9,6 +9,7 @@ use weir_meta::{MetaState, NewNode, NodeId};
 
 use super::announce::Announcer;
 use crate::admin::Admin;
+use crate::blocking::has_threads;
 use crate::control::{
     self, Commands, Fitness, MetaGroupState, Reconciler, ReplicaManager, Survey, Upgrader, addresses, reconcile,
     routing_table, watch_fitness,
@@ -16,6 +17,7 @@ use crate::control::{
 use crate::fork;
 use crate::peer::{Addresses, Peers};
 use crate::raft::Replica;
+use crate::repair::Repairs;
 use crate::routing::Routing;
 use crate::streams::ClusterStreams;
 use crate::subscription::{self, Service};
@@ -45,6 +47,7 @@ pub(super) struct Tasks {
     pub(super) addresses: Arc<Addresses>,
     pub(super) routing: Routing,
     pub(super) survey: Arc<Survey>,
+    pub(super) repairs: Arc<Repairs>,
     pub(super) streams: Arc<ClusterStreams>,
     pub(super) subscriptions: Arc<Service>,
     pub(super) upgrade_after: Duration,
@@ -63,6 +66,7 @@ impl Tasks {
             failed: self.failed.clone(),
         };
         let reconciler = Reconciler {
+            repairs: Arc::clone(&self.repairs),
             commands: Arc::clone(&self.commands),
             machine: Arc::clone(&self.machine),
             peers: Arc::clone(&self.peers),
@@ -99,6 +103,10 @@ impl Tasks {
         spawn_until(stopped, fitness);
         spawn_until(stopped, announcer.run());
         spawn_until(stopped, failures);
+        // Repairs work on the operating system's files, which simulations do not have.
+        if has_threads() {
+            spawn_until(stopped, Arc::clone(&self.repairs).run());
+        }
         spawn_until(stopped, fork::run(Arc::clone(&self.streams.forks)));
         spawn_until(stopped, subscription::run(Arc::clone(&self.subscriptions)));
         let admin = Admin::new(
@@ -108,7 +116,7 @@ impl Tasks {
             self.peers,
             upgrader,
             self.subscriptions,
-            self.node,
+            self.repairs,
         );
         spawn_until(stopped, watch_start(admin.clone(), self.known.fitness));
         admin

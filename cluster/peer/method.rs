@@ -45,6 +45,10 @@ pub(crate) enum Method {
     Fetch = 18,
     /// Read a subscription. Asked of nodes that know cluster version 3 only.
     Subscription = 19,
+    /// Read a replica's store, to repair another one. Releases up to cluster version 4 refuse this and the next method.
+    Copy = 20,
+    /// Start a scrub, or get its progress.
+    Scrub = 21,
 }
 
 impl Method {
@@ -69,6 +73,8 @@ impl Method {
             17 => Self::StartTransfer,
             18 => Self::Fetch,
             19 => Self::Subscription,
+            20 => Self::Copy,
+            21 => Self::Scrub,
             _ => return None,
         })
     }
@@ -159,6 +165,8 @@ pub(crate) enum Status {
     Unknown = 6,
     /// Nothing was done: the disk is full.
     StorageFull = 7,
+    /// The replica's copy of the data is damaged. The body is the encoded fault.
+    Damaged = 8,
 }
 
 impl Status {
@@ -171,6 +179,7 @@ impl Status {
             4 => Self::Unavailable,
             6 => Self::Unknown,
             7 => Self::StorageFull,
+            8 => Self::Damaged,
             _ => Self::Failed,
         }
     }

@@ -97,9 +97,14 @@ impl Reachability {
 
     /// Whether the node has been silent for too long to be merely slow.
     pub(crate) fn is_silent(&self, node: u64) -> bool {
+        self.is_silent_for(node, SILENCE_TIME)
+    }
+
+    /// Whether the node has not responded for at least this long.
+    pub(crate) fn is_silent_for(&self, node: u64, time: std::time::Duration) -> bool {
         let silent = self.silent();
         let silence = silent.get(&node);
-        silence.is_some_and(|silence| silence.since.elapsed() >= SILENCE_TIME)
+        silence.is_some_and(|silence| silence.since.elapsed() >= time)
     }
 
     /// Whether so many of these nodes are silent that a group with a replica on each has no leader.

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::future::Future;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::{Stream, TryStreamExt as _, stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::vote::RaftLeaderId as _;
 use openraft::{EntryPayload, OptionalSend, RaftLogReader};
@@ -37,11 +39,62 @@ const ROOM_PAUSE: Duration = Duration::from_millis(2);
 pub(super) struct LogStore {
     journal: Arc<Journal>,
     key: ReplicaKey,
+    /// See [`LogStore::omit_commands`].
+    omits_commands: Arc<AtomicBool>,
 }
 
 impl LogStore {
     pub(super) fn new(journal: Arc<Journal>, key: ReplicaKey) -> Self {
-        Self { journal, key }
+        Self {
+            journal,
+            key,
+            omits_commands: Arc::default(),
+        }
+    }
+
+    /// While this is set, `try_get_log_entries` returns uncommitted commands as blank entries. On opening, openraft searches
+    /// the log for memberships 64 entries at a time, however large they are.
+    pub(super) fn omit_commands(&self, omits: bool) {
+        self.omits_commands.store(omits, Ordering::Relaxed);
+    }
+
+    /// The entries of `range`, read a few MiB at a time.
+    fn entries(&self, range: Range<u64>) -> impl Stream<Item = io::Result<Entry>> + Send + use<> {
+        let batches = stream::try_unfold((self.clone(), range), |(log, range)| async move {
+            if range.is_empty() {
+                return Ok(None);
+            }
+            let entries = log.read(range.clone(), MAX_READ_BYTES).await?;
+            let rest = entries.last().map(|last| last.log_id.index + 1..range.end);
+            io::Result::Ok(rest.map(|rest| (stream::iter(entries.into_iter().map(Ok)), (log, rest))))
+        });
+        batches.try_flatten()
+    }
+
+    /// Fits the log to a state that was copied from another replica and has applied the log up to `applied`. As with a
+    /// snapshot (Raft, section 7), the log stays if it has that entry. Otherwise none of its later entries is committed.
+    pub(super) async fn fit_to_copied_state(&self, applied: LogId) -> Result<(), io::Error> {
+        let mut store = self.clone();
+        let voted = store.read_vote().await?.map_or(0, |vote| vote.leader_id.term());
+        if voted < applied.leader_id.term() {
+            // A leader of an earlier term must not append to this state.
+            let (leader_id, committed) = (applied.leader_id, false);
+            store.save_vote(&Vote { leader_id, committed }).await?;
+        }
+        let (begin, end) = self.bounds();
+        if end == 0 || applied.index <= begin {
+            return Ok(());
+        }
+        let own = self.read(applied.index..applied.index + 1, 0).await?;
+        if own.first().is_none_or(|own| own.log_id != applied) {
+            let truncated = self
+                .journal
+                .truncate_after(self.key, Some(applied.index - 1), ignored());
+            truncated.map_err(submit_error)?;
+            store.purge(applied).await?;
+            self.barrier().await?;
+        }
+        Ok(())
     }
 
     /// Whether the journal lacks disk space.
@@ -53,7 +106,7 @@ impl LogStore {
         LogId::new(LeaderId::new(id.leader.term, id.leader.node), id.index)
     }
 
-    async fn read(&self, range: std::ops::Range<u64>, max_bytes: u64) -> Result<Vec<Entry>, io::Error> {
+    async fn read(&self, range: Range<u64>, max_bytes: u64) -> Result<Vec<Entry>, io::Error> {
         let cached = self.journal.read_cached(self.key, range.clone(), max_bytes);
         let entries = match cached.map_err(read_error)? {
             Some(entries) => entries,
@@ -191,22 +244,42 @@ fn ignored() -> Callback {
     Box::new(|_| {})
 }
 
+fn indexes(range: &impl RangeBounds<u64>) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(start) => start + 1,
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(end) => end + 1,
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end
+}
+
 impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
-        let start = match range.start_bound() {
-            Bound::Included(start) => *start,
-            Bound::Excluded(start) => start + 1,
-            Bound::Unbounded => 0,
-        };
-        let end = match range.end_bound() {
-            Bound::Included(end) => end + 1,
-            Bound::Excluded(end) => *end,
-            Bound::Unbounded => u64::MAX,
-        };
-        self.read(start..end, u64::MAX).await
+        let omits = self.omits_commands.load(Ordering::Relaxed);
+        let committed = self.journal.state(self.key).committed.map(|id| id.index);
+        let entries = self.entries(indexes(&range)).map_ok(move |mut entry| {
+            if omits && Some(entry.log_id.index) > committed && matches!(entry.payload, EntryPayload::Normal(_)) {
+                entry.payload = EntryPayload::Blank;
+            }
+            entry
+        });
+        entries.try_collect().await
+    }
+
+    /// The default reads everything that is to be applied at once.
+    async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: RB,
+    ) -> impl Stream<Item = io::Result<Entry>> + OptionalSend {
+        self.entries(indexes(&range))
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {

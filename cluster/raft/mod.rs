@@ -37,6 +37,7 @@ mod state_machine;
 pub(crate) mod tests;
 mod types;
 
+pub(crate) use encode::command_of;
 pub(crate) use log_store::become_only_member;
 pub(crate) use mark::SnapshotMark;
 pub(crate) use members::ExpectedMembership;
@@ -48,4 +49,5 @@ pub(crate) use replicated_state::{
 };
 pub(crate) use serve::Appends;
 pub(crate) use settings::RaftSettings;
+pub(crate) use snapshot::{BYTES_PER_SECOND as SNAPSHOT_BYTES_PER_SECOND, CHUNK_BYTES as SNAPSHOT_CHUNK_BYTES};
 pub(crate) use state_machine::advance;

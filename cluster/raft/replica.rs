@@ -56,6 +56,8 @@ pub(crate) struct OpenReplicaError {
     group: u64,
     replica: u64,
     reason: String,
+    /// Whether the log is intact, and only the state is missing.
+    pub(crate) is_state_lost: bool,
 }
 
 /// The leader's replica id and node, if they are known.
@@ -132,19 +134,30 @@ pub(crate) struct Replica {
     /// Recent checkpoints that are ahead of the purge point, each with the payload bytes applied since the previous
     /// one.
     checkpoints: Mutex<Vec<Checkpoint>>,
+    /// The log is not purged while there are other references to this.
+    pub(super) log_hold: Arc<()>,
 }
 
 impl Replica {
     /// Opens a replica, which then takes part in its group.
     pub(crate) async fn open(options: ReplicaOptions) -> Result<Arc<Self>, OpenReplicaError> {
         let (group, replica) = (options.group, options.replica);
-        let failed = |reason: String| OpenReplicaError { group, replica, reason };
+        let failed = |reason: String| OpenReplicaError {
+            group,
+            replica,
+            reason,
+            is_state_lost: false,
+        };
         let log = LogStore::new(options.journal, ReplicaKey { group, replica });
         let machine = Arc::clone(&options.machine);
         let mut state =
             StateMachine::open(Arc::clone(&machine), log.clone()).map_err(|error| failed(error.to_string()))?;
         let (begin, end) = log.bounds();
-        compare(&*machine, state.index(), begin, end).map_err(failed)?;
+        compare(&*machine, state.index(), begin, end).map_err(|reason| OpenReplicaError {
+            is_state_lost: state.index() < begin,
+            ..failed(reason)
+        })?;
+        state.fit_log().await.map_err(|error| failed(error.to_string()))?;
         // What the store had when it was opened is durable.
         let opened_at = Checkpoint {
             index: state.index(),
@@ -169,8 +182,10 @@ impl Replica {
             .map_err(|error| failed(error.to_string()))?;
         runtime::set_pace(options.settings.heartbeat);
         let opening = state.opening();
+        log.omit_commands(true);
         let raft = Raft::new(replica, Arc::new(config), network, log.clone(), state).await;
         let raft = raft.map_err(|error| failed(error.to_string()))?;
+        log.omit_commands(false);
         opening.end();
         let is_alone = raft.voter_ids().eq([replica]);
         if is_alone {
@@ -191,6 +206,7 @@ impl Replica {
             settings: options.settings,
             has_begun,
             checkpoints: Mutex::new(vec![opened_at]),
+            log_hold: Arc::default(),
         }))
     }
 
@@ -494,6 +510,9 @@ impl Replica {
         let is_new = |index: &u64| *index > self.log.bounds().0;
         if self.log.is_short() {
             return checkpoints.last().map(|checkpoint| checkpoint.index).filter(is_new);
+        }
+        if Arc::strong_count(&self.log_hold) > 1 {
+            return None;
         }
         let mut behind = 0_u64;
         let mut keep_from = 0;

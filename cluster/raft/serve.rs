@@ -18,7 +18,7 @@ use weir_proto::raft as pb;
 use super::encode::{self, Malformed};
 use super::replica::{Replica, WeirRaft};
 use super::snapshot::Received;
-use super::state_machine::SnapshotData;
+use super::state_machine::{SnapshotData, is_full};
 use super::types::{LogId, SnapshotMeta, TypeConfig, Vote};
 use crate::blocking::blocking;
 use crate::peer::{Method, Reply, Status, TrafficClass};
@@ -69,12 +69,23 @@ impl Appends {
         }
     }
 
-    /// Queues an append request for `replica`. If the queue is full, the request is dropped, and its sender retries.
-    pub(crate) fn take(&mut self, replica: &Arc<Replica>, frame: Frame, reply: Reply) {
+    /// Queues an append request for `replica`. If the queue is full, the request is dropped, and its sender retries. So it
+    /// does if `has_space` refuses the request.
+    pub(crate) fn take(
+        &mut self,
+        replica: &Arc<Replica>,
+        frame: Frame,
+        reply: Reply,
+        has_space: impl FnOnce(&pb::AppendRequest) -> bool,
+    ) {
         let Ok(request) = pb::AppendRequest::decode(frame.body) else {
             tokio::spawn(reply.send(Status::Malformed, Bytes::new()));
             return;
         };
+        if !request.entries.is_empty() && !has_space(&request) {
+            tokio::spawn(reply.send(Status::StorageFull, Bytes::new()));
+            return;
+        }
         let key = (replica.group(), frame.from);
         if self.queues.get(&key).is_some_and(|(taker, _)| *taker != replica.id()) {
             self.queues.remove(&key);
@@ -296,6 +307,7 @@ impl Replica {
                     Err(fatal) => return Ok(failed(&fatal)),
                 }
             }
+            Ok(Err(error)) if is_full(&error) => return Ok((Status::StorageFull, Bytes::new())),
             Ok(Err(error)) => return Ok(failed(&error)),
             Err(error) => return Ok(failed(&error)),
         }

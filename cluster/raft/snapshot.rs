@@ -13,15 +13,39 @@ use tokio::time::Instant;
 use weir_proto::raft as pb;
 
 use super::encode;
+use super::replica::Replica;
 use super::replicated_state::{ReplicatedState, SnapshotSink, SnapshotSource, Staged};
+use super::state_machine::SnapshotData;
 use super::types::{SnapshotMeta, Vote};
 use crate::blocking::blocking;
 
 /// Approximate size of a chunk.
-const CHUNK_BYTES: usize = 1024 * 1024;
+pub(crate) const CHUNK_BYTES: usize = 1024 * 1024;
 
 /// Rate limit for one snapshot, in bytes per second. It bounds the load on the connection and on both disks.
-const BYTES_PER_SECOND: u64 = 64 * 1024 * 1024;
+pub(crate) const BYTES_PER_SECOND: u64 = 64 * 1024 * 1024;
+
+impl Replica {
+    /// A snapshot of the current state. Followers can take one, too.
+    pub(crate) async fn snapshot(&self) -> io::Result<Arc<dyn SnapshotSource>> {
+        let snapshot = self.raft().get_snapshot().await.map_err(io::Error::other)?;
+        match snapshot.map(|snapshot| snapshot.snapshot) {
+            Some(SnapshotData::Outgoing(source)) => Ok(source),
+            _ => Err(io::Error::other("the replica has no state yet")),
+        }
+    }
+
+    /// Keeps the log from being purged until the result is dropped, unless the disk is full.
+    pub(crate) fn hold_log(&self) -> Arc<()> {
+        Arc::clone(&self.log_hold)
+    }
+
+    /// Deletes a partly received snapshot.
+    pub(crate) async fn abort_snapshot(&self) {
+        let receiving = self.receiving();
+        let _ = blocking(move || receiving.lock().under_way = None).await;
+    }
+}
 
 /// A snapshot that is being sent.
 pub(super) struct SnapshotSender {

@@ -19,7 +19,7 @@ use super::replicated_state::{
     ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotSource, Staged,
 };
 use super::types::{Entry, LeaderId, LogId, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::blocking::blocking;
+use crate::blocking::{blocking, has_threads};
 
 /// Entries are applied in chunks, limited by payload bytes and by number.
 const MAX_CHUNK_BYTES: usize = 16 * 1024 * 1024;
@@ -140,6 +140,17 @@ impl StateMachine {
             position,
             bytes_since_checkpoint: 0,
         })
+    }
+
+    /// See [`LogStore::fit_to_copied_state`].
+    pub(super) async fn fit_log(&self) -> io::Result<()> {
+        match encode::maybe_log_id(self.position.log_id.as_ref())? {
+            // In a simulation every state counts as copied, and a log that does not fit must stay visible as a bug.
+            Some(applied) if has_threads() && self.machine.came_by_snapshot() => {
+                self.log.fit_to_copied_state(applied).await
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Applies the entries that are known to be committed, in chunks of a few MiB. openraft would read 64 entries at a

@@ -7,6 +7,8 @@ mod alone;
 #[cfg(test)]
 mod clocks;
 #[cfg(test)]
+mod dead_nodes;
+#[cfg(test)]
 mod ending;
 #[cfg(test)]
 mod forks;

@@ -112,3 +112,27 @@ async fn a_state_within_its_log_is_taken() {
     let opened = opened.await;
     assert!(opened.is_ok(), "{:?}", opened.err());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copied_state_keeps_the_log_unless_that_has_another_entry_at_its_position() {
+    for (term, bounds) in [(1, (0, 9)), (0, (5, 5)), (2, (5, 5))] {
+        let dir = tempfile::tempdir().unwrap();
+        SnapshotMark::at(dir.path().join("streams.snapshot"))
+            .unwrap()
+            .set()
+            .unwrap();
+        let entry = |index| Entry {
+            id: LogId::new(term, 1, index),
+            payload: bytes::Bytes::from_static(&[0]),
+        };
+        let opened = open(&dir, |journal| {
+            journal
+                .append(KEY, (0..=9).map(entry).collect(), Box::new(|_| {}))
+                .unwrap()
+        });
+        let mut log = opened.await.unwrap().log().clone();
+        assert_eq!(log.bounds(), bounds, "term {term}");
+        let vote = openraft::RaftLogReader::read_vote(&mut log).await.unwrap().unwrap();
+        assert_eq!(vote.leader_id.term, 1);
+    }
+}

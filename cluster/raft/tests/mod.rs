@@ -3,6 +3,7 @@
 mod confirmation;
 pub(super) mod full_disk;
 pub(super) mod initial_members;
+mod large_entries;
 pub(crate) mod lost_files;
 mod openraft_suite;
 mod skipped_snapshot;

@@ -41,7 +41,7 @@ impl Dispatch for Node {
 impl Incoming for Stream {
     fn take(&mut self, method: Method, frame: Frame, reply: Reply) {
         match method {
-            Method::Append => self.appends.take(&self.replica, frame, reply),
+            Method::Append => self.appends.take(&self.replica, frame, reply, |_| true),
             _ => drop(tokio::spawn(reply.send(Status::Done, Bytes::new()))),
         }
     }

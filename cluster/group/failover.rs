@@ -1,0 +1,87 @@
+//! Chooses the replica for a read: the local one if it is current and its copy is intact, otherwise another one.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use prost::Message as _;
+use weir_protocol::{AsFault, Consistency, Fault};
+
+use super::Group;
+use crate::codec::fault_to_pb;
+use crate::peer::Status;
+
+/// The local replica is missing or behind. [`Group::with_failover`] turns this into a request to another node.
+pub(super) const NOT_SERVING: Fault = Fault::Unavailable("this node has no current replica of the stream");
+
+/// Keeps a node's eventually consistent reads monotonic: after another replica has served a read, the local one must pass the
+/// read barrier again.
+#[derive(Debug, Default)]
+pub(super) struct ForwardedReads {
+    count: AtomicU64,
+    /// The count at the start of the barrier's last successful round.
+    covered: AtomicU64,
+}
+
+impl ForwardedReads {
+    pub(super) fn count(&self) -> u64 {
+        self.count.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn cover(&self, count: u64) {
+        self.covered.fetch_max(count, Ordering::SeqCst);
+    }
+
+    pub(super) fn are_covered(&self) -> bool {
+        self.covered.load(Ordering::SeqCst) == self.count()
+    }
+}
+
+fn fault_of<T, E: AsFault>(result: &Result<T, E>) -> Option<&Fault> {
+    result.as_ref().err()?.as_fault()
+}
+
+/// The response to another node's read. It is never forwarded again, as the two nodes might ask each other forever: the caller
+/// tries the next replica itself.
+pub(crate) fn read_reply<T, E: AsFault, M: prost::Message>(
+    result: Result<T, E>,
+    encode: impl FnOnce(Result<T, E>) -> M,
+) -> (Status, Bytes) {
+    match fault_of(&result) {
+        Some(&NOT_SERVING) => (Status::WrongReplica, Bytes::new()),
+        Some(fault @ Fault::Damaged { .. }) => (Status::Damaged, fault_to_pb(fault).encode_to_vec().into()),
+        _ => (Status::Done, encode(result).encode_to_vec().into()),
+    }
+}
+
+impl Group {
+    /// Returns the local replica's `result`, or that of `remote` if the local replica could not serve the read.
+    pub(super) async fn with_failover<T, E: AsFault, F: Future<Output = Result<T, E>>>(
+        &self,
+        result: Result<T, E>,
+        consistency: Consistency,
+        remote: impl FnOnce(Consistency) -> F,
+    ) -> Result<T, E> {
+        match fault_of(&result) {
+            Some(&NOT_SERVING) => {}
+            Some(Fault::Damaged { .. }) if !self.other_replicas().is_empty() => {}
+            _ => return result,
+        }
+        // The other replica may lack what this one has served already.
+        let is_member = self.voting().is_some() || self.offline().is_some();
+        let result = Box::pin(remote(if is_member {
+            Consistency::Linearizable
+        } else {
+            consistency
+        }))
+        .await;
+        self.forwarded.count.fetch_add(1, Ordering::SeqCst);
+        result
+    }
+
+    /// The group's replicas on other nodes, as replica and node ids.
+    pub(crate) fn other_replicas(&self) -> Vec<(u64, u64)> {
+        let view = self.context.routing.now();
+        let replicas = view.replicas(self.id).iter().copied();
+        replicas.filter(|(_, node)| *node != self.context.node).collect()
+    }
+}

@@ -1,0 +1,125 @@
+//! A follower that falls behind: it forwards reads, and refuses entries for which its disk has no space.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use prost::Message as _;
+use tokio::time::Instant;
+use weir_proto::{entry, raft};
+
+use super::batch::batch_needs_room;
+use super::{Group, LocalReplica, catch_up};
+use crate::peer::{Method, Status};
+use crate::raft::command_of;
+
+/// A full follower takes an entry after all if the others have not committed it for this long: the group needs this replica,
+/// and deletes may be waiting behind the entry.
+const NEEDED_AFTER: Duration = Duration::from_secs(1);
+
+/// A follower counts as full for this long after a refusal. Its leader retries several times meanwhile.
+const FULL_FOR: Duration = Duration::from_secs(5);
+
+/// Pause after a snapshot that did not fit, so that attempts do not keep the disk full.
+const SNAPSHOT_PAUSE: Duration = Duration::from_secs(5);
+
+/// Whether, and why, a replica is behind its leader.
+#[derive(Debug, Default)]
+pub(crate) struct Lag(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    behind_since: Option<Instant>,
+    /// When committed data was last refused for lack of space.
+    refused_at: Option<Instant>,
+    /// The index of a refused entry that was not committed, and when it was first offered.
+    offered: Option<(u64, Instant)>,
+    snapshot_failed_at: Option<Instant>,
+}
+
+impl Lag {
+    /// For how long the replica has been behind, if it is.
+    pub(crate) fn duration(&self) -> Option<Duration> {
+        self.0.lock().behind_since.map(|since| since.elapsed())
+    }
+
+    /// Whether the replica is behind for lack of disk space.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.0.lock().refused_at.is_some_and(|at| at.elapsed() < FULL_FOR)
+    }
+
+    /// The replica has reached a read index.
+    pub(super) fn end(&self) {
+        let mut state = self.0.lock();
+        (state.behind_since, state.refused_at) = (None, None);
+    }
+
+    fn is_needed_for(&self, index: u64) -> bool {
+        let mut state = self.0.lock();
+        // Pipelined requests offer later entries, too. The earliest one counts.
+        let earlier = state
+            .offered
+            .filter(|(offered, at)| *offered <= index && at.elapsed() < FULL_FOR);
+        let (offered, at) = *state.offered.insert(earlier.unwrap_or((index, Instant::now())));
+        let is_needed = offered == index && at.elapsed() >= NEEDED_AFTER;
+        if is_needed {
+            state.offered = None;
+        }
+        is_needed
+    }
+}
+
+impl Group {
+    /// Forwards reads from now on, until `local` has caught up.
+    pub(super) fn fall_behind(&self, local: &LocalReplica) {
+        let mut state = local.lag.0.lock();
+        if state.behind_since.is_none() {
+            state.behind_since = Some(Instant::now());
+            tokio::spawn(catch_up(Weak::clone(&self.this)));
+        }
+    }
+
+    fn refuse_for_space(&self, local: &LocalReplica) {
+        local.lag.0.lock().refused_at = Some(Instant::now());
+        self.fall_behind(local);
+    }
+
+    /// Whether the local follower takes these entries.
+    pub(crate) fn admits_entries(&self, request: &raft::AppendRequest) -> bool {
+        if self.context.disk.has_room_to_follow() {
+            return true;
+        }
+        let needs_room = |entry: &&raft::Entry| {
+            let batch = command_of(entry).and_then(|command| entry::Batch::decode(command).ok());
+            batch.is_some_and(|batch| batch_needs_room(&batch))
+        };
+        let local = self.local().filter(|local| !local.can_reuse_space());
+        let Some((local, first)) = local.zip(request.entries.iter().find(needs_room)) else {
+            return true;
+        };
+        let index = |id: Option<raft::LogId>| id.map_or(0, |id| id.index);
+        if index(first.log_id) > index(request.leader_commit) {
+            return local.lag.is_needed_for(index(first.log_id));
+        }
+        self.refuse_for_space(&local);
+        false
+    }
+
+    /// Receives a chunk of a snapshot, or gives the snapshot up if it does not fit on the disk.
+    pub(super) async fn serve_snapshot(&self, local: &LocalReplica, chunk: Bytes) -> (Status, Bytes) {
+        let failed_at = local.lag.0.lock().snapshot_failed_at;
+        if failed_at.is_none_or(|at| at.elapsed() >= SNAPSHOT_PAUSE) {
+            if self.context.disk.has_room_to_follow() {
+                let response = local.replica.handle(Method::Snapshot, chunk).await;
+                if response.0 != Status::StorageFull {
+                    return response;
+                }
+            }
+            local.replica.abort_snapshot().await;
+            local.lag.0.lock().snapshot_failed_at = Some(Instant::now());
+        }
+        self.refuse_for_space(local);
+        (Status::StorageFull, Bytes::new())
+    }
+}

@@ -1,0 +1,184 @@
+//! Finds unhealthy replicas on this node, and repairs them.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `scrub` | verifies the stores, periodically and on request |
+//! | `supervise` | reacts to a replica's ailment: reports it, transfers leadership, schedules repairs |
+//! | `rebuild` | replaces a store with a copy from a healthy replica |
+//! | `patch` | repairs a store in place, when no replica is healthy |
+//! | `source` | requests to the replica that is copied |
+//! | `space` | whether a rebuild fits on the disk, and helps a full one |
+//!
+//! Invariants:
+//! - A repair replaces the store only. The replica keeps its id, and the journal its vote and its log.
+//! - A damaged store is kept until its replacement has been read back and verified.
+
+mod patch;
+mod rebuild;
+mod scrub;
+mod source;
+mod space;
+mod supervise;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use thiserror::Error;
+use weir_meta::plan::assuming_lost;
+use weir_meta::{MetaState, NodeId};
+use weir_proto::control::{self as pb, replica_problem::Kind};
+use weir_storage::StorageError;
+
+use crate::control::{MetaGroupState, ReplicaManager, StorageKind, Survey, store_file};
+use crate::group::Ailment;
+
+/// When a node repairs without being asked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RepairOptions {
+    /// How often each store is scrubbed. Zero: only on request.
+    pub scrub_interval: Duration,
+    /// How long a node must be unreachable before its replicas are rebuilt on other nodes. Zero: never.
+    pub replace_after: Duration,
+}
+
+impl Default for RepairOptions {
+    fn default() -> Self {
+        Self {
+            scrub_interval: Duration::from_secs(24 * 60 * 60),
+            replace_after: Duration::from_secs(15 * 60),
+        }
+    }
+}
+
+/// Why an attempt to repair a replica failed.
+#[derive(Debug, Error)]
+enum RepairError {
+    #[error("no reachable replica has an intact copy")]
+    NoIntactCopy,
+    #[error("the disk has no space for a copy")]
+    NoSpace,
+    #[error("node {node} sent no copy: {cause}")]
+    Source { node: u64, cause: String },
+    #[error("{0}")]
+    Interrupted(&'static str),
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// The scrubs and repairs of one node.
+pub(crate) struct Repairs {
+    manager: Arc<ReplicaManager>,
+    meta: Arc<MetaGroupState>,
+    survey: Arc<Survey>,
+    options: Mutex<RepairOptions>,
+    /// By group.
+    failures: Mutex<BTreeMap<u64, supervise::Failures>>,
+    /// By group: the replica and ailment that were last logged.
+    reported: Mutex<BTreeMap<u64, Option<(u64, Ailment)>>>,
+    requested_scrub: scrub::RequestedScrub,
+    repaired: AtomicU64,
+    scrubbed_bytes: AtomicU64,
+}
+
+impl Repairs {
+    pub(crate) fn new(manager: Arc<ReplicaManager>, meta: Arc<MetaGroupState>, survey: Arc<Survey>) -> Self {
+        Self {
+            manager,
+            meta,
+            survey,
+            options: Mutex::default(),
+            failures: Mutex::default(),
+            reported: Mutex::default(),
+            requested_scrub: scrub::RequestedScrub::default(),
+            repaired: AtomicU64::default(),
+            scrubbed_bytes: AtomicU64::default(),
+        }
+    }
+
+    pub(crate) fn configure(&self, options: RepairOptions) {
+        *self.options.lock() = options;
+    }
+
+    /// Runs forever.
+    pub(crate) async fn run(self: Arc<Self>) {
+        tokio::join!(self.run_scrubs(), self.supervise(), self.run_repairs());
+    }
+
+    /// How many replicas were repaired, and how many bytes scrubbed, since the node started.
+    pub(crate) fn totals(&self) -> (u64, u64) {
+        (
+            self.repaired.load(Ordering::Relaxed),
+            self.scrubbed_bytes.load(Ordering::Relaxed),
+        )
+    }
+
+    fn state(&self) -> Arc<MetaState> {
+        Arc::clone(&self.meta.states().borrow())
+    }
+
+    fn store_path(&self, group: u64, replica: u64) -> PathBuf {
+        let dir = self.manager.replica_dir(group, replica);
+        if self.manager.options().kind == StorageKind::Redb {
+            store_file(&dir)
+        } else {
+            dir
+        }
+    }
+
+    /// This node's replicas that are not healthy.
+    pub(crate) fn problems(&self) -> Vec<pb::ReplicaProblem> {
+        let groups = self.manager.groups();
+        let problems = groups.iter().filter_map(|group| {
+            let (replica, ailment) = group.ailment()?;
+            let (kind, stream, cause) = match ailment {
+                Ailment::Damaged(damage) => (Kind::Damaged, damage.stream, damage.cause),
+                Ailment::DiskFull => (
+                    Kind::DiskFull,
+                    None,
+                    "the disk has no space for the group's writes".to_owned(),
+                ),
+                Ailment::Lagging => (Kind::Lagging, None, "the replica is far behind its leader".to_owned()),
+            };
+            Some(pb::ReplicaProblem {
+                group: group.id(),
+                kind: kind.into(),
+                file: self.store_path(group.id(), replica).display().to_string(),
+                stream: stream.map(|name| name.to_string()),
+                cause,
+                repair_error: self
+                    .failures
+                    .lock()
+                    .get(&group.id())
+                    .and_then(supervise::Failures::lasting_error),
+            })
+        });
+        problems.collect()
+    }
+
+    /// The nodes that have been unreachable for `replace_after`.
+    pub(crate) fn dead_nodes(&self, state: &MetaState) -> Vec<NodeId> {
+        let (after, reach) = (
+            self.options.lock().replace_after,
+            self.manager.context().peers.reachability(),
+        );
+        let in_use = state.nodes().iter().filter(|(_, info)| info.state.in_use());
+        let is_dead = |node: &NodeId| !after.is_zero() && reach.is_silent_for(node.0, after);
+        in_use.map(|(node, _)| *node).filter(is_dead).collect()
+    }
+
+    /// The state that the planners work on.
+    pub(crate) fn without_dead_nodes(&self, state: &Arc<MetaState>) -> Arc<MetaState> {
+        match self.dead_nodes(state).as_slice() {
+            [] => Arc::clone(state),
+            dead => Arc::new(assuming_lost(state, dead)),
+        }
+    }
+}

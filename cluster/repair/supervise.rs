@@ -1,0 +1,184 @@
+//! Reacts to the ailments of this node's replicas. Quick reactions and repairs are separate loops, as a repair can take hours.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::source::Source;
+use super::{RepairError, Repairs};
+use crate::control::{in_use, transfer_target};
+use crate::group::{Ailment, Group};
+
+const ROUND_PAUSE: Duration = Duration::from_millis(250);
+
+/// The pause after a failed repair doubles up to this. It is longer after an attempt that took long.
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(8);
+const PAUSES_PER_ATTEMPT: u32 = 4;
+
+/// Fewer failures in a row are not reported: a leader may be changing, or a node restarting.
+const LASTING_FAILURES: u32 = 4;
+
+/// The failed attempts to repair one replica.
+pub(super) struct Failures {
+    count: u32,
+    last_error: String,
+    retry_at: Instant,
+}
+
+impl Failures {
+    pub(super) fn lasting_error(&self) -> Option<String> {
+        (self.count >= LASTING_FAILURES).then(|| self.last_error.clone())
+    }
+}
+
+impl Repairs {
+    pub(super) async fn supervise(&self) {
+        loop {
+            sleep(ROUND_PAUSE).await;
+            for group in self.manager.groups() {
+                let Some((replica, ailment @ Ailment::Damaged(_))) = self.examine(&group).await else {
+                    continue;
+                };
+                if group.is_stopped_by_damage() {
+                    self.take_offline(&group, replica, ailment).await;
+                } else {
+                    self.transfer_leadership(&group).await;
+                }
+            }
+        }
+    }
+
+    /// Returns [`Group::ailment`], and reports it if it has changed.
+    async fn examine(&self, group: &Group) -> Option<(u64, Ailment)> {
+        let (id, found) = (group.id(), group.ailment());
+        if self.reported.lock().insert(id, found.clone()).flatten() == found {
+            return found;
+        }
+        match &found {
+            Some((replica, Ailment::Damaged(damage))) => {
+                let (file, stream) = (
+                    self.store_path(id, *replica),
+                    damage.stream.as_ref().map(|name| name.as_str()),
+                );
+                tracing::error!(group = id, file = %file.display(), stream, cause = damage.cause, "replica is damaged");
+                self.remove_stamp(group).await;
+            }
+            Some((_, ailment)) => {
+                let is_disk_full = *ailment == Ailment::DiskFull;
+                tracing::warn!(
+                    group = id,
+                    is_disk_full,
+                    "replica is behind its leader; reads go to other nodes"
+                );
+                // Live readers reconnect, and then wait on another replica.
+                group.watchers().tell_all_gone();
+            }
+            None => drop(self.failures.lock().remove(&id)),
+        }
+        found
+    }
+
+    /// The group's other replicas whose nodes respond and report no problem with them.
+    async fn healthy_sources(&self, group: &Group) -> Vec<Source<'_>> {
+        let mut sources = Source::all(&self.manager.context().peers, group);
+        if !sources.is_empty() {
+            let nodes = self.survey.round(in_use(&self.state())).await;
+            sources.retain(|source| {
+                nodes
+                    .get(&source.node())
+                    .is_some_and(|node| node.is_healthy_in(group.id()))
+            });
+        }
+        sources
+    }
+
+    /// A damaged leader could send no snapshots, and any write may stop it.
+    pub(super) async fn transfer_leadership(&self, group: &Group) {
+        let Some(local) = group.local().filter(|local| local.replica.is_leader()) else {
+            return;
+        };
+        let healthy = self.healthy_sources(group).await;
+        if let Some(target) = transfer_target(&local.replica, &|node| {
+            healthy.iter().any(|source| source.node() == node)
+        }) && local.replica.transfer_leadership(target).await.is_ok()
+        {
+            local.replica.leader_changed(ROUND_PAUSE * 4).await;
+        }
+    }
+
+    /// Repairs one replica at a time, which bounds the disk space for copies.
+    pub(super) async fn run_repairs(&self) {
+        loop {
+            sleep(ROUND_PAUSE * 2).await;
+            for group in self.manager.groups() {
+                let began = Instant::now();
+                let is_due = self
+                    .failures
+                    .lock()
+                    .get(&group.id())
+                    .is_none_or(|failures| failures.retry_at <= began);
+                let found = self.examine(&group).await;
+                if let Some((replica, ailment)) = found.filter(|(_, ailment)| is_due && *ailment != Ailment::Lagging) {
+                    let result = self.repair(&group, replica, ailment).await;
+                    self.record_attempt(group.id(), result, began.elapsed());
+                }
+            }
+        }
+    }
+
+    async fn repair(&self, group: &Arc<Group>, replica: u64, ailment: Ailment) -> Result<(), RepairError> {
+        let sources = self.healthy_sources(group).await;
+        let has_healthy_majority = sources.len() * 2 > group.other_replicas().len() + 1;
+        let mut error = RepairError::NoIntactCopy;
+        for source in &sources {
+            match self
+                .rebuild(group, (replica, &ailment), source, has_healthy_majority)
+                .await
+            {
+                Ok(()) => return Ok(()),
+                Err(failed) => error = failed,
+            }
+        }
+        if ailment == Ailment::DiskFull || group.local().is_none() {
+            return Err(error);
+        }
+        self.patch(group).await
+    }
+
+    fn record_attempt(&self, group: u64, result: Result<(), RepairError>, took: Duration) {
+        let Err(error) = result else {
+            tracing::info!(group, "replica is repaired");
+            self.repaired.fetch_add(1, Ordering::Relaxed);
+            self.requested_scrub.progress.lock().repaired += 1;
+            return;
+        };
+        let mut failures = self.failures.lock();
+        let count = failures
+            .get(&group)
+            .map_or(1, |failures| failures.count.saturating_add(1));
+        if count == LASTING_FAILURES {
+            tracing::warn!(group, %error, "replica cannot be repaired now; retrying");
+        } else {
+            tracing::debug!(group, %error, "repair failed");
+        }
+        let pause = ROUND_PAUSE
+            .saturating_mul(2_u32.saturating_pow(count))
+            .min(MAX_RETRY_PAUSE);
+        let pause = if count < LASTING_FAILURES {
+            pause
+        } else {
+            pause.max(took * PAUSES_PER_ATTEMPT)
+        };
+        let (last_error, retry_at) = (error.to_string(), Instant::now() + pause);
+        failures.insert(
+            group,
+            Failures {
+                count,
+                last_error,
+                retry_at,
+            },
+        );
+    }
+}
