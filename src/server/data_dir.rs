@@ -4,6 +4,8 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::Mode;
+use rustix::process::umask;
 use thiserror::Error;
 
 use crate::config::Storage;
@@ -27,16 +29,18 @@ const NO_DATA: [&str; 5] = [LOCK_FILE, STORAGE_FILE, "RESERVE", "identity.json",
 #[derive(Debug)]
 pub(crate) struct DataDir {
     dir: PathBuf,
-    _file: File,
+    lock: File,
 }
 
 impl Drop for DataDir {
     /// A start that failed before it stored anything must not fix the directory's kind of storage.
     fn drop(&mut self) {
-        if is_empty(&self.dir) {
+        if is_empty(&self.dir) && !is_unfinished(&self.dir) {
             // If the file stays, the next start ignores it.
             let _ = fs::remove_file(self.dir.join(STORAGE_FILE));
         }
+        // Closing the file is not enough: a child process shares the lock between its fork and its exec.
+        let _ = self.lock.unlock();
     }
 }
 
@@ -90,7 +94,7 @@ pub(crate) enum DataDirError {
     },
     /// A backup was not restored to the end.
     #[error(
-        "the data directory {} has a part of a backup: restoring it was cut short. Empty it, and restore the backup again",
+        "the data directory {} is left from a restore that failed or was cut short. Empty it, and restore the backup again",
         dir.display()
     )]
     Unfinished {
@@ -124,6 +128,16 @@ fn of(owner: &str) -> String {
 /// Whether the directory has data, of one node or of several.
 pub(crate) fn has_streams(dir: &Path) -> bool {
     is_of_one(dir) || is_of_several(dir)
+}
+
+/// Makes the files and directories that this process creates from now on private to their owner: they hold streams and keys.
+pub(crate) fn create_files_private() {
+    let others = Mode::RWXG | Mode::RWXO;
+    umask(umask(others) | others);
+}
+
+fn is_unfinished(dir: &Path) -> bool {
+    fs::read_to_string(dir.join(STORAGE_FILE)).is_ok_and(|text| text.trim() == UNFINISHED)
 }
 
 fn is_of_one(dir: &Path) -> bool {
@@ -163,6 +177,20 @@ pub(crate) fn check_for_several(dir: &Path) -> Result<(), DataDirError> {
 /// # Errors
 /// See [`DataDirError`].
 pub(crate) fn take(dir: &Path, storage: Storage) -> Result<DataDir, DataDirError> {
+    let taken = lock(dir)?;
+    let dir = dir.to_owned();
+    if is_unfinished(&dir) {
+        return Err(DataDirError::Unfinished { dir });
+    }
+    let wanted = storage.name();
+    match made_for(&dir, storage) {
+        Ok(found) if found == wanted => Ok(taken),
+        Ok(found) => Err(DataDirError::OtherStorage { dir, found, wanted }),
+        Err(cause) => Err(DataDirError::Unusable { dir, cause }),
+    }
+}
+
+fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
     let unusable = |cause| DataDirError::Unusable {
         dir: dir.to_owned(),
         cause,
@@ -173,6 +201,7 @@ pub(crate) fn take(dir: &Path, storage: Storage) -> Result<DataDir, DataDirError
     if dir.join(BACKUP_FILE).is_file() && !is_of_one(dir) {
         return Err(DataDirError::Backup { dir: dir.to_owned() });
     }
+    create_files_private();
     fs::create_dir_all(dir).map_err(unusable)?;
     let mut file = OpenOptions::new()
         .read(true)
@@ -196,20 +225,9 @@ pub(crate) fn take(dir: &Path, storage: Storage) -> Result<DataDir, DataDirError
         Err(cause) if cause.kind() == io::ErrorKind::StorageFull => {}
         signed => signed.map_err(unusable)?,
     }
-    match made_for(dir, storage).map_err(unusable)? {
-        found if found == storage.name() => {}
-        found if found == UNFINISHED => return Err(DataDirError::Unfinished { dir: dir.to_owned() }),
-        found => {
-            return Err(DataDirError::OtherStorage {
-                dir: dir.to_owned(),
-                found,
-                wanted: storage.name(),
-            });
-        }
-    }
     Ok(DataDir {
         dir: dir.to_owned(),
-        _file: file,
+        lock: file,
     })
 }
 
@@ -221,7 +239,7 @@ pub(crate) fn take_new(dir: &Path) -> Result<DataDir, DataDirError> {
     if dir.exists() && !is_empty(dir) {
         return Err(DataDirError::NotEmpty { dir: dir.to_owned() });
     }
-    let taken = take(dir, Storage::Redb)?;
+    let taken = lock(dir)?;
     taken.name(UNFINISHED)?;
     Ok(taken)
 }

@@ -200,6 +200,8 @@ pub(crate) async fn serve(
         let _ = timeout(CLOSE_TIMEOUT, node.close()).await;
         return Err(config.cut_off(&bound).into());
     }
+    node.configure_repairs(config.repairs());
+    config.warn_of_ignored_groups(node.admin().states().borrow().groups().len());
     readiness.opened(node.admin(), config.nodes.len());
     if let Some(logins) = &logins {
         logins.follow(node.admin().states(), config.key_set());

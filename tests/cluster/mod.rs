@@ -8,6 +8,10 @@
 //! | `faults` | SIGKILL of one node, of a leader, of all; SIGSTOP of a leader for longer than an election |
 //! | `damage` | Starts on a data directory with damaged or missing files |
 //! | `old_copy` | A follower whose directory is replaced by an older copy |
+//! | `repair` | Damaged stores in a cluster: failover, scrubs, rebuilds |
+//! | `full_follower` | One disk that is smaller than the data |
+//! | `backup` | Backups with a dying node or a slow client, and mistakes around a restore |
+//! | `operator` | Commands and requests that those three share |
 //! | `full_disk` | A disk that fills up under a node |
 //! | `quorum` | The loss of two of three nodes |
 //! | `alone` | A node that goes on alone, and the cluster that grows from it |
@@ -16,13 +20,17 @@
 //! | `ends` | Start and shutdown of nodes, as clients see them |
 
 mod alone;
+mod backup;
 mod damage;
 mod encrypted;
 mod ends;
 mod faults;
 mod full_disk;
+mod full_follower;
 mod lives;
 mod load;
 mod moved;
 mod old_copy;
+mod operator;
 mod quorum;
+mod repair;

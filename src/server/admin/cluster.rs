@@ -9,7 +9,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use serde::Serialize;
 use serde_json::json;
-use weir_cluster::ClusterStatus;
+use weir_cluster::{ClusterStatus, Health};
 
 use super::Admin;
 use super::problem::{Code, Problem};
@@ -20,6 +20,7 @@ pub(super) fn routes() -> Router<Admin> {
         .route("/v1/cluster", get(status))
         .route("/v1/cluster/nodes", get(nodes))
         .route("/v1/cluster/groups", get(groups))
+        .route("/v1/cluster/scrub", get(scrub_progress))
         .route("/v1/cluster/groups/{group}/hash", get(hash))
         .route("/v1/cluster/groups/{group}/backup", get(backup))
 }
@@ -29,22 +30,31 @@ pub(super) fn routes() -> Router<Admin> {
 struct Status {
     #[serde(flatten)]
     cluster: ClusterStatus,
+    #[serde(flatten)]
+    health: Health,
     /// How many of the configured nodes have never joined the cluster.
     missing_nodes: usize,
 }
 
 impl Status {
     /// Removed nodes count as joined, as the configuration may still list them.
-    fn new(mut cluster: ClusterStatus, named: usize) -> Self {
+    fn new(mut cluster: ClusterStatus, health: Health, named: usize) -> Self {
         let missing_nodes = named.saturating_sub(cluster.nodes.len());
         cluster.settled &= missing_nodes == 0;
-        Self { cluster, missing_nodes }
+        Self {
+            cluster,
+            health,
+            missing_nodes,
+        }
     }
 }
 
 async fn status(State(admin): State<Admin>) -> Result<Response, Problem> {
     let cluster = node(&admin)?.status().await;
-    Ok(response(StatusCode::OK, &Status::new(cluster, admin.readiness.named())))
+    Ok(response(
+        StatusCode::OK,
+        &Status::new(cluster, node(&admin)?.health(), admin.readiness.named()),
+    ))
 }
 
 async fn nodes(State(admin): State<Admin>) -> Result<Response, Problem> {
@@ -55,6 +65,13 @@ async fn groups(State(admin): State<Admin>) -> Result<Response, Problem> {
     Ok(response(
         StatusCode::OK,
         &json!({ "groups": node(&admin)?.groups().await }),
+    ))
+}
+
+async fn scrub_progress(State(admin): State<Admin>) -> Result<Response, Problem> {
+    Ok(response(
+        StatusCode::OK,
+        &json!({ "nodes": node(&admin)?.scrub_progress().await }),
     ))
 }
 
@@ -134,7 +151,7 @@ mod tests {
                 settled: true,
                 nodes: (1..=nodes).map(node).collect(),
             };
-            Status::new(cluster, named).cluster.settled
+            Status::new(cluster, Health::default(), named).cluster.settled
         };
         assert!(!settled(1, 3) && !settled(2, 3));
         assert!(settled(3, 3) && settled(1, 0) && settled(4, 3));

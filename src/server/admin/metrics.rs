@@ -8,7 +8,7 @@ use std::fmt::{Display, Write as _};
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
-use weir_cluster::{JournalStats, ReplicaReport, Report, WRITE_TIME_BOUNDS_US};
+use weir_cluster::{JournalStats, RepairReport, ReplicaReport, Report, WRITE_TIME_BOUNDS_US};
 
 use super::Admin;
 
@@ -25,6 +25,7 @@ pub(super) async fn render(State(admin): State<Admin>) -> Response {
     );
     if let Some(node) = admin.readiness.node() {
         lines.report(&node.report());
+        lines.repairs(&node.repair_report());
     }
     (headers, lines.0).into_response()
 }
@@ -54,6 +55,32 @@ impl Lines {
 
     fn counter(&mut self, name: &str, help: &str, value: u64) {
         self.one(name, "counter", help, value);
+    }
+
+    fn repairs(&mut self, report: &RepairReport) {
+        self.counter(
+            "weir_scrubbed_bytes_total",
+            "Bytes that scrubs have verified.",
+            report.scrubbed_bytes,
+        );
+        self.counter("weir_repairs_total", "Replicas that were repaired.", report.repaired);
+        self.head(
+            "weir_replica_problem",
+            "gauge",
+            "1 for each replica that is damaged, out of space or far behind.",
+        );
+        let escaped = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+        // At most one series per replica, so a stream's name is a bounded label here.
+        for problem in &report.problems {
+            let (file, stream) = (
+                escaped(&problem.file),
+                escaped(problem.stream.as_deref().unwrap_or_default()),
+            );
+            self.line(format_args!(
+                r#"weir_replica_problem{{group="{}",kind="{}",file="{file}",stream="{stream}"}} 1"#,
+                problem.group, problem.kind
+            ));
+        }
     }
 
     /// Writes a gauge for each replica that has a value.

@@ -31,6 +31,7 @@ const ORDER_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) fn routes() -> Router<Admin> {
     Router::new()
         .route("/v1/cluster/upgrade", post(upgrade))
+        .route("/v1/cluster/scrub", post(scrub))
         .route("/v1/cluster/groups/{group}/transfer", post(transfer))
         .route("/v1/cluster/groups/{group}/move", post(move_replica))
         .route("/v1/cluster/nodes/{node}/decommission", post(decommission))
@@ -127,6 +128,14 @@ async fn upgrade(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> 
     let Nothing {} = parse(&headers, body).await?;
     let version = node(&admin)?.upgrade().await?;
     Ok(response(StatusCode::OK, &json!({ "cluster_version": version })))
+}
+
+async fn scrub(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
+    let Nothing {} = parse(&headers, body).await?;
+    Ok(response(
+        StatusCode::ACCEPTED,
+        &json!({ "nodes": node(&admin)?.start_scrub().await }),
+    ))
 }
 
 async fn decommission(

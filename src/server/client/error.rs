@@ -74,6 +74,9 @@ pub(crate) enum ClientError {
     /// Replicas hold different things, or it cannot be said whether they do.
     #[error("{0}")]
     NotEqual(String),
+    /// A scrub left replicas damaged or unverified.
+    #[error("{0}")]
+    Unhealthy(String),
     /// The input cannot be read.
     #[error("{} cannot be read: {cause}", path.display())]
     Input {
@@ -215,6 +218,7 @@ impl ClientError {
             | Self::NoAdminPort(_)
             | Self::OlderServer(_)
             | Self::NotEqual(_)
+            | Self::Unhealthy(_)
             | Self::Input { .. }
             | Self::File { .. }
             | Self::Backup(_)

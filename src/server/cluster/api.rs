@@ -1,5 +1,7 @@
 //! Requests to the admin API, and the fields of its responses that are used here.
 
+use std::fmt;
+
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use serde::Deserialize;
@@ -31,6 +33,44 @@ pub(super) struct Status {
     /// `None` from a program that only knows version 1.
     pub(super) cluster_version: Option<u32>,
     pub(super) nodes: Vec<Node>,
+    #[serde(default)]
+    pub(super) problems: Vec<Problem>,
+    #[serde(default)]
+    pub(super) warnings: Vec<String>,
+}
+
+/// A replica that is not healthy.
+#[derive(Debug, Deserialize)]
+pub(super) struct Problem {
+    pub(super) node: u64,
+    pub(super) group: u64,
+    kind: String,
+    file: String,
+    stream: Option<String>,
+    cause: String,
+    pub(super) repair_error: Option<String>,
+}
+
+impl Problem {
+    pub(super) fn is_damage(&self) -> bool {
+        self.kind == "damaged"
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "group {} on node {}: ", self.group, self.node)?;
+        if self.is_damage() {
+            write!(f, "{} is damaged: ", self.file)?;
+        }
+        f.write_str(&self.cause)?;
+        if let Some(stream) = &self.stream {
+            write!(f, " (stream {stream:?})")?;
+        }
+        self.repair_error
+            .as_ref()
+            .map_or(Ok(()), |error| write!(f, "; not repaired: {error}"))
+    }
 }
 
 /// `/v1/cluster/nodes`.

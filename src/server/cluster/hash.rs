@@ -126,9 +126,16 @@ pub(super) async fn compare(client: &Client, json: bool) -> Result<(), ClientErr
             "the replicas of group {group} hold different things"
         ))),
         None if unequal.is_empty() => Ok(()),
-        None => Err(ClientError::NotEqual(
-            "not all groups could be compared; try again when nothing is written".to_owned(),
-        )),
+        None => {
+            let (_, status): (_, api::Status) = api::get(client, "/v1/cluster").await?;
+            let advice = status
+                .problems
+                .first()
+                .map_or("try again when nothing is written".to_owned(), ToString::to_string);
+            Err(ClientError::NotEqual(format!(
+                "not all groups could be compared; {advice}"
+            )))
+        }
     }
 }
 

@@ -7,6 +7,8 @@
 //! | `orders` | `upgrade`, `transfer`, `move`, `decommission`, `activate`, `remove`, `replace` |
 //! | `backup`, `restore` | copying a running cluster's streams, and a new cluster from the copy |
 //! | `hash` | `groups --hash`: comparing replicas |
+//! | `scrub`, `verify` | verifying the cluster's stores, and a backup |
+//! | `progress` | progress of long commands |
 //! | `wait` | `--wait` |
 //! | `table` | formatting columns |
 
@@ -15,9 +17,12 @@ pub(crate) mod api;
 mod backup;
 mod hash;
 mod orders;
+mod progress;
 mod restore;
+mod scrub;
 mod show;
 mod table;
+mod verify;
 mod wait;
 
 use clap::{Args, Subcommand};
@@ -32,6 +37,7 @@ use backup::BackupArgs;
 use orders::{MoveArgs, NodeArgs, ReplaceArgs, TransferArgs, WaitNodeArgs};
 use restore::RestoreArgs;
 use show::{GroupsArgs, StatusArgs};
+use verify::VerifyArgs;
 
 /// `weir cluster ...`.
 #[derive(Debug, Args)]
@@ -73,8 +79,12 @@ enum Operation {
     Remove(NodeArgs),
     /// Have one node take over from another one, which can be removed then
     Replace(ReplaceArgs),
+    /// Verify all stored data now, and wait until damaged replicas are repaired
+    Scrub,
     /// Copy what the running cluster holds to a directory
     Backup(BackupArgs),
+    /// Check that a backup is complete and intact; needs no server
+    Verify(VerifyArgs),
     /// Make the data directory of a new cluster from a backup; needs no server
     Restore(RestoreArgs),
 }
@@ -101,6 +111,8 @@ impl ClusterArgs {
             Operation::Remove(args) => orders::remove(client, args, json).await,
             Operation::Replace(args) => orders::replace(client, args, json).await,
             Operation::Backup(args) => backup::backup(client, args, json).await,
+            Operation::Scrub => scrub::scrub(client, json).await,
+            Operation::Verify(args) => verify::verify(args, json),
             Operation::Restore(args) => restore::restore(args, json),
         }
     }

@@ -39,9 +39,18 @@ pub(super) async fn status(client: &Client, args: &StatusArgs, json: bool) -> Re
         0 => "all with a leader".to_owned(),
         count => format!("{count} without a leader: {}", numbers(&status.groups_without_leader)),
     };
+    let problems = status
+        .problems
+        .iter()
+        .map(|problem| format!("problem       {problem}\n"));
+    let warnings = status
+        .warnings
+        .iter()
+        .map(|warning| format!("warning       {warning}\n"));
+    let findings: String = problems.chain(warnings).collect();
     let text = format!(
         "cluster       {}\nversion       {}\nanswered by   node {}\nmeta group    led by {leader}\n\
-         groups        {}, {without}\nreplicas      {} of each group are wanted\nmoves         {}\nsettled       {}\n\n{}",
+         groups        {}, {without}\nreplicas      {} of each group are wanted\nmoves         {}\nsettled       {}\n{findings}\n{}",
         status.cluster,
         version(&status),
         status.answered_by,
@@ -85,6 +94,12 @@ fn pending(status: &Status, wanted: usize) -> Option<String> {
 
 /// Why a cluster without pending moves is not settled, if that is known.
 fn unsettled(status: &Status) -> Option<String> {
+    if let Some(problem) = status.problems.first() {
+        return Some(format!(
+            "the replica of group {} on node {} is not healthy",
+            problem.group, problem.node
+        ));
+    }
     match (status.silent_nodes.as_slice(), status.unfit_leaders.as_slice()) {
         (silent @ [_, ..], _) => Some(format!("no answer from node {}", numbers(silent))),
         ([], unfit @ [first, ..]) => {

@@ -211,6 +211,24 @@ pub(crate) const KEYS: &[Key] = &[
         help: "After how long without a leader another one is elected; at least 3 times heartbeat_interval",
     },
     Key {
+        name: "scrub_interval",
+        kind: Kind::Duration {
+            min: Duration::ZERO,
+            max: Duration::from_secs(30 * 24 * 3600),
+        },
+        default: "24h",
+        help: "How often each store is verified in the background; 0s leaves that to `weir cluster scrub`",
+    },
+    Key {
+        name: "replace_after",
+        kind: Kind::Duration {
+            min: Duration::ZERO,
+            max: Duration::from_secs(30 * 24 * 3600),
+        },
+        default: "15m",
+        help: "How long a node must be unreachable before its replicas are rebuilt on spare nodes; 0s means never",
+    },
+    Key {
         name: "upgrade_after",
         kind: Kind::Duration {
             min: Duration::ZERO,

@@ -166,6 +166,10 @@ pub(crate) struct Config {
     #[serde(deserialize_with = "length_of_time")]
     pub(crate) election_timeout: Duration,
     #[serde(deserialize_with = "length_of_time")]
+    scrub_interval: Duration,
+    #[serde(deserialize_with = "length_of_time")]
+    replace_after: Duration,
+    #[serde(deserialize_with = "length_of_time")]
     pub(crate) upgrade_after: Duration,
     pub(crate) data_dir: PathBuf,
     pub(crate) storage: Storage,
@@ -318,6 +322,23 @@ impl Config {
             (WebhookNetworks::Auto, Mode::Serve) | (WebhookNetworks::Public, _) => Networks::Public,
             (WebhookNetworks::Auto, Mode::Dev) | (WebhookNetworks::Loopback, _) => Networks::Loopback,
             (WebhookNetworks::Private, _) => Networks::Private,
+        }
+    }
+
+    pub(crate) fn repairs(&self) -> weir_cluster::RepairOptions {
+        let mut options = weir_cluster::RepairOptions::default();
+        (options.scrub_interval, options.replace_after) = (self.scrub_interval, self.replace_after);
+        options
+    }
+
+    /// Warns if `groups` asks for another number than the cluster has.
+    pub(crate) fn warn_of_ignored_groups(&self, actual: usize) {
+        if self.groups != 0 && self.groups != actual as u64 {
+            tracing::warn!(
+                configured = self.groups,
+                actual,
+                "the setting `groups` is ignored: a cluster keeps the number that it was created with"
+            );
         }
     }
 

@@ -179,6 +179,7 @@ fn what_is_no_whole_backup_is_refused_and_leaves_nothing() {
         let complaint = restore(&backup, &dir("new")).refused(1);
         assert!(complaint.contains(expected), "{name}: {complaint}");
         assert_eq!(complaint.lines().count(), 1, "{complaint}");
+        assert_eq!(run(&["cluster", "verify", text(&backup)]).refused(1), complaint);
     };
     let with = |file: &str, change: &dyn Fn(&mut Vec<u8>), expected: &str| {
         let path = backup.join(file);

@@ -1,0 +1,44 @@
+# Restores a backup into the claim data-weir-0. `kubectl cp` needs tar, which Weir's image lacks, so an init container
+# receives the files. The steps are in ../README.md.
+apiVersion: v1
+kind: Pod
+metadata:
+  name: weir-restore
+spec:
+  restartPolicy: Never
+  automountServiceAccountToken: false
+  enableServiceLinks: false
+  securityContext:
+    runAsNonRoot: true
+    runAsUser: 65532
+    runAsGroup: 65532
+    fsGroup: 65532
+    seccompProfile:
+      type: RuntimeDefault
+  initContainers:
+    - name: upload
+      image: busybox:1.37
+      command: ["sh", "-c", "until [ -e /upload/done ]; do sleep 1; done"]
+      securityContext: &restricted
+        allowPrivilegeEscalation: false
+        readOnlyRootFilesystem: true
+        capabilities:
+          drop: ["ALL"]
+      volumeMounts:
+        - { name: upload, mountPath: /upload }
+  containers:
+    - name: restore
+      # The image of the StatefulSet.
+      image: weir
+      args: ["cluster", "restore", "/upload/backup", "--data-dir", "/var/lib/weir"]
+      securityContext: *restricted
+      volumeMounts:
+        - { name: upload, mountPath: /upload, readOnly: true }
+        - { name: data, mountPath: /var/lib/weir }
+  volumes:
+    # Takes the backup's size on the Kubernetes node's disk. Use a claim for a larger one.
+    - name: upload
+      emptyDir: {}
+    - name: data
+      persistentVolumeClaim:
+        claimName: data-weir-0

@@ -1,0 +1,37 @@
+//! Progress of a long command, on stderr: one line that is redrawn on a terminal, and occasional lines in a log.
+
+use std::time::{Duration, Instant};
+
+use indicatif::{ProgressBar, ProgressFinish};
+
+use crate::client::say;
+
+const LOG_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(super) struct Progress {
+    bar: ProgressBar,
+    logged_at: Instant,
+}
+
+impl Progress {
+    pub(super) fn new() -> Self {
+        Self {
+            bar: ProgressBar::new_spinner().with_finish(ProgressFinish::AndClear),
+            logged_at: Instant::now(),
+        }
+    }
+
+    pub(super) fn show(&mut self, text: String) {
+        if !self.bar.is_hidden() {
+            self.bar.set_message(text);
+        } else if self.logged_at.elapsed() >= LOG_INTERVAL {
+            self.note(&text);
+            self.logged_at = Instant::now();
+        }
+    }
+
+    /// Prints a line that stays.
+    pub(super) fn note(&self, text: &str) {
+        self.bar.suspend(|| say(format_args!("weir: {text}")));
+    }
+}

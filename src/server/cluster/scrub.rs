@@ -1,0 +1,104 @@
+//! `scrub`: verifies all stores now, and waits for the repairs.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use bytesize::ByteSize;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::api::{self, Problem};
+use super::progress::Progress;
+use crate::client::{Client, ClientError, report};
+
+const PATH: &str = "/v1/cluster/scrub";
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+/// How long a node may be unreachable before its scrub is given up.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+#[derive(Deserialize)]
+struct Scrub {
+    nodes: Vec<NodeScrub>,
+}
+
+#[derive(Deserialize)]
+struct NodeScrub {
+    node: u64,
+    state: String,
+    stores: u64,
+    stores_done: u64,
+    bytes: u64,
+    repaired: u64,
+    problems: Vec<Problem>,
+}
+
+impl Scrub {
+    fn nodes_in<'a>(&'a self, state: &'a str) -> impl Iterator<Item = u64> + 'a {
+        self.nodes
+            .iter()
+            .filter(move |node| node.state == state)
+            .map(|node| node.node)
+    }
+
+    fn damage(&self) -> impl Iterator<Item = &Problem> {
+        self.nodes
+            .iter()
+            .flat_map(|node| &node.problems)
+            .filter(|problem| problem.is_damage())
+    }
+
+    fn is_running(&self) -> bool {
+        self.nodes_in("running").next().is_some() || self.damage().any(|problem| problem.repair_error.is_none())
+    }
+
+    fn summary(&self) -> String {
+        let sum = |of: fn(&NodeScrub) -> u64| self.nodes.iter().map(of).sum::<u64>();
+        format!(
+            "verified {} of {} stores ({}): {} repaired, {} damaged",
+            sum(|node| node.stores_done),
+            sum(|node| node.stores),
+            ByteSize(sum(|node| node.bytes)),
+            sum(|node| node.repaired),
+            self.damage().count()
+        )
+    }
+}
+
+pub(super) async fn scrub(client: &Client, json: bool) -> Result<(), ClientError> {
+    let started = Scrub::deserialize(api::post(client, PATH, &json!({})).await?);
+    let started = started.map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?;
+    let (mut progress, mut shown, mut reachable_at) = (Progress::new(), BTreeSet::new(), Instant::now());
+    let (value, scrub) = loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let (value, scrub): (_, Scrub) = api::get(client, PATH).await?;
+        for problem in scrub
+            .damage()
+            .filter(|problem| shown.insert((problem.node, problem.group)))
+        {
+            progress.note(&problem.to_string());
+        }
+        progress.show(scrub.summary());
+        let is_reachable = scrub.nodes_in("unreachable").next().is_none();
+        if is_reachable {
+            reachable_at = Instant::now();
+        }
+        if !scrub.is_running() && (is_reachable || reachable_at.elapsed() >= PATIENCE) {
+            break (value, scrub);
+        }
+    };
+    drop(progress);
+    report(json, &value, &scrub.summary())?;
+    // A node that missed the request may report an earlier scrub.
+    let unverified = started.nodes_in("unreachable").chain(scrub.nodes_in("unreachable"));
+    let unverified: BTreeSet<u64> = unverified.chain(scrub.nodes_in("incomplete")).collect();
+    let unverified = unverified.iter().map(|node| {
+        format!("node {node} was not verified: it is unreachable, has restarted, or runs an older release")
+    });
+    let failures: Vec<String> = scrub.damage().map(Problem::to_string).chain(unverified).collect();
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        Err(ClientError::Unhealthy(failures.join("; ")))
+    }
+}

@@ -1,0 +1,70 @@
+//! One disk of three is smaller than the data. Its node forwards reads, reports its state, and recovers by itself.
+
+use super::operator::{admin, append, assert_holds, create, delete, status, stream};
+use crate::harness::cluster::{Cluster, eventually};
+use crate::harness::disk::Disk;
+use crate::harness::{announce, scratch};
+
+const SMALL: usize = 2;
+const STREAMS: usize = 8;
+
+#[test]
+fn a_full_follower_forwards_reads_and_recovers_after_deletes_or_with_more_space() {
+    let disk = match Disk::mount(1 << 30) {
+        Ok(disk) => disk,
+        Err(reason) => return announce(&format!("full follower: SKIPPED: {reason}")),
+    };
+    let home = scratch();
+    let dirs = vec![home.path().join("1"), home.path().join("2"), disk.path().join("data")];
+    let mut cluster = Cluster::start_in(home, dirs, &["--groups", "2", "--keep-log-bytes", "4194304"]);
+    eventually("the journal has its segments", || {
+        let before = disk.free_bytes();
+        std::thread::sleep(std::time::Duration::from_secs(2));
+        before.abs_diff(disk.free_bytes()) < 1 << 20
+    });
+    disk.take("ballast", disk.free_bytes() - (70 << 20));
+    let message = "x".repeat(1 << 20);
+    let is_ready = |cluster: &Cluster| admin(cluster, SMALL, "/readyz").0 == 200;
+    let overfill = |cluster: &Cluster, round: &str| {
+        eventually("the other nodes lead", || {
+            cluster
+                .groups()
+                .into_iter()
+                .all(|group| cluster.leader_of(group) != SMALL)
+        });
+        for number in 0..STREAMS {
+            let url = stream(cluster, 0, &format!("big/{number}"));
+            create(&url, "");
+            (0..12).for_each(|_| append(&url, &message));
+        }
+        for number in 0..STREAMS {
+            let url = stream(cluster, SMALL, &format!("{round}/{number}"));
+            create(&url, round);
+            assert_holds(&url, round);
+        }
+        eventually("the node reports its disk", || {
+            admin(cluster, SMALL, "/readyz").1.contains("the disk is full")
+        });
+        let status = status(cluster, 0);
+        assert_eq!(
+            (&status["settled"], &status["problems"][0]["node"]),
+            (&false.into(), &3.into()),
+            "{status}"
+        );
+        assert!(disk.free_bytes() > 4 << 20, "the reserve is used up");
+    };
+
+    overfill(&cluster, "first");
+    (0..STREAMS).for_each(|number| delete(&stream(&cluster, SMALL, &format!("big/{number}"))));
+    eventually("the node has recovered", || is_ready(&cluster));
+    cluster.wait_until_settled();
+    cluster.assert_replicas_equal();
+
+    overfill(&cluster, "second");
+    cluster.stop(SMALL);
+    cluster.start_all();
+    assert_holds(&stream(&cluster, SMALL, "second/0"), "second");
+    disk.remove("ballast");
+    eventually("the node has caught up", || is_ready(&cluster));
+    cluster.assert_replicas_equal();
+}

@@ -1,0 +1,210 @@
+//! Damaged stores in a cluster. Clients do not see the damage, it is never copied, and the cluster repairs it.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+
+use super::operator::{admin, append, assert_holds, command, create, delete, read_from, status, stores, stream};
+use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::{Storage, Weir, scratch};
+
+/// A name that needs escaping in a metric's label, and its form in a URL.
+const NAME: &str = "the\"ledger";
+const PATH: &str = "the%22ledger";
+
+/// A stopped cluster of one group, whose log no longer has the beginning of its stream. Returns the stream's data, too.
+fn stopped_cluster(flags: &[&str]) -> (Cluster, String) {
+    let mut cluster = Cluster::start(&[&["--groups", "1", "--keep-log-bytes", "65536"], flags].concat());
+    let (url, mut data) = (stream(&cluster, 0, PATH), String::new());
+    create(&url, "");
+    create(&stream(&cluster, 0, "neighbour"), "intact");
+    for number in 0..20 {
+        let message = format!("message {number:02} {}", ".".repeat(100_000));
+        append(&url, &message);
+        data += &message;
+        // The log is purged up to the checkpoint before the last one.
+        std::thread::sleep(std::time::Duration::from_millis(150));
+    }
+    cluster.assert_replicas_equal();
+    cluster.stop_all();
+    (cluster, data)
+}
+
+fn store(cluster: &Cluster, node: usize) -> PathBuf {
+    stores(cluster.data_dir(node)).remove(0)
+}
+
+/// Flips a bit wherever the node's store has this text.
+fn damage(cluster: &Cluster, node: usize, text: &str) {
+    let path = store(cluster, node);
+    let (bytes, file) = (
+        fs::read(&path).unwrap(),
+        File::options().write(true).open(&path).unwrap(),
+    );
+    let found: Vec<usize> = (0..bytes.len())
+        .filter(|at| bytes[*at..].starts_with(text.as_bytes()))
+        .collect();
+    assert!(!found.is_empty(), "{text}");
+    for at in found {
+        file.write_all_at(&[bytes[at] ^ 1], at as u64).unwrap();
+    }
+}
+
+fn lead(cluster: &Cluster, node: usize) {
+    eventually("the node leads", || {
+        let _ = command(cluster, node, &["transfer", "1", "--to", &(node + 1).to_string()]);
+        cluster.leader_of(1) == node
+    });
+}
+
+fn wait_for_repairs(cluster: &Cluster, node: usize, count: u64) {
+    let line = format!("weir_repairs_total {count}\n");
+    eventually("the replica is repaired", || {
+        admin(cluster, node, "/metrics").1.contains(&line)
+    });
+}
+
+fn assert_whole(cluster: &Cluster, data: &str) {
+    cluster.wait_until_settled();
+    let scrubbed = command(cluster, 1, &["scrub"]).unwrap();
+    assert!(
+        scrubbed.contains("3 of 3 stores") && scrubbed.contains("0 repaired"),
+        "{scrubbed}"
+    );
+    eventually("the replicas are equal", || {
+        command(cluster, 1, &["groups", "--hash"]).is_ok()
+    });
+    (0..NODES).for_each(|node| assert_holds(&stream(cluster, node, PATH), data));
+}
+
+#[test]
+fn reads_and_backups_bypass_a_damaged_leader_and_it_is_rebuilt() {
+    let (mut cluster, data) = stopped_cluster(&[]);
+    damage(&cluster, 0, "message 07");
+    cluster.start_all();
+    lead(&cluster, 0);
+    assert_holds(&stream(&cluster, 0, PATH), &data);
+    wait_for_repairs(&cluster, 0, 1);
+    let log = fs::read_to_string(cluster.log_path(0)).unwrap();
+    let line = log.lines().find(|line| line.contains("replica is damaged")).unwrap();
+    assert!(
+        ["group", "streams.redb", "ledger"]
+            .iter()
+            .all(|part| line.contains(part)),
+        "{line}"
+    );
+
+    cluster.stop(0);
+    damage(&cluster, 0, "message 11");
+    cluster.start_all();
+    let home = scratch();
+    let [backup, restored] = ["backup", "restored"].map(|name| home.path().join(name).display().to_string());
+    command(&cluster, 0, &["backup", &backup]).unwrap();
+    command(&cluster, 0, &["verify", &backup]).unwrap();
+    command(&cluster, 0, &["restore", &backup, "--data-dir", &restored]).unwrap();
+    let weir = Weir::start_on(Storage::Redb, restored.as_ref());
+    assert_holds(&weir.stream_url(PATH), &data);
+    command(&cluster, 0, &["scrub"]).unwrap();
+    assert_whole(&cluster, &data);
+}
+
+#[test]
+fn new_nodes_do_not_inherit_a_leaders_damage() {
+    let (mut cluster, data) = stopped_cluster(&[]);
+    damage(&cluster, 0, "message 03");
+    cluster.start_all();
+    lead(&cluster, 0);
+    for node in [1, 2] {
+        cluster.kill(node);
+        fs::remove_dir_all(cluster.data_dir(node)).unwrap();
+        cluster.start_all();
+        command(&cluster, node, &["status", "--wait"]).unwrap();
+    }
+    // Nobody has read the stream, so it was the snapshot that met the damage.
+    wait_for_repairs(&cluster, 0, 1);
+    assert_whole(&cluster, &data);
+}
+
+#[test]
+fn stores_that_cannot_open_or_apply_are_rebuilt_with_the_same_replica_ids() {
+    let (mut cluster, mut data) = stopped_cluster(&["--cache-bytes", "1048576"]);
+    let before: Vec<_> = (0..NODES).map(|node| store(&cluster, node)).collect();
+    // Without these two, the group has no quorum.
+    File::options()
+        .write(true)
+        .open(&before[0])
+        .unwrap()
+        .set_len(10_000)
+        .unwrap();
+    fs::remove_file(&before[1]).unwrap();
+    cluster.start_all();
+    assert_whole(&cluster, &data);
+
+    // A read of the whole stream pushes its record out of the cache.
+    lead(&cluster, 2);
+    assert_holds(&stream(&cluster, 2, PATH), &data);
+    damage(&cluster, 2, NAME);
+    append(&stream(&cluster, 2, PATH), "once");
+    data += "once";
+    command(&cluster, 0, &["scrub"]).unwrap();
+    wait_for_repairs(&cluster, 2, 1);
+    assert_whole(&cluster, &data);
+    assert!((0..NODES).map(|node| store(&cluster, node)).eq(before));
+}
+
+#[test]
+fn the_background_scrub_repairs_replicas_that_are_all_damaged_in_different_places() {
+    let (mut cluster, data) = stopped_cluster(&["--scrub-interval", "2s"]);
+    for (node, text) in ["message 02", "message 09", "message 16"].into_iter().enumerate() {
+        damage(&cluster, node, text);
+    }
+    cluster.start_all();
+    (0..NODES).for_each(|node| wait_for_repairs(&cluster, node, 1));
+    assert_whole(&cluster, &data);
+}
+
+#[test]
+fn without_an_intact_copy_only_that_range_fails_and_everything_says_so() {
+    let (mut cluster, mut data) = stopped_cluster(&[]);
+    (0..NODES).for_each(|node| damage(&cluster, node, "message 09"));
+    cluster.start_all();
+    let failure = command(&cluster, 0, &["scrub"]).unwrap_err();
+    assert!(
+        failure.contains("ledger") && failure.contains("no reachable replica has an intact copy"),
+        "{failure}"
+    );
+
+    let url = stream(&cluster, 1, PATH);
+    append(&url, "more");
+    data += "more";
+    assert_holds(&stream(&cluster, 1, "neighbour"), "intact");
+    let (before, error) = read_from(&url, "-1");
+    let error: serde_json::Value = serde_json::from_str(&error.unwrap()).unwrap();
+    assert!(error["type"].as_str().unwrap().ends_with("data-damaged"), "{error}");
+    let (after, error) = read_from(&url, error["detail"].as_str().unwrap().rsplit(' ').next().unwrap());
+    assert_eq!(error, None);
+    assert!(data.starts_with(&before) && data.ends_with(&after) && before.len() + after.len() > 1_600_000);
+
+    let status = status(&cluster, 2);
+    assert_eq!(
+        (&status["settled"], &status["problems"][0]["stream"]),
+        (&false.into(), &NAME.into())
+    );
+    let file = store(&cluster, 0).display().to_string();
+    let series = format!(r#"weir_replica_problem{{group="1",kind="damaged",file="{file}",stream="the\"ledger"}} 1"#);
+    assert!(admin(&cluster, 0, "/metrics").1.contains(&series));
+    assert!(command(&cluster, 0, &["groups", "--hash"]).unwrap_err().contains(&file));
+    let backup = scratch();
+    let refusal = command(&cluster, 0, &["backup", backup.path().to_str().unwrap()]).unwrap_err();
+    assert!(refusal.contains("ledger"), "{refusal}");
+
+    delete(&url);
+    cluster.wait_until_settled();
+    command(&cluster, 0, &["scrub"]).unwrap();
+    cluster.kill(2);
+    assert!(
+        command(&cluster, 0, &["scrub"])
+            .unwrap_err()
+            .contains("node 3 was not verified")
+    );
+}
