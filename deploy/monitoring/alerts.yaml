@@ -26,6 +26,21 @@ groups:
           summary: "group {{ $labels.group }} has no leader: its streams take no writes and answer no default reads"
           action: "A majority of its replicas is needed: weir cluster groups. Group 0 is the meta group; without it nothing can be moved, but streams work."
 
+      - alert: WeirReplicaDamaged
+        expr: weir_replica_problem{kind="damaged"} == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "group {{ $labels.group }} on {{ $labels.instance }} is damaged: file {{ $labels.file }}, stream '{{ $labels.stream }}'"
+          action: "weir cluster status says why it is not repaired yet. Keep the node's files: they may have the last intact copy of other data."
+
+      - alert: WeirReplicaRepaired
+        expr: increase(weir_repairs_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has rebuilt a replica that was damaged or out of space"
+          action: "Its log names the group, file and stream. A disk that has damaged data once may do so again."
+
       - alert: WeirNoRoom
         expr: weir_refuses_writes == 1
         for: 1m
