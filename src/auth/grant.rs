@@ -49,15 +49,51 @@ pub enum GrantError {
     Administer,
 }
 
+/// Whether a stream's name can have this segment.
+pub(crate) fn is_segment(text: &str) -> bool {
+    !matches!(text, "" | "." | "..") && !text.contains(|char: char| char == '/' || char.is_control())
+}
+
 impl Grant {
+    /// `path` is taken literally.
+    pub(crate) fn new(rights: Rights, path: String) -> Self {
+        Self {
+            rights,
+            path,
+            exact: false,
+        }
+    }
+
+    pub(crate) fn into_parts(self) -> (Rights, String) {
+        (self.rights, self.path)
+    }
+
     /// Rights on everything.
     #[must_use]
     pub fn everywhere(rights: Rights) -> Self {
-        Self {
-            rights,
-            path: String::new(),
-            exact: false,
+        Self::new(rights, String::new())
+    }
+
+    /// What the author probably meant, if the grant is written like a pattern, a URL or a list. Such a grant is valid, as
+    /// streams may have odd names.
+    #[must_use]
+    pub fn advice(&self) -> Option<String> {
+        let Self { rights, path, .. } = self;
+        if path
+            .split([' ', ',', ';'])
+            .skip(1)
+            .any(|rest| rest.parse::<Self>().is_ok())
+        {
+            return Some("a string holds one grant: write several as separate items".to_owned());
         }
+        let below_root = path.strip_prefix("v1/stream");
+        let below_root = below_root.filter(|rest| rest.is_empty() || rest.starts_with('/'));
+        let mut meant = below_root.unwrap_or(path).trim_start_matches('/');
+        while let (before, "*" | "**") = meant.rsplit_once('/').unwrap_or(("", meant)) {
+            meant = before;
+        }
+        let meant = (meant != path).then(|| Self::new(*rights, meant.to_owned()))?;
+        Some(format!("a grant covers all streams below its path: write {meant}"))
     }
 
     fn covers(&self, name: &str) -> bool {
@@ -87,8 +123,7 @@ impl FromStr for Grant {
             };
         }
         let bare = path.trim().trim_matches('/');
-        let is_possible = |segment: &str| !matches!(segment, "" | "." | "..") && !segment.contains(char::is_control);
-        if path.trim().is_empty() || (!bare.is_empty() && !bare.split('/').all(is_possible)) {
+        if path.trim().is_empty() || (!bare.is_empty() && !bare.split('/').all(is_segment)) {
             return Err(GrantError::Path(path.to_owned()));
         }
         if rights.has(Right::Administer) && !bare.is_empty() {
@@ -106,6 +141,12 @@ impl fmt::Display for Grant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let path = if self.path.is_empty() { "/" } else { &self.path };
         write!(f, "{}:{path}", self.rights)
+    }
+}
+
+impl FromIterator<Grant> for Grants {
+    fn from_iter<T: IntoIterator<Item = Grant>>(grants: T) -> Self {
+        Self(grants.into_iter().collect())
     }
 }
 
@@ -184,6 +225,11 @@ impl Grants {
         ranges.sort_by(|left, right| left.start().cmp(right.start()));
         ranges.dedup();
         ranges
+    }
+
+    /// The first [`Grant::advice`].
+    pub(crate) fn advice(&self) -> Option<String> {
+        self.0.iter().find_map(Grant::advice)
     }
 
     /// The grants as text, one per item.

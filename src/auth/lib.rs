@@ -5,7 +5,9 @@
 //! | `right`, `grant` | Rights, and rights below a path |
 //! | `token` | Simple tokens, which the server keeps as hashes |
 //! | `link` | Signed links to one stream |
-//! | `jwt`, `signature` | JSON Web Tokens and their signatures |
+//! | `jwt/`, `signature` | JSON Web Tokens and their signatures |
+//! | `encoding` | The encodings in which providers publish keys |
+//! | `error` | Why credentials are refused |
 //! | `limits` | What one client may do |
 //! | `policy` | Checks credentials, and whether a login still holds |
 //!
@@ -14,6 +16,8 @@
 //! - Invalid credentials are refused, even where none are needed.
 //! - Secrets are compared in constant time, and no `Debug` output contains one.
 
+mod encoding;
+mod error;
 pub mod grant;
 pub mod jwt;
 mod limits;
@@ -23,6 +27,8 @@ mod right;
 mod signature;
 pub mod token;
 
+pub use encoding::is_public_key;
+pub use error::{LoginError, MAX_EXPIRY, check_expiry};
 pub use grant::{Grant, Grants, Range};
 pub use limits::{LimitReached, Limiter, Limits, LiveRead, Use};
 pub use policy::{Credentials, InvalidCredentials, Login, Policy, Principal};

@@ -27,7 +27,7 @@ pub enum Use {
     Request,
     /// It appends or reads so many bytes.
     Bytes(u64),
-    /// It creates a stream.
+    /// It creates a stream or a subscription.
     Create,
 }
 
@@ -37,6 +37,17 @@ pub enum Use {
 pub struct LimitReached {
     /// After how long the client may try again.
     pub retry_after_seconds: u32,
+}
+
+impl LimitReached {
+    /// A limit that holds for `wait`, rounded up to seconds.
+    #[must_use]
+    pub fn lasting(wait: Duration) -> Self {
+        let seconds = wait.as_millis().div_ceil(1000).max(1);
+        Self {
+            retry_after_seconds: u32::try_from(seconds).unwrap_or(u32::MAX),
+        }
+    }
 }
 
 /// Counts what clients do. A client is named by its token or its address.
@@ -79,10 +90,7 @@ impl Rate {
         let mut clients = self.covered.lock();
         let wait = self.wait(&clients, client, now);
         if !wait.is_zero() {
-            let seconds = wait.as_millis().div_ceil(1000).max(1);
-            return Err(LimitReached {
-                retry_after_seconds: u32::try_from(seconds).unwrap_or(u32::MAX),
-            });
+            return Err(LimitReached::lasting(wait));
         }
         self.charge(&mut clients, client, amount, now);
         Ok(())

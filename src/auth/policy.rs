@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use thiserror::Error;
 
+use crate::error::{LoginError, check_expiry};
 use crate::grant::Grants;
 use crate::jwt::Rules;
 use crate::link::Link;
@@ -58,19 +59,29 @@ pub struct Login {
     pub expires_at: Option<u64>,
     /// The stream that a link is for, if it came by one.
     link: Option<String>,
+    /// Why a JWT may have fewer grants than its issuer expects.
+    hint: Option<String>,
 }
 
-/// The credentials are unknown, malformed, revoked or expired. Nobody learns which.
+/// The credentials are unknown, malformed, revoked or expired. [`LoginError`] says which.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("the credentials are not valid, or not any more")]
 pub struct InvalidCredentials;
 
 impl Policy {
+    /// As [`Policy::authenticate`], without the reason.
+    ///
+    /// # Errors
+    /// For any credentials that are not valid.
+    pub fn login(&self, credentials: Credentials<'_>, now: u64) -> Result<Login, InvalidCredentials> {
+        self.authenticate(credentials, now).map_err(|_| InvalidCredentials)
+    }
+
     /// Checks credentials at `now`, in seconds since 1970.
     ///
     /// # Errors
     /// For any credentials that are not valid, even where a request without them would be allowed.
-    pub fn login(&self, credentials: Credentials<'_>, now: u64) -> Result<Login, InvalidCredentials> {
+    pub fn authenticate(&self, credentials: Credentials<'_>, now: u64) -> Result<Login, LoginError> {
         let credentials = match self.ignores_credentials {
             true => Credentials::default(),
             false => credentials,
@@ -83,51 +94,61 @@ impl Policy {
                 link: Some((link, stream)),
                 ..
             } => self.by_link(link, stream),
-            _ => Some(Login {
+            _ => Ok(Login {
                 grants: self.anonymous.clone(),
                 ..Login::of_nobody()
             }),
-        };
-        let holds = |login: &Login| login.expires_at.is_none_or(|end| now < end);
-        login.filter(holds).ok_or(InvalidCredentials)
+        }?;
+        match login.expires_at {
+            Some(end) if end <= now => Err(LoginError::Expired(now - end)),
+            _ => Ok(login),
+        }
     }
 
-    fn by_token(&self, text: &str, now: u64) -> Option<Login> {
+    fn by_token(&self, text: &str, now: u64) -> Result<Login, LoginError> {
+        if text.is_empty() {
+            return Err(LoginError::Scheme);
+        }
         let hash = SecretHash::of(text);
         if self.operator.is_some_and(|operator| operator == hash) {
-            return Some(Login {
+            return Ok(Login {
                 principal: Principal::Operator(hash),
                 grants: Grants::everywhere(Rights::ALL),
-                expires_at: None,
-                link: None,
+                ..Login::of_nobody()
             });
         }
         if let Some(name) = name_of(text) {
-            let token = self.tokens.get(name).filter(|token| token.hash == hash)?;
-            return Some(Login {
+            let token = self.tokens.get(name).filter(|token| token.hash == hash);
+            let token = token.ok_or(LoginError::Unknown)?;
+            return Ok(Login {
                 principal: Principal::Token(name.to_owned(), hash),
                 grants: token.grants.clone(),
                 expires_at: token.expires_at,
-                link: None,
+                ..Login::of_nobody()
             });
         }
         let accepted = self.jwt.accept(text, now)?;
-        Some(Login {
+        Ok(Login {
             principal: Principal::Subject(accepted.subject, accepted.key),
             grants: accepted.grants,
             expires_at: Some(accepted.expires_at),
             link: None,
+            hint: accepted.hint,
         })
     }
 
-    fn by_link(&self, text: &str, stream: &str) -> Option<Login> {
-        let link = Link::parse(text)?;
-        let token = self.tokens.get(link.token)?;
-        link.is_for(&token.hash, stream).then(|| Login {
+    fn by_link(&self, text: &str, stream: &str) -> Result<Login, LoginError> {
+        let link = Link::parse(text).ok_or(LoginError::Unknown)?;
+        let token = self.tokens.get(link.token);
+        let token = token.filter(|token| link.is_for(&token.hash, stream));
+        let token = token.ok_or(LoginError::Unknown)?;
+        check_expiry(link.expires_at)?;
+        Ok(Login {
             principal: Principal::Token(link.token.to_owned(), token.hash),
             grants: token.grants.only_read(stream),
             expires_at: Some(token.expires_at.map_or(link.expires_at, |end| end.min(link.expires_at))),
             link: Some(stream.to_owned()),
+            hint: None,
         })
     }
 
@@ -162,7 +183,14 @@ impl Login {
             grants: Grants::default(),
             expires_at: None,
             link: None,
+            hint: None,
         }
+    }
+
+    /// A likely reason why the login allows less than its issuer expects.
+    #[must_use]
+    pub fn hint(&self) -> Option<String> {
+        self.hint.clone().or_else(|| self.grants.advice())
     }
 
     /// The name by which the client's use is counted. `address` is for all whom their login does not tell apart: those
@@ -262,6 +290,24 @@ mod tests {
         policy.tokens.clear();
         assert!(open(&policy, "chat/room", 99).is_err());
         assert!(!policy.still_holds(&login, 99));
+    }
+
+    #[test]
+    fn only_a_genuine_link_learns_why_it_is_refused() {
+        let text = token::create("web").unwrap();
+        let policy = policy(&text, "all:chat", None);
+        for (signer, expiry, error) in [
+            (text.as_str(), 90, LoginError::Expired(10)),
+            (&text, 1_800_000_000_000, LoginError::ExpiryUnit(1_800_000_000_000)),
+            ("another", 90, LoginError::Unknown),
+        ] {
+            let signed = link::sign("web", &SecretHash::of(signer), "chat", expiry);
+            let credentials = Credentials {
+                bearer: None,
+                link: Some((&signed, "chat")),
+            };
+            assert_eq!(policy.authenticate(credentials, 100), Err(error));
+        }
     }
 
     #[test]

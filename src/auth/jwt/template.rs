@@ -1,0 +1,112 @@
+//! Configured grants with claims filled in, such as `all:users/{sub}`.
+//!
+//! A claim fills exactly one path segment, and the result is never parsed again. So no value can add a grant, or reach
+//! the path of another value.
+
+use std::str::FromStr;
+
+use thiserror::Error;
+
+use super::claims::{Claims, identifier};
+use crate::grant::{Grant, GrantError, Grants, is_segment};
+use crate::right::{Right, Rights};
+
+/// The most grants that one template yields from array claims.
+const MAX_GRANTS: usize = 256;
+
+/// A grant whose path may name claims in braces.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GrantTemplate {
+    rights: Rights,
+    /// The text before each claim, and the claim's name.
+    claims: Vec<(String, String)>,
+    /// The text after the last claim.
+    rest: String,
+}
+
+/// Why a text is no grant template.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum TemplateError {
+    /// It is no grant, whatever the claims.
+    #[error(transparent)]
+    Grant(#[from] GrantError),
+    /// Braces are unbalanced or empty.
+    #[error("write a claim's name in one pair of braces, as in all:users/{{sub}}")]
+    Braces,
+    /// `{a}-{b}` would give `x-y` and `z` the path of `x` and `y-z`.
+    #[error("a path segment can have only one claim")]
+    Ambiguous,
+    /// Every user of the provider would run the cluster.
+    #[error("the right to administer cannot be granted to every JWT")]
+    Administer,
+}
+
+impl FromStr for GrantTemplate {
+    type Err = TemplateError;
+
+    fn from_str(text: &str) -> Result<Self, TemplateError> {
+        // A claim's name may be a URL, so the names are taken out before the path is checked.
+        let mut pieces = text.split('{');
+        let mut literals = vec![pieces.next().unwrap_or_default()];
+        let mut names = Vec::new();
+        for piece in pieces {
+            let (name, literal) = piece.split_once('}').ok_or(TemplateError::Braces)?;
+            names.push(name.trim().to_owned());
+            literals.push(literal);
+        }
+        if names.iter().any(String::is_empty) || literals.iter().any(|literal| literal.contains('}')) {
+            return Err(TemplateError::Braces);
+        }
+        let (rights, path) = literals.join("{}").parse::<Grant>()?.into_parts();
+        if rights.has(Right::Administer) {
+            return Err(TemplateError::Administer);
+        }
+        if path.split('/').any(|segment| segment.matches("{}").count() > 1) {
+            return Err(TemplateError::Ambiguous);
+        }
+        let mut literals: Vec<String> = path.split("{}").map(ToOwned::to_owned).collect();
+        let rest = literals.pop().unwrap_or_default();
+        let claims = literals.into_iter().zip(names).collect();
+        Ok(Self { rights, claims, rest })
+    }
+}
+
+impl GrantTemplate {
+    /// One grant for each combination of values. Sets `hint` if any is left out.
+    fn expand(&self, claims: &Claims, hint: &mut Option<String>) -> Vec<Grant> {
+        let mut paths = vec![String::new()];
+        for (before, name) in &self.claims {
+            let items = claims.items(name);
+            let values: Vec<String> = items
+                .iter()
+                .filter_map(identifier)
+                .filter(|value| is_segment(value))
+                .collect();
+            if items.is_empty() {
+                *hint = Some(format!("the JWT lacks the claim {name}, which auth_jwt_grants uses"));
+            } else if values.len() < items.len() {
+                *hint = Some(format!(
+                    "a value of the JWT's claim {name} is not a single path segment"
+                ));
+            } else if paths.len() * values.len() > MAX_GRANTS {
+                *hint = Some(format!("only {MAX_GRANTS} grants are made from the JWT's claim {name}"));
+            }
+            let longer = paths
+                .iter()
+                .flat_map(|path| values.iter().map(move |value| format!("{path}{before}{value}")));
+            paths = longer.take(MAX_GRANTS).collect();
+        }
+        paths
+            .into_iter()
+            .map(|path| Grant::new(self.rights, path + &self.rest))
+            .collect()
+    }
+}
+
+/// The grants of a token without a `weir` claim, and why some are missing.
+pub(super) fn expand(templates: &[GrantTemplate], claims: &Claims) -> (Grants, Option<String>) {
+    let unconfigured = || "the JWT has no claim weir, and auth_jwt_grants is not set".to_owned();
+    let mut hint = templates.is_empty().then(unconfigured);
+    let grants = templates.iter().flat_map(|template| template.expand(claims, &mut hint));
+    (grants.collect(), hint)
+}
