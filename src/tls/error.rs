@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use rustls::CertificateError;
 use thiserror::Error;
 
 /// Why certificates, keys or CAs cannot be used.
@@ -25,9 +26,9 @@ pub enum TlsError {
     /// The files do not fit together, or rustls does not support what they have.
     #[error("{path} cannot be used: {cause}")]
     Unfit {
-        /// The certificate, or the CA.
+        /// The file at fault.
         path: PathBuf,
-        /// What rustls says.
+        /// What is wrong with it.
         cause: String,
     },
     /// The system's list of CAs is missing.
@@ -42,4 +43,61 @@ impl TlsError {
             cause: cause.to_string(),
         }
     }
+}
+
+/// Why the other side of a connection would refuse well-formed certificates.
+#[derive(Debug, Error)]
+pub(crate) enum Defect {
+    #[error("the certificate {0:?} has expired")]
+    Expired(String),
+    #[error("the certificate {0:?} is not valid yet")]
+    NotYetValid(String),
+    #[error("the certificate {0:?} lacks the usage {1}")]
+    Usage(String, &'static str),
+    #[error("the certificate {0:?} is signed with SHA-1 or MD5")]
+    WeakSignature(String),
+    #[error("the issuer {0:?} is not a CA")]
+    NotAnAuthority(String),
+    #[error("it lacks the certificate of the issuer {0:?}; use the full chain")]
+    MissingIssuer(String),
+    #[error("the certificate has no host name or address in subjectAltName")]
+    NoNames,
+    #[error("the certificate has none of the previous one's names; restart the node if that is intended")]
+    OtherNames,
+    #[error("the certificate lacks the name {0}, by which nodes know each other")]
+    NotAMember(String),
+    #[error("it has no CA that is valid now")]
+    NoAuthority,
+    #[error("{}", explain_verification(.0))]
+    Verification(#[from] webpki::Error),
+}
+
+/// A TLS error in plain words, where rustls has only a name for it.
+#[must_use]
+pub fn explain(error: &rustls::Error) -> String {
+    let cause = match error {
+        rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => Some(&webpki::Error::UnknownIssuer),
+        rustls::Error::InvalidCertificate(CertificateError::BadSignature) => {
+            Some(&webpki::Error::InvalidSignatureForPublicKey)
+        }
+        rustls::Error::InvalidCertificate(CertificateError::Other(other)) => other.0.downcast_ref(),
+        _ => None,
+    };
+    cause.map_or_else(|| error.to_string(), explain_verification)
+}
+
+fn explain_verification(error: &webpki::Error) -> String {
+    use webpki::Error;
+    let words = match error {
+        Error::UnknownIssuer => "is not from a trusted, unexpired CA, or an intermediate certificate is missing",
+        Error::InvalidSignatureForPublicKey => "is from another CA with the same name as a trusted one",
+        Error::CaUsedAsEndEntity => {
+            "is a CA's (CA:TRUE), as self-signed ones often are; `weir cert` makes suitable ones"
+        }
+        Error::UnsupportedCertVersion => "is of X.509 version 1; issue it with a subjectAltName",
+        Error::UnsupportedCriticalExtension => "has a critical extension that is not supported",
+        Error::CertExpired { .. } => "or one of its issuers has expired",
+        _ => "cannot be verified",
+    };
+    format!("the certificate {words} ({error})")
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::ServerConfig;
+use rustls::server::NoServerSessionStorage;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, sink};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -15,6 +16,12 @@ const LINGER_BYTES: u64 = 64 * 1024;
 /// How long a refused client may take to close its side. It is shorter than any deadline of a handshake, so that the log has
 /// the reason of the refusal.
 const LINGER: Duration = Duration::from_secs(1);
+
+/// A resumed session skips the verification of the client's certificate, and gets new tickets without end.
+pub(crate) fn disable_resumption(config: &mut ServerConfig) {
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+}
 
 /// Does the handshake. A refused client gets the reason. The caller sets a deadline.
 pub(crate) async fn accept<IO>(config: Arc<ServerConfig>, io: IO) -> io::Result<TlsStream<IO>>

@@ -2,10 +2,13 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `reload` | A value made from files, and made again when they change |
-//! | `pem` | Parsing the files |
+//! | `reload` | A configuration loaded from files, and loaded again when they change |
+//! | `pem`, `text` | Reading and parsing the files |
+//! | `certificate` | The fields that decide whether a certificate suits a purpose |
+//! | `identity` | A chain with its key, and the checks that need no CA |
+//! | `authorities` | Trusted CAs, and for how long they vouch for a certificate |
 //! | `clients` | The server's side for clients and operators |
-//! | `trust` | The client's side, for commands |
+//! | `trust`, `server_verifier` | The client's side, for commands |
 //! | `handshake` | The server's side of a handshake |
 //! | `members` | Mutual TLS between nodes |
 //! | `member_verifier` | Which certificates belong to members of the cluster |
@@ -14,17 +17,22 @@
 //! Invariants:
 //! - ring is the only crypto provider of the process.
 //! - Files that cannot be used never replace ones that can.
-//! - A connection keeps the certificates that it was opened with.
+//! - A connection keeps the certificates that it was opened with, and ends when the other side's is no longer trusted.
 
+mod authorities;
+mod certificate;
 mod clients;
 mod error;
 mod handshake;
+mod identity;
 mod member_verifier;
 mod members;
 mod pem;
 mod reload;
+mod server_verifier;
 #[cfg(test)]
 mod tests;
+mod text;
 mod trust;
 
 use std::sync::Arc;
@@ -33,10 +41,12 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::DnsName;
 use rustls::{ClientConfig, RootCertStore};
 
+pub use authorities::read_authorities;
 pub use clients::{ClientsTls, ServerFiles};
-pub use error::TlsError;
+pub use error::{TlsError, explain};
 pub use members::{MemberFiles, MembersTls, begins_tls};
 pub use pem::{Purpose, purpose};
+pub use text::decode_text;
 pub use trust::ClientFiles;
 
 /// Makes ring the provider of the whole process, for libraries that bring none. Call this once, at the start.

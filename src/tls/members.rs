@@ -4,17 +4,21 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::pki_types::ServerName;
-use rustls::server::WebPkiClientVerifier;
+use rustls::client::Resumption;
+use rustls::pki_types::{ServerName, UnixTime};
 use rustls::{ClientConfig, ServerConfig};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsConnector, client, server};
+use tokio_rustls::{TlsConnector, TlsStream, client, server};
+use webpki::EndEntityCert;
 
-use crate::error::TlsError;
+use crate::authorities::Authorities;
+use crate::certificate::Role;
+use crate::error::{Defect, TlsError};
+use crate::identity::Identity;
 use crate::member_verifier::MemberVerifier;
-use crate::reload::{Made, Reloading};
-use crate::{handshake, pem, provider};
+use crate::reload::{Loaded, Reloading};
+use crate::{handshake, provider};
 
 /// The files of a node, in PEM.
 #[derive(Debug, Clone)]
@@ -28,6 +32,10 @@ pub struct MemberFiles {
 }
 
 struct Configs {
+    files: MemberFiles,
+    name: ServerName<'static>,
+    identity: Identity,
+    authorities: Authorities,
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
 }
@@ -49,7 +57,7 @@ impl MembersTls {
         let name = ServerName::try_from(name.to_owned()).map_err(|cause| TlsError::unfit(Path::new(name), cause))?;
         let paths = vec![files.certificate.clone(), files.key.clone(), files.authorities.clone()];
         let own = name.clone();
-        let configs = Reloading::open("nodes", paths, move |contents| make(&files, &own, contents))?;
+        let configs = Reloading::open("nodes", paths, move |contents| load(&files, &own, contents))?;
         Ok(Self { configs, name })
     }
 
@@ -65,14 +73,14 @@ impl MembersTls {
             key,
             authorities,
         };
-        let configs = Reloading::fixed(make(&files, &name, contents)?.value);
+        let configs = Reloading::fixed(load(&files, &name, contents)?);
         Ok(Self { configs, name })
     }
 
-    /// Looks at the files now.
+    /// Looks at the files now, and returns what is wrong with them.
     #[cfg(test)]
-    pub(crate) fn look(&self) {
-        self.configs.look();
+    pub(crate) fn look(&self) -> Option<String> {
+        self.configs.look()
     }
 
     /// Does the handshake as the node that connects. The caller sets a deadline.
@@ -92,6 +100,60 @@ impl MembersTls {
         let config = Arc::clone(&self.configs.current().server);
         handshake::accept(config, io).await
     }
+
+    /// Completes, with the reason, when the other node's certificate has expired or its CA is no longer trusted. The caller
+    /// then closes the connection.
+    pub fn distrusted(&self, stream: &TlsStream<TcpStream>) -> impl Future<Output = String> + Send + use<> {
+        let role = match stream {
+            TlsStream::Client(_) => Role::Server,
+            TlsStream::Server(_) => Role::Client,
+        };
+        self.configs.distrusted(stream.get_ref().1, role)
+    }
+}
+
+impl Configs {
+    /// Verifies this node's certificate as the other nodes will.
+    fn check_membership(&self, now: UnixTime) -> Result<(), Defect> {
+        for role in [Role::Server, Role::Client] {
+            self.identity.leaf().check(role, now)?;
+            self.authorities.verify(self.identity.chain(), role, now)?;
+        }
+        let named = EndEntityCert::try_from(&self.identity.leaf().der)?.verify_is_valid_for_subject_name(&self.name);
+        named.map_err(|_| Defect::NotAMember(self.name.to_str().into_owned()))
+    }
+}
+
+impl Loaded for Configs {
+    fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    fn authorities(&self) -> Option<&Authorities> {
+        Some(&self.authorities)
+    }
+
+    fn expiry(&self) -> u64 {
+        let verified = self
+            .authorities
+            .verify(self.identity.chain(), Role::Server, UnixTime::now());
+        verified.unwrap_or_else(|_| self.identity.expiry().min(self.authorities.expiry()))
+    }
+
+    fn check(&self, _: Option<&Self>, now: UnixTime) -> Result<(), TlsError> {
+        let MemberFiles {
+            certificate,
+            authorities,
+            ..
+        } = &self.files;
+        self.authorities
+            .check(now)
+            .map_err(|defect| TlsError::unfit(authorities, defect))?;
+        self.check_membership(now).map_err(|defect| match defect {
+            Defect::Verification(_) => TlsError::unfit(certificate, format!("by {}, {defect}", authorities.display())),
+            defect => TlsError::unfit(certificate, defect),
+        })
+    }
 }
 
 /// The first byte of every TLS connection. HTTP/2 without TLS begins with a letter.
@@ -107,34 +169,36 @@ pub async fn begins_tls(stream: &TcpStream) -> io::Result<bool> {
     Ok(stream.peek(&mut first).await? == 1 && first[0] == HANDSHAKE)
 }
 
-fn make(files: &MemberFiles, name: &ServerName<'static>, contents: &[Vec<u8>]) -> Result<Made<Configs>, TlsError> {
+fn load(files: &MemberFiles, name: &ServerName<'static>, contents: &[Vec<u8>]) -> Result<Configs, TlsError> {
     let unfit = |cause| TlsError::unfit(&files.certificate, cause);
     let [certificate, key, authorities] = contents else {
         return Err(TlsError::NoCertificate(files.certificate.clone()));
     };
-    let chain = pem::certificates(&files.certificate, certificate)?;
-    let expiry = pem::expiry(&files.certificate, &chain[0])?;
-    let key = pem::key(&files.key, key)?;
-    let authorities = Arc::new(pem::authorities(&files.authorities, authorities)?);
-    let by_authority = WebPkiClientVerifier::builder_with_provider(Arc::clone(&authorities), provider()).build();
+    let identity = Identity::parse((&files.certificate, certificate), (&files.key, key))?;
+    let authorities = Authorities::parse(&files.authorities, authorities)?;
     let verifier = Arc::new(MemberVerifier {
-        by_authority: by_authority.map_err(|cause| TlsError::unfit(&files.authorities, cause))?,
+        by_authority: authorities.client_verifier(&files.authorities)?,
         name: name.clone(),
     });
     let versions = &[&rustls::version::TLS13];
     let server = ServerConfig::builder_with_provider(provider());
     let server = server.with_protocol_versions(versions).map_err(unfit)?;
     let server = server.with_client_cert_verifier(verifier);
-    let mut server = server.with_single_cert(chain.clone(), key.clone_key()).map_err(unfit)?;
+    let mut server = server.with_cert_resolver(identity.resolver());
+    handshake::disable_resumption(&mut server);
     let client = ClientConfig::builder_with_provider(provider());
     let client = client.with_protocol_versions(versions).map_err(unfit)?;
-    let client = client.with_root_certificates(authorities);
-    let mut client = client.with_client_auth_cert(chain, key).map_err(unfit)?;
+    let client = client.with_root_certificates(Arc::clone(&authorities.store));
+    let mut client = client.with_client_cert_resolver(identity.resolver());
+    client.resumption = Resumption::disabled();
     server.alpn_protocols = vec![b"h2".to_vec()];
     client.alpn_protocols = vec![b"h2".to_vec()];
-    let value = Configs {
+    Ok(Configs {
+        files: files.clone(),
+        name: name.clone(),
+        identity,
+        authorities,
         server: Arc::new(server),
         client: Arc::new(client),
-    };
-    Ok(Made { value, expiry })
+    })
 }

@@ -1,14 +1,14 @@
-//! Parsing the files.
+//! Reading and parsing the files.
 
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::{fs, io};
 
-use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::error::TlsError;
+use crate::text::decode_text;
 
 /// What a certificate is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub enum Purpose {
 /// What the first certificate in a file's content is for. `None` if there is none.
 #[must_use]
 pub fn purpose(pem: &[u8]) -> Option<Purpose> {
-    let certificate = CertificateDer::pem_slice_iter(pem).next()?.ok()?;
+    let certificate = CertificateDer::pem_slice_iter(normalize(pem).as_bytes()).next()?.ok()?;
     let (_, parsed) = X509Certificate::from_der(&certificate).ok()?;
     let usages = parsed.extended_key_usage().ok()?;
     Some(match usages {
@@ -34,34 +34,45 @@ pub fn purpose(pem: &[u8]) -> Option<Purpose> {
     })
 }
 
-/// All certificates in a file's content. `path` is for the error.
+/// Reads a file. A directory yields its files in the order of their names, without the hidden ones that Kubernetes adds.
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
+    let content = if path.is_dir() {
+        read_directory(path)
+    } else {
+        fs::read(path)
+    };
+    content.map_err(|cause| TlsError::Unreadable {
+        path: path.to_owned(),
+        cause,
+    })
+}
+
+fn read_directory(path: &Path) -> io::Result<Vec<u8>> {
+    let mut entries = fs::read_dir(path)?.collect::<io::Result<Vec<_>>>()?;
+    entries.retain(|entry| !entry.file_name().to_string_lossy().starts_with('.') && entry.path().is_file());
+    entries.sort_by_key(fs::DirEntry::file_name);
+    let texts = entries.iter().map(|entry| Ok(normalize(&fs::read(entry.path())?)));
+    texts.collect::<io::Result<String>>().map(String::into_bytes)
+}
+
+/// Undoes what editing and pasting do to PEM: another encoding, indentation, and files joined without a line break. The parser
+/// would skip such a section silently.
+fn normalize(pem: &[u8]) -> String {
+    let text = decode_text(pem).unwrap_or_else(|| String::from_utf8_lossy(pem).into_owned());
+    let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
+    text.split(['\r', '\n']).flat_map(|line| [line.trim(), "\n"]).collect()
+}
+
+/// All certificates in a file's content: at least one. `path` is for the error.
 pub(crate) fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let all = all.ok().filter(|all| !all.is_empty());
-    all.ok_or_else(|| TlsError::NoCertificate(path.to_owned()))
+    let text = normalize(pem);
+    match CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>() {
+        Ok(all) if all.is_empty() => Err(TlsError::NoCertificate(path.to_owned())),
+        Ok(all) => Ok(all),
+        Err(_) => Err(TlsError::unfit(path, "its PEM is damaged or cut off")),
+    }
 }
 
 pub(crate) fn key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, TlsError> {
-    PrivateKeyDer::from_pem_slice(pem).map_err(|_| TlsError::NoKey(path.to_owned()))
-}
-
-/// All CAs in a file. There are several while a cluster moves from one to the next.
-pub(crate) fn authorities(path: &Path, pem: &[u8]) -> Result<RootCertStore, TlsError> {
-    let mut store = RootCertStore::empty();
-    for authority in certificates(path, pem)? {
-        store.add(authority).map_err(|cause| TlsError::unfit(path, cause))?;
-    }
-    Ok(store)
-}
-
-/// When a certificate expires, in seconds since 1970.
-pub(crate) fn expiry(path: &Path, certificate: &CertificateDer<'_>) -> Result<i64, TlsError> {
-    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|cause| TlsError::unfit(path, cause))?;
-    Ok(parsed.validity().not_after.timestamp())
-}
-
-/// Whether that moment has passed.
-pub(crate) fn has_passed(expiry: i64) -> bool {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_secs()).is_ok_and(|now| now > expiry)
+    PrivateKeyDer::from_pem_slice(normalize(pem).as_bytes()).map_err(|_| TlsError::NoKey(path.to_owned()))
 }

@@ -1,150 +1,198 @@
-//! A value made from files, and made again when they change.
+//! A configuration loaded from files, and loaded again when they change.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
+use rustls::CommonState;
+use rustls::pki_types::UnixTime;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
+use crate::authorities::Authorities;
+use crate::certificate::Role;
 use crate::error::TlsError;
-use crate::pem::has_passed;
+use crate::identity::Identity;
+use crate::pem;
 
 /// How often the files are read.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A program may replace a certificate and its key one after the other. So changed files are read again after this pause,
-/// until they stay the same.
+/// A program may replace a certificate and its key one after the other. So changed files count only if they are still the same
+/// after this pause.
 const SETTLE_PAUSE: Duration = Duration::from_millis(300);
 
-/// What was made from files.
-pub(crate) struct Made<T> {
-    pub(crate) value: T,
-    /// When the certificate expires, in seconds since 1970.
-    pub(crate) expiry: i64,
+/// The longest time between two checks of an open connection. The wall clock may jump, and timers do not follow it.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The TLS configuration of a port.
+pub(crate) trait Loaded: Send + Sync + 'static {
+    fn identity(&self) -> &Identity;
+
+    /// The CAs of the other side, if it needs a certificate.
+    fn authorities(&self) -> Option<&Authorities>;
+
+    /// When connections begin to fail, in seconds since 1970.
+    fn expiry(&self) -> u64;
+
+    /// Checks that it suits its purpose, and can take the place of `previous`.
+    fn check(&self, previous: Option<&Self>, now: UnixTime) -> Result<(), TlsError>;
 }
 
-type Make<T> = dyn Fn(&[Vec<u8>]) -> Result<Made<T>, TlsError> + Send + Sync;
+type Contents = Vec<Vec<u8>>;
+type Load<T> = dyn Fn(&[Vec<u8>]) -> Result<T, TlsError> + Send + Sync;
 
-/// The value, and how to make it.
+/// The configuration in force, and how to load the next one.
 pub(crate) struct Reloading<T> {
     /// Whom the connections are from, for the log and metrics.
     purpose: &'static str,
     paths: Vec<PathBuf>,
-    make: Box<Make<T>>,
-    current: RwLock<Arc<T>>,
-    /// The files' last contents, usable or not.
-    seen: Mutex<Vec<Vec<u8>>>,
+    load: Box<Load<T>>,
+    current: watch::Sender<Arc<T>>,
+    /// The contents that `current` was loaded from.
+    in_force: Mutex<Contents>,
+    /// The problem that was logged last, while it lasts.
+    reported: Mutex<Option<String>>,
 }
 
-impl<T: Send + Sync + 'static> Reloading<T> {
-    /// Makes the value from the files, and goes on looking at them. Must be called within a runtime.
+impl<T: Loaded> Reloading<T> {
+    /// Loads the files, and goes on looking at them. Must be called within a runtime.
+    ///
+    /// Unsuitable certificates raise the alert but do not stop the start: there are no others, and a renewal may follow.
     pub(crate) fn open(
         purpose: &'static str,
         paths: Vec<PathBuf>,
-        make: impl Fn(&[Vec<u8>]) -> Result<Made<T>, TlsError> + Send + Sync + 'static,
+        load: impl Fn(&[Vec<u8>]) -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Arc<Self>, TlsError> {
         metrics::describe_gauge!(
             "weir_tls_files_refused",
-            "1 while the certificate files have changed and cannot be used, so that the previous ones stay in force"
+            "1 while the certificate files are unsuitable; the previous ones, if any, stay in force"
         );
         metrics::describe_gauge!(
             "weir_tls_certificate_expiry_timestamp_seconds",
-            "when the certificate in force expires, in seconds since 1970"
+            "when the certificate in force or one of its issuers expires, in seconds since 1970"
         );
         let contents = read(&paths)?;
-        let made = make(&contents)?;
-        note(purpose, made.expiry);
         let reloading = Arc::new(Self {
             purpose,
             paths,
-            make: Box::new(make),
-            current: RwLock::new(Arc::new(made.value)),
-            seen: Mutex::new(contents),
+            current: watch::Sender::new(Arc::new(load(&contents)?)),
+            load: Box::new(load),
+            in_force: Mutex::new(contents),
+            reported: Mutex::default(),
         });
-        tokio::spawn(watch(Arc::downgrade(&reloading)));
+        reloading.report(Ok(()));
+        tokio::spawn(follow(Arc::downgrade(&reloading)));
         Ok(reloading)
     }
 
-    /// A value that never changes.
+    /// A configuration that never changes.
     pub(crate) fn fixed(value: T) -> Arc<Self> {
         Arc::new(Self {
             purpose: "",
             paths: Vec::new(),
-            make: Box::new(|_| Err(TlsError::NoCertificate(PathBuf::new()))),
-            current: RwLock::new(Arc::new(value)),
-            seen: Mutex::default(),
+            load: Box::new(|_| Err(TlsError::NoCertificate(PathBuf::new()))),
+            current: watch::Sender::new(Arc::new(value)),
+            in_force: Mutex::default(),
+            reported: Mutex::default(),
         })
     }
 
     pub(crate) fn current(&self) -> Arc<T> {
-        Arc::clone(&self.current.read())
+        Arc::clone(&self.current.borrow())
     }
 
-    /// Reads the files, and makes the value again if they have changed. Blocks.
-    pub(crate) fn look(&self) {
-        let mut contents = read(&self.paths);
-        let mut seen = self.seen.lock();
-        while contents.as_ref().is_ok_and(|contents| *contents != *seen) {
+    /// Puts changed files in force if they are suitable, and returns the problem that remains. Blocks.
+    pub(crate) fn look(&self) -> Option<String> {
+        self.report(self.reload())
+    }
+
+    /// Refused files are tried again each time, as a certificate may become valid.
+    fn reload(&self) -> Result<(), TlsError> {
+        let mut in_force = self.in_force.lock();
+        let mut contents = read(&self.paths)?;
+        if contents == *in_force {
+            return Ok(());
+        }
+        loop {
             std::thread::sleep(SETTLE_PAUSE);
-            let again = read(&self.paths);
-            if let (Ok(before), Ok(now)) = (&contents, &again)
-                && before == now
-            {
-                seen.clone_from(now);
-                self.take((self.make)(now));
-                return;
+            let before = std::mem::replace(&mut contents, read(&self.paths)?);
+            if before == contents {
+                break;
             }
-            contents = again;
         }
-        if let Err(error) = contents
-            && !seen.is_empty()
-        {
-            // Reported once. The files are new again as soon as they can be read.
-            seen.clear();
-            self.take(Err(error));
+        let (new, current, now) = ((self.load)(&contents)?, self.current(), UnixTime::now());
+        if let Err(error) = new.check(Some(&current), now) {
+            // Clients evidently put up with a defect that the files in force have, too. It must not block renewals.
+            let known = current.check(None, now).err().map(|known| known.to_string());
+            if known != Some(error.to_string()) || new.identity().leaf().check_validity(now).is_err() {
+                return Err(error);
+            }
         }
+        self.current.send_replace(Arc::new(new));
+        *in_force = contents;
+        tracing::info!(purpose = self.purpose, "new certificates are in force");
+        Ok(())
     }
 
-    fn take(&self, made: Result<Made<T>, TlsError>) {
-        let purpose = self.purpose;
-        match made {
-            Ok(made) => {
-                *self.current.write() = Arc::new(made.value);
-                tracing::info!(purpose, "new certificates are in force");
-                note(purpose, made.expiry);
-            }
-            Err(error) => {
-                tracing::error!(purpose, %error, "changed certificates cannot be used; the previous ones stay in force");
-                metrics::gauge!("weir_tls_files_refused", "purpose" => purpose).set(1.0);
+    /// Sets the metrics, and logs each problem once.
+    fn report(&self, reloaded: Result<(), TlsError>) -> Option<String> {
+        let (purpose, current) = (self.purpose, self.current());
+        let (error, message) = match reloaded {
+            Err(error) => (
+                Some(error),
+                "changed certificates cannot be used; the previous ones stay in force",
+            ),
+            Ok(()) => (
+                current.check(None, UnixTime::now()).err(),
+                "the certificates in force are unsuitable",
+            ),
+        };
+        let error = error.map(|error| error.to_string());
+        let before = std::mem::replace(&mut *self.reported.lock(), error.clone());
+        if error.is_some() && error != before {
+            tracing::error!(purpose, error, "{message}");
+        }
+        metrics::gauge!("weir_tls_files_refused", "purpose" => purpose).set(f64::from(error.is_some()));
+        metrics::gauge!("weir_tls_certificate_expiry_timestamp_seconds", "purpose" => purpose)
+            .set(current.expiry() as f64);
+        error
+    }
+
+    /// Completes, with the reason, when the CAs in force no longer vouch for the other side of a connection.
+    pub(crate) fn distrusted(
+        &self,
+        connection: &CommonState,
+        role: Role,
+    ) -> impl Future<Output = String> + Send + use<T> {
+        let chain = connection.peer_certificates().unwrap_or_default().to_vec();
+        let mut configurations = self.current.subscribe();
+        async move {
+            loop {
+                let (current, now) = (Arc::clone(&configurations.borrow_and_update()), UnixTime::now());
+                let verified = current.authorities().map(|trusted| trusted.verify(&chain, role, now));
+                drop(current);
+                let left = match verified {
+                    None => return std::future::pending().await,
+                    Some(Err(defect)) => return defect.to_string(),
+                    Some(Ok(expiry)) => Duration::from_secs(expiry.saturating_sub(now.as_secs()) + 1),
+                };
+                tokio::select! {
+                    Ok(()) = configurations.changed() => {}
+                    () = sleep(left.min(RECHECK_INTERVAL)) => {}
+                }
             }
         }
     }
 }
 
-fn read(paths: &[PathBuf]) -> Result<Vec<Vec<u8>>, TlsError> {
-    let one = |path: &PathBuf| {
-        std::fs::read(path).map_err(|cause| TlsError::Unreadable {
-            path: path.clone(),
-            cause,
-        })
-    };
-    paths.iter().map(one).collect()
+fn read(paths: &[PathBuf]) -> Result<Contents, TlsError> {
+    paths.iter().map(|path| pem::read(path)).collect()
 }
 
-/// Reports that usable certificates are in force.
-fn note(purpose: &'static str, expiry: i64) {
-    if has_passed(expiry) {
-        tracing::error!(purpose, "the certificate has expired");
-    }
-    metrics::gauge!("weir_tls_files_refused", "purpose" => purpose).set(0.0);
-    // Exact for as long as seconds fit into 53 bits.
-    #[allow(clippy::cast_precision_loss)]
-    metrics::gauge!("weir_tls_certificate_expiry_timestamp_seconds", "purpose" => purpose).set(expiry as f64);
-}
-
-/// Looks at the files until the value is dropped.
-async fn watch<T: Send + Sync + 'static>(reloading: Weak<Reloading<T>>) {
+/// Looks at the files until the configuration is dropped.
+async fn follow<T: Loaded>(reloading: Weak<Reloading<T>>) {
     loop {
         sleep(LOOK_INTERVAL).await;
         let Some(reloading) = reloading.upgrade() else {

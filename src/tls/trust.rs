@@ -6,8 +6,13 @@ use std::sync::Arc;
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, RootCertStore};
 
+use crate::authorities::Authorities;
+use crate::certificate::Certificate;
 use crate::error::TlsError;
-use crate::{pem, provider};
+use crate::identity::Identity;
+use crate::pem::read;
+use crate::provider;
+use crate::server_verifier::ServerVerifier;
 
 /// The files of a client, in PEM.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -24,33 +29,47 @@ impl ClientFiles {
     /// # Errors
     /// When the files cannot be used, or the system trusts nobody.
     pub fn config(&self, protocols: &[&str]) -> Result<ClientConfig, TlsError> {
-        let roots = match &self.authorities {
-            Some(path) => pem::authorities(path, &read(path)?)?,
-            None => system_roots()?,
+        self.config_pinning(protocols, None)
+    }
+
+    /// As [`ClientFiles::config`], and also trusts a server with the first certificate of the file `pinned`, whatever its
+    /// names and its issuer. The file is ignored if it cannot be read: it may belong to another user.
+    ///
+    /// # Errors
+    /// As [`ClientFiles::config`].
+    pub fn config_pinning(&self, protocols: &[&str], pinned: Option<&Path>) -> Result<ClientConfig, TlsError> {
+        let chain = pinned.and_then(|path| Certificate::parse_all(path, &read(path).ok()?).ok());
+        let pinned = chain.and_then(|chain| chain.into_iter().next());
+        let (roots, listed) = match &self.authorities {
+            Some(path) => {
+                let authorities = Authorities::parse(path, &read(path)?)?;
+                (authorities.store, authorities.certificates)
+            }
+            None => match system_roots() {
+                Err(_) if pinned.is_some() => (Arc::new(RootCertStore::empty()), Vec::new()),
+                roots => (Arc::new(roots?), Vec::new()),
+            },
+        };
+        let verifier = ServerVerifier {
+            roots,
+            listed,
+            pinned,
+            algorithms: provider().signature_verification_algorithms,
         };
         let unfit = |cause| TlsError::unfit(Path::new("TLS"), cause);
         let builder = ClientConfig::builder_with_provider(provider());
         let builder = builder.with_safe_default_protocol_versions().map_err(unfit)?;
-        let builder = builder.with_root_certificates(Arc::new(roots));
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match &self.identity {
             None => builder.with_no_client_auth(),
             Some((certificate, key)) => {
-                let chain = pem::certificates(certificate, &read(certificate)?)?;
-                let key = pem::key(key, &read(key)?)?;
-                let built = builder.with_client_auth_cert(chain, key);
-                built.map_err(|cause| TlsError::unfit(certificate, cause))?
+                let identity = Identity::parse((certificate, &read(certificate)?), (key, &read(key)?))?;
+                builder.with_client_cert_resolver(identity.resolver())
             }
         };
         config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
         Ok(config)
     }
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    std::fs::read(path).map_err(|cause| TlsError::Unreadable {
-        path: path.to_owned(),
-        cause,
-    })
 }
 
 /// The CAs of the system. Ones that cannot be used are left out.

@@ -1,5 +1,8 @@
 //! Handshakes with good, wrong and changed certificates.
 
+mod renewal;
+mod trust;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -8,11 +11,13 @@ use std::time::Duration;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, date_time_ymd,
 };
+use rustls::ClientConfig;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::server::TlsStream;
 
 use crate::{ClientFiles, ClientsTls, MemberFiles, MembersTls, ServerFiles};
 
@@ -25,6 +30,11 @@ struct Authority {
 
 impl Authority {
     fn new() -> Self {
+        Self::below(None, LATER)
+    }
+
+    /// A CA that is valid until the end of `year`: a root, or an intermediate of `parent`.
+    fn below(parent: Option<&Self>, year: i32) -> Self {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -32,7 +42,12 @@ impl Authority {
             .distinguished_name
             .push(DnType::CommonName, format!("CA {number}"));
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let pem = params.self_signed(&key).unwrap().pem();
+        params.not_after = date_time_ymd(year, 12, 31);
+        let pem = match parent {
+            Some(parent) => params.signed_by(&key, &parent.issuer),
+            None => params.self_signed(&key),
+        };
+        let pem = pem.unwrap().pem();
         Self {
             issuer: Issuer::new(params, key),
             pem,
@@ -41,10 +56,14 @@ impl Authority {
 
     /// Writes a certificate that is valid until the end of `year`, its key, and the CA.
     fn write(&self, dir: &Path, name: &str, year: i32) -> MemberFiles {
+        self.write_with(dir, name, |params| params.not_after = date_time_ymd(year, 12, 31))
+    }
+
+    fn write_with(&self, dir: &Path, name: &str, change: impl FnOnce(&mut CertificateParams)) -> MemberFiles {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new([name.to_owned()]).unwrap();
-        params.not_after = date_time_ymd(year, 12, 31);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        change(&mut params);
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         let files = MemberFiles {
             certificate: dir.join("node.crt"),
@@ -188,6 +207,45 @@ async fn broken_files_change_nothing() {
     std::fs::remove_file(path("node.key")).unwrap();
     node.tls.look();
     assert_eq!(meet(&node, &other).await, (Ok(2), Ok(1)));
+}
+
+/// A server with a node's certificate.
+fn server(files: &MemberFiles, client_authorities: Option<&PathBuf>) -> ClientsTls {
+    let files = ServerFiles {
+        certificate: files.certificate.clone(),
+        key: files.key.clone(),
+        client_authorities: client_authorities.cloned(),
+    };
+    ClientsTls::open(files).unwrap()
+}
+
+/// Connects to a server by this name. Returns the server's side, after the client has received its tickets.
+async fn visit(
+    server: &ClientsTls,
+    client: &ClientConfig,
+    name: &'static str,
+) -> std::io::Result<TlsStream<TcpStream>> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let near = TcpStream::connect(listener.local_addr()?).await?;
+    let connector = TlsConnector::from(Arc::new(client.clone()));
+    let connects = async { connector.connect(name.try_into().unwrap(), near).await?.read_u8().await };
+    let accepts = async {
+        let mut stream = server.accept(listener.accept().await?.0).await?;
+        stream.write_u8(1).await.map(|()| stream)
+    };
+    let (near, far) = tokio::join!(connects, accepts);
+    near.and(far)
+}
+
+fn trusting(authorities: &Path) -> ClientFiles {
+    ClientFiles {
+        authorities: Some(authorities.to_owned()),
+        identity: None,
+    }
+}
+
+fn append(path: &Path, pem: &str) {
+    std::fs::write(path, std::fs::read_to_string(path).unwrap() + pem).unwrap();
 }
 
 fn files(node: &Node) -> MemberFiles {
