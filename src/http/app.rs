@@ -8,10 +8,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::extract::FromRequestParts;
-use axum::response::Response;
 use http::request::Parts;
 use tokio::sync::Semaphore;
-use weir_auth::Use;
+use weir_auth::{Right, Use};
 use weir_protocol::{Clock, Create, Fault, StreamName, Streams, cursor};
 use weir_subscription::Subscriptions;
 
@@ -28,6 +27,7 @@ use crate::request_metrics::RequestMetrics;
 use crate::settings::Settings;
 use crate::shutdown::ShutdownSignal;
 use crate::subscription_guard::SubscriptionGuard;
+use crate::token_lease::TokenLease;
 
 /// What a request works with: the streams as far as its login allows, and the state shared by all requests.
 pub(crate) struct App {
@@ -43,6 +43,8 @@ pub(crate) struct Common {
     all_streams: Arc<dyn Streams>,
     /// All subscriptions, whatever the login. Nothing where they are not served.
     all_subscriptions: OnceLock<Arc<dyn Subscriptions>>,
+    /// Unset if simple tokens may be stale for any time.
+    pub(crate) token_lease: OnceLock<TokenLease>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) settings: Settings,
     pub(crate) shutdown: ShutdownSignal,
@@ -51,7 +53,7 @@ pub(crate) struct Common {
     pub(crate) meters: RequestMetrics,
     body_budget: Arc<Budget>,
     pub(crate) response_budget: Arc<Budget>,
-    /// Permits to split large JSON bodies.
+    /// Permits to parse large JSON bodies.
     pub(crate) splits: Arc<Semaphore>,
     pub(crate) cors: Cors,
     pub(crate) public_url: Option<PublicUrl>,
@@ -94,6 +96,7 @@ impl App {
             subscriber_groups: SubscriberGroups::new(),
             all_streams: Arc::clone(&streams),
             all_subscriptions: OnceLock::new(),
+            token_lease: OnceLock::new(),
             clock,
             shutdown,
             meters: RequestMetrics::default(),
@@ -161,11 +164,35 @@ impl App {
         session.map_or(Ok(()), |session| guard::check_append(session, name))
     }
 
-    /// Keeps shared caches from storing a response to somebody who is logged in.
-    pub(crate) fn make_private(&self, response: &mut Response) {
-        if let Some(session) = &self.session {
-            session.make_private(response);
+    /// As [`App::check_create`], for an operation on a subscription.
+    pub(crate) fn check_subscribe(&self, id: &str) -> Result<(), Fault> {
+        self.session()
+            .map_or(Ok(()), |session| session.require(Right::Subscribe, id))
+    }
+
+    /// Refuses a client that is beyond its byte limit, before any work is done for it.
+    pub(crate) fn check_bytes(&self) -> Result<(), Fault> {
+        self.session().map_or(Ok(()), Session::check_bytes)
+    }
+
+    /// Checks that the login still holds, by tokens that are recent enough. Data may be sent only if this succeeds after it
+    /// was read: the process may have been paused at any point before.
+    pub(crate) async fn confirm_login(&self) -> Result<(), Fault> {
+        let Some(session) = self.session() else { return Ok(()) };
+        if let Some(lease) = self.token_lease.get() {
+            lease.covers(session.login()).await?;
         }
+        session.check()
+    }
+
+    /// The request's login. `None` without logins and limits.
+    pub(crate) fn session(&self) -> Option<&Session> {
+        self.session.as_deref()
+    }
+
+    /// Counts the creation of a subscription, and refuses it beyond the limit.
+    pub(crate) fn spend_create(&self) -> Result<(), Fault> {
+        self.session().map_or(Ok(()), |session| session.spend(Use::Create))
     }
 
     /// Counts the messages of a response, once per request, and refuses them beyond the limit. Nobody knows before the

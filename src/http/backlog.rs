@@ -143,6 +143,16 @@ enum PermitSource {
 }
 
 impl ResponsePermit {
+    /// A permit for a response that cannot be refused, even beyond the budget.
+    pub(crate) fn forced(budget: &Arc<Budget>, extensions: &Extensions, bytes: u64) -> Self {
+        let mut room = Reservation::new(budget);
+        room.force(bytes);
+        Self {
+            _room: PermitSource::Own(room),
+            part: ConnectionBytes::new(extensions.get::<Arc<Backlog>>().cloned(), bytes),
+        }
+    }
+
     /// A permit for a shared read, whose memory is reserved already.
     pub(crate) fn shared(read: Arc<dyn Send + Sync>, extensions: &Extensions) -> Self {
         Self {

@@ -125,6 +125,11 @@ impl Incoming {
         }
     }
 
+    /// Whether the request is known to have no body.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.announced == Some(0) || self.body.is_end_stream()
+    }
+
     /// Receives the whole body. Its bytes count against the budget until the [`Reservation`] is dropped.
     pub(crate) async fn receive(&mut self, allowance: Allowance<'_>) -> Result<(Bytes, Reservation), BodyError> {
         let limit = allowance.max_bytes;

@@ -2,124 +2,65 @@
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use http::header::{ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, IF_MATCH, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, HOST, IF_MATCH};
 use http::request::Parts;
 use http::uri::Authority;
-use http::{HeaderValue, Method, StatusCode};
-use serde_json::{Value, json};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use serde_json::json;
 use weir_protocol::StreamName;
 use weir_protocol::name::STREAM_ROOT;
 use weir_subscription::{
-    Acknowledgement, Code, Config, Created, Refusal, Subscription, Subscriptions, claimed, described, parse_claim,
-    parse_streams, refused,
+    Acknowledgement, Code, Config, Created, Owner, Refusal, Subscription, Subscriptions, claimed, described,
+    parse_claim, parse_streams,
 };
 
-use crate::app::{App, State};
-use crate::body::{BodyError, Incoming};
+use crate::app::App;
+use crate::bearer::bearer_token;
+use crate::body::Incoming;
+use crate::budget::Reservation;
 use crate::conditions::{self, Demand};
-use crate::limits::RETRY_AFTER_SECONDS;
-use crate::problem::{self, Problem};
-use crate::{reserved, subscription_list};
+use crate::envelope::{ControlError, response};
+use crate::login::Caller;
+use crate::problem::Problem;
+use crate::route::Resource;
+use crate::{admission, reserved, subscription_list};
 
-/// What the paths below `__ds` name.
-enum Resource<'a> {
-    Keys,
-    /// All subscriptions, page by page. The protocol has no such thing: it is for operators.
-    List,
-    Subscription(&'a str),
-    Links(&'a str),
-    Link(&'a str, &'a str),
-    /// Something that a worker does with a subscription.
-    Worker(&'a str, &'a str),
-}
+const UNKNOWN_PATH: &str = "the protocol has no such path; write a slash within a subscription's id as %2F";
 
-impl<'a> Resource<'a> {
-    /// The path is taken raw: a slash that belongs to an id is encoded.
-    fn parse(path: &'a str) -> Option<Self> {
-        if path == subscription_list::PATH {
-            return Some(Self::List);
-        }
-        let rest = path.strip_prefix(STREAM_ROOT)?.strip_prefix("/__ds/")?;
-        if rest == "jwks.json" {
-            return Some(Self::Keys);
-        }
-        if rest == "subscriptions" {
-            return Some(Self::List);
-        }
-        let (id, rest) = match rest.strip_prefix("subscriptions/")?.split_once('/') {
-            None => return rest.strip_prefix("subscriptions/").map(Self::Subscription),
-            Some(parts) => parts,
-        };
-        match rest.split_once('/') {
-            Some(("streams", stream)) => Some(Self::Link(id, stream)),
-            None if rest == "streams" => Some(Self::Links(id)),
-            None if matches!(rest, "callback" | "claim" | "ack" | "release") => Some(Self::Worker(id, rest)),
-            _ => None,
-        }
-    }
-
-    fn methods(&self) -> &'static str {
-        match self {
-            Self::Keys | Self::List => "GET, HEAD, OPTIONS",
-            Self::Subscription(_) => "GET, HEAD, PUT, DELETE, OPTIONS",
-            Self::Links(_) | Self::Worker(..) => "POST, OPTIONS",
-            Self::Link(..) => "DELETE, OPTIONS",
-        }
-    }
-}
-
-/// Whether a request to this path needs no login: the key set is public, and workers send their wake's token instead.
-pub(crate) fn skips_login(path: &str) -> bool {
-    match Resource::parse(path) {
-        Some(Resource::Keys) => true,
-        Some(Resource::Worker(_, action)) => action != "claim",
-        _ => false,
-    }
-}
-
-/// Whether this is one of the control paths, or the list of subscriptions: their errors have the protocol's envelope.
-pub(crate) fn has(path: &str) -> bool {
-    let name = path.strip_prefix(STREAM_ROOT).and_then(|rest| rest.strip_prefix('/'));
-    path == subscription_list::PATH || name.is_some_and(reserved::has)
-}
-
-/// Says in the protocol's envelope why a request was not let in.
-pub(crate) fn refuse_login(problem: &Problem) -> Response {
-    let code = match problem {
-        _ if problem.is(problem::Code::LoginNeeded) => Code::LoginNeeded,
-        _ if problem.is(problem::Code::LimitReached) => Code::LimitReached,
-        _ => Code::InvalidRequest,
+/// Verifies a worker's wake token, and names whose limits the request counts against.
+pub(crate) async fn authenticate(app: &App, id: &str, headers: &HeaderMap) -> Result<Caller, Refusal> {
+    let Some(subscriptions) = app.subscriptions() else {
+        return Ok(Caller::Public);
     };
-    refuse(&Refusal::new(code, problem.detail()))
+    let id = id_of(id)?;
+    let owner = subscriptions.authenticate(&id, wake_token(headers)?).await?;
+    Ok(Caller::Worker(match owner {
+        Some(Owner { token: Some(name), .. }) => format!("token {name}"),
+        Some(Owner {
+            subject: Some(name), ..
+        }) if !name.is_empty() => format!("subject {name}"),
+        _ => format!("subscription {id}"),
+    }))
 }
 
-pub(crate) async fn handle(State(app): State, request: Request) -> Response {
+/// Serves a request that `front_end` has authenticated.
+pub(crate) async fn handle(app: &App, resource: &Resource, request: Request) -> Response {
     let Some(subscriptions) = app.subscriptions() else {
         return reserved::response();
     };
     let (parts, body) = request.into_parts();
     let mut body = Incoming::new(&parts, body);
-    let Some(resource) = Resource::parse(parts.uri.path()) else {
-        body.linger();
-        return refuse(&Refusal::new(Code::UnknownPath, "the protocol has no such path"));
-    };
     let call = Call {
-        app: &app,
+        app,
         subscriptions: &*subscriptions,
         parts: &parts,
     };
-    match call.response(&resource, &mut body).await {
-        Ok(response) => response,
-        Err(refusal) => {
-            body.linger();
-            let mut response = refuse(&refusal);
-            if refusal.code == Code::MethodNotAllowed {
-                let methods = HeaderValue::from_static(resource.methods());
-                response.headers_mut().insert(ALLOW, methods);
-            }
-            response
-        }
-    }
+    let result = match call.response(resource, &mut body).await {
+        Ok(response) => admission::respond(app, &parts, response).await.map_err(Into::into),
+        Err(error) => Err(error),
+    };
+    body.linger();
+    result.into_response()
 }
 
 /// A request for one of the resources.
@@ -130,27 +71,34 @@ struct Call<'a> {
 }
 
 impl Call<'_> {
-    async fn response(&self, resource: &Resource<'_>, body: &mut Incoming) -> Result<Response, Refusal> {
+    async fn response(&self, resource: &Resource, body: &mut Incoming) -> Result<Response, ControlError> {
         let method = match &self.parts.method {
             &Method::HEAD => &Method::GET,
             method => method,
         };
         let headers = &self.parts.headers;
-        let demand = match method {
-            &Method::GET => Demand::Any,
-            method => conditions::of_subscription(method, headers)?,
+        let demand = if method == Method::GET {
+            self.app.check_bytes()?;
+            Demand::Any
+        } else {
+            conditions::of_subscription(method, headers)?
         };
         match (resource, method) {
-            (Resource::Keys, &Method::GET) => self.keys().await,
+            (Resource::Keys, &Method::GET) => Ok(self.keys().await?),
             (Resource::List, &Method::GET) => {
                 let page = subscription_list::page(self.subscriptions, &self.parts.uri).await?;
                 Ok(response(StatusCode::OK, &page))
             }
             (Resource::Subscription(id), &Method::GET) => {
                 let subscription = self.subscriptions.get(&id_of(id)?).await?;
-                self.describe(StatusCode::OK, &subscription).await
+                Ok(self.describe(StatusCode::OK, &subscription).await?)
             }
-            (Resource::Subscription(id), &Method::PUT) => self.create(&id_of(id)?, demand, body).await,
+            (Resource::Subscription(id), &Method::PUT) => {
+                let id = self.authorize(id)?;
+                let (config, _memory) = self.receive(body, Config::parse).await?;
+                self.app.spend_create()?;
+                Ok(self.create(&id, demand, config).await?)
+            }
             (Resource::Subscription(id), &Method::DELETE) => {
                 let id = id_of(id)?;
                 if headers.contains_key(IF_MATCH) {
@@ -161,38 +109,44 @@ impl Call<'_> {
                 Ok(nothing())
             }
             (Resource::Links(id), &Method::POST) => {
-                let streams = parse_streams(&self.receive(body).await?)?;
-                self.subscriptions.link(&id_of(id)?, streams).await?;
+                let id = self.authorize(id)?;
+                let (streams, _memory) = self.receive(body, parse_streams).await?;
+                self.subscriptions.link(&id, streams).await?;
                 Ok(nothing())
             }
             (Resource::Link(id, stream), &Method::DELETE) => {
                 self.subscriptions.unlink(&id_of(id)?, &name_of(stream)?).await?;
                 Ok(nothing())
             }
-            (Resource::Worker(id, action), &Method::POST) => self.work(&id_of(id)?, action, body).await,
-            _ => {
-                let text = format!("allowed methods: {}", resource.methods());
-                Err(Refusal::new(Code::MethodNotAllowed, text))
+            (Resource::Claim(id), &Method::POST) => self.claim(&self.authorize(id)?, body).await,
+            (Resource::Ack(id) | Resource::Callback(id) | Resource::Release(id), &Method::POST) => {
+                self.acknowledge(resource, &id_of(id)?, body).await
             }
+            (Resource::Unknown, _) => Err(Refusal::new(Code::UnknownPath, UNKNOWN_PATH).into()),
+            _ => Err(Problem::method_not_allowed(resource.methods()).into()),
         }
     }
 
-    async fn receive(&self, body: &mut Incoming) -> Result<bytes::Bytes, Refusal> {
-        let received = body.receive(self.app.allowance()).await;
-        let (body, _) = received.map_err(|error| {
-            let code = match error {
-                BodyError::TooLarge { .. } => Code::TooLarge,
-                BodyError::OverBudget => Code::Overloaded,
-                BodyError::Late => Code::Unavailable,
-                BodyError::TimedOut { .. } | BodyError::HeldBack | BodyError::Incomplete => Code::InvalidRequest,
-            };
-            Refusal::new(code, format!("the body was not received: {error}"))
-        })?;
-        Ok(body)
+    /// Decodes an id, and checks the right to it before the body arrives. The operation itself checks again.
+    fn authorize(&self, raw: &str) -> Result<String, ControlError> {
+        let id = id_of(raw)?;
+        self.app.check_subscribe(&id)?;
+        Ok(id)
     }
 
-    async fn create(&self, id: &str, demand: Demand, body: &mut Incoming) -> Result<Response, Refusal> {
-        let config = Config::parse(&self.receive(body).await?)?;
+    /// Admits and parses the body. The reservation stands for the parsed value: keep it until the operation is done.
+    async fn receive<T: Send + 'static>(
+        &self,
+        body: &mut Incoming,
+        parse: fn(&[u8]) -> Result<T, Refusal>,
+    ) -> Result<(T, Reservation), ControlError> {
+        let received = admission::receive(self.app, body).await?;
+        self.app.spend(received.0.len() as u64)?;
+        let (parsed, memory) = admission::parse(self.app, received, move |body| parse(body)).await?;
+        Ok((parsed?, memory))
+    }
+
+    async fn create(&self, id: &str, demand: Demand, config: Config) -> Result<Response, Refusal> {
         let is_there = || {
             Refusal::new(
                 Code::PreconditionFailed,
@@ -227,39 +181,27 @@ impl Call<'_> {
         Ok(response(status, &described(subscription, key_id)))
     }
 
-    async fn work(&self, id: &str, action: &str, body: &mut Incoming) -> Result<Response, Refusal> {
-        if action == "claim" {
-            let worker = parse_claim(&self.receive(body).await?)?;
-            let taken = self.subscriptions.claim(id, worker).await?;
-            let wake = taken.subscription.wake.clone().unwrap_or_default();
-            return Ok(response(
-                StatusCode::OK,
-                &claimed(&taken.subscription, &wake, &taken.token),
-            ));
-        }
-        let token = self.token()?;
-        let said = Acknowledgement::parse(&self.receive(body).await?)?;
-        if action == "release" {
+    async fn claim(&self, id: &str, body: &mut Incoming) -> Result<Response, ControlError> {
+        let (worker, _) = self.receive(body, parse_claim).await?;
+        let taken = self.subscriptions.claim(id, worker).await?;
+        let wake = taken.subscription.wake.clone().unwrap_or_default();
+        Ok(response(
+            StatusCode::OK,
+            &claimed(&taken.subscription, &wake, &taken.token),
+        ))
+    }
+
+    async fn acknowledge(&self, resource: &Resource, id: &str, body: &mut Incoming) -> Result<Response, ControlError> {
+        let token = wake_token(&self.parts.headers)?;
+        let (said, _memory) = self.receive(body, Acknowledgement::parse).await?;
+        if matches!(resource, Resource::Release(_)) {
             self.subscriptions.release(id, token, said).await?;
             return Ok(nothing());
         }
-        let is_callback = action == "callback";
+        let is_callback = matches!(resource, Resource::Callback(_));
         let next = self.subscriptions.acknowledge(id, token, said, is_callback).await?;
         // Exactly these two: clients compare the whole object.
         Ok(response(StatusCode::OK, &json!({"ok": true, "next_wake": next})))
-    }
-
-    /// The wake's token.
-    fn token(&self) -> Result<&str, Refusal> {
-        let header = self
-            .parts
-            .headers
-            .get(AUTHORIZATION)
-            .and_then(|value| value.to_str().ok());
-        let bearer = header.and_then(|header| header.split_once(' '));
-        let token = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-        let token = token.map(|(_, token)| token.trim()).filter(|token| !token.is_empty());
-        token.ok_or_else(|| Refusal::new(Code::TokenInvalid, "send the wake's token as Authorization: Bearer"))
     }
 
     async fn keys(&self) -> Result<Response, Refusal> {
@@ -286,6 +228,11 @@ impl Call<'_> {
     }
 }
 
+fn wake_token(headers: &HeaderMap) -> Result<&str, Refusal> {
+    let token = bearer_token(headers).filter(|token| !token.is_empty());
+    token.ok_or_else(|| Refusal::new(Code::TokenInvalid, "send the wake's token as Authorization: Bearer"))
+}
+
 fn name_of(raw: &str) -> Result<StreamName, Refusal> {
     StreamName::from_url_path(raw).map_err(|error| Refusal::new(Code::InvalidRequest, error.to_string()))
 }
@@ -298,31 +245,4 @@ fn id_of(raw: &str) -> Result<String, Refusal> {
 
 fn nothing() -> Response {
     StatusCode::NO_CONTENT.into_response()
-}
-
-fn response(status: StatusCode, body: &Value) -> Response {
-    let mut response = (status, body.to_string()).into_response();
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response
-}
-
-fn refuse(refusal: &Refusal) -> Response {
-    let status = StatusCode::from_u16(refusal.code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let mut response = response(status, &refused(refusal));
-    if refusal.code == Code::LoginNeeded {
-        response
-            .headers_mut()
-            .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-    }
-    if matches!(
-        refusal.code,
-        Code::Unavailable | Code::OutcomeUnknown | Code::Overloaded | Code::LimitReached
-    ) {
-        response
-            .headers_mut()
-            .insert(RETRY_AFTER, HeaderValue::from(RETRY_AFTER_SECONDS));
-    }
-    response
 }

@@ -18,7 +18,7 @@ const ALLOWED_HEADERS: &str = "accept, authorization, cache-control, content-typ
 const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
     "etag, location, retry-after, stream-next-offset, stream-cursor, stream-up-to-date, stream-closed, stream-ttl, \
      stream-expires-at, stream-sse-data-encoding, producer-epoch, producer-seq, producer-expected-seq, \
-     producer-received-seq",
+     producer-received-seq, www-authenticate",
 );
 
 /// How long a browser may cache a preflight's response: a day, in seconds.

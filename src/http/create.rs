@@ -16,7 +16,7 @@ use crate::app::{App, State};
 use crate::body::Incoming;
 use crate::budget::Reservation;
 use crate::problem::{Code, Problem};
-use crate::{conditions, framing, request, response};
+use crate::{admission, conditions, framing, request, response};
 use weir_protocol::name::STREAM_ROOT;
 
 pub(crate) async fn handle(State(app): State, request: Request) -> Response {
@@ -42,7 +42,7 @@ async fn create_at(app: &App, name: &StreamName, parts: &Parts, body: &mut Incom
     let demand = conditions::of_create(&parts.headers)?;
     let request = parse(app, &parts.headers)?;
     app.check_create(name, &request)?;
-    let received = body.receive(app.allowance()).await?;
+    let received = admission::receive(app, body).await?;
     let source = request.fork.as_ref().map(|fork| fork.source.clone());
     let created = match frame(app, name, request, received).await {
         Ok(create) => demand.check(app.streams.create(name, create).await),

@@ -1,5 +1,7 @@
 //! The front end as one service. It wraps every request in the middleware and sends appends straight to their handler.
 //!
+//! Every route takes the same steps: authenticate, admit against the limits, and only then receive and parse the body.
+//!
 //! Nearly all requests of a busy server are appends. Their method and path identify them, so they skip the router. 64
 //! connections get 11 % more appends done with it (`tests/bench/short_cuts.py front_end`).
 
@@ -14,19 +16,22 @@ use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use http::Method;
+use http::StatusCode;
+use http::request::Parts;
 use tower::{Service, ServiceExt as _};
-use weir_protocol::name::STREAM_ROOT;
-use weir_protocol::{Clock, Streams};
+use weir_protocol::{Clock, Fault, Streams};
 use weir_subscription::Subscriptions;
 
 use crate::app::{App, Shared, State};
 use crate::body::Incoming;
-use crate::login::{Logins, Session};
+use crate::envelope::ControlError;
+use crate::login::{self, Caller, Logins, Session};
+use crate::route::{Access, Route};
 use crate::router::routes;
 use crate::settings::Settings;
 use crate::shutdown::ShutdownSignal;
-use crate::{append, control, middleware, request_metrics, reserved};
+use crate::token_lease::TokenLease;
+use crate::{append, control, middleware, request_metrics};
 
 /// Serves the whole protocol over [`Streams`]. Pass it to [`crate::serve()`].
 #[derive(Clone)]
@@ -69,42 +74,91 @@ impl FrontEnd {
             logins: Some(logins),
         }
     }
-}
 
-/// Serves a request with logins.
-async fn guarded(app: &Shared, router: Router, logins: &Logins, mut request: Request) -> Response {
-    let session = match control::skips_login(request.uri().path()) {
-        true => Session::of_worker(logins, &app.clock, &request),
-        false => Session::open(logins, &app.clock, &request),
-    };
-    let session = match session {
-        Ok(session) => session,
-        Err(problem) => {
-            let (parts, body) = request.into_parts();
-            Incoming::new(&parts, body).linger();
-            return match control::has(parts.uri.path()) {
-                true => control::refuse_login(&problem),
-                false => problem.into_response(),
-            };
+    /// Honours simple tokens and their links only while `lease` holds. The first lease stays.
+    #[must_use]
+    pub fn with_token_lease(self, lease: TokenLease) -> Self {
+        let _ = self.app.token_lease.set(lease);
+        self
+    }
+
+    async fn serve(&self, route: &Route, request: Request) -> Response {
+        let (parts, body) = request.into_parts();
+        let app = match self.admit(route, &parts).await {
+            Ok(app) => app,
+            Err(refusal) => {
+                Incoming::new(&parts, body).linger();
+                return *refusal;
+            }
+        };
+        let is_read = parts.method.is_safe();
+        let mut response = self.dispatch(&app, route, Request::from_parts(parts, body)).await;
+        let Some(session) = app.session() else { return response };
+        // A long-poll may have waited across a revocation.
+        if is_read
+            && response.status() == StatusCode::OK
+            && let Err(fault) = app.confirm_login().await
+        {
+            response = route.refuse(fault.into());
         }
-    };
-    let app = app.for_session(session);
-    let mut response = if is_append(&request) {
-        append::handle(State(Shared::clone(&app)), request).await
-    } else {
-        request.extensions_mut().insert(Shared::clone(&app));
-        let Ok(response) = router.oneshot(request).await;
+        if matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
+            && let Some(problem) = session.denial()
+        {
+            response = route.refuse(problem);
+        }
+        session.make_private(&mut response);
         response
-    };
-    app.make_private(&mut response);
-    response
-}
+    }
 
-/// Whether the router would pass this request to [`append::handle`].
-fn is_append(request: &Request) -> bool {
-    let name = request.uri().path().strip_prefix(STREAM_ROOT);
-    let name = name.and_then(|rest| rest.strip_prefix('/')).unwrap_or_default();
-    request.method() == Method::POST && !name.is_empty() && !reserved::has(name)
+    /// Identifies the caller by the request's head.
+    async fn authenticate(&self, route: &Route, request: &Parts) -> Result<Caller, Box<Response>> {
+        match (route.access(&request.method), &self.logins) {
+            (Access::Wake(id), _) => {
+                let worker = control::authenticate(&self.app, id, &request.headers).await;
+                worker.map_err(|refusal| ControlError::from(refusal).into_response().into())
+            }
+            (Access::Login, Some(logins)) => {
+                let login = login::authenticate(&logins.policies, &*self.app.clock, request);
+                login
+                    .map(Caller::Client)
+                    .map_err(|problem| route.refuse(problem).into())
+            }
+            (Access::Public, _) | (Access::Login, None) => Ok(Caller::Public),
+        }
+    }
+
+    /// Authenticates and counts a request. Returns the state that its handler may use.
+    async fn admit(&self, route: &Route, request: &Parts) -> Result<Shared, Box<Response>> {
+        let caller = self.authenticate(route, request).await;
+        let Some(logins) = &self.logins else {
+            return caller.map(|_| Shared::clone(&self.app));
+        };
+        let refuse = |fault: Fault| Box::new(route.refuse(fault.into()));
+        let open = |caller| Session::open(logins, &self.app.clock, caller, request).map_err(refuse);
+        let session = match caller {
+            Ok(caller) => open(caller)?,
+            Err(refusal) => return open(Caller::Refused).and(Err(refusal)),
+        };
+        if let Some(lease) = self.app.token_lease.get() {
+            lease.covers(session.login()).await.map_err(refuse)?;
+        }
+        Ok(self.app.for_session(session))
+    }
+
+    async fn dispatch(&self, app: &Shared, route: &Route, mut request: Request) -> Response {
+        match route {
+            Route::Append => append::handle(State(Shared::clone(app)), request).await,
+            // Boxed, so that it does not enlarge the future of every other request.
+            Route::Control(resource) => Box::pin(control::handle(app, resource, request)).await,
+            Route::Streams => {
+                if app.session().is_some() {
+                    request.extensions_mut().insert(Shared::clone(app));
+                }
+                let Ok(response) = self.router.clone().oneshot(request).await;
+                response
+            }
+        }
+    }
 }
 
 impl<B> Service<http::Request<B>> for FrontEnd
@@ -126,25 +180,16 @@ where
         if let Some(own) = app.public_url.as_ref().and_then(|url| url.own_target(request.uri())) {
             *request.uri_mut() = own;
         }
-        if let Some(logins) = self.logins.clone() {
-            let router = self.router.clone();
-            return Box::pin(async move {
-                let inner = |request| guarded(&app, router, &logins, request);
-                Ok(middleware::pass(&app, request, inner).await)
-            });
-        }
-        if is_append(&request) {
+        let route = Route::of(&request);
+        if matches!(route, Route::Append) && self.logins.is_none() {
             return Box::pin(async move {
                 let inner = |request| append::handle(State(Shared::clone(&app)), request);
                 Ok(middleware::pass(&app, request, inner).await)
             });
         }
-        let router = self.router.clone();
+        let front_end = self.clone();
         Box::pin(async move {
-            let inner = async |request| {
-                let Ok(response) = router.oneshot(request).await;
-                response
-            };
+            let inner = |request| front_end.serve(&route, request);
             Ok(middleware::pass(&app, request, inner).await)
         })
     }

@@ -5,7 +5,8 @@
 //! | file | contents |
 //! |---|---|
 //! | `front_end` | all of it as one service, with the short way for appends |
-//! | `router` | the routes |
+//! | `route` | which credentials a path needs, and which handler serves it |
+//! | `router` | the routes of streams |
 //! | `serve` | HTTP/1.1 and HTTP/2 on one port, and graceful shutdown |
 //! | `socket` | a client's connection, with or without TLS |
 //! | `guarded_io` | its deadlines that hyper does not have: the first bytes, and a stalled reader |
@@ -17,6 +18,9 @@
 //! | `limits` | what nobody may set |
 //! | `app` | what every handler shares |
 //! | `login` | logs requests in |
+//! | `bearer` | the headers `Authorization` and `WWW-Authenticate` |
+//! | `token_lease` | bounds how stale the simple tokens may be |
+//! | `admission` | counts bodies and JSON responses against limits and budgets |
 //! | `guard`, `subscription_guard` | check the rights of every operation, below all handlers |
 //! | `create`, `append`, `delete`, `head`, `read`, `list` | one file per operation |
 //! | `message_boundary` | reads from inside a message |
@@ -37,6 +41,7 @@
 //! | `problem` | every error answer: status, stable type, headers |
 //! | `refusal` | which of them an operation's error is, and its words |
 //! | `control` | the `__ds` control paths: subscriptions |
+//! | `envelope` | their responses and errors |
 //! | `subscription_list` | their list |
 //! | `reserved` | the same where they are not served |
 //! | `cors` | pages of other origins |
@@ -57,10 +62,12 @@
 //! - A stream that no client waits for takes no memory here.
 
 mod accept_queue;
+mod admission;
 mod app;
 mod append;
 mod arrival;
 mod backlog;
+mod bearer;
 mod body;
 mod budget;
 mod caching;
@@ -71,6 +78,7 @@ mod control;
 mod cors;
 mod create;
 mod delete;
+mod envelope;
 mod fragment;
 mod framing;
 mod front_end;
@@ -92,6 +100,7 @@ mod request;
 mod request_metrics;
 mod reserved;
 mod response;
+mod route;
 mod router;
 mod serve;
 mod settings;
@@ -99,7 +108,9 @@ mod shutdown;
 mod socket;
 mod subscription_guard;
 mod subscription_list;
+mod token_lease;
 
+pub use bearer::{Challenge, bearer_token};
 pub use caching::CacheControl;
 pub use front_end::FrontEnd;
 pub use limits::STALL_TIMEOUT;
@@ -108,4 +119,5 @@ pub use serve::{ConnectionLimits, serve};
 pub use settings::{Settings, SettingsError};
 pub use shutdown::{ShutdownSignal, Trigger};
 pub use subscription_list::page as subscription_page;
+pub use token_lease::TokenLease;
 pub use weir_protocol::name::STREAM_ROOT;

@@ -8,10 +8,10 @@ use serde::Serialize;
 use weir_protocol::{Lifetime, ListRequest, StreamSummary};
 
 use crate::app::State;
-use crate::compression;
 use crate::limits::{DEFAULT_LIST_LIMIT, MAX_LIST_LIMIT};
 use crate::problem::{Code, Problem};
 use crate::request::{self, Query};
+use crate::{admission, compression};
 
 #[derive(Serialize)]
 struct Page {
@@ -67,8 +67,10 @@ impl From<StreamSummary> for Line {
 }
 
 pub(crate) async fn handle(State(app): State, request: Request) -> Result<Response, Problem> {
-    let query = Query::of(request.uri());
-    let consistency = request::consistency(request.headers(), &query)?;
+    let (parts, _) = request.into_parts();
+    let query = Query::of(&parts.uri);
+    let consistency = request::consistency(&parts.headers, &query)?;
+    app.check_bytes()?;
     let page = app.streams.list(parse(&query)?, consistency).await?;
     let page = Page {
         more: page.more,
@@ -81,7 +83,7 @@ pub(crate) async fn handle(State(app): State, request: Request) -> Result<Respon
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert(VARY, HeaderValue::from_static("accept-encoding"));
     compression::allow(&mut response);
-    Ok(response)
+    admission::respond(&app, &parts, response).await
 }
 
 fn parse(query: &Query<'_>) -> Result<ListRequest, Problem> {

@@ -1,18 +1,19 @@
 //! Logs requests in, and ends what outlives its login.
 
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::extract::Request;
 use axum::response::Response;
 use http::header::{CACHE_CONTROL, VARY};
-use http::{HeaderMap, HeaderValue, Method};
+use http::request::Parts;
+use http::{HeaderValue, Method};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use weir_auth::{Credentials, LimitReached, Limiter, LiveRead, Login, Policy, Range, Right, Use, link};
 use weir_protocol::{Clock, Fault};
 
+use crate::bearer::{Challenge, bearer_token};
 use crate::problem::Problem;
 use crate::request::{self, Query};
 
@@ -43,27 +44,49 @@ pub(crate) struct Session {
     limiter: Option<Arc<Limiter>>,
     /// The client's name for the limiter.
     client: String,
+    /// The first check that failed. A [`Fault`] has no room for the reason.
+    denial: OnceLock<Denial>,
+}
+
+/// Who sends a request. Each kind has limits of its own, so that clients behind one proxy do not use up each other's.
+pub(crate) enum Caller {
+    /// A client that has logged in, or is anonymous.
+    Client(Login),
+    /// A worker with a valid wake token, named by the subscription's owner. It is counted apart from the owner's other
+    /// requests, so that reading a large backlog does not cost it its lease.
+    Worker(String),
+    /// Anybody, on a public path.
+    Public,
+    /// Somebody whose credentials were refused.
+    Refused,
+}
+
+enum Denial {
+    /// The login ended during the request.
+    Ended,
+    Lacks(Right),
 }
 
 fn seconds(clock: &dyn Clock) -> u64 {
     clock.now().as_millis() / 1000
 }
 
-/// Checks a request's credentials.
-fn log_in(policies: &Policies, clock: &dyn Clock, request: &Request) -> Result<Login, Problem> {
-    let bearer = bearer(request.headers())?;
-    let query = Query::of(request.uri());
-    let link = match *request.method() {
+/// Checks a request's credentials. A request that has none and may do nothing is refused, too.
+pub(crate) fn authenticate(policies: &Policies, clock: &dyn Clock, request: &Parts) -> Result<Login, Problem> {
+    // A repeated or unreadable header is a malformed request, not a wrong token.
+    request::header(&request.headers, "authorization")?;
+    let query = Query::of(&request.uri);
+    let link = match request.method {
         Method::GET | Method::HEAD => query.one(link::PARAMETER)?,
         _ => None,
     };
-    let stream = link.and_then(|_| request::stream_name(request.uri()).ok());
+    let stream = link.and_then(|_| request::stream_name(&request.uri).ok());
     let credentials = Credentials {
-        bearer,
+        bearer: bearer_token(&request.headers),
         link: link.map(|link| (link, stream.as_ref().map_or("", |stream| stream.as_str()))),
     };
-    let login = policies.borrow().login(credentials, seconds(clock));
-    let login = login.map_err(|error| Problem::login_needed(&error))?;
+    let login = policies.borrow().authenticate(credentials, seconds(clock));
+    let login = login.map_err(|error| Problem::challenge(Challenge::InvalidToken, &error))?;
     if !login.is_known() && login.grants.is_empty() {
         return Err(Fault::LoginNeeded.into());
     }
@@ -71,41 +94,31 @@ fn log_in(policies: &Policies, clock: &dyn Clock, request: &Request) -> Result<L
 }
 
 impl Session {
-    /// Logs a request in. One that is not known and may do nothing is refused before its body arrives.
-    pub(crate) fn open(logins: &Logins, clock: &Arc<dyn Clock>, request: &Request) -> Result<Self, Problem> {
-        let Logins { policies, limiter } = logins;
-        match log_in(policies, &**clock, request) {
-            Ok(login) => Self::begin(login, policies.clone(), limiter, clock, request),
-            Err(problem) => {
-                // Counts as a request of somebody without a login.
-                Self::of_worker(logins, clock, request)?;
-                Err(problem)
-            }
-        }
-    }
-
-    /// A request without a login. It may do nothing that needs a right.
-    pub(crate) fn of_worker(logins: &Logins, clock: &Arc<dyn Clock>, request: &Request) -> Result<Self, Problem> {
-        Self::begin(Login::of_nobody(), no_policies(), &logins.limiter, clock, request)
-    }
-
-    fn begin(
-        login: Login,
-        policies: Policies,
-        limiter: &Option<Arc<Limiter>>,
+    /// Counts a request against its caller's limit. Only a [`Caller::Client`] has rights.
+    pub(crate) fn open(
+        logins: &Logins,
         clock: &Arc<dyn Clock>,
-        request: &Request,
-    ) -> Result<Self, Problem> {
-        let client = match limiter {
-            Some(_) => login.client(&address(request)),
-            None => String::new(),
+        caller: Caller,
+        request: &Parts,
+    ) -> Result<Self, Fault> {
+        let client = match &caller {
+            _ if logins.limiter.is_none() => String::new(),
+            Caller::Client(login) => login.client(&address(request)),
+            Caller::Worker(owner) => format!("workers of {owner}"),
+            Caller::Public => format!("public {}", address(request)),
+            Caller::Refused => format!("refused {}", address(request)),
+        };
+        let (login, policies) = match caller {
+            Caller::Client(login) => (login, logins.policies.clone()),
+            _ => (Login::of_nobody(), no_policies()),
         };
         let session = Self {
             login,
             policies,
             clock: Arc::clone(clock),
-            limiter: limiter.clone(),
+            limiter: logins.limiter.clone(),
             client,
+            denial: OnceLock::new(),
         };
         session.spend(Use::Request)?;
         Ok(session)
@@ -119,6 +132,7 @@ impl Session {
             clock: Arc::clone(clock),
             limiter: None,
             client: String::new(),
+            denial: OnceLock::new(),
         }
     }
 
@@ -134,32 +148,58 @@ impl Session {
 
     /// As [`Session::require`], for an operation that any of these rights allows.
     pub(crate) fn require_any(&self, rights: &[Right], name: &str) -> Result<(), Fault> {
-        if self.has_ended() {
-            return Err(Fault::LoginNeeded);
-        }
+        self.check()?;
         match rights {
             _ if rights.iter().any(|right| self.login.grants.allow(*right, name)) => Ok(()),
-            [right, ..] if self.login.is_known() => Err(Fault::Forbidden(right.word())),
-            _ => Err(Fault::LoginNeeded),
+            [right, ..] => Err(self.deny(Denial::Lacks(*right))),
+            [] => Err(Fault::LoginNeeded),
         }
     }
 
     /// As [`Session::require`], for all streams at and below `path`.
     pub(crate) fn require_below(&self, right: Right, path: &str) -> Result<(), Fault> {
-        if !self.has_ended() && self.login.grants.allow_below(right, path) {
-            return Ok(());
+        self.check()?;
+        if self.login.grants.allow_below(right, path) {
+            Ok(())
+        } else {
+            Err(self.deny(Denial::Lacks(right)))
         }
-        match self.login.is_known() && !self.has_ended() {
-            true => Err(Fault::Forbidden(right.word())),
-            false => Err(Fault::LoginNeeded),
+    }
+
+    /// Checks whether the login holds.
+    pub(crate) fn check(&self) -> Result<(), Fault> {
+        if self.has_ended() {
+            Err(self.deny(Denial::Ended))
+        } else {
+            Ok(())
         }
+    }
+
+    fn deny(&self, denial: Denial) -> Fault {
+        if !self.login.is_known() {
+            return Fault::LoginNeeded;
+        }
+        match self.denial.get_or_init(|| denial) {
+            Denial::Ended => Fault::LoginNeeded,
+            Denial::Lacks(right) => Fault::Forbidden(right.word()),
+        }
+    }
+
+    /// The full reason, if a check of this login has failed.
+    pub(crate) fn denial(&self) -> Option<Problem> {
+        Some(match self.denial.get()? {
+            Denial::Ended => Problem::challenge(Challenge::InvalidToken, &"the credentials expired or were revoked"),
+            Denial::Lacks(right) => {
+                let hint = self.login.hint().map(|hint| format!("; {hint}")).unwrap_or_default();
+                let reason = format!("it lacks the right to {} here{hint}", right.word());
+                Problem::challenge(Challenge::InsufficientScope, &reason)
+            }
+        })
     }
 
     /// The names on which the login has `right`, for lists.
     pub(crate) fn ranges(&self, right: Right) -> Result<Vec<Range>, Fault> {
-        if self.has_ended() {
-            return Err(Fault::LoginNeeded);
-        }
+        self.check()?;
         let ranges = self.login.grants.ranges(right);
         if ranges.is_empty() {
             // Any name will do: the login has the right nowhere.
@@ -187,6 +227,14 @@ impl Session {
     pub(crate) fn pause(&self) -> Duration {
         let limiter = self.limiter.as_ref();
         limiter.map_or(Duration::ZERO, |limiter| limiter.pause(&self.client))
+    }
+
+    /// Refuses a client that is beyond its byte limit.
+    pub(crate) fn check_bytes(&self) -> Result<(), Fault> {
+        match self.pause() {
+            Duration::ZERO => Ok(()),
+            wait => Err(refused(LimitReached::lasting(wait))),
+        }
     }
 
     /// Counts a live read for as long as the result exists.
@@ -256,8 +304,8 @@ fn refused(limit: LimitReached) -> Fault {
     }
 }
 
-fn address(request: &Request) -> String {
-    let address = request.extensions().get::<ClientAddress>();
+fn address(request: &Parts) -> String {
+    let address = request.extensions.get::<ClientAddress>();
     address.map_or_else(String::new, |address| network(address.0))
 }
 
@@ -267,15 +315,6 @@ fn network(address: IpAddr) -> String {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => format!("{}/64", Ipv6Addr::from_bits(address.to_bits() >> 64 << 64)),
     }
-}
-
-/// The token in `Authorization`. With another scheme than `Bearer`, or without one, it is empty, which no valid token is.
-fn bearer(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
-    let value = request::header(headers, "authorization")?;
-    Ok(value.map(|value| match value.split_once(' ') {
-        Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.trim(),
-        _ => "",
-    }))
 }
 
 #[cfg(test)]

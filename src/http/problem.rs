@@ -8,6 +8,7 @@ use http::{HeaderValue, StatusCode, Version};
 use serde::Serialize;
 use weir_protocol::StreamName;
 
+use crate::bearer::Challenge;
 use crate::limits::RETRY_AFTER_SECONDS;
 use crate::reserved;
 
@@ -140,9 +141,13 @@ impl Problem {
         Self::new(code, cause.to_string())
     }
 
-    /// 401, with the way to log in.
-    pub(crate) fn login_needed(cause: &impl ToString) -> Self {
-        Self::of(Code::LoginNeeded, cause).with(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))
+    /// 401 or 403, with the reason also in `WWW-Authenticate`.
+    pub(crate) fn challenge(challenge: Challenge, cause: &impl ToString) -> Self {
+        let code = match challenge {
+            Challenge::Missing | Challenge::InvalidToken => Code::LoginNeeded,
+            Challenge::InsufficientScope => Code::Forbidden,
+        };
+        Self::of(code, cause).with(WWW_AUTHENTICATE, challenge.issue(&cause.to_string()))
     }
 
     /// 405, with the allowed methods.
@@ -187,9 +192,13 @@ impl Problem {
         self.code.row().0
     }
 
-    /// What is wrong, for people.
-    pub(crate) fn detail(&self) -> &str {
-        &self.detail
+    /// Title and detail as one text.
+    pub(crate) fn message(&self) -> String {
+        format!("{}: {}", self.code.row().2, self.detail)
+    }
+
+    pub(crate) fn into_headers(self) -> Vec<(HeaderName, HeaderValue)> {
+        self.headers
     }
 
     fn with(mut self, name: HeaderName, value: HeaderValue) -> Self {

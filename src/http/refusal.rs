@@ -4,6 +4,7 @@ use weir_protocol::json::JsonError;
 use weir_protocol::name::NameError;
 use weir_protocol::{AppendError, CreateError, DeleteError, Fault, HeadError, ListError, ReadError, headers};
 
+use crate::bearer::Challenge;
 use crate::body::BodyError;
 use crate::budget::OverBudget;
 use crate::problem::{Code, Problem, Subject};
@@ -82,7 +83,7 @@ impl From<Fault> for Problem {
                 "it is larger than can be replicated in one piece: send it in several",
             ),
             Fault::StorageFull => Self::new(Code::StorageFull, "nothing was done"),
-            Fault::LoginNeeded => Self::login_needed(&"send a token as Authorization: Bearer"),
+            Fault::LoginNeeded => Self::challenge(Challenge::Missing, &"send a token as Authorization: Bearer"),
             Fault::Forbidden(right) => Self::new(Code::Forbidden, format!("it lacks the right to {right} here")),
             Fault::LimitReached { retry_after_seconds } => {
                 Self::new(Code::LimitReached, "nothing was done").with_text("retry-after", &retry_after_seconds)

@@ -1,4 +1,4 @@
-//! The routes.
+//! The routes of streams. `route` has the control paths.
 
 use axum::Router;
 use axum::extract::Request;
@@ -7,7 +7,7 @@ use weir_protocol::name::{NameError, STREAM_ROOT};
 
 use crate::app::Shared;
 use crate::problem::{Code, Problem};
-use crate::{append, compression, control, create, delete, head, list, middleware, read};
+use crate::{append, compression, create, delete, head, list, middleware, read};
 
 /// The routes, without the middleware.
 pub(crate) fn routes(app: Shared) -> Router {
@@ -25,12 +25,8 @@ pub(crate) fn routes(app: Shared) -> Router {
     Router::new()
         .route("/v1/stream", any(no_name))
         .route("/v1/stream/", any(no_name))
-        .route("/v1/stream/__ds", any(control::handle))
-        .route("/v1/stream/__ds/", any(control::handle))
-        .route("/v1/stream/__ds/{*rest}", any(control::handle))
         .route("/v1/stream/{*name}", stream)
         .route("/v1/streams", list)
-        .route("/v1/subscriptions", any(control::handle))
         .fallback(unknown_path)
         .with_state(app)
 }

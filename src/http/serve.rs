@@ -1,4 +1,4 @@
-//! Serves HTTP/1.1 and HTTP/2 (without TLS) on one port, and shuts down gracefully.
+//! Serves HTTP/1.1 and HTTP/2 on one port, and shuts down gracefully.
 
 use std::convert::Infallible;
 use std::io;
@@ -17,6 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use tokio_rustls::server::TlsStream;
 use tower::Service;
 use weir_tls::ClientsTls;
 
@@ -166,23 +167,26 @@ where
                 shutdown.fired().await;
                 sleep(LAST_REQUEST_TIME).await;
             };
-            let socket = tokio::select! {
-                socket = encrypt(&tls, stream, is_excess) => socket,
+            let stream = tokio::select! {
+                stream = encrypt(&tls, stream, is_excess) => stream,
                 () = late => None,
             };
-            if let Some(socket) = socket {
-                http.connection(socket, client, is_excess).await;
+            let Some(stream) = stream else { return };
+            tokio::select! {
+                biased;
+                reason = tls.distrusted(&stream) => tracing::debug!(reason, "a client's connection was closed"),
+                () = http.connection(stream.into(), client, is_excess) => {}
             }
         });
     }
 }
 
 /// Does the handshake of a new connection, within its deadline.
-async fn encrypt(tls: &ClientsTls, stream: TcpStream, is_excess: bool) -> Option<Socket> {
+async fn encrypt(tls: &ClientsTls, stream: TcpStream, is_excess: bool) -> Option<TlsStream<TcpStream>> {
     let deadline = if is_excess { REFUSAL_TIMEOUT } else { HANDSHAKE_TIMEOUT };
     let accepted = timeout(deadline, tls.accept(stream)).await;
     match accepted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-        Ok(stream) => Some(stream.into()),
+        Ok(stream) => Some(stream),
         Err(error) => {
             tracing::debug!(%error, "a TLS handshake failed");
             None

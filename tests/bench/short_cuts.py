@@ -45,7 +45,7 @@ SHORT_CUTS = {
     ),
     "inline_commit": ShortCut("cluster/journal/inline_commit.rs", "is_quick && self", "!OFF && ", "append", APPEND_1),
     "front_end": ShortCut(
-        "src/http/front_end.rs",
+        "src/http/route.rs",
         "request.method() == Method::POST && !name",
         "!OFF && ",
         "append",

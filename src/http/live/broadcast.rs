@@ -143,6 +143,7 @@ impl GroupMembership {
             position: place.position,
             tail: place.position,
             members: Vec::new(),
+            started: Instant::now(),
         };
         tokio::spawn(broadcaster.run());
         true
@@ -180,6 +181,7 @@ struct Broadcaster {
     /// The stream's tail, as the watch last reported it.
     tail: Offset,
     members: Vec<WaitingClient>,
+    started: Instant,
 }
 
 impl Broadcaster {
@@ -243,6 +245,11 @@ impl Broadcaster {
     }
 
     async fn send(&mut self, batch: &SharedRead) -> Option<()> {
+        // After a gap in the lease, each client has to confirm its own login.
+        let lease = self.app.token_lease.get();
+        if lease.is_some_and(|lease| !lease.has_held_since(self.started)) {
+            return None;
+        }
         let (from, end) = (self.position, batch.event_end());
         let up_to_date = batch.result.at_tail && self.tail <= end;
         let chunk_with = |cursor| {

@@ -214,7 +214,12 @@ impl Subscriber {
         if !pause.is_zero() {
             return self.pause(pause).await;
         }
-        match self.next_batch().await {
+        let batch = self.next_batch().await;
+        if self.app.confirm_login().await.is_err() {
+            self.next = Next::End;
+            return;
+        }
+        match batch {
             Ok(batch) if batch.is_event_empty() => self.next = Next::Wait,
             Ok(batch) => self.deliver(&batch),
             Err(Missing::Nothing { closed: false }) => self.next = Next::Wait,

@@ -18,7 +18,7 @@ use crate::socket::{PATIENCE, Server};
 use crate::support::{Events, Front, fed, path};
 
 /// A token for each grant, named by its number.
-fn policy(grants: &[&str]) -> Policy {
+pub(crate) fn policy(grants: &[&str]) -> Policy {
     let tokens = grants.iter().enumerate().map(|(number, grants)| {
         let token = Token {
             hash: SecretHash::of(&secret(number)),
@@ -56,11 +56,20 @@ pub(crate) async fn guarded(grants: &[&str], streams: &[&str]) -> (Front, watch:
     (front, sender)
 }
 
-/// The paths of all routes, as the router has them.
+/// The paths of all routes, as the router has them, and the control paths.
 fn routes() -> Vec<&'static str> {
     let router = include_str!("../router.rs");
     let routes = router.split(".route(").skip(1);
-    routes.map(|rest| rest.split('"').nth(1).unwrap()).collect()
+    let control = [
+        "/v1/stream/__ds",
+        "/v1/stream/__ds/",
+        "/v1/stream/__ds/{*rest}",
+        "/v1/subscriptions",
+    ];
+    routes
+        .map(|rest| rest.split('"').nth(1).unwrap())
+        .chain(control)
+        .collect()
 }
 
 /// Method, query and headers.
@@ -391,6 +400,35 @@ async fn failed_logins_count_for_their_address() {
     }
     refused.is_problem(429, "limit-reached");
     assert_eq!(get(&bearer(0)).await.status, 200);
+    // Anonymous clients at the same address have a limit of their own.
+    assert_eq!(front.get("/v1/streams").await.status, 200);
+}
+
+#[tokio::test]
+async fn a_refusal_says_why() {
+    let (mut front, _policy) = guarded(&["all:a/*"], &[]).await;
+    front.front_end = front
+        .front_end
+        .with_subscriptions(Arc::new(crate::logins_of_subscriptions::Fake));
+    for target in ["/v1/stream/a/b", "/v1/stream/__ds/subscriptions/a"] {
+        for (authorization, status, error, reason) in [
+            ("Basic eDp5", 401, "invalid_token", "Authorization: Bearer"),
+            ("Bearer a.b.c", 401, "invalid_token", "header is malformed"),
+            (&bearer(0), 403, "insufficient_scope", "write all:a"),
+        ] {
+            let refused = front.send("GET", target, &[("authorization", authorization)], "").await;
+            let challenge = refused.header("www-authenticate");
+            assert_eq!(refused.status, status);
+            assert!(
+                challenge.starts_with(&format!("Bearer error=\"{error}\", ")),
+                "{challenge}"
+            );
+            assert!(
+                challenge.contains(reason) && refused.text().contains(reason),
+                "{refused:?}"
+            );
+        }
+    }
 }
 
 /// After a megabyte, this limit lets clients read nothing for ten minutes.

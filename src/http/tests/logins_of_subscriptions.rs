@@ -63,6 +63,17 @@ impl Subscriptions for Fake {
         })
     }
 
+    /// Every token but `forged` is valid, and each subscription has an owner of its own.
+    async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, Refusal> {
+        if token == "forged" {
+            return Err(Refusal::new(Code::TokenInvalid, "it is forged"));
+        }
+        Ok(Some(Owner {
+            token: Some(id.to_owned()),
+            subject: None,
+        }))
+    }
+
     async fn acknowledge(&self, _: &str, _: &str, _: Acknowledgement, _: bool) -> Result<bool, Refusal> {
         Ok(false)
     }
@@ -117,16 +128,10 @@ const PATHS: [&str; 9] = [
 
 /// How many kinds of paths the handler tells apart.
 fn kinds_of_paths() -> usize {
-    let source = include_str!("../control.rs");
-    let between = |start: &str, end: &str| {
-        let rest = source.split_once(start).unwrap().1;
-        rest.split_once(end).unwrap().0
-    };
-    let resources = between("enum Resource<'a> {", "\n}").lines().map(str::trim);
-    let resources = resources.filter(|line| line.ends_with(',')).count();
-    let actions = between("matches!(rest, ", ")").split('|').count();
-    // All actions are one resource.
-    resources - 1 + actions
+    let source = include_str!("../route.rs");
+    let variants = source.split_once("enum Resource {").unwrap().1;
+    let variants = variants.split_once("    Unknown,\n}").unwrap().0;
+    variants.lines().filter(|line| line.ends_with(',')).count()
 }
 
 /// All rights that a request needs, and whether it needs a login. `None` if nothing is served there.

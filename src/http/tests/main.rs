@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
 
+mod admission;
 mod append;
 mod broadcast;
 mod compress;
@@ -25,4 +26,5 @@ mod socket;
 mod sse;
 mod sse_text;
 mod support;
+mod token_lease;
 mod wire;

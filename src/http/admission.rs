@@ -1,0 +1,60 @@
+//! Admits bodies and JSON responses against the client's limits and the memory budgets, for streams and control paths alike.
+
+use std::sync::Arc;
+
+use axum::response::Response;
+use bytes::Bytes;
+use http::request::Parts;
+
+use crate::app::App;
+use crate::backlog::{ResponsePermit, ResponseQuota};
+use crate::body::Incoming;
+use crate::budget::Reservation;
+use crate::limits::OFFLOAD_JSON_BYTES;
+use crate::problem::{Code, Problem};
+
+/// Receives a body. A client that is beyond its byte limit is refused first, so that it takes no memory from others.
+pub(crate) async fn receive(app: &App, body: &mut Incoming) -> Result<(Bytes, Reservation), Problem> {
+    if !body.is_empty() {
+        app.check_bytes()?;
+    }
+    Ok(body.receive(app.allowance()).await?)
+}
+
+/// Parses a body. Large ones are parsed off the async workers, a few at a time.
+pub(crate) async fn parse<T: Send + 'static>(
+    app: &App,
+    (body, reservation): (Bytes, Reservation),
+    parse: impl FnOnce(&Bytes) -> T + Send + 'static,
+) -> Result<(T, Reservation), Problem> {
+    if body.len() < OFFLOAD_JSON_BYTES {
+        return Ok((parse(&body), reservation));
+    }
+    // The semaphore is never closed, so this always returns a permit.
+    let permit = Arc::clone(&app.splits).acquire_owned().await;
+    let parsed = tokio::task::spawn_blocking(move || {
+        // Permit and reservation are held until the work is done, even if the client is gone.
+        let _permit = permit;
+        (parse(&body), reservation)
+    });
+    parsed
+        .await
+        .map_err(|_| Problem::new(Code::Internal, "the body could not be parsed"))
+}
+
+/// Counts a response that is in memory as a whole. A read is refused if there is no room. A write has taken effect, so its
+/// response is sent in any case.
+pub(crate) async fn respond(app: &App, request: &Parts, response: Response) -> Result<Response, Problem> {
+    let (head, body) = response.into_parts();
+    let body = axum::body::to_bytes(body, usize::MAX).await;
+    let mut body = body.map_err(|error| Problem::of(Code::Internal, &error))?;
+    let bytes = body.len() as u64;
+    let permit = if request.method.is_safe() {
+        ResponseQuota::new(&app.response_budget, &request.extensions, bytes).into_permit(bytes)?
+    } else {
+        ResponsePermit::forced(&app.response_budget, &request.extensions, bytes)
+    };
+    app.charge(bytes);
+    permit.held_by(std::slice::from_mut(&mut body));
+    Ok(Response::from_parts(head, body.into()))
+}

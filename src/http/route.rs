@@ -1,0 +1,106 @@
+//! Parses a request's path once, to decide which credentials it needs and which handler serves it.
+
+use axum::extract::Request;
+use axum::response::{IntoResponse as _, Response};
+use http::Method;
+use weir_protocol::name::STREAM_ROOT;
+
+use crate::envelope::ControlError;
+use crate::problem::Problem;
+use crate::{reserved, subscription_list};
+
+/// The handler of a request.
+pub(crate) enum Route {
+    /// An append, which skips the router.
+    Append,
+    /// A path below `__ds`, or the list of subscriptions.
+    Control(Resource),
+    /// Everything that `router` has.
+    Streams,
+}
+
+/// What a control path names. Ids and names are still percent-encoded.
+pub(crate) enum Resource {
+    Keys,
+    /// All subscriptions, page by page. The protocol has no such thing: it is for operators.
+    List,
+    Subscription(String),
+    Links(String),
+    Link(String, String),
+    Claim(String),
+    Ack(String),
+    Callback(String),
+    Release(String),
+    Unknown,
+}
+
+/// How the sender of a request is identified.
+pub(crate) enum Access<'a> {
+    /// Not at all.
+    Public,
+    /// By a token, a JWT or a link, or as anonymous.
+    Login,
+    /// By the token of a wake of this subscription.
+    Wake(&'a str),
+}
+
+impl Route {
+    pub(crate) fn of(request: &Request) -> Self {
+        let path = request.uri().path();
+        let name = path.strip_prefix(STREAM_ROOT).and_then(|rest| rest.strip_prefix('/'));
+        match name {
+            Some(name) if reserved::has(name) => Self::Control(Resource::parse(name)),
+            Some(name) if request.method() == Method::POST && !name.is_empty() => Self::Append,
+            None if path == subscription_list::PATH => Self::Control(Resource::List),
+            _ => Self::Streams,
+        }
+    }
+
+    pub(crate) fn access(&self, method: &Method) -> Access<'_> {
+        use Resource::{Ack, Callback, Keys, Release};
+        match self {
+            Self::Control(Ack(id) | Callback(id) | Release(id)) if method == Method::POST => Access::Wake(id),
+            // With any other method, a worker's paths only answer 405.
+            Self::Control(Keys | Ack(_) | Callback(_) | Release(_)) => Access::Public,
+            _ => Access::Login,
+        }
+    }
+
+    /// Renders a problem in the route's error format.
+    pub(crate) fn refuse(&self, problem: Problem) -> Response {
+        match self {
+            Self::Control(_) => ControlError::from(problem).into_response(),
+            Self::Append | Self::Streams => problem.into_response(),
+        }
+    }
+}
+
+impl Resource {
+    /// `name` begins with `__ds`.
+    fn parse(name: &str) -> Self {
+        let segments: Vec<&str> = name.splitn(5, '/').skip(1).collect();
+        match segments[..] {
+            ["jwks.json"] => Self::Keys,
+            ["subscriptions"] => Self::List,
+            ["subscriptions", id] => Self::Subscription(id.into()),
+            ["subscriptions", id, "streams"] => Self::Links(id.into()),
+            ["subscriptions", id, "streams", stream] => Self::Link(id.into(), stream.into()),
+            ["subscriptions", id, "claim"] => Self::Claim(id.into()),
+            ["subscriptions", id, "ack"] => Self::Ack(id.into()),
+            ["subscriptions", id, "callback"] => Self::Callback(id.into()),
+            ["subscriptions", id, "release"] => Self::Release(id.into()),
+            _ => Self::Unknown,
+        }
+    }
+
+    /// The value of `Allow`.
+    pub(crate) fn methods(&self) -> &'static str {
+        match self {
+            Self::Keys | Self::List => "GET, HEAD, OPTIONS",
+            Self::Subscription(_) => "GET, HEAD, PUT, DELETE, OPTIONS",
+            Self::Links(_) | Self::Claim(_) | Self::Ack(_) | Self::Callback(_) | Self::Release(_) => "POST, OPTIONS",
+            Self::Link(..) => "DELETE, OPTIONS",
+            Self::Unknown => "OPTIONS",
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! A node whose tokens may be stale sends no data to their holders.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use weir_auth::Policy;
+use weir_http::{FrontEnd, Logins, TokenLease};
+
+use crate::broadcast::subscribe_as;
+use crate::logins::{bearer, policy};
+use crate::socket::{PATIENCE, Server};
+use crate::support::Front;
+
+const TERM: Duration = Duration::from_secs(3600);
+
+/// A front end without logins, one with logins over the same streams, and its policy.
+async fn leased(lease: &TokenLease) -> (Front, FrontEnd, watch::Sender<Arc<Policy>>) {
+    let front = Front::new();
+    front.create("s", "text/plain", "").await;
+    let (sender, policies) = watch::channel(Arc::new(policy(&["read:s", "read:s"])));
+    let guarded = front.front_end.clone().with_logins(Logins {
+        policies,
+        limiter: None,
+    });
+    (front, guarded.with_token_lease(lease.clone()), sender)
+}
+
+/// A paused node receives new data first, and the revocation of token 0 after it.
+async fn resume(front: &Front, lease: &TokenLease, policy: &watch::Sender<Arc<Policy>>) {
+    let settle = || sleep(Duration::from_millis(100));
+    settle().await;
+    lease.renew(Instant::now());
+    front.append("s", "text/plain", "new").await;
+    settle().await;
+    policy.send_modify(|policy| drop(Arc::make_mut(policy).tokens.remove("0")));
+    lease.renew(Instant::now() + TERM);
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_and_long_polls_wait_for_the_lease() {
+    let lease = TokenLease::lapsed();
+    let (front, front_end, policy) = leased(&lease).await;
+    let guarded = Front {
+        front_end,
+        ..Front::new()
+    };
+    let poll = async |number| {
+        let headers = [("authorization", &*bearer(number))];
+        guarded
+            .send("GET", "/v1/stream/s?offset=now&live=long-poll", &headers, "")
+            .await
+    };
+    poll(0).await.is_problem(503, "unavailable");
+    assert_eq!(guarded.get("/v1/streams").await.status, 200);
+    lease.renew(Instant::now() + TERM);
+    let (revoked, valid, ()) = tokio::join!(poll(0), poll(1), resume(&front, &lease, &policy));
+    revoked.is_problem(401, "login-needed");
+    assert_eq!(valid.text(), "new");
+}
+
+/// One client waits alone, and several share a broadcast.
+#[tokio::test]
+async fn events_wait_for_the_lease() {
+    for clients in [1, 6] {
+        let lease = TokenLease::lapsed();
+        lease.renew(Instant::now() + TERM);
+        let (front, guarded, policy) = leased(&lease).await;
+        let server = Server::over(front, guarded).await;
+        let mut all = Vec::new();
+        for number in (0..clients).rev() {
+            let mut events = subscribe_as(&server, "s", "offset=now", &bearer(number.min(1))).await;
+            events.control().await;
+            all.push(events);
+        }
+        resume(&server.front, &lease, &policy).await;
+        assert_eq!(timeout(PATIENCE, all.pop().unwrap().next()).await.unwrap(), None);
+        for valid in &mut all {
+            assert_eq!(valid.data().await, "new");
+        }
+    }
+}
