@@ -5,8 +5,10 @@
 //! | `status` | the status of the cluster, its nodes and its groups |
 //! | `health` | unhealthy replicas, warnings, scrubs |
 //! | `readiness` | whether this node is ready |
+//! | `freshness` | whether this node's copy of the control plane's state is up to date |
 //! | `shutdown` | transferring leadership before this node ends |
 
+mod freshness;
 mod health;
 mod readiness;
 mod shutdown;

@@ -65,6 +65,14 @@ groups:
           summary: "the certificate of {{ $labels.instance }} for {{ $labels.purpose }} expires within 14 days, or its new one cannot be used"
           action: "Replace the files; the server reads them again by itself. Its log says what is wrong with them."
 
+      - alert: WeirLoginKeysRefused
+        expr: weir_auth_source_refused == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its {{ $labels.source }}, so logins fail or rest on outdated keys"
+          action: "Its log says what is wrong with auth_token_file, auth_jwt_secret_file or auth_jwks. It reads them again by itself."
+
       - alert: WeirVolumeFillsUp
         expr: predict_linear(weir_disk_free_bytes[6h], 86400) < 0
         for: 30m

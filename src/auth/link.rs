@@ -60,6 +60,12 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_manual_has_a_test_vector() {
+        let link = sign("web", &SecretHash::of("weir_web_example"), "chat/lobby", 1_800_000_000);
+        assert!(include_str!("../docs/authentication.md").contains(&link), "{link}");
+    }
+
+    #[test]
     fn a_link_is_for_one_stream_one_time_and_one_token() {
         let (hash, other) = (SecretHash::of("a"), SecretHash::of("b"));
         let text = sign("web", &hash, "chat/room", 100);

@@ -148,7 +148,7 @@ impl CertArgs {
     fn authority(&self) -> Result<Issuer<'static, KeyPair>, CertError> {
         let read = |name| {
             let path = self.dir.join(name);
-            fs::read_to_string(&path).map_err(|cause| CertError::File { path, cause })
+            crate::text::read(&path).map_err(|cause| CertError::File { path, cause })
         };
         let key = KeyPair::from_pem(&read("ca.key")?)?;
         Ok(Issuer::from_ca_cert_pem(&read("ca.crt")?, key)?)

@@ -38,10 +38,12 @@ pub(crate) fn pause_after(failures: u32) -> Duration {
 impl KeySet {
     /// Its text, or why it cannot be read.
     pub(crate) async fn read(&self) -> Result<Vec<u8>, String> {
-        match self.place.contains("://") {
-            true => self.fetch().await,
-            false => std::fs::read(&self.place).map_err(|error| error.to_string()),
-        }
+        let bytes = if self.place.contains("://") {
+            self.fetch().await?
+        } else {
+            std::fs::read(&self.place).map_err(|error| format!("{} cannot be read: {error}", self.place))?
+        };
+        Ok(weir_tls::decode_text(&bytes).map_or(bytes, String::into_bytes))
     }
 
     async fn fetch(&self) -> Result<Vec<u8>, String> {
@@ -60,6 +62,8 @@ impl KeySet {
             Err(error) => return Err(error.to_string()),
         };
         let builder = reqwest::Client::builder()
+            // Firewalls in front of some providers refuse requests without it.
+            .user_agent(concat!("weir/", env!("CARGO_PKG_VERSION")))
             .tls_backend_preconfigured(tls)
             // A redirect must not take the encryption away.
             .https_only(is_encrypted)

@@ -9,20 +9,24 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
-use weir_auth::jwt::{KeyError, Keys, Rules};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use weir_auth::jwt::{self, KeyError, Keys, Rules};
 use weir_auth::token::{SecretHash, Token};
-use weir_auth::{Grants, Limiter, Limits, Policy, Rights};
+use weir_auth::{Grant, Grants, Limiter, Limits, Policy, Rights};
+use weir_cluster::Admin;
 use weir_cluster::meta::{MetaState, TokenInfo};
-use weir_http::Policies;
+use weir_http::{Policies, TokenLease};
 
 use crate::config::{Config, Switch};
-use crate::grants;
 use crate::key_set::{self, KeySet};
 use crate::secret_files::{MIN_TOKEN_CHARS, SecretFiles, Texts};
 
 /// How often it is checked whether a JWT named an unknown key.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
+
+/// How often the lease on the simple tokens is renewed within its term, so that a few attempts may fail.
+const RENEWALS_PER_LEASE: u32 = 6;
+const LONGEST_RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Why the configured logins cannot be used.
 #[derive(Debug, Error)]
@@ -43,6 +47,9 @@ pub(crate) enum LoginsError {
     /// The operator's token is too short.
     #[error("auth_token_file: the token needs at least {MIN_TOKEN_CHARS} characters; `openssl rand -hex 32` makes one")]
     ShortToken,
+    /// The operator's token is unsuitable in another way.
+    #[error("auth_token_file: the token {0}; `openssl rand -hex 32` makes one")]
+    Token(&'static str),
     /// Keys for JWTs are not usable.
     #[error("{0}: {1}")]
     Keys(&'static str, KeyError),
@@ -60,6 +67,10 @@ pub(crate) struct Logins {
     policy: watch::Sender<Arc<Policy>>,
     /// The keys that sign JWTs.
     keys: Mutex<JwtKeys>,
+    /// The state that the policy's simple tokens were taken from.
+    tokens_from: Mutex<Option<Arc<MetaState>>>,
+    /// The lease on the simple tokens, and its term. `None` if they may be stale for any time.
+    lease: Option<(TokenLease, Duration)>,
     files: SecretFiles,
     /// What was read from `files` at the start.
     texts: Texts,
@@ -74,6 +85,13 @@ impl Logins {
     /// See [`LoginsError`].
     pub(crate) fn new(config: &Config) -> Result<Option<Self>, LoginsError> {
         if config.auth == Switch::Off {
+            let ignored = config.ignored_auth_keys();
+            if !ignored.is_empty() {
+                tracing::warn!(
+                    ?ignored,
+                    "NO LOGIN IS NEEDED: logins are configured, but auth is off. Set auth = \"on\""
+                );
+            }
             return Ok(None);
         }
         let files = SecretFiles::of(config);
@@ -82,16 +100,12 @@ impl Logins {
         if files.is_empty() && config.key_set().is_none() {
             return Err(LoginsError::Nobody);
         }
-        for grant in &config.auth_anonymous {
-            if let Some(advice) = grant.parse().ok().as_ref().and_then(grants::advice) {
-                tracing::warn!(
-                    key = "auth_anonymous",
-                    grant,
-                    advice,
-                    "this grant probably allows nothing"
-                );
-            }
-        }
+        warn_of_grants(config);
+        metrics::describe_gauge!(
+            "weir_auth_source_refused",
+            "1 while the secret files or the JWKS cannot be used"
+        );
+        set_refused("secrets", false);
         let policy = Policy {
             // The configuration was checked already.
             anonymous: Grants::parse(config.auth_anonymous.iter().map(String::as_str)).unwrap_or_default(),
@@ -99,6 +113,12 @@ impl Logins {
             jwt: Rules {
                 keys: secrets.jwt.clone(),
                 audience: config.auth_jwt_audience.clone(),
+                issuer: config.auth_jwt_issuer.clone(),
+                grants: config
+                    .auth_jwt_grants
+                    .iter()
+                    .filter_map(|text| text.parse().ok())
+                    .collect(),
                 leeway: config.auth_jwt_leeway.as_secs(),
                 ..Rules::default()
             },
@@ -110,6 +130,9 @@ impl Logins {
                 secret: secrets.jwt,
                 key_set: Keys::default(),
             }),
+            tokens_from: Mutex::default(),
+            lease: (!config.auth_token_staleness.is_zero())
+                .then(|| (TokenLease::lapsed(), config.auth_token_staleness)),
             files,
             texts,
             has_looked: watch::Sender::new(config.key_set().is_none()),
@@ -121,14 +144,19 @@ impl Logins {
         self.policy.subscribe()
     }
 
+    /// The lease on the policy's simple tokens.
+    pub(crate) fn token_lease(&self) -> Option<TokenLease> {
+        self.lease.as_ref().map(|(lease, _)| lease.clone())
+    }
+
     fn change(&self, change: impl FnOnce(&mut Policy)) {
         self.policy.send_modify(|policy| change(Arc::make_mut(policy)));
     }
 
     /// Keeps the policy up to date, in the background.
-    pub(crate) fn follow(self: &Arc<Self>, states: watch::Receiver<Arc<MetaState>>, key_set: Option<KeySet>) {
+    pub(crate) fn follow(self: &Arc<Self>, node: Admin, key_set: Option<KeySet>) {
         let logins = Arc::clone(self);
-        tokio::spawn(async move { logins.follow_tokens(states).await });
+        tokio::spawn(async move { tokio::join!(logins.follow_tokens(&node), logins.renew_lease(&node)) });
         if !self.files.is_empty() {
             let logins = Arc::clone(self);
             tokio::spawn(async move { logins.follow_files().await });
@@ -140,20 +168,34 @@ impl Logins {
     }
 
     /// Keeps the simple tokens up to date with the cluster's.
-    async fn follow_tokens(&self, mut states: watch::Receiver<Arc<MetaState>>) {
-        loop {
-            let state = Arc::clone(&states.borrow_and_update());
+    async fn follow_tokens(&self, node: &Admin) {
+        let mut states = node.states();
+        self.update_tokens(node);
+        while states.changed().await.is_ok() {
+            self.update_tokens(node);
+        }
+    }
+
+    fn update_tokens(&self, node: &Admin) {
+        let state = Arc::clone(&node.states().borrow());
+        let before = self.tokens_from.lock().replace(Arc::clone(&state));
+        if before.is_none_or(|before| !Arc::ptr_eq(&before, &state) && before.tokens() != state.tokens()) {
             let tokens: BTreeMap<String, Token> = state.tokens().iter().map(known).collect();
-            self.policy.send_if_modified(|policy| {
-                let differs = policy.tokens != tokens;
-                if differs {
-                    Arc::make_mut(policy).tokens = tokens;
-                }
-                differs
-            });
-            if states.changed().await.is_err() {
-                return;
+            self.change(|policy| policy.tokens = tokens);
+        }
+    }
+
+    /// Renews the lease for as long as a majority confirms that this node has missed no revocation.
+    async fn renew_lease(&self, node: &Admin) {
+        let Some((lease, term)) = &self.lease else { return };
+        loop {
+            // The term counts from the question: the process may be paused before it sees the answer.
+            let asked = Instant::now();
+            if node.confirm_state().await {
+                self.update_tokens(node);
+                lease.renew(asked + *term);
             }
+            sleep_until(asked + LONGEST_RENEWAL_PAUSE.min(*term / RENEWALS_PER_LEASE)).await;
         }
     }
 
@@ -170,7 +212,9 @@ impl Logins {
         loop {
             let changed = self.files.changed(last.as_ref()).await;
             let secrets = changed.as_ref().map_err(ToString::to_string);
-            match secrets.and_then(|texts| texts.secrets().map_err(|error| error.to_string())) {
+            let secrets = secrets.and_then(|texts| texts.secrets().map_err(|error| error.to_string()));
+            set_refused("secrets", secrets.is_err());
+            match secrets {
                 Ok(secrets) => {
                     self.change_keys(|all| all.secret = secrets.jwt);
                     self.change(|policy| policy.operator = secrets.operator);
@@ -184,19 +228,22 @@ impl Logins {
 
     /// Keeps the keys of the JWKS up to date. While it cannot be read, the last ones stay.
     async fn follow_key_set(&self, key_set: &KeySet) {
-        let (mut last, mut failures) = (Vec::new(), 0);
+        let (mut last, mut failures) = (None, 0);
         loop {
-            let read = key_set.read().await;
-            let keys = read.and_then(|text| Ok((Keys::from_key_set(&text).map_err(|error| error.to_string())?, text)));
-            failures = if keys.is_ok() { 0 } else { failures + 1 };
-            match keys {
-                Ok((_, text)) if text == last => {}
-                Ok((keys, text)) => {
-                    last = text;
-                    tracing::info!("the keys that sign JWTs were read");
-                    self.change_keys(|all| all.key_set = keys);
+            let result = key_set.read().await.and_then(|text| {
+                if last.as_ref() != Some(&text) {
+                    self.replace_key_set(jwt::KeySet::parse(&text).map_err(|error| error.to_string())?);
+                    last = Some(text);
                 }
-                Err(error) => tracing::warn!(error, "auth_jwks cannot be used; the last keys stay"),
+                Ok(())
+            });
+            let has_keys = !self.keys.lock().key_set.is_empty();
+            failures = if result.is_ok() && has_keys { 0 } else { failures + 1 };
+            set_refused("jwks", failures > 0);
+            match result {
+                Ok(()) => {}
+                Err(error) if has_keys => tracing::warn!(error, "auth_jwks cannot be used; the last keys stay"),
+                Err(error) => tracing::error!(error, "auth_jwks cannot be used; its JWTs are refused until it can"),
             }
             self.has_looked.send_replace(true);
             let pause = key_set::pause_after(failures);
@@ -205,6 +252,16 @@ impl Logins {
                 _ => sleep(pause).await,
             }
         }
+    }
+
+    /// A key that a well-formed set no longer lists is withdrawn, even if it was the last one.
+    fn replace_key_set(&self, jwt::KeySet { keys, ignored }: jwt::KeySet) {
+        if keys.is_empty() {
+            tracing::error!(?ignored, "auth_jwks has no usable key; its JWTs are refused");
+        } else {
+            tracing::info!(?ignored, "the keys that sign JWTs were read");
+        }
+        self.change_keys(|all| all.key_set = keys);
     }
 
     /// Returns when a JWT has named an unknown key, but not at once.
@@ -220,6 +277,27 @@ impl Logins {
     pub(crate) async fn looked(&self) {
         // The sender lives as long as `self`.
         let _ = self.has_looked.subscribe().wait_for(|has_looked| *has_looked).await;
+    }
+}
+
+fn set_refused(source: &'static str, is_refused: bool) {
+    metrics::gauge!("weir_auth_source_refused", "source" => source).set(f64::from(is_refused));
+}
+
+/// Warns of configured grants that probably allow less or more than intended.
+fn warn_of_grants(config: &Config) {
+    for (key, grants) in [
+        ("auth_anonymous", &config.auth_anonymous),
+        ("auth_jwt_grants", &config.auth_jwt_grants),
+    ] {
+        for grant in grants {
+            if let Some(advice) = grant.parse().ok().as_ref().and_then(Grant::advice) {
+                tracing::warn!(key, grant, advice, "this grant probably allows nothing");
+            }
+        }
+    }
+    if !config.auth_jwt_grants.is_empty() && config.key_set().is_some() && config.auth_jwt_issuer.is_none() {
+        tracing::warn!("auth_jwt_grants applies to every issuer that uses the keys of auth_jwks; set auth_jwt_issuer");
     }
 }
 

@@ -14,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsStream;
 use weir_cluster::{Connect, Connection, Network, PeerListener};
 use weir_tls::{MemberFiles, MembersTls, TlsError, begins_tls};
 
@@ -75,10 +76,7 @@ impl Connect for Dialer {
             let stream = TcpStream::connect(&address).await?;
             stream.set_nodelay(true)?;
             match tls.connect(stream).await {
-                Ok(stream) => Ok(Box::new(Fresh {
-                    stream,
-                    refusals: Some((refusals, address)),
-                }) as Box<dyn Connection>),
+                Ok(stream) => Ok(Encrypted::boxed(&tls, stream.into(), Some((refusals, address)))),
                 Err(error) => {
                     refusals.note("no encrypted connection to another node", &address, &error);
                     Err(error)
@@ -88,16 +86,45 @@ impl Connect for Dialer {
     }
 }
 
-/// A connection that this node opened. The other node checks this node's certificate only after the handshake, so a refusal
-/// arrives with the first read.
-struct Fresh<S> {
-    stream: S,
-    /// Present until the first read.
+/// A connection with another node. It fails once that node's certificate is no longer trusted.
+struct Encrypted {
+    stream: TlsStream<TcpStream>,
+    /// `None` after it has completed.
+    distrusted: Option<BoxFuture<'static, String>>,
+    /// Present until the first read, if this node opened the connection. The other node checks this node's certificate only
+    /// after the handshake, so a refusal arrives then.
     refusals: Option<(Arc<FailureLog>, String)>,
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Fresh<S> {
+impl Encrypted {
+    fn boxed(
+        tls: &MembersTls,
+        stream: TlsStream<TcpStream>,
+        refusals: Option<(Arc<FailureLog>, String)>,
+    ) -> Box<dyn Connection> {
+        Box::new(Self {
+            distrusted: Some(Box::pin(tls.distrusted(&stream))),
+            stream,
+            refusals,
+        })
+    }
+
+    /// Only reads check this: HTTP/2 always has one pending.
+    fn check_trust(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        if let Some(distrusted) = &mut self.distrusted {
+            let Poll::Ready(reason) = distrusted.as_mut().poll(cx) else {
+                return Ok(());
+            };
+            tracing::debug!(reason, "a connection with another node was closed");
+            self.distrusted = None;
+        }
+        Err(io::Error::other("the other node's certificate is no longer trusted"))
+    }
+}
+
+impl AsyncRead for Encrypted {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.check_trust(cx)?;
         let read = Pin::new(&mut self.stream).poll_read(cx, buf);
         if let Poll::Ready(result) = &read
             && let Some((refusals, address)) = self.refusals.take()
@@ -109,7 +136,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Fresh<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Fresh<S> {
+impl AsyncWrite for Encrypted {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
@@ -148,7 +175,7 @@ impl Admission {
         if self.allows_plain && !begins_tls(&stream).await? {
             return Ok(Box::new(stream));
         }
-        Ok(Box::new(self.tls.accept(stream).await?))
+        Ok(Encrypted::boxed(&self.tls, self.tls.accept(stream).await?.into(), None))
     }
 }
 

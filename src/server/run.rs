@@ -156,6 +156,7 @@ pub(crate) async fn serve(
     }
     let tls = clients_tls(config)?;
     let logins = Logins::new(config)?.map(Arc::new);
+    let poster = poster(config, mode)?;
     let _data_dir = take_data_dir(config)?;
     // Clients that connect during startup are refused, so that they, or their proxy, try another node.
     let (socket, client) = reserve("listen", config.listen)?;
@@ -165,14 +166,7 @@ pub(crate) async fn serve(
     let advertised = config.advertised(&bound, mode)?;
     exposure::warn_of(config.auth, config.peer_tls, &bound);
     let readiness = Readiness::default();
-    let _admin = serve_admin(
-        config,
-        admin_listener,
-        tls.clone(),
-        &readiness,
-        metrics,
-        logins.as_deref(),
-    );
+    let _admin = serve_admin(config, admin_listener, tls.clone(), &readiness, metrics, logins.clone());
 
     tracing::info!(
         storage = config.storage.name(),
@@ -204,7 +198,7 @@ pub(crate) async fn serve(
     config.warn_of_ignored_groups(node.admin().states().borrow().groups().len());
     readiness.opened(node.admin(), config.nodes.len());
     if let Some(logins) = &logins {
-        logins.follow(node.admin().states(), config.key_set());
+        logins.follow(node.admin(), config.key_set());
     }
     tokio::select! {
         // Without a majority, the node does not become ready.
@@ -224,8 +218,7 @@ pub(crate) async fn serve(
         cause,
     })?;
     let (trigger, shutdown) = ShutdownSignal::new();
-    let poster = Poster::new(config.webhook_networks(mode), Arc::new(SystemResolver));
-    node.post_webhooks_by(Arc::new(poster.map_err(|cause| RunError::Setup(cause.to_string()))?));
+    node.post_webhooks_by(Arc::new(poster));
     if let Some(base_url) = config.http().base_url() {
         node.name_root(base_url);
     }
@@ -233,6 +226,10 @@ pub(crate) async fn serve(
     let front_end = front_end.with_subscriptions(node.subscriptions());
     let front_end = match logins::for_clients(logins.as_deref(), config.limits()) {
         Some(logins) => front_end.with_logins(logins),
+        None => front_end,
+    };
+    let front_end = match logins.as_deref().and_then(Logins::token_lease) {
+        Some(lease) => front_end.with_token_lease(lease),
         None => front_end,
     };
     let limits = ConnectionLimits {
@@ -285,6 +282,16 @@ fn clients_tls(config: &Config) -> Result<Option<ClientsTls>, TlsError> {
     files.map(ClientsTls::open).transpose()
 }
 
+/// The client that posts webhooks.
+fn poster(config: &Config, mode: Mode) -> Result<Poster, RunError> {
+    let (networks, resolver) = (config.webhook_networks(mode), Arc::new(SystemResolver));
+    let poster = match &config.webhook_ca_file {
+        Some(path) => Poster::trusting(networks, resolver, weir_tls::read_authorities(path)?),
+        None => Poster::new(networks, resolver),
+    };
+    poster.map_err(|cause| RunError::Setup(cause.to_string()))
+}
+
 /// Storage in memory needs no lock on a directory.
 fn take_data_dir(config: &Config) -> Result<Option<DataDir>, DataDirError> {
     match config.storage {
@@ -333,10 +340,10 @@ fn serve_admin(
     tls: Option<ClientsTls>,
     readiness: &Readiness,
     metrics: Metrics,
-    logins: Option<&Logins>,
+    logins: Option<Arc<Logins>>,
 ) -> Trigger {
     let (trigger, shutdown) = ShutdownSignal::new();
-    let router = admin::router(readiness.clone(), metrics.clone(), logins.map(Logins::policies));
+    let router = admin::router(readiness.clone(), metrics.clone(), logins);
     let limits = ConnectionLimits {
         max_connections: MAX_ADMIN_CONNECTIONS,
         header_timeout: config.header_timeout,

@@ -1,11 +1,14 @@
 //! The files with the operator's token and with the secret that signs JWTs. They are read again while the server runs.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::time::sleep;
-use weir_auth::jwt::Keys;
+use weir_auth::is_public_key;
+use weir_auth::jwt::{KeyError, Keys, MIN_SECRET_BYTES};
 use weir_auth::token::SecretHash;
+use weir_tls::decode_text;
 
 use crate::config::Config;
 use crate::logins::LoginsError;
@@ -90,27 +93,52 @@ impl Texts {
     /// Understands them.
     ///
     /// # Errors
-    /// When the token or the secret is too short.
+    /// When the token or the secret does not suit its purpose.
     pub(crate) fn secrets(&self) -> Result<Secrets, LoginsError> {
-        let operator = match &self.operator {
-            Some(bytes) => {
-                let token = String::from_utf8_lossy(bytes);
-                if token.trim().chars().count() < MIN_TOKEN_CHARS {
-                    return Err(LoginsError::ShortToken);
-                }
-                Some(SecretHash::of(token.trim()))
-            }
-            None => None,
-        };
-        let jwt = match &self.jwt {
-            Some(bytes) => {
-                let keys = Keys::from_secret(bytes.trim_ascii());
-                keys.map_err(|error| LoginsError::Keys("auth_jwt_secret_file", error))?
-            }
-            None => Keys::default(),
-        };
-        Ok(Secrets { operator, jwt })
+        let operator = self.operator.as_deref().map(operator_token).transpose()?;
+        let jwt = self.jwt.as_deref().map(jwt_keys).transpose();
+        let jwt = jwt.map_err(|error| LoginsError::Keys("auth_jwt_secret_file", error))?;
+        Ok(Secrets {
+            operator,
+            jwt: jwt.unwrap_or_default(),
+        })
     }
+}
+
+/// A token has to fit into a header, or nobody could send it.
+fn operator_token(bytes: &[u8]) -> Result<SecretHash, LoginsError> {
+    let text = decode_text(bytes).ok_or(LoginsError::Token("is not text"))?;
+    match text.trim() {
+        token if is_public_key(token.as_bytes()) => Err(LoginsError::Token("is a public key or a URL, not a secret")),
+        token if token.contains(['\r', '\n']) => Err(LoginsError::Token("has several lines")),
+        token if !token.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~')) => {
+            Err(LoginsError::Token("has characters outside printable ASCII"))
+        }
+        token if token.len() < MIN_TOKEN_CHARS => Err(LoginsError::ShortToken),
+        token => Ok(SecretHash::of(token)),
+    }
+}
+
+/// White space at the ends of the file may be part of the secret or not, and issuers differ. So each reading that is long
+/// enough becomes a key.
+fn jwt_keys(bytes: &[u8]) -> Result<Keys, KeyError> {
+    let text = decode_text(bytes);
+    let secret = text.as_ref().map_or(bytes, |text| text.as_bytes().trim_ascii());
+    let line = bytes.strip_suffix(b"\n").unwrap_or(bytes);
+    let others = BTreeSet::from([
+        bytes,
+        line,
+        line.strip_suffix(b"\r").unwrap_or(line),
+        bytes.trim_ascii(),
+    ]);
+    let mut keys = Keys::from_secret(secret)?;
+    for other in others
+        .into_iter()
+        .filter(|other| *other != secret && other.len() >= MIN_SECRET_BYTES)
+    {
+        keys = keys.and(Keys::from_secret(other)?);
+    }
+    Ok(keys)
 }
 
 fn read(key: &'static str, path: &Path) -> Result<Vec<u8>, LoginsError> {

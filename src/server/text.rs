@@ -2,6 +2,8 @@
 //! characters in messages.
 
 use std::borrow::Cow;
+use std::io;
+use std::path::Path;
 
 /// Where a value was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +65,12 @@ pub(crate) fn shown(text: &str) -> Cow<'_, str> {
 /// Like [`shown`], but keeps line breaks.
 pub(crate) fn shown_lines(text: &str) -> String {
     text.split('\n').map(shown).collect::<Vec<_>>().join("\n")
+}
+
+/// Reads a file with a token, a key or a certificate, as [`weir_tls::decode_text`] decodes it.
+pub(crate) fn read(path: &Path) -> io::Result<String> {
+    let text = weir_tls::decode_text(&std::fs::read(path)?);
+    text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is not text"))
 }
 
 /// The length of the UTF-8 byte order mark at the beginning of a text, or 0.

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::json;
 use weir_auth::token::{self, SecretHash};
-use weir_auth::{Grant, link};
+use weir_auth::{Grant, MAX_EXPIRY, link};
 
 use crate::client::{Client, ClientError, DEFAULT_URL, Named, TokenArgs, existing_stream, report, say};
 use crate::cluster::{AdminUrl, api, columns};
@@ -87,11 +87,9 @@ struct Line {
 /// How the admin API calls a path that it does not have.
 const NOT_SERVED: &str = "Nothing is served under this path";
 
-const END_OF_9999: u64 = 253_402_300_800;
-
 fn after(duration: Duration) -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    now.saturating_add(duration).as_secs()
+    now.saturating_add(duration).as_secs().min(MAX_EXPIRY)
 }
 
 impl TokensArgs {
@@ -168,7 +166,7 @@ fn row(token: &Line) -> [String; 3] {
     let expires = match token.expires_at {
         None => "never".to_owned(),
         // The library writes no later years.
-        Some(at) if at >= END_OF_9999 => "after 9999".to_owned(),
+        Some(at) if at >= MAX_EXPIRY => "after 9999".to_owned(),
         Some(at) => humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at)).to_string(),
     };
     [token.name.clone(), expires, token.grants.join(",")]

@@ -7,6 +7,7 @@ use tokio_rustls::rustls::ClientConfig;
 use weir_tls::{ClientFiles, TlsError};
 
 use crate::client::SERVER_HEADING;
+use crate::config::Config;
 
 /// The flags for `https://` addresses. An empty variable counts as absent.
 #[derive(Debug, Clone, Default, Args)]
@@ -59,6 +60,8 @@ impl TrustArgs {
             (cert, key) => Some((cert.unwrap_or_default(), key.unwrap_or_default())),
         };
         let authorities = file(&self.ca);
-        ClientFiles { authorities, identity }.config(protocols)
+        // Beside a server, commands use addresses that a public certificate cannot have, such as localhost.
+        let own = Config::of_local_server().and_then(|config| config.tls_cert);
+        ClientFiles { authorities, identity }.config_pinning(protocols, own.as_deref())
     }
 }

@@ -134,3 +134,20 @@ fn curl_and_commands_use_a_certificate_that_is_replaced() {
     });
     assert_eq!(stream(&ca, &["read", "s"]).status.code(), Some(3));
 }
+
+/// As in a pod whose certificate is from a public CA.
+#[test]
+fn commands_beside_a_server_trust_its_certificate() {
+    let (public, private) = (Authority::new(), Authority::new());
+    public.make(&["client", "other"]);
+    let weir = start(&public, &[]);
+    for (certificate, code) in [("127.0.0.1.crt", 0), ("other.crt", 3)] {
+        let mut command = program();
+        command.args(["cluster", "nodes", "--admin-url", &weir.admin_url()]);
+        command
+            .env("WEIR_CA", private.file("ca.crt"))
+            .env("WEIR_TLS_CERT", public.file(certificate));
+        let output = command.output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+    }
+}

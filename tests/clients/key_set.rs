@@ -198,7 +198,12 @@ fn redirect(to: String) -> String {
     thread::spawn(move || {
         for connection in listener.incoming() {
             let mut connection = connection.unwrap();
-            let _ = connection.read(&mut [0; 4096]);
+            let mut request = [0; 4096];
+            let _ = connection.read(&mut request);
+            // As the firewalls of some providers do.
+            if !String::from_utf8_lossy(&request).contains("user-agent: weir/") {
+                continue;
+            }
             let head =
                 format!("HTTP/1.1 302 Found\r\nlocation: {to}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
             let _ = connection.write_all(head.as_bytes());

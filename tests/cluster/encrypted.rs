@@ -11,8 +11,8 @@ use tempfile::TempDir;
 
 use crate::harness::certificates::Authority;
 use crate::harness::cluster::{Cluster, NODES, Ports, eventually};
-use crate::harness::scratch;
 use crate::harness::weir::program;
+use crate::harness::{http, scratch};
 
 use super::load::Load;
 
@@ -84,7 +84,7 @@ fn nobody_was_cut_off(load: &mut Load, step: &str) {
     assert!(cut <= NODES, "{step}: {cut} requests without a response");
 }
 
-/// The procedures of src/server/README.md, "Between nodes".
+/// The procedures of src/docs/tls.md, "Between nodes".
 #[test]
 fn a_cluster_moves_to_encryption_and_to_another_ca_under_load() {
     let (first, second) = (Authority::new(), Authority::new());
@@ -119,6 +119,31 @@ fn a_cluster_moves_to_encryption_and_to_another_ca_under_load() {
         load.check(url, "after the move");
     }
     cluster.assert_replicas_equal();
+}
+
+#[test]
+fn a_node_is_cut_off_when_its_ca_is_withdrawn() {
+    let (kept, withdrawn) = (Authority::new(), Authority::new());
+    let (members, last) = (Files::new(&kept), Files::new(&withdrawn));
+    members.trust(&[&kept, &withdrawn]);
+    last.trust(&[&kept, &withdrawn]);
+    let flags = members.flags("require");
+    let mut cluster = Cluster::start(&flags.iter().map(String::as_str).collect::<Vec<_>>());
+    cluster.restart_with(2, &last.flags("require"));
+    cluster.wait_until_settled();
+    let client = http().no_proxy().build().unwrap();
+    let url = |node, name: &str| format!("{}/v1/stream/{name}", cluster.url(node));
+    members.trust(&[&kept]);
+    for node in [0, 1] {
+        let log = || fs::read_to_string(cluster.log_path(node)).unwrap();
+        eventually("the CA is withdrawn", || {
+            log().contains("new certificates are in force")
+        });
+    }
+    eventually("the others go on", || {
+        client.put(url(0, "later")).send().unwrap().status().is_success()
+    });
+    assert_eq!(client.get(url(2, "later")).send().unwrap().status(), 503);
 }
 
 /// A node with a wrong certificate logs why it is refused, and so do the others.

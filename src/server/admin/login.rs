@@ -1,15 +1,17 @@
 //! Logins on the admin port.
 
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, HeaderMap};
+use axum::http::request::Parts;
 use axum::middleware::Next;
-use axum::response::{IntoResponse as _, Response};
-use weir_auth::Credentials;
-use weir_http::Policies;
+use axum::response::Response;
+use weir_auth::{Credentials, Login};
+use weir_http::{Challenge, bearer_token};
 
 use super::problem::{Code, Problem};
+use crate::logins::Logins;
 
 /// Paths without a login: probes cannot always send one, and learn nothing.
 const OPEN: [&str; 2] = ["/livez", "/readyz"];
@@ -17,41 +19,59 @@ const OPEN: [&str; 2] = ["/livez", "/readyz"];
 /// A path for every valid login. Scrapers should not have to administer.
 const METRICS: &str = "/metrics";
 
+/// Marks a request whose sender may administer. `/metrics` is open to other logins as well.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Administrator;
+
 /// Passes a request on if its login allows it. `None` needs no logins.
-pub(super) async fn check(State(policies): State<Option<Policies>>, request: Request, next: Next) -> Response {
-    let refused = match &policies {
-        Some(policies) if !OPEN.contains(&request.uri().path()) => refuse(policies, &request),
-        _ => None,
+pub(super) async fn check(
+    State(logins): State<Option<Arc<Logins>>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    let (mut parts, body) = request.into_parts();
+    let administers = match logins {
+        None => true,
+        Some(_) if OPEN.contains(&parts.uri.path()) => false,
+        Some(logins) => authorize(&logins, &parts).await?.grants.allow_administration(),
     };
-    match refused {
-        Some(problem) => problem.into_response(),
-        None => next.run(request).await,
+    if administers {
+        parts.extensions.insert(Administrator);
     }
+    Ok(next.run(Request::from_parts(parts, body)).await)
 }
 
-fn refuse(policies: &Policies, request: &Request) -> Option<Problem> {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_secs();
-    let credentials = Credentials {
-        bearer: bearer(request.headers()),
-        link: None,
+async fn authorize(logins: &Logins, request: &Parts) -> Result<Login, Problem> {
+    let authenticate = || {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let credentials = Credentials {
+            bearer: bearer_token(&request.headers),
+            link: None,
+        };
+        let login = logins.policies().borrow().authenticate(credentials, now.as_secs());
+        login.map_err(|error| Problem::challenge(Challenge::InvalidToken, error.to_string()))
     };
-    let needed = || Problem::new(Code::LoginNeeded, "send a token as Authorization: Bearer");
-    match policies.borrow().login(credentials, now) {
-        Err(error) => Some(Problem::new(Code::LoginNeeded, error.to_string())),
-        Ok(login) if !login.is_known() => Some(needed()),
-        Ok(login) if login.grants.allow_administration() || request.uri().path() == METRICS => None,
-        Ok(_) => Some(Problem::new(Code::Forbidden, "it lacks the right to administer")),
+    let mut login = authenticate()?;
+    if !login.is_known() {
+        return Err(Problem::challenge(
+            Challenge::Missing,
+            "send a token as Authorization: Bearer",
+        ));
     }
-}
-
-/// The token. With another scheme than `Bearer`, or without one, it is empty, which no valid token is.
-fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let value = headers.get(AUTHORIZATION)?.to_str().unwrap_or_default();
-    Some(match value.split_once(' ') {
-        Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.trim(),
-        _ => "",
-    })
+    // Metrics need no lease: they matter most while a node is cut off.
+    if request.uri.path() == METRICS {
+        return Ok(login);
+    }
+    if let Some(lease) = logins.token_lease().filter(|_| login.grants.allow_administration()) {
+        let covered = lease.covers(&login).await;
+        covered.map_err(|fault| Problem::new(Code::Unavailable, format!("{fault}; use the operator's token")))?;
+        login = authenticate()?;
+    }
+    if !login.grants.allow_administration() {
+        return Err(Problem::challenge(
+            Challenge::InsufficientScope,
+            "it lacks the right to administer",
+        ));
+    }
+    Ok(login)
 }

@@ -279,6 +279,7 @@ mod tests {
             "weir_ready",
             "weir_tls_certificate_expiry_timestamp_seconds",
             "weir_tls_files_refused",
+            "weir_auth_source_refused",
         ];
         let alerts = include_str!("../../../deploy/monitoring/alerts.yaml");
         let dashboard = include_str!("../../../deploy/monitoring/dashboard.json");

@@ -32,8 +32,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
 use weir_cluster::NotReady;
-use weir_http::Policies;
 
+use crate::logins::Logins;
 use crate::telemetry::Metrics;
 use problem::{Code, Problem};
 
@@ -101,10 +101,10 @@ impl Admin {
     }
 }
 
-/// `/livez`, `/readyz`, `/metrics`, `/v1/cluster`, `/v1/subscriptions`, and with `policies` also `/v1/tokens`. Without
+/// `/livez`, `/readyz`, `/metrics`, `/v1/cluster`, `/v1/subscriptions`, and with `logins` also `/v1/tokens`. Without
 /// them no login is needed, and nobody may leave a token for the day when logins are turned on.
-pub(crate) fn router(readiness: Readiness, metrics: Metrics, policies: Option<Policies>) -> Router {
-    let (tokens, paths) = match policies {
+pub(crate) fn router(readiness: Readiness, metrics: Metrics, logins: Option<Arc<Logins>>) -> Router {
+    let (tokens, paths) = match logins {
         Some(_) => (
             tokens::routes(),
             "there are /livez, /readyz, /metrics, /v1/cluster, /v1/subscriptions and /v1/tokens",
@@ -130,7 +130,7 @@ pub(crate) fn router(readiness: Readiness, metrics: Metrics, policies: Option<Po
             )
         })
         .fallback(async move || Problem::new(Code::UnknownPath, paths))
-        .layer(from_fn_with_state(policies, login::check))
+        .layer(from_fn_with_state(logins, login::check))
         .with_state(Admin { readiness, metrics })
 }
 

@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use weir_cluster::meta::MetaError;
 use weir_cluster::{AdminError, CommandError};
+use weir_http::Challenge;
 
 /// The kinds of problems. They are stable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,6 +101,7 @@ pub(super) struct Problem {
     detail: Cow<'static, str>,
     /// Everything that prevents the operation, if it is known one by one.
     reasons: Vec<String>,
+    challenge: Option<Challenge>,
 }
 
 impl Problem {
@@ -109,6 +111,19 @@ impl Problem {
             code,
             detail: detail.into(),
             reasons: Vec::new(),
+            challenge: None,
+        }
+    }
+
+    /// 401 or 403, with the reason also in `WWW-Authenticate`.
+    pub(super) fn challenge(challenge: Challenge, detail: impl Into<Cow<'static, str>>) -> Self {
+        let code = match challenge {
+            Challenge::Missing | Challenge::InvalidToken => Code::LoginNeeded,
+            Challenge::InsufficientScope => Code::Forbidden,
+        };
+        Self {
+            challenge: Some(challenge),
+            ..Self::new(code, detail)
         }
     }
 }
@@ -129,8 +144,8 @@ impl IntoResponse for Problem {
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-        if self.code == Code::LoginNeeded {
-            headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        if let Some(challenge) = self.challenge {
+            headers.insert(WWW_AUTHENTICATE, challenge.issue(&self.detail));
         }
         if self.code == Code::Unavailable {
             headers.insert(RETRY_AFTER, HeaderValue::from(RETRY_AFTER_SECONDS));

@@ -8,7 +8,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use serde::Deserialize;
 use serde_json::json;
-use weir_auth::Grants;
+use weir_auth::{Grants, check_expiry};
 use weir_cluster::BackupToken;
 use weir_cluster::meta::{MetaCommand, TokenInfo};
 
@@ -57,6 +57,7 @@ async fn create(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> R
     let invalid = |text: String| Problem::new(Code::InvalidOrder, text);
     let grants = Grants::parse(order.grants.iter().map(String::as_str)).map_err(|error| invalid(error.to_string()))?;
     let hash = unhex(&order.hash).ok_or_else(|| invalid("hash must have 64 hexadecimal digits".to_owned()))?;
+    check_expiry(order.expires_at.unwrap_or(0)).map_err(|error| invalid(error.to_string()))?;
     let token = TokenInfo {
         hash,
         grants: grants.to_texts(),

@@ -139,7 +139,7 @@ impl ClientError {
         match cause.and_then(tls_error) {
             Some(refused @ rustls::Error::InvalidCertificate(_)) => Self::Untrusted {
                 url,
-                cause: refused.to_string(),
+                cause: weir_tls::explain(refused),
             },
             Some(rustls::Error::InvalidMessage(_)) => Self::Unreachable {
                 url,

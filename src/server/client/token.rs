@@ -1,14 +1,12 @@
 //! Finds the token that a command sends. It is never an argument: every user of a machine sees those.
 
-use std::ffi::OsString;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 
 use crate::client::SERVER_HEADING;
 use crate::client::error::ClientError;
-use crate::config::ConfigArgs;
+use crate::config::Config;
 use crate::text::{self, Place};
 
 /// Where the token is.
@@ -69,14 +67,8 @@ impl TokenArgs {
         if !is_this_machine {
             return Ok(Found::default());
         }
-        let server = ConfigArgs {
-            file: std::env::var_os("WEIR_CONFIG")
-                .filter(|path: &OsString| !path.is_empty())
-                .map(PathBuf::from),
-            flags: Vec::new(),
-        };
         // A configuration that is wrong, or is not for this user, is no reason not to try without a login.
-        let Some(path) = server.load().ok().and_then(|(config, _)| config.auth_token_file) else {
+        let Some(path) = Config::of_local_server().and_then(|config| config.auth_token_file) else {
             return Ok(Found::default());
         };
         // A relative path means another file in another directory.
@@ -92,7 +84,7 @@ impl TokenArgs {
 }
 
 fn read(path: &Path) -> Result<String, ClientError> {
-    let token = fs::read_to_string(path).map_err(|cause| ClientError::Input {
+    let token = text::read(path).map_err(|cause| ClientError::Input {
         path: path.to_owned(),
         cause,
     })?;

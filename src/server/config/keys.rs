@@ -359,6 +359,15 @@ pub(crate) const KEYS: &[Key] = &[
         help: "A file with the operator's token, which allows everything; the same on all nodes",
     },
     Key {
+        name: "auth_token_staleness",
+        kind: Kind::Duration {
+            min: Duration::ZERO,
+            max: Duration::from_secs(3600),
+        },
+        default: "3s",
+        help: "How long a node that reaches no majority honours tokens of `weir token`, which may have been revoked meanwhile; 0s means without limit",
+    },
+    Key {
         name: "auth_anonymous",
         kind: Kind::Grants,
         default: "",
@@ -387,6 +396,18 @@ pub(crate) const KEYS: &[Key] = &[
         kind: Kind::Text,
         default: "",
         help: "The audience (aud) that a JWT must have; without it, JWTs that have one are refused",
+    },
+    Key {
+        name: "auth_jwt_issuer",
+        kind: Kind::Text,
+        default: "",
+        help: "The issuer (iss) that a JWT must have; without it, any is accepted",
+    },
+    Key {
+        name: "auth_jwt_grants",
+        kind: Kind::GrantTemplates,
+        default: "",
+        help: "What JWTs without the claim weir may do; a name in braces stands for the value of that claim",
     },
     Key {
         name: "auth_jwt_leeway",
@@ -419,7 +440,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "client_max_creates",
         kind: Kind::Integer { min: 0, max: 1_000_000 },
         default: "0",
-        help: "How many streams per minute a token or an address may create through this node; 0 means any number",
+        help: "How many streams and subscriptions per minute a token or an address may create through this node; 0 means any number",
     },
     Key {
         name: "cors_allow_origin",
@@ -444,6 +465,12 @@ pub(crate) const KEYS: &[Key] = &[
         kind: Kind::OneOf(&["auto", "public", "loopback", "private"]),
         default: "auto",
         help: "Where webhooks may go: by HTTPS to the internet (public), to this machine by plain HTTP as well (loopback), or to any network (private); auto means public, or loopback with weir dev",
+    },
+    Key {
+        name: "webhook_ca_file",
+        kind: Kind::File,
+        default: "",
+        help: "CAs that webhooks trust besides those of this system, in PEM",
     },
     Key {
         name: "log_filter",

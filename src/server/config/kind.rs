@@ -8,6 +8,7 @@ use axum::http::HeaderValue;
 use config::ValueKind;
 use reqwest::Url;
 use weir_auth::Grants;
+use weir_auth::jwt::GrantTemplate;
 use weir_cluster::meta::{Address, Zone};
 
 use crate::config::{directory, log_filter, units};
@@ -36,6 +37,8 @@ pub(crate) enum Kind {
     FileOrUrl,
     /// Any number of grants: rights below a path.
     Grants,
+    /// Any number of grants whose paths may name claims.
+    GrantTemplates,
     /// Any text on one line, or nothing.
     Text,
     /// One of some words.
@@ -87,6 +90,9 @@ impl Kind {
             Self::Grants => {
                 "grants such as read:public or read+append:chat/lobby; several with commas between them".to_owned()
             }
+            Self::GrantTemplates => "grants such as all:users/{sub}, with at most one claim in a path segment, \
+                                     and without administer; several with commas between them"
+                .to_owned(),
             Self::Text => "any text on one line".to_owned(),
             Self::OneOf(words) => words.join(", "),
             Self::Integer { min, max } => format!("an integer from {min} to {max}"),
@@ -133,11 +139,9 @@ impl Kind {
             }
             Self::FileOrUrl => directory::read(written, value),
             Self::Grants => same(Grants::parse(items(value)).is_ok()),
+            Self::GrantTemplates => same(items(value).all(|item| item.parse::<GrantTemplate>().is_ok())),
             Self::Text => same(!value.contains(char::is_control)),
-            Self::OneOf(words) => {
-                let word = words.iter().find(|word| word.eq_ignore_ascii_case(value));
-                word.map(ToString::to_string)
-            }
+            Self::OneOf(words) => one_of(words, value),
             Self::Integer { min, max } => within(units::integer(value)?, *min, *max),
             Self::Bytes { min, max } => within(units::bytes(value).ok()?, *min, *max),
             Self::Duration { min, max } => {
@@ -180,13 +184,14 @@ impl Kind {
             (Self::Integer { .. } | Self::Bytes { .. }, ValueKind::Float(number)) => {
                 units::whole(*number).map(|number| number.to_string())
             }
-            (Self::HostPorts | Self::Grants, ValueKind::Array(values)) => {
+            (Self::HostPorts | Self::Grants | Self::GrantTemplates, ValueKind::Array(values)) => {
                 let texts = values.iter().map(|value| match &value.kind {
                     ValueKind::String(text) if !text.trim().is_empty() => Some(text.as_str()),
                     _ => None,
                 });
                 Some(texts.collect::<Option<Vec<_>>>()?.join(","))
             }
+            (Self::OneOf(words), ValueKind::Boolean(_) | ValueKind::I64(_)) => one_of(words, &value.to_string()),
             (_, ValueKind::String(text)) => Some(text.clone()),
             _ => None,
         }
@@ -198,7 +203,9 @@ impl Kind {
             Self::Integer { .. } | Self::Bytes { .. } => text
                 .parse()
                 .map_or_else(|_| toml::Value::from(text), toml::Value::Integer),
-            Self::HostPorts | Self::Grants => toml::Value::Array(items(text).map(toml::Value::from).collect()),
+            Self::HostPorts | Self::Grants | Self::GrantTemplates => {
+                toml::Value::Array(items(text).map(toml::Value::from).collect())
+            }
             _ => toml::Value::from(text),
         }
     }
@@ -221,6 +228,15 @@ fn is_reachable(text: &str) -> bool {
         .and_then(|host| host.parse().ok())
         .is_some_and(|ip: IpAddr| ip.is_unspecified());
     text.parse::<Address>().is_ok() && !is_wildcard
+}
+
+/// The word that `value` means. The usual words for on and off stand for each other.
+fn one_of(words: &[&str], value: &str) -> Option<String> {
+    let value = value.to_ascii_lowercase();
+    let synonyms = [["on", "yes", "true", "1"], ["off", "no", "false", "0"]];
+    let synonyms = synonyms.iter().find(|group| group.contains(&value.as_str()));
+    let is_meant = |word: &&&str| **word == value || synonyms.is_some_and(|group| group.contains(word));
+    words.iter().find(is_meant).map(ToString::to_string)
 }
 
 fn within(number: u64, min: u64, max: u64) -> Option<String> {

@@ -205,6 +205,12 @@ pub(crate) struct Config {
     auth_jwks_ca: Option<PathBuf>,
     #[serde(deserialize_with = "optional")]
     pub(crate) auth_jwt_audience: Option<String>,
+    #[serde(deserialize_with = "optional")]
+    pub(crate) auth_jwt_issuer: Option<String>,
+    #[serde(deserialize_with = "list_as_written")]
+    pub(crate) auth_jwt_grants: Vec<String>,
+    #[serde(deserialize_with = "length_of_time")]
+    pub(crate) auth_token_staleness: Duration,
     #[serde(deserialize_with = "length_of_time")]
     pub(crate) auth_jwt_leeway: Duration,
     client_max_requests: u32,
@@ -215,11 +221,42 @@ pub(crate) struct Config {
     cache_control: weir_http::CacheControl,
     public_url: String,
     webhook_networks: WebhookNetworks,
+    #[serde(deserialize_with = "optional")]
+    pub(crate) webhook_ca_file: Option<PathBuf>,
     pub(crate) log_filter: String,
     pub(crate) log_format: LogFormat,
 }
 
 impl Config {
+    /// The configuration of a server with this process's environment, for commands that run beside it. `None` if it cannot be
+    /// loaded.
+    pub(crate) fn of_local_server() -> Option<Self> {
+        let file = std::env::var_os("WEIR_CONFIG").filter(|path| !path.is_empty());
+        let args = ConfigArgs {
+            file: file.map(PathBuf::from),
+            flags: Vec::new(),
+        };
+        args.load().ok().map(|(config, _)| config)
+    }
+
+    /// The keys that are set and have no effect, because `auth` is off.
+    pub(crate) fn ignored_auth_keys(&self) -> Vec<&'static str> {
+        let keys = [
+            ("auth_token_file", self.auth_token_file.is_some()),
+            ("auth_anonymous", !self.auth_anonymous.is_empty()),
+            ("auth_jwt_secret_file", self.auth_jwt_secret_file.is_some()),
+            ("auth_jwks", self.auth_jwks.is_some()),
+            ("auth_jwks_ca", self.auth_jwks_ca.is_some()),
+            ("auth_jwt_audience", self.auth_jwt_audience.is_some()),
+            ("auth_jwt_issuer", self.auth_jwt_issuer.is_some()),
+            ("auth_jwt_grants", !self.auth_jwt_grants.is_empty()),
+        ];
+        let ignored = keys
+            .into_iter()
+            .filter(|(_, is_set)| *is_set && self.auth == Switch::Off);
+        ignored.map(|(key, _)| key).collect()
+    }
+
     /// The settings of the HTTP front end.
     pub(crate) fn http(&self) -> weir_http::Settings {
         weir_http::Settings {
@@ -267,6 +304,9 @@ impl Config {
                 "election_timeout",
                 "at least 3 times heartbeat_interval",
             ));
+        }
+        if !config.auth_token_staleness.is_zero() && config.auth_token_staleness < Duration::from_secs(1) {
+            return Err(conflict(settings, "auth_token_staleness", "0s, or at least 1s"));
         }
         if config.storage != Storage::Redb && !(config.nodes.is_empty() && config.join.is_empty()) {
             return Err(conflict(

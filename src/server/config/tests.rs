@@ -147,10 +147,12 @@ fn every_key_can_be_set_in_every_layer() {
         "data_dir" => "/elsewhere",
         "storage" => "memory",
         "auth" => "on",
-        "auth_token_file" | "auth_jwt_secret_file" | "auth_jwks_ca" => "/etc/weir/secret",
+        "auth_token_file" | "auth_jwt_secret_file" | "auth_jwks_ca" | "webhook_ca_file" => "/etc/weir/secret",
         "auth_anonymous" => "read:public,read+append:chat/lobby",
         "auth_jwks" => "https://example.org/jwks.json",
-        "auth_jwt_audience" => "weir",
+        "auth_jwt_audience" | "auth_jwt_issuer" => "weir",
+        "auth_jwt_grants" => "all:users/{sub},read:public",
+        "auth_token_staleness" => "7s",
         "cors_allow_origin" => "https://example.org",
         "cache_control" => "private",
         "public_url" => "https://example.org/streams",
@@ -693,4 +695,32 @@ fn the_readme_has_every_key_and_no_other() {
         })
         .collect();
     assert_eq!(rows, expected, "README.md should have:\n{}", expected.join("\n"));
+}
+
+#[test]
+fn a_switch_takes_the_usual_words_for_on_and_off() {
+    for (file, expected) in [
+        ("auth = true", "on"),
+        ("auth = false", "off"),
+        ("auth = \"Yes\"", "on"),
+        ("auth = 1", "on"),
+        ("force_new_cluster = false", "no"),
+    ] {
+        let (_, settings) = Layers {
+            file: Some(file),
+            ..Layers::default()
+        }
+        .load()
+        .unwrap();
+        assert_eq!(settings[file.split(' ').next().unwrap()].text, expected, "{file}");
+    }
+    // It has several ways to be on.
+    assert!(
+        Layers {
+            file: Some("peer_tls = true"),
+            ..Layers::default()
+        }
+        .load()
+        .is_err()
+    );
 }

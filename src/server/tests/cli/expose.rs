@@ -1,4 +1,4 @@
-//! Runs the commands under "Expose it" in the manual.
+//! Runs the commands in the manual's page on TLS.
 
 use std::process::Command;
 
@@ -7,10 +7,11 @@ use crate::support::{BINARY, Done, LONG, Server, clean, eventually};
 
 /// The code blocks.
 fn blocks() -> Vec<&'static str> {
-    let manual = include_str!("../../README.md");
-    let (_, rest) = manual.split_once("### Expose it\n").unwrap();
-    let (section, _) = rest.split_once("### Logins\n").unwrap();
-    section.split("```\n").skip(1).step_by(2).collect()
+    include_str!("../../../docs/tls.md")
+        .split("```\n")
+        .skip(1)
+        .step_by(2)
+        .collect()
 }
 
 #[test]

@@ -10,10 +10,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use reqwest::StatusCode;
 use reqwest::blocking::Client;
 
-use crate::many::{Ports, three};
+use crate::many::{Ports, kill, process, three};
 use crate::support::{ANY, Done, LONG, Server, eventually, run, weir};
 
-const OPERATOR: &str = "an operator's token of this test";
+pub(crate) const OPERATOR: &str = "an operator's token of this test";
 
 fn token_file(dir: &Path) -> PathBuf {
     let file = dir.join("operator");
@@ -33,7 +33,7 @@ fn create(admin: &str, name: &str, allow: &str) -> String {
 }
 
 /// A client without TLS, whatever else this process has set up.
-fn client() -> Client {
+pub(crate) fn client() -> Client {
     let tls = weir_tls::trust_nobody();
     Client::builder()
         .no_proxy()
@@ -43,7 +43,7 @@ fn client() -> Client {
 }
 
 /// The status of a plain GET with this token, or without one. While there is no leader, it is sent again.
-fn get(url: &str, token: &str) -> StatusCode {
+pub(crate) fn get(url: &str, token: &str) -> StatusCode {
     let mut status = StatusCode::SERVICE_UNAVAILABLE;
     eventually("there is a leader", || {
         let request = client().get(url);
@@ -235,12 +235,48 @@ fn three_nodes_know_of_a_token_and_its_end_within_a_second() {
     }
 }
 
+#[test]
+fn a_node_without_a_majority_stops_honouring_tokens() {
+    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
+    let (file, data) = (token_file(home.path()), home.path().join("data"));
+    let _nodes = three(
+        &ports,
+        &data,
+        &["--auth", "on", "--auth-token-file", file.to_str().unwrap()],
+    );
+    let token = create(&ports.admin(1), "reader", "read:/");
+    let list = format!("{}/v1/streams?consistency=eventual", ports.client(1));
+    let status = |url: &str, token: &str| client().get(url).bearer_auth(token).send().unwrap().status();
+    eventually("the token works", || status(&list, &token) == 200);
+    kill("-KILL", &process(&data, 3));
+    kill("-STOP", &process(&data, 2));
+    std::thread::sleep(Duration::from_secs(4));
+    let metrics = format!("{}/metrics", ports.admin(1));
+    let alone = [status(&list, &token), status(&list, OPERATOR), status(&metrics, &token)];
+    kill("-CONT", &process(&data, 2));
+    assert_eq!(alone, [503, 200, 200]);
+    eventually("two of three are enough", || status(&list, &token) == 200);
+}
+
 /// A JWT that allows to read everything until 9999, signed with this secret.
 fn jwt(secret: &str) -> String {
-    let parts = [r#"{"alg":"HS256"}"#, r#"{"exp":253402300000,"weir":"read:/"}"#];
+    sign(secret.as_bytes(), r#"{"exp":253402300000,"weir":"read:/"}"#)
+}
+
+pub(crate) fn sign(secret: &[u8], claims: &str) -> String {
+    let key: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
+    let parts = [r#"{"alg":"HS256"}"#, claims];
     let message = parts.map(|part| BASE64.encode(part)).join(".");
     let mut sign = Command::new("openssl");
-    sign.args(["dgst", "-sha256", "-binary", "-hmac", secret]);
+    sign.args([
+        "dgst",
+        "-sha256",
+        "-binary",
+        "-mac",
+        "HMAC",
+        "-macopt",
+        &format!("hexkey:{key}"),
+    ]);
     let mut sign = sign.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     sign.stdin.take().unwrap().write_all(message.as_bytes()).unwrap();
     let signature = sign.wait_with_output().unwrap().stdout;
@@ -278,7 +314,7 @@ fn the_secrets_are_replaced_while_the_server_runs() {
     // One file that cannot be used leaves both as they are.
     std::fs::write(&token, "short").unwrap();
     std::fs::write(&secret, new).unwrap();
-    std::thread::sleep(Duration::from_secs(7));
+    eventually("the alert is raised", || crate::secrets::is_refused(&server, "secrets"));
     assert_eq!((answers(OPERATOR, old), answers(other, new)), (ok, refused));
     std::fs::write(&token, other).unwrap();
     eventually("the new ones are in force", || answers(other, new) == ok);
@@ -310,6 +346,21 @@ fn logins_that_nobody_has_are_refused() {
     let short = short.to_str().unwrap();
     assert!(start(&["--auth-token-file", short]).contains("at least 32 characters"));
     assert!(start(&["--auth-jwt-secret-file", short]).contains("at least 32 bytes"));
+    let public = rcgen::KeyPair::generate().unwrap().public_key_pem();
+    for (flag, text, reason) in [
+        ("--auth-jwt-secret-file", public.clone(), "is no secret"),
+        ("--auth-jwt-secret-file", " ".repeat(40), "at least 32 bytes"),
+        ("--auth-token-file", public, "public key"),
+        (
+            "--auth-token-file",
+            format!("{OPERATOR}\n{OPERATOR}\n"),
+            "several lines",
+        ),
+        ("--auth-token-file", format!("“{OPERATOR}”"), "printable ASCII"),
+    ] {
+        std::fs::write(short, text).unwrap();
+        assert!(start(&[flag, short]).contains(reason), "{reason}");
+    }
     assert!(start(&["--auth-token-file", "/none"]).contains("/none cannot be read"));
 }
 

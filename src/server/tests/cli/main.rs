@@ -19,6 +19,7 @@ mod orders;
 #[path = "../../../../tests/harness/ports.rs"]
 mod ports;
 mod readme;
+mod secrets;
 mod serve;
 mod subscription;
 mod support;
