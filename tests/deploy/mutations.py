@@ -225,6 +225,11 @@ WORKLOAD = [
         lambda w: new(config(w), "WEIR_TLS_CERT", "/etc/weir/tls/tls.crt"),
     ),
     (
+        "a CA from the certificate's own secret",
+        "trust_does_not_depend_on_a_certificates_secret",
+        lambda w: config(w).update(WEIR_PEER_TLS_CERT="/var/lib/weir/tls.crt", WEIR_PEER_TLS_CA="/var/lib/weir/ca.crt"),
+    ),
+    (
         "an operator's token that is not mounted",
         "the_files_of_tls_and_logins_are_mounted",
         lambda w: new(config(w), "WEIR_AUTH_TOKEN_FILE", "/etc/weir/logins/token"),

@@ -1,9 +1,10 @@
 """Rules on the nodes themselves: membership, configuration, storage, life cycle, security."""
 
 import re
+from collections.abc import Iterator
 
 from rules_network import anti_affinity, is_subset, match_labels
-from world import rule
+from world import World, rule
 
 # What the program needs after WEIR_DRAIN_TIMEOUT: to flush (src/server/README.md, "Signals"), and to hand over.
 FLUSH_SECONDS = 10
@@ -149,8 +150,18 @@ def the_files_of_tls_and_logins_are_mounted(world):
     mounts = [mount["mountPath"] + "/" for mount in world.container.get("volumeMounts", [])]
     for key, value in world.environment(0).items():
         is_file = key == "WEIR_CA" or key.endswith("_FILE") or "_TLS_" in key and not key.endswith("_NAME")
-        if is_file and not any(value.startswith(mount) for mount in mounts):
+        if is_file and not any(f"{value}/".startswith(mount) for mount in mounts):
             yield f"{key} is {value}, where nothing is mounted"
+
+
+@rule
+def trust_does_not_depend_on_a_certificates_secret(world: World) -> Iterator[str]:
+    """Such a secret has one CA at a time, and none if the CA is public."""
+    settings = world.environment(0)
+    for trust, certificate in ("WEIR_CA", "WEIR_TLS_CERT"), ("WEIR_PEER_TLS_CA", "WEIR_PEER_TLS_CERT"):
+        folder = settings.get(certificate, "").rpartition("/")[0]
+        if folder and settings.get(trust, "").startswith(f"{folder}/"):
+            yield f"{trust} is in the secret of {certificate}"
 
 
 @rule

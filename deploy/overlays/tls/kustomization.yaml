@@ -1,7 +1,7 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-# The cluster with encryption on all ports. It needs the secrets weir-tls and weir-peer-tls, each with tls.crt, tls.key and
-# ca.crt: certificates.yaml has cert-manager make them.
+# The cluster with encryption on all ports. It needs the secrets weir-tls and weir-peer-tls, each with tls.crt and tls.key:
+# certificates.yaml has cert-manager make them. The nodes' CAs are ca.crt of weir-peer-tls and the ConfigMap weir-trust.
 namespace: weir
 resources:
   - ../cluster
@@ -15,10 +15,10 @@ configMapGenerator:
       - WEIR_PEER_TLS=require
       - WEIR_PEER_TLS_CERT=/etc/weir/peer-tls/tls.crt
       - WEIR_PEER_TLS_KEY=/etc/weir/peer-tls/tls.key
-      - WEIR_PEER_TLS_CA=/etc/weir/peer-tls/ca.crt
-      # For `weir cluster` in a pod.
+      - WEIR_PEER_TLS_CA=/etc/weir/trust
+      # For `weir cluster` in a pod. It also trusts WEIR_TLS_CERT itself, whatever its issuer and names.
       - WEIR_ADMIN_URL=https://localhost:4439
-      - WEIR_CA=/etc/weir/tls/ca.crt
+      - WEIR_CA=/etc/weir/trust
 patches:
   - target:
       kind: Service
@@ -42,6 +42,25 @@ patches:
             secret:
               secretName: weir-peer-tls
               defaultMode: 0440
+          - name: trust
+            projected:
+              defaultMode: 0440
+              sources:
+                - secret:
+                    name: weir-peer-tls
+                    optional: true
+                    items:
+                      - key: ca.crt
+                        path: weir-peer-tls.crt
+                - configMap:
+                    name: weir-trust
+                    optional: true
+      - op: add
+        path: /spec/template/spec/containers/0/volumeMounts/-
+        value:
+          name: trust
+          mountPath: /etc/weir/trust
+          readOnly: true
       - op: add
         path: /spec/template/spec/containers/0/volumeMounts/-
         value:
