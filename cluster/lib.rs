@@ -2,7 +2,7 @@
 //!
 //! The path of an append, from the HTTP handler to the sync and back:
 //!
-//! 1. `src/http/append` parses the request and calls `Streams::append`.
+//! 1. `src/http/append` parses the request and calls `Streams::append_if`.
 //! 2. `streams` implements the trait. `router` finds the stream's group.
 //! 3. `group/propose` accepts the write. `group/fast_path` sends it at once when no other write is in flight; otherwise
 //!    `group/batch` puts all queued writes into one batch.
@@ -25,7 +25,8 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `streams` | the trait `Streams` |
+//! | `streams`, `write` | the trait `Streams`; writes and their preconditions |
+//! | `epoch` | new incarnations for all streams after a restore or a forced new cluster |
 //! | `router`, `routing` | finding a stream's group; the routing table |
 //! | `group/` | one group: batching writes, read barrier, TTL renewals, watches, the replicated state machine |
 //! | `peer/` | RPC between nodes |
@@ -69,6 +70,7 @@ mod codec;
 mod control;
 mod damaged_files;
 mod disk_space;
+mod epoch;
 mod failure_detector;
 mod fork;
 mod group;
@@ -87,6 +89,7 @@ mod streams;
 mod subscription;
 mod time;
 mod version;
+mod write;
 
 pub use admin::{
     Admin, AdminError, ClusterStatus, GroupStatus, Health, NodeScrub, NodeStatus, NotReady, RepairReport, ReplicaHash,

@@ -8,15 +8,17 @@ use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError, ListError,
-    ListPage, ListRequest, Read, ReadError, ReadResult, StreamMetadata, StreamName, Streams, TailWatch,
+    ListPage, ListRequest, Precondition, Read, ReadError, ReadResult, StreamMetadata, StreamName, Streams, TailWatch,
+    WriteResult,
 };
-use weir_storage::{Op, Outcome};
+use weir_storage::Op;
 
 use crate::codec::{Malformed, read_from_pb, read_response_to_pb};
 use crate::fork::Forks;
 use crate::group::{Group, read_reply};
 use crate::peer::{MemoryPermit, Status};
-use crate::router::{NO_GROUP, Router, mixed_up};
+use crate::router::{NO_GROUP, Router};
+use crate::write;
 
 /// The streams of all groups.
 pub(crate) struct ClusterStreams {
@@ -74,37 +76,49 @@ impl ClusterStreams {
 #[async_trait]
 impl Streams for ClusterStreams {
     async fn create(&self, name: &StreamName, create: Create) -> Result<Created, CreateError> {
-        if let Some(request) = create.fork.clone() {
-            return self.forks.create(name, create, &request).await;
-        }
-        match self
-            .router
-            .group(name)?
-            .propose(Op::Create(name.clone(), create))
-            .await?
-        {
-            Outcome::Create(result) => result,
-            other => Err(mixed_up(&other).into()),
-        }
+        let written = self.create_if(name, create, Precondition::default()).await;
+        written.map(|written| written.result).map_err(write::unconditional)
     }
 
     async fn append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
-        match self
-            .router
-            .group(name)?
-            .propose(Op::Append(name.clone(), append))
-            .await?
-        {
-            Outcome::Append(result) => result,
-            other => Err(mixed_up(&other).into()),
-        }
+        let written = self.append_if(name, append, Precondition::default()).await;
+        written.map(|written| written.result).map_err(write::unconditional)
     }
 
     async fn delete(&self, name: &StreamName) -> Result<(), DeleteError> {
-        match self.router.group(name)?.propose(Op::Delete(name.clone())).await? {
-            Outcome::Delete(result) => result,
-            other => Err(mixed_up(&other).into()),
+        let written = self.delete_if(name, Precondition::default()).await;
+        written.map(|written| written.result).map_err(write::unconditional)
+    }
+
+    async fn create_if(
+        &self,
+        name: &StreamName,
+        create: Create,
+        precondition: Precondition,
+    ) -> WriteResult<Created, CreateError> {
+        // With a precondition, a create can only confirm an existing fork, which does not involve the source.
+        if let Some(request) = create.fork.clone()
+            && precondition == Precondition::default()
+        {
+            return Ok(self.forks.create(name, create, &request).await?);
         }
+        let op = Op::Create(name.clone(), create);
+        self.router.write(name, op, precondition, write::created).await
+    }
+
+    async fn append_if(
+        &self,
+        name: &StreamName,
+        append: Append,
+        precondition: Precondition,
+    ) -> WriteResult<Appended, AppendError> {
+        let op = Op::Append(name.clone(), append);
+        self.router.write(name, op, precondition, write::appended).await
+    }
+
+    async fn delete_if(&self, name: &StreamName, precondition: Precondition) -> WriteResult<(), DeleteError> {
+        let op = Op::Delete(name.clone());
+        self.router.write(name, op, precondition, write::deleted).await
     }
 
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {

@@ -148,6 +148,7 @@ impl Admin {
         // An older program could not decode the command, and would stop.
         let needed = match command {
             MetaCommand::CreateToken { .. } | MetaCommand::RevokeToken(_) => TOKENS_VERSION,
+            MetaCommand::SetEpoch(_) => weir_meta::EPOCH_VERSION,
             _ => 0,
         };
         if self.state().cluster_version() < needed {

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use prost::Message as _;
 use weir_journal::{Disk as _, RealDisk};
 use weir_meta::{
-    Address, AddressError, Addresses, Bootstrap, ClusterId, GroupId, MetaCommand, MetaState, NewNode, NodeId,
-    ReplicaId, TOKENS_VERSION, Zone,
+    Address, AddressError, Addresses, Bootstrap, ClusterId, EPOCH_VERSION, GroupId, MetaCommand, MetaState, NewNode,
+    NodeId, ReplicaId, Zone,
 };
 use weir_proto::raft as pb;
 use weir_protocol::{StreamName, Timestamp};
@@ -70,7 +70,7 @@ fn fill(backup: &Path, manifest: &Manifest, data_dir: &Path) -> Result<Restored,
         cluster: ClusterId(uuid::Uuid::new_v4().as_u128()),
         groups: manifest.groups.len() as u64,
         replication_factor: manifest.replication_factor,
-        version: 1,
+        version: EPOCH_VERSION,
         nodes: vec![NewNode {
             uuid: identity.uuid,
             addresses: Addresses {
@@ -117,11 +117,9 @@ fn fill(backup: &Path, manifest: &Manifest, data_dir: &Path) -> Result<Restored,
         })?;
     }
 
-    if !manifest.tokens.is_empty() {
-        bootstrap.version = bootstrap.version.max(TOKENS_VERSION);
-    }
     let tokens = manifest.tokens.iter().cloned();
     identity.restored = tokens.map(|token| token.command().encode()).collect();
+    identity.restored.insert(0, crate::epoch::draw().encode());
     identity.member = Some(Member {
         cluster: bootstrap.cluster,
         node: NODE,

@@ -4,12 +4,14 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_proto::entry::proposal::Op as PbOp;
-use weir_protocol::{Append, Create, ProducerHeaders, StreamName, StreamSeq, Timestamp};
+use weir_protocol::{Append, Create, Precondition, ProducerHeaders, StreamName, StreamSeq, Timestamp};
 use weir_storage::{Moment, Op, ResolvedOrigin, RulesVersion};
 
+use super::failure::maybe_offset;
 use super::fork::{
     fork_from_pb, fork_to_pb, reference_from_pb, reference_to_pb, resolved_origin_from_pb, retain_from_pb, retain_to_pb,
 };
+use super::read::{incarnation_from_pb, incarnation_to_pb};
 use super::{Malformed, content_type, lifetime_from_pb, lifetime_to_pb, name, payload_from_pb, payload_to_pb};
 
 pub(crate) fn op_to_pb(op: &Op) -> PbOp {
@@ -29,6 +31,14 @@ pub(crate) fn op_to_pb(op: &Op) -> PbOp {
             }),
         }),
         Op::Delete(name) => PbOp::Delete(pb::Delete { name: name.to_string() }),
+        Op::If(precondition, op) => PbOp::Conditional(Box::new(pb::Conditional {
+            incarnation: precondition.incarnation.map(incarnation_to_pb),
+            tail: precondition.tail.map(|tail| tail.position()),
+            write: Some(Box::new(pb::Proposal {
+                op: Some(op_to_pb(op)),
+                ..pb::Proposal::default()
+            })),
+        })),
         Op::Touch(name) => PbOp::Touch(pb::Touch { name: name.to_string() }),
         Op::Expire { cutoff, limit } => PbOp::Expire(pb::Expire {
             cutoff: cutoff.steady.as_millis(),
@@ -76,6 +86,7 @@ pub(crate) fn op_from_pb(op: PbOp) -> Result<Op, Malformed> {
         }
         PbOp::Append(append) => Op::Append(name(&append.name)?, append_from_pb(append)?),
         PbOp::Delete(delete) => Op::Delete(name(&delete.name)?),
+        PbOp::Conditional(conditional) => conditional_from_pb(*conditional)?,
         PbOp::Touch(touch) => Op::Touch(name(&touch.name)?),
         PbOp::Expire(expire) => {
             let wall = Timestamp::from_millis(expire.wall_cutoff.unwrap_or(expire.cutoff));
@@ -106,6 +117,19 @@ fn subscription(command: Bytes) -> Result<weir_subscription::Command, Malformed>
     match command.action {
         Some(_) => Ok(command),
         None => Err(Malformed),
+    }
+}
+
+fn conditional_from_pb(conditional: pb::Conditional) -> Result<Op, Malformed> {
+    let precondition = Precondition {
+        incarnation: conditional.incarnation.map(incarnation_from_pb),
+        tail: maybe_offset(conditional.tail)?,
+    };
+    match conditional.write.and_then(|write| write.op) {
+        Some(op @ (PbOp::Create(_) | PbOp::Append(_) | PbOp::Delete(_))) => {
+            Ok(Op::If(precondition, Box::new(op_from_pb(op)?)))
+        }
+        _ => Err(Malformed),
     }
 }
 

@@ -1,7 +1,10 @@
 //! Errors, as numbers that never change.
 
 use weir_proto::entry as pb;
-use weir_protocol::{AppendError, CreateError, DeleteError, Fault, HeadError, ListError, Offset, ReadError};
+use weir_protocol::{
+    AppendError, CreateError, DeleteError, Fault, HeadError, Incarnation, ListError, Offset, ReadError, Timestamp,
+    Unmet,
+};
 
 use super::{Malformed, content_type, offset};
 
@@ -164,6 +167,30 @@ impl Failure for AppendError {
             8 => Self::EpochMustStartAtZero,
             9 => Self::TooLong,
             _ => Self::Fault(fault_from_pb(failure)?),
+        })
+    }
+}
+
+impl Failure for Unmet {
+    fn to_pb(&self) -> pb::Failure {
+        match self {
+            Self::Incarnation(None) => failure(1),
+            Self::Incarnation(Some(current)) => with_numbers(2, current.id, current.created_at.as_millis()),
+            Self::Tail(tail) => with_numbers(3, tail.position(), 0),
+            Self::Unsupported => failure(4),
+        }
+    }
+
+    fn from_pb(failure: &pb::Failure) -> Result<Self, Malformed> {
+        Ok(match failure.code {
+            1 => Self::Incarnation(None),
+            2 => Self::Incarnation(Some(Incarnation {
+                id: failure.a,
+                created_at: Timestamp::from_millis(failure.b),
+            })),
+            3 => Self::Tail(offset(failure.a)?),
+            4 => Self::Unsupported,
+            _ => return Err(Malformed),
         })
     }
 }

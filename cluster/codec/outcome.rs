@@ -3,12 +3,15 @@
 use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_proto::entry::outcome::Outcome as PbOutcome;
-use weir_protocol::{AppendError, Appended, CreateError, CreateStreamResult, Created, DeleteError, ProducerAck};
+use weir_protocol::{
+    AppendError, Appended, CreateError, CreateStreamResult, Created, DeleteError, ProducerAck, Unmet, Written,
+};
 use weir_storage::{Expired, Outcome, Probed};
 use weir_subscription::Reply;
 
 use super::failure::Failure as _;
 use super::fork::{retained_from_pb, retained_to_pb};
+use super::read::{incarnation_from_pb, incarnation_to_pb};
 use super::{Malformed, content_type, offset};
 
 /// `None` is the outcome of a proposal that no caller waits for.
@@ -34,6 +37,11 @@ pub(crate) fn outcome_to_pb(outcome: Option<&Outcome>) -> pb::Outcome {
         Some(Outcome::Append(Err(error))) => PbOutcome::AppendFailed(error.to_pb()),
         Some(Outcome::Delete(Ok(()))) => PbOutcome::Deleted(pb::Blank {}),
         Some(Outcome::Delete(Err(error))) => PbOutcome::DeleteFailed(error.to_pb()),
+        Some(Outcome::If(Ok(written))) => PbOutcome::Written(Box::new(pb::Written {
+            outcome: Some(Box::new(outcome_to_pb(Some(&written.result)))),
+            incarnation: written.incarnation.map(incarnation_to_pb),
+        })),
+        Some(Outcome::If(Err(unmet))) => PbOutcome::Unmet(unmet.to_pb()),
         Some(Outcome::Touch) => PbOutcome::Touched(pb::Blank {}),
         Some(Outcome::Expire(expired)) => PbOutcome::Expired(pb::Expired {
             removed: expired.removed as u64,
@@ -81,6 +89,11 @@ pub(crate) fn outcome_from_pb(outcome: pb::Outcome) -> Result<Option<Outcome>, M
         PbOutcome::AppendFailed(failure) => Outcome::Append(Err(AppendError::from_pb(&failure)?)),
         PbOutcome::Deleted(_) => Outcome::Delete(Ok(())),
         PbOutcome::DeleteFailed(failure) => Outcome::Delete(Err(DeleteError::from_pb(&failure)?)),
+        PbOutcome::Written(written) => Outcome::If(Ok(Written {
+            result: Box::new(outcome_from_pb(*written.outcome.ok_or(Malformed)?)?.ok_or(Malformed)?),
+            incarnation: written.incarnation.map(incarnation_from_pb),
+        })),
+        PbOutcome::Unmet(failure) => Outcome::If(Err(Unmet::from_pb(&failure)?)),
         PbOutcome::Touched(_) => Outcome::Touch,
         PbOutcome::Expired(expired) => Outcome::Expire(Expired {
             removed: usize::try_from(expired.removed).map_err(|_| Malformed)?,

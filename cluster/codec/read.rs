@@ -73,7 +73,7 @@ pub(crate) fn read_response_from_pb(reply: pb::ReadReply) -> Result<Result<ReadR
     use pb::read_reply::Reply;
     Ok(match reply.reply.ok_or(Malformed)? {
         Reply::Result(result) => Ok(ReadResult {
-            incarnation: incarnation_from_pb(result.incarnation)?,
+            incarnation: incarnation_from_pb(result.incarnation.ok_or(Malformed)?),
             content_type: content_type(&result.content_type)?,
             start: offset(result.start)?,
             next_offset: offset(result.next_offset)?,
@@ -101,19 +101,18 @@ pub(super) fn run_from_pb(run: pb::Payload) -> Result<Run, Malformed> {
     })
 }
 
-fn incarnation_to_pb(incarnation: Incarnation) -> pb::Incarnation {
+pub(super) fn incarnation_to_pb(incarnation: Incarnation) -> pb::Incarnation {
     pb::Incarnation {
         id: incarnation.id,
         created_at: incarnation.created_at.as_millis(),
     }
 }
 
-fn incarnation_from_pb(incarnation: Option<pb::Incarnation>) -> Result<Incarnation, Malformed> {
-    let incarnation = incarnation.ok_or(Malformed)?;
-    Ok(Incarnation {
+pub(super) fn incarnation_from_pb(incarnation: pb::Incarnation) -> Incarnation {
+    Incarnation {
         id: incarnation.id,
         created_at: Timestamp::from_millis(incarnation.created_at),
-    })
+    }
 }
 
 fn metadata_to_pb(metadata: &StreamMetadata) -> pb::Metadata {
@@ -138,7 +137,7 @@ fn metadata_from_pb(metadata: &pb::Metadata) -> Result<StreamMetadata, Malformed
         None => None,
     };
     Ok(StreamMetadata {
-        incarnation: incarnation_from_pb(metadata.incarnation)?,
+        incarnation: incarnation_from_pb(metadata.incarnation.ok_or(Malformed)?),
         content_type: content_type(&metadata.content_type)?,
         lifetime: lifetime_from_pb(metadata.lifetime.as_ref())?,
         next_offset: offset(metadata.next_offset)?,

@@ -1,13 +1,15 @@
 //! Creates forks whose source, or whose source's data, is in another group.
 
 use weir_protocol::{
-    Consistency, Create, CreateError, CreateStreamResult, Created, Fault, ForkRequest, HeadError, StreamName,
+    Consistency, Create, CreateError, CreateStreamResult, Created, Fault, ForkRequest, HeadError, Precondition,
+    StreamName, Written,
 };
 use weir_storage::{Op, Outcome, Reference, ResolvedOrigin, Retain, Retained};
 
 use super::Forks;
 use crate::limits::{NEAR_SUB_OFFSET, RELEASE_WAIT};
 use crate::router::mixed_up;
+use crate::write;
 
 const NOT_FOUND_OUT: Fault = Fault::Unavailable("the fork's source changed meanwhile");
 
@@ -18,7 +20,7 @@ impl Forks {
         name: &StreamName,
         create: Create,
         request: &ForkRequest,
-    ) -> Result<Created, CreateError> {
+    ) -> Result<Written<Created>, CreateError> {
         if self.router.group(name)?.id() == self.router.group(&request.source)?.id() {
             return self.create_beside(name, create, request).await;
         }
@@ -53,7 +55,7 @@ impl Forks {
         name: &StreamName,
         create: Create,
         request: &ForkRequest,
-    ) -> Result<Created, CreateError> {
+    ) -> Result<Written<Created>, CreateError> {
         // An existing fork is recognized by its request alone, without a boundary.
         if !is_far(request) || self.is_taken(name).await? {
             match self.create_here(Op::Create(name.clone(), create.clone()), name).await {
@@ -125,15 +127,13 @@ impl Forks {
         name: &StreamName,
         create: Create,
         given: ResolvedOrigin,
-    ) -> Result<Created, CreateError> {
+    ) -> Result<Written<Created>, CreateError> {
         self.create_here(Op::Fork(name.clone(), create, given), name).await
     }
 
-    async fn create_here(&self, op: Op, name: &StreamName) -> Result<Created, CreateError> {
-        match self.router.group(name)?.propose(op).await? {
-            Outcome::Create(result) => result,
-            other => Err(mixed_up(&other).into()),
-        }
+    async fn create_here(&self, op: Op, name: &StreamName) -> Result<Written<Created>, CreateError> {
+        let written = self.router.write(name, op, Precondition::default(), write::created);
+        written.await.map_err(write::unconditional)
     }
 
     /// Last step, if no fork was created or the fork is gone: releases the source.
@@ -153,9 +153,9 @@ fn is_far(request: &ForkRequest) -> bool {
 }
 
 /// Whether a create has certainly created nothing, and never will.
-fn made_nothing(result: &Result<Created, CreateError>) -> bool {
+fn made_nothing(result: &Result<Written<Created>, CreateError>) -> bool {
     match result {
-        Ok(created) => created.status == CreateStreamResult::AlreadyExists,
+        Ok(created) => created.result.status == CreateStreamResult::AlreadyExists,
         Err(CreateError::Fault(Fault::OutcomeUnknown | Fault::Storage(_))) => false,
         Err(_) => true,
     }

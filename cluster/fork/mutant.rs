@@ -1,6 +1,6 @@
 //! A planted bug: the two steps in the wrong order. Between them, nothing retains the source for the fork.
 
-use weir_protocol::{Consistency, Create, CreateError, Created, ForkRequest, HeadError, Lifetime, StreamName};
+use weir_protocol::{Consistency, Create, CreateError, Created, ForkRequest, HeadError, Lifetime, StreamName, Written};
 use weir_storage::{Boundary, Reference, ResolvedOrigin, Retained};
 
 use super::Forks;
@@ -12,7 +12,7 @@ impl Forks {
         name: &StreamName,
         create: Create,
         request: &ForkRequest,
-    ) -> Result<Created, CreateError> {
+    ) -> Result<Written<Created>, CreateError> {
         let source = self.router.group(&request.source)?;
         let head = source.head(&request.source, Consistency::Linearizable).await;
         let head = head.map_err(|error| match error {

@@ -146,8 +146,9 @@ pub(super) fn gather(
 
 /// Whether a command adds data to a stream. A full disk must still accept all other commands, for which it has a reserve:
 /// without renewals, streams would expire although they are read, and without deletes, the disk would stay full.
-const fn needs_room(op: &Op) -> bool {
+fn needs_room(op: &Op) -> bool {
     match op {
+        Op::If(_, op) => needs_room(op),
         Op::Create(..) | Op::Fork(..) | Op::Append(..) | Op::Retain(_) => true,
         Op::Subscription(_) => true,
         Op::Delete(_) | Op::Touch(_) | Op::Expire { .. } => false,
@@ -157,20 +158,26 @@ const fn needs_room(op: &Op) -> bool {
 
 /// Whether a batch has a command that adds data.
 pub(super) fn batch_needs_room(batch: &pb::Batch) -> bool {
+    batch.proposals.iter().any(proposal_needs_room)
+}
+
+fn proposal_needs_room(proposal: &pb::Proposal) -> bool {
     use weir_proto::entry::proposal::Op;
-    batch.proposals.iter().any(|proposal| match &proposal.op {
+    match &proposal.op {
+        Some(Op::Conditional(conditional)) => conditional.write.as_deref().is_some_and(proposal_needs_room),
         Some(Op::Create(_) | Op::Append(_) | Op::Retain(_) | Op::Subscription(_)) => true,
         Some(Op::Delete(_) | Op::Touch(_) | Op::Expire(_) | Op::Release(_) | Op::Acknowledge(_) | Op::Probe(_)) => {
             false
         }
         Some(Op::Upgrade(_)) | None => false,
-    })
+    }
 }
 
 /// Approximate size of a command in a log entry.
 pub(super) fn encoded_bytes(op: &Op) -> u64 {
     match op {
         Op::Create(_, create) | Op::Fork(_, create, _) => payload_bytes(&create.payload),
+        Op::If(_, op) => encoded_bytes(op),
         Op::Append(_, append) => payload_bytes(&append.payload),
         Op::Subscription(command) => command.encoded_len() as u64,
         Op::Delete(_) | Op::Touch(_) | Op::Expire { .. } => 0,

@@ -112,6 +112,7 @@ fn may_release(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Delete(Ok(())) | Outcome::Release => true,
         Outcome::Expire(expired) => expired.removed > 0,
+        Outcome::If(Ok(written)) => may_release(&written.result),
         _ => false,
     }
 }

@@ -84,6 +84,8 @@ pub enum MetaCommand {
     },
     /// Removes a token, if it exists. Needs the same version.
     RevokeToken(String),
+    /// Sets the [epoch](crate::MetaState::epoch). Needs cluster version [`crate::EPOCH_VERSION`].
+    SetEpoch(u64),
 }
 
 /// Initial configuration of a cluster.

@@ -44,5 +44,7 @@ pub use encode::DecodeError;
 pub use hashing::HASH_VERSION;
 pub use ids::{ClusterId, GroupId, IdError, NodeId, NodeUuid, ReplicaId};
 pub use slots::{Slot, SlotTable, slot_of};
-pub use state::{Cluster, GroupInfo, MetaState, Move, NEWEST_VERSION, NodeInfo, NodeState, Replica, TOKENS_VERSION};
+pub use state::{
+    Cluster, EPOCH_VERSION, GroupInfo, MetaState, Move, NEWEST_VERSION, NodeInfo, NodeState, Replica, TOKENS_VERSION,
+};
 pub use tokens::TokenInfo;

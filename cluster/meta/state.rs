@@ -14,6 +14,9 @@ pub const NEWEST_VERSION: u32 = 5;
 /// The first cluster version with tokens.
 pub const TOKENS_VERSION: u32 = 3;
 
+/// The first cluster version with an [epoch](MetaState::epoch).
+pub const EPOCH_VERSION: u32 = 5;
+
 /// The state of the meta group. Only [`MetaState::apply`] changes it. All replicas have the same state at the same log
 /// position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -29,6 +32,7 @@ pub struct MetaState {
     pub(crate) last_replica_id: u64,
     /// The tokens by name.
     pub(crate) tokens: BTreeMap<String, TokenInfo>,
+    pub(crate) epoch: u64,
 }
 
 /// Settings that are fixed when the cluster is bootstrapped, except for the cluster version.
@@ -166,6 +170,12 @@ impl MetaState {
     /// The state before the cluster is bootstrapped.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Identifies the cluster's history. It is 0 until a restore or a forced new cluster, which may lose acknowledged
+    /// writes, replaces it with a random number.
+    pub fn epoch(&self) -> u64 {
+        self.epoch
     }
 
     /// Number of changes so far.

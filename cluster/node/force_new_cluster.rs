@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use weir_journal::{Journal, ReplicaKey};
 use weir_meta::plan::leave_others;
-use weir_meta::{MetaCommand, NewNode, NodeId};
+use weir_meta::{EPOCH_VERSION, MetaCommand, NewNode, NodeId};
 
 use super::data_directory::DataDirectory;
 use super::options::OpenError;
@@ -90,6 +90,11 @@ pub(super) async fn take_over(
     };
     // The state may have this node as lost.
     run(MetaCommand::RegisterNode(own.clone())).await?;
+    run(MetaCommand::Upgrade { to: EPOCH_VERSION }).await?;
+    run(crate::epoch::draw()).await?;
+    // After a crash, the node serves clients from its stored state, which must have the new epoch.
+    let stored = commands.replica().checkpoint(true).await;
+    stored.map_err(|error| OpenError::Replica(error.to_string()))?;
     let state = Arc::clone(&machine.states().borrow());
     let missing = state.groups().iter().filter(|(_, info)| !info.touches(node));
     let missing: Vec<u64> = missing.map(|(group, _)| group.0).collect();

@@ -34,6 +34,7 @@ use weir_subscription::{Subscriptions, Transport};
 use crate::admin::Admin;
 use crate::blocking::blocking;
 use crate::control::{MetaGroupState, ReplicaManager};
+use crate::epoch::EpochStreams;
 use crate::limits::{HOUSEKEEPING_INTERVAL, LEADER_PAUSE};
 use crate::probe::Probe;
 use crate::raft::Replica;
@@ -72,7 +73,7 @@ impl Node {
     /// The streams, for the HTTP front end.
     #[must_use]
     pub fn streams(&self) -> Arc<dyn Streams> {
-        Arc::clone(&self.streams) as Arc<dyn Streams>
+        Arc::new(EpochStreams::new(Arc::clone(&self.streams), self.meta_machine.states()))
     }
 
     /// Subscriptions, for the front end.

@@ -28,6 +28,8 @@ mod owners;
 #[path = "../../tests/harness/ports.rs"]
 mod ports;
 #[cfg(test)]
+mod preconditions;
+#[cfg(test)]
 mod serving;
 #[cfg(test)]
 mod signing_keys;

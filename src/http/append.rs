@@ -57,7 +57,7 @@ fn ending_producer(problem: Problem, headers: &HeaderMap) -> Problem {
 }
 
 async fn append_to(app: &App, name: &StreamName, parts: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
-    conditions::of_change(&parts.headers)?;
+    let precondition = conditions::of_change(&parts.headers)?;
     let mut append = parse(&parts.headers)?;
     app.check_append(name)?;
     let received = admission::receive(app, body).await?;
@@ -79,8 +79,10 @@ async fn append_to(app: &App, name: &StreamName, parts: &Parts, body: &mut Incom
         append.payload = payload;
     }
     let closes_only = append.payload.is_empty();
-    let appended = app.streams.append(name, append).await?;
-    Ok(respond(&appended, closes_only))
+    let appended = app.streams.append_if(name, append, precondition).await?;
+    let mut response = respond(&appended.result, closes_only);
+    response::set_incarnation(response.headers_mut(), appended.incarnation);
+    Ok(response)
 }
 
 /// Parses everything but the body and its type.

@@ -4,12 +4,15 @@
 //! may store responses, but have to revalidate them before each use. Only an operator who knows that no name is used twice
 //! may let caches keep a page that ends before the tail, and a long-poll that clients share.
 
-use http::HeaderValue;
+use http::header::CACHE_CONTROL;
+use http::{HeaderMap, HeaderValue};
 use serde::Deserialize;
+use weir_protocol::headers::STREAM_INCARNATION;
 use weir_protocol::{Consistency, Offset, ReadResult, StreamName, Timestamp};
 
 use crate::app::App;
 use crate::limits::{KEPT_SECONDS, STALE_SECONDS};
+use crate::response;
 
 /// What the request's URL refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +31,7 @@ pub(crate) enum Caching {
     /// Do not store.
     Never,
     /// Revalidate before each use. The entity tag makes that cheap.
-    Revalidate,
+    Revalidate(CacheControl),
     /// Keep it for at least this many seconds, or for ever if `None`.
     Keep(Option<u64>),
 }
@@ -49,7 +52,7 @@ impl Caching {
             Range::Fixed if is_within && app.settings.cache_control == CacheControl::MaxAge => {
                 Self::while_it_lives(app, name, result).await
             }
-            Range::Fixed => Self::Revalidate,
+            Range::Fixed => Self::Revalidate(app.settings.cache_control),
         }
     }
 
@@ -63,21 +66,26 @@ impl Caching {
         match app.streams.head(name, Consistency::Eventual).await {
             Ok(stream) if stream.incarnation == result.incarnation => Self::Keep(stream.expires_at.map(seconds_left)),
             // The stream is being deleted, or this replica lags behind and does not know it yet.
-            Ok(_) | Err(_) => Self::Revalidate,
+            Ok(_) | Err(_) => Self::Revalidate(app.settings.cache_control),
         }
     }
 
-    /// The value of `Cache-Control`.
-    pub(crate) fn header(self, app: &App) -> HeaderValue {
+    /// Sets `Cache-Control`, and `Vary` where it is needed.
+    pub(crate) fn describe(self, headers: &mut HeaderMap) {
         let seconds = match self {
-            Self::Never => return HeaderValue::from_static("no-store"),
-            Self::Revalidate | Self::Keep(Some(0)) => return app.settings.cache_control.revalidated(),
+            Self::Never => return response::no_store(headers),
+            Self::Revalidate(caches) => {
+                headers.insert(CACHE_CONTROL, caches.revalidated());
+                return;
+            }
+            Self::Keep(Some(0)) => return Self::Revalidate(CacheControl::MaxAge).describe(headers),
             Self::Keep(seconds) => seconds.unwrap_or(u64::MAX).min(KEPT_SECONDS + STALE_SECONDS),
         };
         let fresh = seconds.min(KEPT_SECONDS);
         let text = format!("public, max-age={fresh}, stale-while-revalidate={}", seconds - fresh);
-        // Digits and letters only, so this cannot fail.
-        HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static("no-store"))
+        response::set(headers, "cache-control", &text);
+        // A cache that does not revalidate would serve this page to a client that requires another incarnation.
+        response::vary(headers, STREAM_INCARNATION);
     }
 }
 

@@ -1,14 +1,18 @@
-//! Conditions on writes (RFC 9110 section 13): the server enforces a condition or refuses the write.
+//! Conditional requests (RFC 9110 section 13): the server enforces a condition or refuses the request.
 //!
 //! It supports only the conditions that a create or an append checks atomically. With a check before the write, another
 //! client could write in between.
 
 use http::header::{CONTENT_RANGE, HeaderName, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
 use http::{HeaderMap, Method};
-use weir_protocol::{CreateError, CreateStreamResult, Created};
+use weir_protocol::{
+    CreateError, CreateStreamResult, Created, Incarnation, Offset, Precondition, ReadFrom, Timestamp, Unmet,
+    WriteError, WriteResult, Written, headers,
+};
 use weir_subscription::Refusal;
 
 use crate::problem::{Code, Problem};
+use crate::request;
 
 /// Headers that make a write conditional or partial. `If` is WebDAV's.
 const CONDITIONS: [HeaderName; 5] = [
@@ -20,8 +24,43 @@ const CONDITIONS: [HeaderName; 5] = [
 ];
 
 /// Checks an append or a delete. `If-Match: *` always holds for those that succeed, as they need an existing stream.
-pub(crate) fn of_change(headers: &HeaderMap) -> Result<(), Problem> {
-    refuse_but(headers, &IF_MATCH)
+pub(crate) fn of_change(headers: &HeaderMap) -> Result<Precondition, Problem> {
+    refuse_but(headers, &IF_MATCH)?;
+    Ok(Precondition {
+        incarnation: incarnation(headers)?,
+        tail: expected_offset(headers)?,
+    })
+}
+
+/// The incarnation that a request requires. The value is opaque, so one that no server issued is merely a mismatch.
+pub(crate) fn incarnation(headers: &HeaderMap) -> Result<Option<Incarnation>, Problem> {
+    const NEVER_ISSUED: Incarnation = Incarnation {
+        id: 0,
+        created_at: Timestamp::from_millis(0),
+    };
+    let text = request::header(headers, headers::STREAM_INCARNATION)?;
+    Ok(text.map(|text| Incarnation::parse(text).unwrap_or(NEVER_ISSUED)))
+}
+
+/// Checks the incarnation that a read found.
+pub(crate) fn check_incarnation(expected: Option<Incarnation>, found: Incarnation) -> Result<(), Unmet> {
+    if expected.is_none_or(|expected| expected == found) {
+        Ok(())
+    } else {
+        Err(Unmet::Incarnation(Some(found)))
+    }
+}
+
+fn expected_offset(headers: &HeaderMap) -> Result<Option<Offset>, Problem> {
+    match request::header(headers, headers::STREAM_EXPECTED_OFFSET)?.map(ReadFrom::parse) {
+        None => Ok(None),
+        Some(Ok(ReadFrom::Start)) => Ok(Some(Offset::ZERO)),
+        Some(Ok(ReadFrom::At(offset))) => Ok(Some(offset)),
+        Some(Ok(ReadFrom::Now) | Err(_)) => Err(Problem::new(
+            Code::InvalidOffset,
+            "Stream-Expected-Offset must be an offset that this server returned, or -1 for an empty stream",
+        )),
+    }
 }
 
 /// A create's precondition.
@@ -36,6 +75,10 @@ pub(crate) enum Demand {
 /// Checks a create. With `If-None-Match: *` it may only make a new stream.
 pub(crate) fn of_create(headers: &HeaderMap) -> Result<Demand, Problem> {
     refuse_but(headers, &IF_NONE_MATCH)?;
+    if headers.contains_key(headers::STREAM_EXPECTED_OFFSET) {
+        let detail = "a create cannot depend on Stream-Expected-Offset; 'If-None-Match: *' makes only new streams";
+        return Err(Problem::new(Code::UnsupportedCondition, detail));
+    }
     Ok(match headers.contains_key(IF_NONE_MATCH) {
         true => Demand::New,
         false => Demand::Any,
@@ -71,7 +114,7 @@ fn refuse_but(headers: &HeaderMap, kept: &HeaderName) -> Result<(), Problem> {
         Some(name) => Err(Problem::new(
             Code::UnsupportedCondition,
             format!(
-                "this write cannot be made to depend on {name}; Producer-Id and Stream-Seq keep appends apart, and \
+                "this write cannot be made to depend on {name}; Stream-Expected-Offset keeps appends apart, and \
                  'If-None-Match: *' makes only new streams"
             ),
         )),
@@ -80,10 +123,10 @@ fn refuse_but(headers: &HeaderMap, kept: &HeaderName) -> Result<(), Problem> {
 
 impl Demand {
     /// Fails if the create found an existing stream but had to make a new one. Nothing was changed then.
-    pub(crate) fn check(self, created: Result<Created, CreateError>) -> Result<Created, Problem> {
+    pub(crate) fn check(self, created: WriteResult<Created, CreateError>) -> Result<Written<Created>, Problem> {
         let found = match &created {
-            Ok(created) => created.status == CreateStreamResult::AlreadyExists,
-            Err(error) => matches!(error, CreateError::ConfigMismatch(_)),
+            Ok(created) => created.result.status == CreateStreamResult::AlreadyExists,
+            Err(error) => matches!(error, WriteError::Failed(CreateError::ConfigMismatch(_))),
         };
         if self == Self::New && found {
             return Err(Problem::new(

@@ -3,22 +3,25 @@
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_HEADERS,
-    ORIGIN, VARY,
+    ORIGIN,
 };
 use http::{HeaderMap, HeaderName, HeaderValue};
+
+use crate::response;
 
 /// Request headers that a page of another origin may send: all of the protocol's, and `If-None-Match`, which a
 /// browser's cache needs to revalidate. Any other header that a preflight asks for is allowed as well: applications add
 /// their own, such as tracing or a proxy's keys, and this server ignores them.
 const ALLOWED_HEADERS: &str = "accept, authorization, cache-control, content-type, if-none-match, last-event-id, \
      stream-ttl, stream-expires-at, stream-seq, stream-closed, stream-forked-from, stream-fork-offset, \
-     stream-fork-sub-offset, producer-id, producer-epoch, producer-seq, weir-consistency";
+     stream-fork-sub-offset, producer-id, producer-epoch, producer-seq, weir-consistency, stream-incarnation, \
+     stream-expected-offset";
 
 /// Response headers that a page of another origin may read: all of the protocol's, and those that a client acts on.
 const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
     "etag, location, retry-after, stream-next-offset, stream-cursor, stream-up-to-date, stream-closed, stream-ttl, \
      stream-expires-at, stream-sse-data-encoding, producer-epoch, producer-seq, producer-expected-seq, \
-     producer-received-seq, www-authenticate",
+     producer-received-seq, www-authenticate, stream-incarnation",
 );
 
 /// How long a browser may cache a preflight's response: a day, in seconds.
@@ -72,7 +75,7 @@ impl Cors {
             Self::Only(origins) => {
                 headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
                 if origins.len() > 1 || origins.iter().any(is_pattern) {
-                    headers.append(VARY, HeaderValue::from_static("origin"));
+                    response::vary(headers, "origin");
                 }
                 // This concerns pages that embed a response without CORS. For the others, CORS decides.
                 "same-site"

@@ -9,7 +9,7 @@ use http::uri::Authority;
 use http::{HeaderMap, StatusCode};
 use weir_protocol::{
     Consistency, ContentType, Create, CreateError, CreateStreamResult, Created, ForkRequest, HeadError, Lifetime,
-    Offset, Payload, ReadFrom, StreamName, headers,
+    Offset, Payload, Precondition, ReadFrom, StreamName, Written, headers,
 };
 
 use crate::app::{App, State};
@@ -35,17 +35,28 @@ async fn create(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Respons
     let name = request::stream_name(&parts.uri)?;
     let created = create_at(app, &name, parts, body).await;
     let created = created.map_err(|problem| problem.about(&name))?;
-    Ok(respond(app, parts, &name, &created))
+    let mut response = respond(app, parts, &name, &created.result);
+    response::set_incarnation(response.headers_mut(), created.incarnation);
+    Ok(response)
 }
 
-async fn create_at(app: &App, name: &StreamName, parts: &Parts, body: &mut Incoming) -> Result<Created, Problem> {
+async fn create_at(
+    app: &App,
+    name: &StreamName,
+    parts: &Parts,
+    body: &mut Incoming,
+) -> Result<Written<Created>, Problem> {
     let demand = conditions::of_create(&parts.headers)?;
+    let precondition = Precondition {
+        incarnation: conditions::incarnation(&parts.headers)?,
+        tail: None,
+    };
     let request = parse(app, &parts.headers)?;
     app.check_create(name, &request)?;
     let received = admission::receive(app, body).await?;
     let source = request.fork.as_ref().map(|fork| fork.source.clone());
     let created = match frame(app, name, request, received).await {
-        Ok(create) => demand.check(app.streams.create(name, create).await),
+        Ok(create) => demand.check(app.streams.create_if(name, create, precondition).await),
         Err(problem) => Err(problem),
     };
     created.map_err(|problem| problem.about_source(source.as_ref()))

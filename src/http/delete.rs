@@ -10,12 +10,14 @@ use crate::{conditions, request, response};
 
 pub(crate) async fn handle(State(app): State, request: Request) -> Result<Response, Problem> {
     let name = request::stream_name(request.uri())?;
-    conditions::of_change(request.headers())?;
-    app.streams
-        .delete(&name)
+    let precondition = conditions::of_change(request.headers())?;
+    let deleted = app
+        .streams
+        .delete_if(&name, precondition)
         .await
         .map_err(|error| Problem::from(error).about(&name))?;
     let mut response = response::empty(StatusCode::NO_CONTENT);
     response::no_store(response.headers_mut());
+    response::set_incarnation(response.headers_mut(), deleted.incarnation);
     Ok(response)
 }

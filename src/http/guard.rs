@@ -7,7 +7,8 @@ use async_trait::async_trait;
 use weir_auth::{LiveRead, Range, Right, Use};
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError, ListError,
-    ListPage, ListRequest, Read, ReadError, ReadResult, StreamMetadata, StreamName, Streams, TailEvent, TailWatch,
+    ListPage, ListRequest, Precondition, Read, ReadError, ReadResult, StreamMetadata, StreamName, Streams, TailEvent,
+    TailWatch, WriteResult,
 };
 
 use crate::login::Session;
@@ -35,24 +36,63 @@ pub(crate) fn check_append(session: &Session, name: &StreamName) -> Result<(), F
     session.require(Right::Append, name.as_str())
 }
 
+impl Guard {
+    fn admit_create(&self, name: &StreamName, create: &Create) -> Result<(), CreateError> {
+        check_create(&self.session, name, create)?;
+        self.session.spend(Use::Create)?;
+        Ok(self.session.spend(Use::Bytes(create.payload.stored_bytes()))?)
+    }
+
+    fn admit_append(&self, name: &StreamName, append: &Append) -> Result<(), AppendError> {
+        check_append(&self.session, name)?;
+        Ok(self.session.spend(Use::Bytes(append.payload.stored_bytes()))?)
+    }
+
+    fn admit_delete(&self, name: &StreamName) -> Result<(), DeleteError> {
+        Ok(self.session.require(Right::Delete, name.as_str())?)
+    }
+}
+
 #[async_trait]
 impl Streams for Guard {
     async fn create(&self, name: &StreamName, create: Create) -> Result<Created, CreateError> {
-        check_create(&self.session, name, &create)?;
-        self.session.spend(Use::Create)?;
-        self.session.spend(Use::Bytes(create.payload.bytes().len() as u64))?;
+        self.admit_create(name, &create)?;
         self.streams.create(name, create).await
     }
 
     async fn append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
-        check_append(&self.session, name)?;
-        self.session.spend(Use::Bytes(append.payload.bytes().len() as u64))?;
+        self.admit_append(name, &append)?;
         self.streams.append(name, append).await
     }
 
     async fn delete(&self, name: &StreamName) -> Result<(), DeleteError> {
-        self.session.require(Right::Delete, name.as_str())?;
+        self.admit_delete(name)?;
         self.streams.delete(name).await
+    }
+
+    async fn create_if(
+        &self,
+        name: &StreamName,
+        create: Create,
+        precondition: Precondition,
+    ) -> WriteResult<Created, CreateError> {
+        self.admit_create(name, &create)?;
+        self.streams.create_if(name, create, precondition).await
+    }
+
+    async fn append_if(
+        &self,
+        name: &StreamName,
+        append: Append,
+        precondition: Precondition,
+    ) -> WriteResult<Appended, AppendError> {
+        self.admit_append(name, &append)?;
+        self.streams.append_if(name, append, precondition).await
+    }
+
+    async fn delete_if(&self, name: &StreamName, precondition: Precondition) -> WriteResult<(), DeleteError> {
+        self.admit_delete(name)?;
+        self.streams.delete_if(name, precondition).await
     }
 
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {

@@ -3,17 +3,23 @@
 use axum::extract::Request;
 use axum::response::Response;
 use http::StatusCode;
-use weir_protocol::{Lifetime, StreamMetadata, headers};
+use weir_protocol::{Consistency, Lifetime, StreamMetadata, headers};
 
 use crate::app::State;
 use crate::problem::Problem;
 use crate::request::Query;
-use crate::{request, response};
+use crate::{conditions, request, response};
 
 pub(crate) async fn handle(State(app): State, request: Request) -> Result<Response, Problem> {
     let name = request::stream_name(request.uri())?;
     let consistency = request::consistency(request.headers(), &Query::of(request.uri()))?;
-    let metadata = app.streams.head(&name, consistency).await?;
+    let expected = conditions::incarnation(request.headers())?;
+    let mut metadata = app.streams.head(&name, consistency).await?;
+    // A lagging replica may still have the previous incarnation.
+    if consistency == Consistency::Eventual && conditions::check_incarnation(expected, metadata.incarnation).is_err() {
+        metadata = app.streams.head(&name, Consistency::Linearizable).await?;
+    }
+    conditions::check_incarnation(expected, metadata.incarnation)?;
     Ok(respond(&metadata))
 }
 
@@ -22,6 +28,7 @@ fn respond(metadata: &StreamMetadata) -> Response {
     let mut response = response::empty(StatusCode::OK);
     let headers = response.headers_mut();
     response::no_store(headers);
+    response::set_incarnation(headers, Some(metadata.incarnation));
     response::set_content_type(headers, &metadata.content_type);
     response::set(headers, headers::STREAM_NEXT_OFFSET, &metadata.next_offset);
     response::set_true(headers, headers::STREAM_CLOSED, metadata.closed);

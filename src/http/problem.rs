@@ -58,6 +58,8 @@ codes! {
     UnsupportedContentEncoding = UNSUPPORTED_MEDIA_TYPE "unsupported-content-encoding" "Encoded bodies are not supported";
     UnsupportedCondition = BAD_REQUEST "unsupported-condition" "The condition is not supported";
     PreconditionFailed = PRECONDITION_FAILED "precondition-failed" "The condition does not hold";
+    IncarnationMismatch = PRECONDITION_FAILED "incarnation-mismatch" "The stream is another incarnation";
+    OffsetMismatch = CONFLICT "offset-mismatch" "The stream does not end at the expected offset";
     ExpectationFailed = EXPECTATION_FAILED "expectation-failed" "100 Continue cannot be sent here";
     EmptyBody = BAD_REQUEST "empty-body" "An append needs a body";
     InvalidJson = BAD_REQUEST "invalid-json" "The body is not valid JSON";

@@ -4,7 +4,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use http::HeaderMap;
 use http::request::Parts;
-use weir_protocol::{Consistency, Offset, Read, ReadFrom, StreamName, cursor};
+use weir_protocol::{Consistency, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, cursor};
 
 use crate::app::{App, State};
 use crate::backlog::ResponseQuota;
@@ -12,7 +12,7 @@ use crate::caching::{Caching, Range};
 use crate::live::{long_poll, sse};
 use crate::problem::{Code, Problem};
 use crate::request::Query;
-use crate::{message_boundary, request, response};
+use crate::{conditions, message_boundary, request, response};
 
 /// How the client receives new data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,16 +33,40 @@ pub(crate) struct ReadRequest {
     pub(crate) consistency: Consistency,
     /// The cursor that the client echoes. Live modes only.
     pub(crate) cursor: Option<u64>,
+    /// The incarnation that the client requires.
+    pub(crate) incarnation: Option<Incarnation>,
 }
 
 impl ReadRequest {
-    /// The request's first read, which renews the stream's TTL.
-    pub(crate) fn first_read(&self, max_bytes: u64) -> Read {
-        Read {
+    /// Executes the request's first read, which renews the stream's TTL, and checks the precondition.
+    pub(crate) async fn first_read(&self, app: &App, max_bytes: u64) -> Result<ReadResult, Problem> {
+        let mut read = Read {
             from: self.from,
             max_bytes,
             consistency: self.consistency,
             renews: true,
+        };
+        let check = |found| conditions::check_incarnation(self.incarnation, found);
+        loop {
+            match message_boundary::read(&*app.streams, &self.name, read).await {
+                Ok(result) => match check(result.incarnation) {
+                    Ok(()) => return Ok(result),
+                    // A lagging replica may still have the previous incarnation.
+                    Err(_) if read.consistency == Consistency::Eventual => read.consistency = Consistency::Linearizable,
+                    Err(unmet) => return Err(unmet.into()),
+                },
+                // An offset of another incarnation need not exist in this one.
+                Err(error @ (ReadError::OffsetBeyondTail | ReadError::OffsetInvalid)) if self.incarnation.is_some() => {
+                    check(
+                        app.streams
+                            .head(&self.name, Consistency::Linearizable)
+                            .await?
+                            .incarnation,
+                    )?;
+                    return Err(error.into());
+                }
+                Err(error) => return Err(error.into()),
+            }
         }
     }
 }
@@ -95,6 +119,7 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
         resumes: last_event.is_some(),
         consistency: request::consistency(&parts.headers, &query)?,
         cursor: query.one("cursor")?.and_then(cursor::parse),
+        incarnation: conditions::incarnation(&parts.headers)?,
     };
     Ok((mode, request))
 }
@@ -111,12 +136,10 @@ fn last_event(headers: &HeaderMap) -> Result<Option<Offset>, Problem> {
 
 async fn catch_up(app: &App, parts: &Parts, request: &ReadRequest) -> Result<Response, Problem> {
     let quota = ResponseQuota::new(&app.response_budget, &parts.extensions, app.settings.max_read_bytes);
-    let result = message_boundary::read(&*app.streams, &request.name, request.first_read(quota.bytes())).await?;
+    let result = request.first_read(app, quota.bytes()).await?;
     app.spend(result.stored_bytes())?;
     let permit = quota.into_permit(result.stored_bytes())?;
-    let caching = Caching::of(app, &request.name, request.range, &result, false)
-        .await
-        .header(app);
+    let caching = Caching::of(app, &request.name, request.range, &result, false).await;
     Ok(response::catch_up(
         &result,
         request.range,

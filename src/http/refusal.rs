@@ -2,7 +2,9 @@
 
 use weir_protocol::json::JsonError;
 use weir_protocol::name::NameError;
-use weir_protocol::{AppendError, CreateError, DeleteError, Fault, HeadError, ListError, ReadError, headers};
+use weir_protocol::{
+    AppendError, CreateError, DeleteError, Fault, HeadError, ListError, ReadError, Unmet, WriteError, headers,
+};
 
 use crate::bearer::Challenge;
 use crate::body::BodyError;
@@ -158,6 +160,35 @@ impl From<AppendError> for Problem {
             AppendError::EpochMustStartAtZero => stream(Code::ProducerEpochStart, "has nothing of this epoch yet"),
             AppendError::TooLong => stream(Code::StreamFull, AS_LONG_AS_CAN_BE),
             AppendError::Fault(fault) => fault.into(),
+        }
+    }
+}
+
+impl<E: Into<Self>> From<WriteError<E>> for Problem {
+    fn from(error: WriteError<E>) -> Self {
+        match error {
+            WriteError::Unmet(unmet) => unmet.into(),
+            WriteError::Failed(error) => error.into(),
+        }
+    }
+}
+
+impl From<Unmet> for Problem {
+    fn from(unmet: Unmet) -> Self {
+        match unmet {
+            Unmet::Incarnation(None) => stream(Code::IncarnationMismatch, NOT_THERE),
+            Unmet::Incarnation(Some(current)) => stream(
+                Code::IncarnationMismatch,
+                "was re-created or restored: discard its offsets and read it again",
+            )
+            .with_text(headers::STREAM_INCARNATION, &current),
+            Unmet::Tail(tail) => {
+                stream(Code::OffsetMismatch, format!("ends at {tail}")).with_text(headers::STREAM_NEXT_OFFSET, &tail)
+            }
+            Unmet::Unsupported => Self::new(
+                Code::UnsupportedCondition,
+                "Stream-Incarnation and Stream-Expected-Offset on writes need cluster version 5: finish the upgrade",
+            ),
         }
     }
 }

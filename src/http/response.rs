@@ -5,10 +5,10 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, IF_NONE_MATCH, VARY};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use weir_protocol::{ContentType, ETag, Offset, ReadResult, headers, json};
+use weir_protocol::{ContentType, ETag, Incarnation, Offset, ReadResult, headers, json};
 
 use crate::backlog::ResponsePermit;
-use crate::caching::Range;
+use crate::caching::{Caching, Range};
 use crate::{chunks, compression};
 
 const TRUE: HeaderValue = HeaderValue::from_static("true");
@@ -48,9 +48,27 @@ pub(crate) fn set_content_type(headers: &mut HeaderMap, content_type: &ContentTy
     }
 }
 
+/// Sets `Stream-Incarnation`. Writes report none before cluster version 5.
+pub(crate) fn set_incarnation(headers: &mut HeaderMap, incarnation: Option<Incarnation>) {
+    if let Some(incarnation) = incarnation {
+        set(headers, headers::STREAM_INCARNATION, &incarnation);
+    }
+}
+
 /// Forbids caches to store a response.
 pub(crate) fn no_store(headers: &mut HeaderMap) {
     headers.insert(CACHE_CONTROL, NO_STORE);
+}
+
+/// Adds a name to `Vary`, on one line: some caches read only one.
+pub(crate) fn vary(headers: &mut HeaderMap, name: &'static str) {
+    match headers.get(VARY).and_then(|names| names.to_str().ok()) {
+        Some(names) => {
+            let names = format!("{names}, {name}");
+            set(headers, "vary", &names);
+        }
+        None => drop(headers.insert(VARY, HeaderValue::from_static(name))),
+    }
 }
 
 /// Sets the headers that describe a reader's position.
@@ -61,16 +79,17 @@ pub(crate) fn position(headers: &mut HeaderMap, next_offset: Offset, at_tail: bo
 }
 
 /// 204 for a client that has everything, for now or for ever.
-pub(crate) fn nothing(tail: Offset, closed: bool) -> Response {
+pub(crate) fn nothing(incarnation: Incarnation, tail: Offset, closed: bool) -> Response {
     let mut response = empty(StatusCode::NO_CONTENT);
     let headers = response.headers_mut();
     no_store(headers);
     position(headers, tail, true, closed);
+    set_incarnation(headers, Some(incarnation));
     response
 }
 
 /// 200 with the messages. The body shares the stored bytes, and holds `permit` until they are sent.
-fn data(result: &ReadResult, range: Range, caching: HeaderValue, permit: ResponsePermit) -> Response {
+fn data(result: &ReadResult, range: Range, caching: Caching, permit: ResponsePermit) -> Response {
     let mut response = empty(StatusCode::OK);
     let headers = response.headers_mut();
     describe(headers, result, range, caching);
@@ -86,7 +105,7 @@ fn data(result: &ReadResult, range: Range, caching: HeaderValue, permit: Respons
 pub(crate) fn news(
     result: &ReadResult,
     range: Range,
-    caching: HeaderValue,
+    caching: Caching,
     request: &HeaderMap,
     permit: ResponsePermit,
 ) -> Response {
@@ -102,23 +121,22 @@ pub(crate) fn news(
 pub(crate) fn catch_up(
     result: &ReadResult,
     range: Range,
-    caching: HeaderValue,
+    caching: Caching,
     request: &HeaderMap,
     permit: ResponsePermit,
 ) -> Response {
     let mut response = news(result, range, caching, request, permit);
     if compression::is_worthwhile(&result.content_type) {
-        response
-            .headers_mut()
-            .insert(VARY, HeaderValue::from_static("accept-encoding"));
+        vary(response.headers_mut(), "accept-encoding");
         compression::allow(&mut response);
     }
     response
 }
 
-fn describe(headers: &mut HeaderMap, result: &ReadResult, range: Range, caching: HeaderValue) {
+fn describe(headers: &mut HeaderMap, result: &ReadResult, range: Range, caching: Caching) {
     position(headers, result.next_offset, result.at_tail, result.at_end());
-    headers.insert(CACHE_CONTROL, caching);
+    set_incarnation(headers, Some(result.incarnation));
+    caching.describe(headers);
     if range != Range::Moving {
         // The tag identifies the messages in any content coding. Only a weak tag may do that (RFC 9110 section
         // 8.8.3.3).

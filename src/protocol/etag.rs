@@ -15,6 +15,25 @@ pub struct Incarnation {
     pub created_at: Timestamp,
 }
 
+impl Incarnation {
+    /// Parses the value of `Stream-Incarnation`. `None` unless `Display` produces exactly this text.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (id, created_at) = text.split_once('.')?;
+        let parsed = Self {
+            id: u64::from_str_radix(id, 16).ok()?,
+            created_at: Timestamp::from_millis(u64::from_str_radix(created_at, 16).ok()?),
+        };
+        (parsed.to_string() == text).then_some(parsed)
+    }
+}
+
+impl fmt::Display for Incarnation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x}.{:x}", self.id, self.created_at.as_millis())
+    }
+}
+
 /// What a response says about the data after it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reach {
@@ -56,11 +75,10 @@ impl ETag {
 
 impl fmt::Display for ETag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Incarnation { id, created_at } = self.incarnation;
         write!(
             f,
-            "\"{id:x}.{:x}:{}:{}",
-            created_at.as_millis(),
+            "\"{}:{}:{}",
+            self.incarnation,
             self.start.position(),
             self.end.position()
         )?;

@@ -34,3 +34,7 @@ pub const PRODUCER_EXPECTED_SEQ: &str = "producer-expected-seq";
 pub const PRODUCER_RECEIVED_SEQ: &str = "producer-received-seq";
 /// Weir's own: with `eventual`, a read skips the read barrier. It is also the query parameter `consistency`.
 pub const WEIR_CONSISTENCY: &str = "weir-consistency";
+/// An extension: identifies the stream's incarnation in a response, and is a precondition in a request.
+pub const STREAM_INCARNATION: &str = "stream-incarnation";
+/// An extension: the offset at which the stream must end for a write to take effect.
+pub const STREAM_EXPECTED_OFFSET: &str = "stream-expected-offset";

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `streams` | the trait [`Streams`], between the front end and whatever stores the streams |
 //! | `operation`, `error` | its requests, results and errors |
+//! | `precondition` | conditional writes |
 //! | `name` | stream names: what a path may be |
 //! | `offset` | offsets and the `-1` / `now` sentinels (protocol section 8) |
 //! | `content_type` | media types and how they compare (section 9) |
@@ -38,6 +39,7 @@ pub mod name;
 pub mod offset;
 pub mod operation;
 pub mod payload;
+pub mod precondition;
 pub mod producer;
 pub mod sse;
 pub mod stream_seq;
@@ -56,6 +58,7 @@ pub use operation::{
     ReadResult, Run, StreamMetadata, StreamSummary,
 };
 pub use payload::Payload;
+pub use precondition::{Precondition, Unmet, WriteError, WriteResult, Written};
 pub use producer::{ProducerAck, ProducerHeaders};
 pub use stream_seq::StreamSeq;
 pub use streams::{Streams, TailEvent, TailWatch};

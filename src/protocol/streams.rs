@@ -8,6 +8,7 @@ use crate::offset::Offset;
 use crate::operation::{
     Append, Appended, Consistency, Create, Created, ListPage, ListRequest, Read, ReadResult, StreamMetadata,
 };
+use crate::precondition::{Precondition, WriteError, WriteResult, Written};
 
 /// All operations on streams. A write is durable when its call returns.
 #[async_trait]
@@ -20,6 +21,34 @@ pub trait Streams: Send + Sync + 'static {
 
     /// Deletes a stream. A stream with forks is kept for them, and operations on it fail with `Gone` from then on.
     async fn delete(&self, name: &StreamName) -> Result<(), DeleteError>;
+
+    /// As [`Streams::create`], if `precondition` holds. The default implementation supports no preconditions.
+    async fn create_if(
+        &self,
+        name: &StreamName,
+        create: Create,
+        precondition: Precondition,
+    ) -> WriteResult<Created, CreateError> {
+        precondition.require_none().map_err(WriteError::Unmet)?;
+        Ok(Written::unidentified(self.create(name, create).await?))
+    }
+
+    /// As [`Streams::append`], if `precondition` holds. The default implementation supports no preconditions.
+    async fn append_if(
+        &self,
+        name: &StreamName,
+        append: Append,
+        precondition: Precondition,
+    ) -> WriteResult<Appended, AppendError> {
+        precondition.require_none().map_err(WriteError::Unmet)?;
+        Ok(Written::unidentified(self.append(name, append).await?))
+    }
+
+    /// As [`Streams::delete`], if `precondition` holds. The default implementation supports no preconditions.
+    async fn delete_if(&self, name: &StreamName, precondition: Precondition) -> WriteResult<(), DeleteError> {
+        precondition.require_none().map_err(WriteError::Unmet)?;
+        Ok(Written::unidentified(self.delete(name).await?))
+    }
 
     /// Returns a stream's metadata. Does not renew its TTL.
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError>;

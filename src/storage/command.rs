@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use weir_protocol::{
     Append, AppendError, Appended, ContentType, Create, CreateError, Created, DeleteError, ForkRequest, Lifetime,
-    StreamName, TailEvent,
+    Precondition, StreamName, TailEvent, Unmet, Written,
 };
 
 use crate::moment::Moment;
@@ -71,6 +71,8 @@ pub enum Op {
     Subscription(weir_subscription::Command),
     /// Apply what follows by the rules of this version. Never goes back to an earlier one.
     Upgrade(RulesVersion),
+    /// Apply a create, fork, append or delete if the precondition holds, and report the stream's incarnation.
+    If(Precondition, Box<Op>),
 }
 
 /// The argument of [`Op::Retain`].
@@ -115,6 +117,8 @@ pub enum Outcome {
     Subscription(weir_subscription::Reply),
     /// Of [`Op::Upgrade`].
     Upgrade,
+    /// Of [`Op::If`].
+    If(Result<Written<Box<Outcome>>, Unmet>),
 }
 
 /// The outcome of [`Op::Expire`].

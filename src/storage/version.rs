@@ -49,6 +49,12 @@ impl RulesVersion {
         self.0 >= 2
     }
 
+    /// Whether writes can have preconditions ([`crate::Op::If`]).
+    #[must_use]
+    pub fn has_preconditions(self) -> bool {
+        self.0 >= 5
+    }
+
     /// Whether fork chains and a stream's producers have a limit.
     pub(crate) fn limits_growth(self) -> bool {
         self.0 >= 4

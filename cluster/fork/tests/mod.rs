@@ -215,7 +215,8 @@ impl World {
 
     async fn adopt(&self, name: &StreamName, create: &Create, retained: &Retained) -> Result<Created, CreateError> {
         let given = ResolvedOrigin::Retained(retained.clone());
-        self.streams().forks.create_given(name, create.clone(), given).await
+        let written = self.streams().forks.create_given(name, create.clone(), given).await;
+        written.map(|written| written.result)
     }
 
     /// Sends the releases in all outboxes.

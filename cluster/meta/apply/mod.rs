@@ -8,7 +8,7 @@ mod tokens;
 
 use crate::command::{Detail, MetaCommand, MetaError, MetaOutcome};
 use crate::ids::{GroupId, NodeId, ReplicaId};
-use crate::state::{GroupInfo, MetaState, NEWEST_VERSION, NodeInfo, NodeState};
+use crate::state::{EPOCH_VERSION, GroupInfo, MetaState, NEWEST_VERSION, NodeInfo, NodeState};
 
 impl MetaState {
     /// Applies a command. The result depends only on the state and the command. The version increases by one if the state
@@ -51,6 +51,7 @@ impl MetaState {
             MetaCommand::Upgrade { to } => self.upgrade(to),
             MetaCommand::CreateToken { name, token } => self.create_token(name, token),
             MetaCommand::RevokeToken(name) => self.revoke_token(&name),
+            MetaCommand::SetEpoch(epoch) => self.set_epoch(epoch),
         }
     }
 
@@ -61,6 +62,14 @@ impl MetaState {
         if let Some(cluster) = &mut self.cluster {
             cluster.version = cluster.version.max(to);
         }
+        Ok(Detail::Done)
+    }
+
+    fn set_epoch(&mut self, epoch: u64) -> Result<Detail, MetaError> {
+        if self.cluster_version() < EPOCH_VERSION {
+            return Err(MetaError::NeedsVersion(EPOCH_VERSION));
+        }
+        self.epoch = epoch;
         Ok(Detail::Done)
     }
 

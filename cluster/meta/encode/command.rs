@@ -51,6 +51,7 @@ impl From<&MetaCommand> for pb::Command {
             MetaCommand::Upgrade { to } => Kind::Upgrade(*to),
             MetaCommand::CreateToken { name, token } => Kind::CreateToken(token_message(name, token)),
             MetaCommand::RevokeToken(name) => Kind::RevokeToken(name.clone()),
+            MetaCommand::SetEpoch(epoch) => Kind::SetEpoch(*epoch),
         };
         Self { kind: Some(kind) }
     }
@@ -108,6 +109,7 @@ impl TryFrom<pb::Command> for MetaCommand {
                 Self::CreateToken { name, token }
             }
             Kind::RevokeToken(name) => Self::RevokeToken(name),
+            Kind::SetEpoch(epoch) => Self::SetEpoch(epoch),
         })
     }
 }

@@ -27,6 +27,7 @@ impl From<&MetaState> for pb::State {
             meta_voters: state.meta_voters.iter().map(|id| id.0).collect(),
             last_node_id: state.last_node_id,
             last_replica_id: state.last_replica_id,
+            epoch: state.epoch,
             tokens: state
                 .tokens
                 .iter()
@@ -62,6 +63,7 @@ impl TryFrom<pb::State> for MetaState {
             meta_voters: set(message.meta_voters, replica_id)?,
             last_node_id: message.last_node_id,
             last_replica_id: message.last_replica_id,
+            epoch: message.epoch,
             tokens: message
                 .tokens
                 .into_iter()

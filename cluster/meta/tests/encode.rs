@@ -133,6 +133,7 @@ fn messages_have_the_bytes_that_they_always_had() {
             "6a310a03776562122001010101010101010101010101010101010101010101010101010101010101011a06726561643a612009",
         ),
         (MetaCommand::RevokeToken("web".to_owned()), "7203776562"),
+        (MetaCommand::SetEpoch(7), "a00107"),
     ];
     for (command, bytes) in commands {
         assert_eq!(hex(command.encode()), bytes, "{command:?}");

@@ -37,6 +37,7 @@ impl Producers {
 
     fn take(&mut self, group: u64, op: &Op, outcome: &Outcome) -> Checked {
         match (op, outcome) {
+            (Op::If(_, op), Outcome::If(Ok(written))) => return self.take(group, op, &written.result),
             (Op::Create(name, _) | Op::Fork(name, ..), Outcome::Create(Ok(created)))
                 if created.status == CreateStreamResult::Created =>
             {

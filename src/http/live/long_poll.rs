@@ -6,8 +6,8 @@ use axum::response::Response;
 use http::request::Parts;
 use tokio::time::{Instant, timeout_at};
 use weir_protocol::{
-    Consistency, HeadError, Incarnation, Offset, ReadError, ReadFrom, ReadResult, StreamName, TailEvent, TailWatch,
-    headers,
+    Consistency, HeadError, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, TailEvent,
+    TailWatch, headers,
 };
 
 use crate::app::{App, Shared};
@@ -19,13 +19,23 @@ use crate::live::ttl_keep_alive::TtlKeepAlive;
 use crate::live::{Presence, departed};
 use crate::problem::Problem;
 use crate::read::ReadRequest;
-use crate::{message_boundary, response};
+use crate::response;
 
 /// A waiting client's position.
 struct Place<'a> {
     name: &'a StreamName,
     incarnation: Incarnation,
     position: Offset,
+}
+
+impl<'a> Place<'a> {
+    fn after(name: &'a StreamName, result: &ReadResult) -> Self {
+        Self {
+            name,
+            incarnation: result.incarnation,
+            position: result.next_offset,
+        }
+    }
 }
 
 /// How a wait ended.
@@ -49,20 +59,16 @@ pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -
     let deadline = Instant::now() + app.settings.long_poll_timeout;
     let mut watch = app.streams.watch(&request.name).await?;
     let quota = ResponseQuota::new(&app.response_budget, extensions, app.settings.max_read_bytes);
-    let first = message_boundary::read(&*app.streams, &request.name, request.first_read(quota.bytes())).await?;
+    let first = request.first_read(app, quota.bytes()).await?;
     app.spend(first.stored_bytes())?;
     let permit = quota.into_permit(first.stored_bytes())?;
     if !first.is_empty() {
         return Ok(data(app, request, parts, &first, permit).await);
     }
     drop(permit);
-    let place = Place {
-        name: &request.name,
-        incarnation: first.incarnation,
-        position: first.next_offset,
-    };
+    let place = Place::after(&request.name, &first);
     if first.at_end() {
-        return Ok(nothing(app, request, place.position, true));
+        return Ok(nothing(app, request, &place, true));
     }
     let _presence = Presence::new("long-poll");
     let _upkeep = TtlKeepAlive::new(app, &request.name, &first, deadline);
@@ -78,11 +84,11 @@ pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -
             Ok(data(app, request, parts, &batch.result, permit).await)
         }
         Outcome::NoRoom => Err(OverBudget.into()),
-        Outcome::Closed => Ok(nothing(app, request, place.position, true)),
-        Outcome::Nothing => Ok(nothing(app, request, place.position, false)),
+        Outcome::Closed => Ok(nothing(app, request, &place, true)),
+        Outcome::Nothing => Ok(nothing(app, request, &place, false)),
         Outcome::TimedOut => match gone(app, &request.name).await {
             Some(error) => Err(error.into()),
-            None => Ok(nothing(app, request, place.position, false)),
+            None => Ok(nothing(app, request, &place, false)),
         },
         Outcome::Changed => look_again(app, request, &place, parts).await,
     }
@@ -126,20 +132,27 @@ async fn wait(app: &App, place: &Place<'_>, watch: &mut dyn TailWatch) -> Outcom
 /// where the request asked to.
 async fn look_again(app: &App, request: &ReadRequest, place: &Place<'_>, parts: &Parts) -> Result<Response, Problem> {
     let quota = ResponseQuota::new(&app.response_budget, &parts.extensions, app.settings.max_read_bytes);
-    let mut read = request.first_read(quota.bytes());
-    read.renews = false;
-    read.from = ReadFrom::At(place.position);
+    let read = Read {
+        from: ReadFrom::At(place.position),
+        max_bytes: quota.bytes(),
+        consistency: request.consistency,
+        renews: false,
+    };
     let result = match app.streams.read(&request.name, read).await {
         Ok(result) if result.incarnation == place.incarnation => result,
         Ok(_) | Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid) => {
-            read.from = request.from;
-            app.streams.read(&request.name, read).await?
+            request.first_read(app, quota.bytes()).await?
         }
         Err(error) => return Err(error.into()),
     };
     app.spend(result.stored_bytes())?;
     if result.is_empty() {
-        Ok(nothing(app, request, result.next_offset, result.at_end()))
+        Ok(nothing(
+            app,
+            request,
+            &Place::after(&request.name, &result),
+            result.at_end(),
+        ))
     } else {
         let permit = quota.into_permit(result.stored_bytes())?;
         Ok(data(app, request, parts, &result, permit).await)
@@ -157,7 +170,7 @@ async fn data(
     // Caches may share a poll among clients that wait with one cursor. A client that comes back after a while has none.
     let is_shared = request.cursor.is_some();
     let caching = Caching::of(app, &request.name, request.range, result, is_shared).await;
-    let mut response = response::news(result, request.range, caching.header(app), &parts.headers, permit);
+    let mut response = response::news(result, request.range, caching, &parts.headers, permit);
     response::set(
         response.headers_mut(),
         headers::STREAM_CURSOR,
@@ -167,8 +180,8 @@ async fn data(
 }
 
 /// 204: no data, for now or for ever. After the end of a stream no client polls again, so no cursor is needed.
-fn nothing(app: &App, request: &ReadRequest, position: Offset, closed: bool) -> Response {
-    let mut response = response::nothing(position, closed);
+fn nothing(app: &App, request: &ReadRequest, place: &Place<'_>, closed: bool) -> Response {
+    let mut response = response::nothing(place.incarnation, place.position, closed);
     if !closed {
         response::set(
             response.headers_mut(),

@@ -29,7 +29,7 @@ use crate::live::ttl_keep_alive::TtlKeepAlive;
 use crate::live::{Presence, departed};
 use crate::problem::Problem;
 use crate::read::ReadRequest;
-use crate::{message_boundary, response};
+use crate::response;
 
 /// A comment line, which clients ignore.
 const KEEP_ALIVE: Bytes = Bytes::from_static(b": keep-alive\n\n");
@@ -38,12 +38,13 @@ pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extens
     let watch = app.streams.watch(&request.name).await?;
     let most = LIVE_READ_BYTES.min(app.settings.max_read_bytes);
     let share = ResponseQuota::new(&app.response_budget, &extensions, most);
-    let first = message_boundary::read(&*app.streams, &request.name, request.first_read(share.bytes())).await?;
+    let first = request.first_read(&app, share.bytes()).await?;
     let room = share.keep(first.stored_bytes())?;
     if request.resumes && first.is_empty() && first.at_end() {
         // A browser's `EventSource` reconnects until it gets this (HTML standard, section 9.2.3).
-        return Ok(response::nothing(first.next_offset, true));
+        return Ok(response::nothing(first.incarnation, first.next_offset, true));
     }
+    let incarnation = first.incarnation;
     let is_text = first.content_type.is_sse_text();
     // A client that asks for future data only learns at once that there will be none (protocol section 8).
     let end = (request.from == ReadFrom::Now && first.at_end()).then_some(first.next_offset);
@@ -52,6 +53,7 @@ pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extens
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    response::set_incarnation(headers, Some(incarnation));
     // Buffering proxies would delay events.
     headers.insert(
         HeaderName::from_static("x-accel-buffering"),

@@ -13,6 +13,7 @@ mod fake;
 mod fan_out;
 mod faults;
 mod head;
+mod incarnation;
 mod list;
 mod logins;
 mod logins_of_subscriptions;

@@ -3,6 +3,7 @@
 use weir_protocol::producer::{self, ProducerCheck, ProducerState};
 use weir_protocol::{Append, AppendError, Appended, ContentType, ProducerAck, ProducerHeaders, StreamName, TailEvent};
 
+use crate::error::StorageError;
 use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::{ClosedBy, State, StreamRecord};
@@ -89,6 +90,26 @@ pub(crate) fn append<R: Rows>(
     );
     overlay.put_stream(name, record);
     Ok(response)
+}
+
+/// Whether an append stores nothing wherever the stream ends. That outcome takes precedence over an unexpected tail: a
+/// producer's retry finds the tail that its first attempt moved.
+pub(super) fn is_duplicate_or_refused<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    record: &StreamRecord,
+    append: &Append,
+) -> Result<bool, StorageError> {
+    if record.closed {
+        return Ok(repeated_close(record, append) != Ok(None));
+    }
+    if !append.payload.is_empty() && check_content_type(record, append.content_type.as_ref()).is_err() {
+        return Ok(true);
+    }
+    let Some(headers) = &append.producer else {
+        return Ok(false);
+    };
+    let state = overlay.producer(record.id, &headers.id)?.map(unmarked);
+    Ok(!matches!(check_producer(state, headers), Ok(Verdict::Accepted(_))))
 }
 
 /// The outcome of a successful write that stores nothing. It renews a TTL as well.

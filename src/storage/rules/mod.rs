@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `create`, `append`, `delete`, `touch`, `expire` | writes |
+//! | `precondition` | conditional writes |
 //! | `producers` | which producers a stream remembers |
 //! | `read`, `head`, `list` | reads |
 //! | `fork` | where a fork leaves its source |
@@ -19,6 +20,7 @@ mod expire;
 mod fork;
 mod head;
 mod list;
+mod precondition;
 mod producers;
 mod read;
 mod remote;
@@ -90,6 +92,7 @@ fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outco
         }
         Op::Append(name, append) => Outcome::Append(settle(append::append(overlay, &name, append, at))?),
         Op::Delete(name) => Outcome::Delete(settle(delete::delete(overlay, &name, at))?),
+        Op::If(condition, op) => Outcome::If(settle(precondition::apply_if(overlay, condition, *op, at))?),
         Op::Touch(name) => {
             touch::touch(overlay, &name, at)?;
             Outcome::Touch

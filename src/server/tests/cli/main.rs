@@ -11,6 +11,7 @@ mod config;
 mod ends;
 mod expose;
 mod grow;
+mod http;
 mod late;
 mod logins;
 mod many;
@@ -18,6 +19,7 @@ mod maps;
 mod orders;
 #[path = "../../../../tests/harness/ports.rs"]
 mod ports;
+mod preconditions;
 mod readme;
 mod secrets;
 mod serve;

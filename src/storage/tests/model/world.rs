@@ -192,6 +192,7 @@ impl World {
             Op::Fork(..) | Op::Retain(_) | Op::Release(_) | Op::Acknowledge { .. } | Op::Probe(_) => {
                 unreachable!("the model has one group")
             }
+            Op::If(..) => unreachable!("the model has no preconditions"),
             Op::Subscription(_) => unreachable!("the model has no subscriptions"),
         }
     }

@@ -1,0 +1,119 @@
+//! Gives every stream a new incarnation after a restore or a forced new cluster.
+//!
+//! Both can lose acknowledged writes, so that an offset later refers to other bytes. Both draw a random epoch, and
+//! clients see each incarnation's id with the epoch added. Stores are not rewritten: forks and subscriptions keep
+//! referring to the stored ids. The initial epoch is 0, so an upgrade changes no entity tag.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use tokio::sync::watch;
+use weir_meta::{MetaCommand, MetaState};
+use weir_protocol::{
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, HeadError, Incarnation,
+    ListError, ListPage, ListRequest, Precondition, Read, ReadError, ReadResult, StreamMetadata, StreamName, Streams,
+    TailWatch, Unmet, WriteError, WriteResult,
+};
+
+use crate::streams::ClusterStreams;
+
+/// The command that begins a new epoch. A counter would repeat when one backup is restored twice.
+pub(crate) fn draw() -> MetaCommand {
+    MetaCommand::SetEpoch(uuid::Uuid::new_v4().as_u64_pair().1)
+}
+
+/// The cluster's streams, with the incarnations that clients see.
+pub(crate) struct EpochStreams {
+    streams: Arc<ClusterStreams>,
+    states: watch::Receiver<Arc<MetaState>>,
+}
+
+impl EpochStreams {
+    pub(crate) fn new(streams: Arc<ClusterStreams>, states: watch::Receiver<Arc<MetaState>>) -> Self {
+        Self { streams, states }
+    }
+
+    fn publish(&self, incarnation: &mut Incarnation) {
+        incarnation.id = incarnation.id.wrapping_add(self.states.borrow().epoch());
+    }
+
+    fn stored(&self, mut precondition: Precondition) -> Precondition {
+        if let Some(incarnation) = &mut precondition.incarnation {
+            incarnation.id = incarnation.id.wrapping_sub(self.states.borrow().epoch());
+        }
+        precondition
+    }
+
+    fn published<T, E>(&self, mut result: WriteResult<T, E>) -> WriteResult<T, E> {
+        let incarnation = match &mut result {
+            Ok(written) => written.incarnation.as_mut(),
+            Err(WriteError::Unmet(Unmet::Incarnation(current))) => current.as_mut(),
+            Err(_) => None,
+        };
+        if let Some(incarnation) = incarnation {
+            self.publish(incarnation);
+        }
+        result
+    }
+}
+
+#[async_trait]
+impl Streams for EpochStreams {
+    async fn create(&self, name: &StreamName, create: Create) -> Result<Created, CreateError> {
+        self.streams.create(name, create).await
+    }
+
+    async fn append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
+        self.streams.append(name, append).await
+    }
+
+    async fn delete(&self, name: &StreamName) -> Result<(), DeleteError> {
+        self.streams.delete(name).await
+    }
+
+    async fn create_if(
+        &self,
+        name: &StreamName,
+        create: Create,
+        precondition: Precondition,
+    ) -> WriteResult<Created, CreateError> {
+        self.published(self.streams.create_if(name, create, self.stored(precondition)).await)
+    }
+
+    async fn append_if(
+        &self,
+        name: &StreamName,
+        append: Append,
+        precondition: Precondition,
+    ) -> WriteResult<Appended, AppendError> {
+        self.published(self.streams.append_if(name, append, self.stored(precondition)).await)
+    }
+
+    async fn delete_if(&self, name: &StreamName, precondition: Precondition) -> WriteResult<(), DeleteError> {
+        self.published(self.streams.delete_if(name, self.stored(precondition)).await)
+    }
+
+    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {
+        let mut metadata = self.streams.head(name, consistency).await?;
+        self.publish(&mut metadata.incarnation);
+        Ok(metadata)
+    }
+
+    async fn read(&self, name: &StreamName, read: Read) -> Result<ReadResult, ReadError> {
+        let mut result = self.streams.read(name, read).await?;
+        self.publish(&mut result.incarnation);
+        Ok(result)
+    }
+
+    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
+        self.streams.watch(name).await
+    }
+
+    async fn list(&self, request: ListRequest, consistency: Consistency) -> Result<ListPage, ListError> {
+        let mut page = self.streams.list(request, consistency).await?;
+        for stream in &mut page.streams {
+            self.publish(&mut stream.metadata.incarnation);
+        }
+        Ok(page)
+    }
+}

@@ -1,0 +1,70 @@
+//! Proposes a client's write with its precondition, and unpacks the outcome.
+
+use weir_protocol::{
+    AppendError, Appended, CreateError, Created, DeleteError, Fault, Precondition, StreamName, Unmet, WriteError,
+    WriteResult, Written,
+};
+use weir_storage::{Op, Outcome, RulesVersion};
+
+use crate::router::{Router, mixed_up};
+
+/// This node knows the new cluster version, and the group's leader does not yet.
+const SWITCHING: Fault = Fault::Unavailable("the stream's group is switching to a new cluster version");
+
+impl Router {
+    /// Proposes `op` to the group of `name`. `unpack` selects the operation's kind of outcome.
+    pub(crate) async fn write<T, E: From<Fault>>(
+        &self,
+        name: &StreamName,
+        op: Op,
+        precondition: Precondition,
+        unpack: fn(Outcome) -> Result<T, E>,
+    ) -> WriteResult<T, E> {
+        let rules = RulesVersion::new(self.context().versions.running());
+        let op = if rules.is_ok_and(RulesVersion::has_preconditions) {
+            Op::If(precondition, Box::new(op))
+        } else {
+            precondition.require_none().map_err(WriteError::Unmet)?;
+            op
+        };
+        let group = self.group(name).map_err(E::from)?;
+        match group.propose(op).await.map_err(E::from)? {
+            Outcome::If(Ok(written)) => Ok(Written {
+                result: unpack(*written.result)?,
+                incarnation: written.incarnation,
+            }),
+            Outcome::If(Err(Unmet::Unsupported)) => Err(E::from(SWITCHING).into()),
+            Outcome::If(Err(unmet)) => Err(WriteError::Unmet(unmet)),
+            outcome => Ok(Written::unidentified(unpack(outcome)?)),
+        }
+    }
+}
+
+/// The error of a write without a precondition.
+pub(crate) fn unconditional<E: From<Fault>>(error: WriteError<E>) -> E {
+    match error {
+        WriteError::Failed(error) => error,
+        WriteError::Unmet(unmet) => mixed_up(&Outcome::If(Err(unmet))).into(),
+    }
+}
+
+pub(crate) fn created(outcome: Outcome) -> Result<Created, CreateError> {
+    match outcome {
+        Outcome::Create(result) => result,
+        other => Err(mixed_up(&other).into()),
+    }
+}
+
+pub(crate) fn appended(outcome: Outcome) -> Result<Appended, AppendError> {
+    match outcome {
+        Outcome::Append(result) => result,
+        other => Err(mixed_up(&other).into()),
+    }
+}
+
+pub(crate) fn deleted(outcome: Outcome) -> Result<(), DeleteError> {
+    match outcome {
+        Outcome::Delete(result) => result,
+        other => Err(mixed_up(&other).into()),
+    }
+}

@@ -1,0 +1,76 @@
+//! Conditional writes: `Stream-Incarnation` and `Stream-Expected-Offset`.
+
+use thiserror::Error;
+
+use crate::etag::Incarnation;
+use crate::offset::Offset;
+
+/// What must hold for a write to take effect. It is checked atomically with the write. The default always holds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Precondition {
+    /// The stream must be this incarnation. A create can then only confirm the existing stream.
+    pub incarnation: Option<Incarnation>,
+    /// The stream must end here. A producer's retry of a successful write is a duplicate regardless.
+    pub tail: Option<Offset>,
+}
+
+impl Precondition {
+    /// For implementations that cannot check preconditions: accepts only the one that always holds.
+    ///
+    /// # Errors
+    /// [`Unmet::Unsupported`] for any other.
+    pub fn require_none(self) -> Result<(), Unmet> {
+        if self == Self::default() {
+            Ok(())
+        } else {
+            Err(Unmet::Unsupported)
+        }
+    }
+}
+
+/// Why a precondition stopped a write. Nothing was changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub enum Unmet {
+    /// The name belongs to this other incarnation, or to none.
+    #[error("the stream is another incarnation")]
+    Incarnation(Option<Incarnation>),
+    /// The stream ends at this other offset.
+    #[error("the stream ends at {0}")]
+    Tail(Offset),
+    /// The implementation, or the cluster version in force, cannot check preconditions.
+    #[error("preconditions are not supported")]
+    Unsupported,
+}
+
+/// The result of a write, and the stream that it applied to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Written<T> {
+    /// The operation's result.
+    pub result: T,
+    /// `None` where preconditions are [unsupported](Unmet::Unsupported).
+    pub incarnation: Option<Incarnation>,
+}
+
+impl<T> Written<T> {
+    /// A result whose incarnation is unknown.
+    pub fn unidentified(result: T) -> Self {
+        Self {
+            result,
+            incarnation: None,
+        }
+    }
+}
+
+/// Why a conditional write failed.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum WriteError<E> {
+    /// The precondition does not hold.
+    #[error(transparent)]
+    Unmet(Unmet),
+    /// The operation's own error.
+    #[error(transparent)]
+    Failed(#[from] E),
+}
+
+/// What a conditional write returns.
+pub type WriteResult<T, E> = Result<Written<T>, WriteError<E>>;

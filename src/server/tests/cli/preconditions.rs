@@ -1,0 +1,205 @@
+//! `Stream-Incarnation` and `Stream-Expected-Offset`.
+
+use std::path::Path;
+use std::thread;
+
+use crate::http::header;
+use crate::support::{Server, eventually, get};
+
+const INCARNATION: &str = "stream-incarnation";
+const EXPECTED: &str = "stream-expected-offset";
+const NEXT: &str = "stream-next-offset";
+
+/// Method, query and body of every kind of request. The last one deletes the stream.
+const REQUESTS: [(&str, &str, &str); 12] = [
+    ("HEAD", "", ""),
+    ("HEAD", "?consistency=eventual", ""),
+    ("GET", "", ""),
+    ("GET", "?offset=-1&consistency=eventual", ""),
+    ("GET", "?offset=now", ""),
+    ("GET", "?offset=-1&live=long-poll", ""),
+    ("GET", "?offset=now&live=long-poll", ""),
+    ("GET", "?offset=-1&live=sse", ""),
+    ("GET", "?offset=now&live=sse", ""),
+    ("PUT", "", ""),
+    ("POST", "", "7"),
+    ("DELETE", "", ""),
+];
+
+fn serve(dir: &Path, args: &[&str]) -> Server {
+    let server = Server::serve(dir, &[&["--groups", "2", "--long-poll-timeout", "50ms"], args].concat());
+    eventually("the server is ready", || {
+        get(&server.admin, "/readyz").is_some_and(|(status, _)| status == 200)
+    });
+    server
+}
+
+fn incarnation(server: &Server, name: &str) -> String {
+    header(&server.send("HEAD", name, &[], ""), INCARNATION)
+}
+
+/// Every request with `stale` gets 412 and the current incarnation, and changes nothing.
+fn assert_refuses(server: &Server, name: &str, stale: &str) {
+    let (current, messages) = (incarnation(server, name), server.text(name));
+    let foreign_offsets = [
+        ("GET", "?offset=0000000000000000_0000000000000001", ""),
+        ("GET", "?offset=0000000000000000_0000000000009999&live=sse", ""),
+    ];
+    for (method, query, body) in REQUESTS.into_iter().chain(foreign_offsets) {
+        let response = server.send(method, &format!("{name}{query}"), &[(INCARNATION, stale)], body);
+        assert_eq!(response.status(), 412, "{method} {name}{query}");
+        assert_eq!(header(&response, INCARNATION), current);
+        assert_eq!(header(&response, "cache-control"), "no-store");
+    }
+    for (method, other) in [("POST", ("stream-closed", "true")), ("GET", ("if-none-match", "*"))] {
+        assert_eq!(
+            server.send(method, name, &[(INCARNATION, stale), other], "").status(),
+            412
+        );
+    }
+    assert_eq!(server.text(name), messages);
+}
+
+fn assert_accepts(server: &Server, name: &str, current: &str) {
+    for (method, query, body) in REQUESTS {
+        let response = server.send(method, &format!("{name}{query}"), &[(INCARNATION, current)], body);
+        assert!(response.status().is_success(), "{method} {query}: {response:?}");
+        assert_eq!(header(&response, INCARNATION), current, "{method} {query}");
+    }
+}
+
+#[test]
+fn a_recreated_stream_is_another_incarnation() {
+    let home = tempfile::tempdir().unwrap();
+    let server = serve(home.path(), &[]);
+    let old = header(&server.send("PUT", "a", &[], "10"), INCARNATION);
+    assert_accepts(&server, "a", &old);
+    for (method, body, status) in [
+        ("PUT", "1", 412),
+        ("POST", "1", 404),
+        ("DELETE", "", 404),
+        ("GET", "", 404),
+    ] {
+        assert_eq!(
+            server.send(method, "a", &[(INCARNATION, &old)], body).status(),
+            status,
+            "{method}"
+        );
+    }
+    server.send("PUT", "a", &[], "10");
+    assert_refuses(&server, "a", &old);
+    assert_refuses(&server, "a", "never issued");
+}
+
+#[test]
+fn a_restore_and_a_forced_new_cluster_change_every_incarnation_and_a_restart_does_not() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
+    let original = serve(dir("original").as_ref(), &[]);
+    original.send("PUT", "a", &[], "10");
+    // Enough forks that both groups have one.
+    let forks = ["f0", "f1", "f2", "f3", "f4", "f5"].map(|name| {
+        let source = ("stream-forked-from", "a");
+        let own = header(&original.send("PUT", name, &[source], ""), INCARNATION);
+        assert_eq!(
+            original.send("PUT", name, &[source, (INCARNATION, &own)], "").status(),
+            200
+        );
+        (name, own)
+    });
+    original.cluster(&["backup", &dir("backup")]).ok();
+    original.send("POST", "a", &[], "20");
+    let mut cached = vec![original.send("GET", "a?offset=-1", &[], "")];
+    let mut assert_new = |server: &Server| {
+        for old in &cached {
+            let revalidated = server.send("GET", "a?offset=-1", &[("if-none-match", &header(old, "etag"))], "");
+            assert_eq!(revalidated.status(), 200);
+            assert_refuses(server, "a", &header(old, INCARNATION));
+        }
+        for (name, old) in &forks {
+            assert_eq!(server.text(name), "[10]");
+            assert_eq!(server.send("GET", name, &[(INCARNATION, old)], "").status(), 412);
+        }
+        cached.push(server.send("GET", "a?offset=-1", &[], ""));
+    };
+    for name in ["first", "second"] {
+        original
+            .cluster(&["restore", &dir("backup"), "--data-dir", &dir(name)])
+            .ok();
+        let mut restored = serve(dir(name).as_ref(), &[]);
+        assert_eq!(restored.send("POST", "a", &[], "99").status(), 204);
+        assert_new(&restored);
+        restored.kill();
+    }
+    let force = ["--force-new-cluster", "yes"];
+    let mut forced = serve(dir("second").as_ref(), &force);
+    let current = incarnation(&forced, "a");
+    forced.kill();
+    let restarted = serve(dir("second").as_ref(), &force);
+    assert_new(&restarted);
+    assert_accepts(&restarted, "a", &current);
+}
+
+#[test]
+fn one_of_the_writers_that_expect_the_same_offset_wins() {
+    let server = Server::start();
+    server.send("PUT", "a", &[], "");
+    let responses = thread::scope(|scope| {
+        let writers = [(); 8].map(|()| scope.spawn(|| server.send("POST", "a", &[(EXPECTED, "-1")], "1")));
+        writers.map(|writer| writer.join().unwrap())
+    });
+    let count = |status| {
+        responses
+            .iter()
+            .filter(|response| response.status().as_u16() == status)
+            .count()
+    };
+    assert_eq!((count(204), count(409), server.text("a").as_str()), (1, 7, "[1]"));
+    let tail = header(&server.send("HEAD", "a", &[], ""), NEXT);
+    assert!(responses.iter().all(|response| header(response, NEXT) == tail));
+
+    for (method, expected, status) in [
+        ("POST", "now", 400),
+        ("POST", "2", 400),
+        ("PUT", &tail, 400),
+        ("DELETE", "-1", 409),
+    ] {
+        assert_eq!(
+            server.send(method, "a", &[(EXPECTED, expected)], "2").status(),
+            status,
+            "{method} {expected}"
+        );
+    }
+    let close = |expected| {
+        server
+            .send("POST", "a", &[(EXPECTED, expected), ("stream-closed", "true")], "")
+            .status()
+    };
+    assert_eq!(["-1", &tail, &tail, "-1"].map(close), [409, 204, 204, 409]);
+    let late = server.send("POST", "a", &[(EXPECTED, "-1")], "2");
+    assert_eq!(header(&late, "stream-closed"), "true");
+}
+
+#[test]
+fn a_producers_retry_is_a_duplicate_and_a_mismatch_uses_no_sequence_number() {
+    let server = Server::start();
+    server.send("PUT", "a", &[], "");
+    let produce = |seq: &str, expected: &str, closes: &str| {
+        let headers = [
+            ("producer-id", "p"),
+            ("producer-epoch", "0"),
+            ("producer-seq", seq),
+            (EXPECTED, expected),
+            ("stream-closed", closes),
+        ];
+        server.send("POST", "a", &headers, seq)
+    };
+    assert_eq!(produce("0", "-1", "").status(), 200);
+    assert_eq!(produce("0", "-1", "").status(), 204);
+    assert_eq!(header(&produce("2", "-1", ""), "producer-expected-seq"), "1");
+    let lost = produce("1", "-1", "true");
+    assert_eq!(lost.status(), 409);
+    assert_eq!(produce("1", &header(&lost, NEXT), "true").status(), 200);
+    assert_eq!(produce("1", &header(&lost, NEXT), "true").status(), 204);
+    assert_eq!(server.text("a"), "[0,1]");
+}

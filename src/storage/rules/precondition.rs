@@ -1,0 +1,75 @@
+//! Checks a write's precondition, in the same command as the write.
+
+use weir_protocol::{Precondition, StreamName, Unmet, Written};
+
+use crate::command::{Command, Op, Outcome};
+use crate::error::StorageError;
+use crate::moment::Moment;
+use crate::overlay::Overlay;
+use crate::record::{State, StreamRecord};
+use crate::rows::Rows;
+use crate::rules::{Stop, append, step};
+
+pub(crate) fn apply_if<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    precondition: Precondition,
+    op: Op,
+    at: Moment,
+) -> Result<Written<Box<Outcome>>, Stop<Unmet>> {
+    let Some(name) = target(&op).filter(|_| overlay.rules().has_preconditions()).cloned() else {
+        precondition.require_none().map_err(Stop::Refused)?;
+        return Ok(Written::unidentified(Box::new(step(overlay, Command { at, op })?)));
+    };
+    let mut record = visible(overlay, &name, at)?;
+    match &record {
+        Some(record) => check(overlay, precondition, record, &op)?,
+        None if matches!(op, Op::Create(..) | Op::Fork(..)) && precondition != Precondition::default() => {
+            return Err(Stop::Refused(Unmet::Incarnation(None)));
+        }
+        // An append or delete reports the missing stream itself (RFC 9110 section 13.2.1).
+        None => {}
+    }
+    let outcome = step(overlay, Command { at, op })?;
+    if matches!(outcome, Outcome::Create(Ok(_))) {
+        record = overlay.load(&name)?;
+    }
+    Ok(Written {
+        result: Box::new(outcome),
+        incarnation: record.map(|record| record.incarnation()),
+    })
+}
+
+fn target(op: &Op) -> Option<&StreamName> {
+    match op {
+        Op::Create(name, _) | Op::Fork(name, ..) | Op::Append(name, _) | Op::Delete(name) => Some(name),
+        _ => None,
+    }
+}
+
+fn visible<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    name: &StreamName,
+    at: Moment,
+) -> Result<Option<StreamRecord>, StorageError> {
+    let record = overlay.load(name)?;
+    Ok(record.filter(|record| record.state == State::Live && !record.is_expired(at)))
+}
+
+fn check<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    precondition: Precondition,
+    record: &StreamRecord,
+    op: &Op,
+) -> Result<(), Stop<Unmet>> {
+    let incarnation = record.incarnation();
+    if precondition.incarnation.is_some_and(|expected| expected != incarnation) {
+        return Err(Stop::Refused(Unmet::Incarnation(Some(incarnation))));
+    }
+    if precondition.tail.is_none_or(|expected| expected == record.tail) {
+        return Ok(());
+    }
+    match op {
+        Op::Append(_, append) if append::is_duplicate_or_refused(overlay, record, append)? => Ok(()),
+        _ => Err(Stop::Refused(Unmet::Tail(record.tail))),
+    }
+}
