@@ -120,8 +120,14 @@ pub struct Read {
     pub max_bytes: u64,
     /// The read's consistency.
     pub consistency: Consistency,
-    /// Whether this read renews the stream's TTL. Only the first read of a request does.
+    /// Whether this read renews the stream's TTL.
     pub renews: bool,
+}
+
+impl Read {
+    /// As `max_bytes`, makes a read find a message boundary: it may start inside a message of any content type, JSON
+    /// included, and returns the rest of that message.
+    pub const TO_BOUNDARY: u64 = 0;
 }
 
 /// Consecutive whole messages in their stored form. If a read of a byte stream starts inside a message, the first one

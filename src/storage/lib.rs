@@ -19,6 +19,7 @@
 //! | `memory` | backend: maps in memory |
 //! | `file/` | backend: an append log per stream |
 //! | `redb/` | backend: a copy-on-write B-tree, with a memtable |
+//! | `read_buffers` | reuses the buffers of large reads |
 //! | `limits` | sizes that are not configurable |
 //! | `tests/` | behaviour of all backends, a comparison with a model, damaged files, crashes |
 //!
@@ -43,6 +44,7 @@ mod memory;
 mod meta;
 mod moment;
 mod overlay;
+mod read_buffers;
 mod record;
 mod redb;
 mod reference;

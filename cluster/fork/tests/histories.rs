@@ -105,7 +105,7 @@ async fn run(seed: u64) {
                     1 => ReadFrom::Now,
                     _ => ReadFrom::At(Offset::new(random_offset(&mut random, &one, name, now)).unwrap()),
                 };
-                let max_bytes = random.u64(1..60);
+                let max_bytes = random.u64(0..60);
                 let expected = one.read(name, from, max_bytes, now).map(response);
                 let read = world.read(name, from, max_bytes).await.map(response);
                 assert_eq!(read, expected, "{context}: {from:?}, {max_bytes}");

@@ -3,11 +3,12 @@
 use std::ops::ControlFlow;
 
 use bytes::BytesMut;
-use weir_protocol::{Fault, Lifetime, Offset, ReadError, ReadFrom, ReadResult, Run, StreamName, Timestamp};
+use weir_protocol::{Fault, Lifetime, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName, Timestamp};
 
 use crate::contract::Inherited;
 use crate::error::StorageError;
 use crate::moment::Moment;
+use crate::read_buffers;
 use crate::record::{State, StreamRecord};
 use crate::reference::{Fetched, RemoteRange};
 use crate::row::PayloadRef;
@@ -123,9 +124,10 @@ fn collect<L: Lookup>(
 ) -> Result<Collected, ReadError> {
     let left = record.tail.position() - start.position();
     let mut gatherer = Gatherer::new(max_bytes, left);
+    let needs_boundary = record.content_type.is_json() && max_bytes != Read::TO_BOUNDARY;
     let mut misplaced = false;
     let result = chain::visit(lookup, record, start.position(), &mut |piece| {
-        misplaced = gatherer.is_new() && piece.continues && record.content_type.is_json();
+        misplaced = gatherer.is_new() && piece.continues && needs_boundary;
         if misplaced {
             return ControlFlow::Break(());
         }
@@ -146,6 +148,8 @@ struct Gatherer {
     runs: Vec<Run>,
     /// The current run, and possibly the beginning of a message that continues in the next piece.
     buffer: BytesMut,
+    /// The size for which the buffer was taken.
+    capacity: usize,
     lengths: Vec<u32>,
     /// How much of the buffer is whole messages.
     whole: usize,
@@ -158,7 +162,8 @@ impl Gatherer {
             max_bytes,
             taken: 0,
             runs: Vec::new(),
-            buffer: BytesMut::with_capacity(if capacity < SHARED_FROM_BYTES { capacity } else { 0 }),
+            buffer: read_buffers::take(capacity),
+            capacity,
             lengths: Vec::new(),
             whole: 0,
         }
@@ -204,15 +209,13 @@ impl Gatherer {
         if is_last {
             return ControlFlow::Break(());
         }
-        if rest > 0 {
-            piece.row.payload.put(end..piece.range.end, &mut self.buffer);
-        }
-        let begun = (self.buffer.len() - self.whole) as u64;
+        let begun = (self.buffer.len() - self.whole + rest) as u64;
         // The next message to end has more than `begun` bytes. The first message is taken whatever its length.
         let is_full = self.taken > 0 && self.taken + begun >= self.max_bytes;
         if is_full {
             ControlFlow::Break(())
         } else {
+            piece.row.payload.put(end..piece.range.end, &mut self.buffer);
             ControlFlow::Continue(())
         }
     }
@@ -229,6 +232,10 @@ impl Gatherer {
 
     fn finish(mut self) -> Collected {
         self.flush();
+        // A larger message has made the buffer grow beyond its size class.
+        if self.taken <= self.capacity as u64 {
+            read_buffers::recycle(self.buffer, self.capacity);
+        }
         Collected {
             runs: self.runs,
             taken: self.taken,

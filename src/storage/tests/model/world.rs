@@ -481,7 +481,7 @@ impl World {
             return Err(ReadError::OffsetBeyondTail);
         }
         let (rest, is_cut) = stream.from(start);
-        if is_cut && stream.content_type.is_json() {
+        if is_cut && stream.content_type.is_json() && max_bytes != weir_protocol::Read::TO_BOUNDARY {
             return Err(ReadError::OffsetInvalid);
         }
         let mut messages: Vec<Vec<u8>> = Vec::new();
