@@ -80,7 +80,10 @@ fn ends_whole(
 /// Checks the tails that HEAD responses and acknowledgements give.
 fn tails(view: &View<'_>, stream: &Stream<'_>, order: &Order, findings: &mut Findings) {
     for operation in &stream.operations {
-        let is_tail = matches!(operation.op, Op::Head { .. } | Op::Append { .. } | Op::Close { .. });
+        let is_tail = matches!(
+            operation.op,
+            Op::Head { .. } | Op::Append { .. } | Op::AppendAt { .. } | Op::Close { .. }
+        );
         let (true, Outcome::Ok(answer)) = (is_tail, &operation.outcome) else {
             continue;
         };

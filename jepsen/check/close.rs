@@ -65,7 +65,7 @@ fn unasked(stream: &Stream<'_>, closed: &[&Observation], closers: &[&Operation],
 /// An acknowledged close must report the stream as closed.
 fn unanswered(stream: &Stream<'_>, closers: &[&Operation], findings: &mut Findings) {
     let producer = |operation: &Operation| match &operation.op {
-        Op::Append { producer, .. } | Op::Close { producer, .. } => producer.clone(),
+        Op::Append { producer, .. } | Op::AppendAt { producer, .. } | Op::Close { producer, .. } => producer.clone(),
         _ => None,
     };
     // If another write used the same producer tuple before, this one is a duplicate of it.

@@ -140,6 +140,10 @@ fn producing<'s, 'h>(stream: &'s Stream<'h>) -> impl Iterator<Item = (&'h Operat
             producer: Some(producer),
             ..
         }
+        | Op::AppendAt {
+            producer: Some(producer),
+            ..
+        }
         | Op::Close {
             producer: Some(producer),
             ..

@@ -67,8 +67,12 @@ pub(crate) fn check(view: &View<'_>) -> Check {
 
 /// At least one write gets a response after healing. A refusal counts.
 fn written(view: &View<'_>, after: &[&Operation], healed_ns: u64, findings: &mut Findings) {
-    let is_write =
-        |operation: &Operation| matches!(operation.op, Op::Append { .. } | Op::Create { .. } | Op::Fork { .. });
+    let is_write = |operation: &Operation| {
+        matches!(
+            operation.op,
+            Op::Append { .. } | Op::AppendAt { .. } | Op::Create { .. } | Op::Fork { .. }
+        )
+    };
     let writes: Vec<&&Operation> = after.iter().filter(|operation| is_write(operation)).collect();
     let answers = writes.iter().filter(|write| match &write.outcome {
         Outcome::Ok(_) => true,

@@ -70,8 +70,8 @@ fn observe(operation: &Operation) -> Option<Observation> {
 
 fn claim(operation: &Operation, answer: &Answer) -> Option<Claim> {
     Some(match &operation.op {
-        Op::Append { .. } if stored(operation, answer) => Claim::After,
-        Op::Append { .. } | Op::Close { .. } | Op::Create { .. } | Op::Head { .. } => Claim::Tail,
+        Op::Append { .. } | Op::AppendAt { .. } if stored(operation, answer) => Claim::After,
+        Op::Append { .. } | Op::Close { .. } | Op::AppendAt { .. } | Op::Create { .. } | Op::Head { .. } => Claim::Tail,
         Op::Read {
             consistency: Consistency::Strong,
             from,

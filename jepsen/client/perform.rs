@@ -43,6 +43,17 @@ pub(crate) async fn perform(http: &mut Http, op: &Op) -> Result<Answer, Failure>
             request = produced_by(closing(request, *close), producer.as_ref());
             write(http, request, format, messages).await
         }
+        Op::AppendAt {
+            messages,
+            producer,
+            expected,
+            ..
+        } => {
+            let request = post(op.stream())
+                .header("content-type", format.content_type())
+                .header(headers::STREAM_EXPECTED_OFFSET, offset(*expected));
+            write(http, produced_by(request, producer.as_ref()), format, messages).await
+        }
         Op::Close { producer, .. } => {
             let request = produced_by(closing(post(op.stream()), true), producer.as_ref());
             write(http, request, format, &[]).await

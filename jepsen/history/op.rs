@@ -100,6 +100,18 @@ pub enum Op {
         #[serde(default, skip_serializing_if = "is_false")]
         close: bool,
     },
+    /// POST with a body and `Stream-Expected-Offset`.
+    AppendAt {
+        /// The stream.
+        stream: String,
+        /// The batch, in order.
+        messages: Vec<MessageId>,
+        /// The producer headers, if sent.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        producer: Option<Producer>,
+        /// The position at which the stream must end.
+        expected: u64,
+    },
     /// POST without a body, with `Stream-Closed: true`.
     Close {
         /// The stream.
@@ -268,6 +280,7 @@ impl Op {
         match self {
             Self::Create { stream, .. }
             | Self::Append { stream, .. }
+            | Self::AppendAt { stream, .. }
             | Self::Close { stream, .. }
             | Self::Delete { stream }
             | Self::Head { stream }
@@ -303,6 +316,7 @@ impl Op {
         match self {
             Self::Create { .. } => "create",
             Self::Append { .. } => "append",
+            Self::AppendAt { .. } => "append-at",
             Self::Close { .. } => "close",
             Self::Delete { .. } => "delete",
             Self::Head { .. } => "head",

@@ -156,7 +156,7 @@ fn bar(canvas: &mut Canvas, operation: &Operation, row: usize, count: usize, is_
 /// Describes an operation in one line: `append q0 3-7 -> 200, next 120 (n2, process 3, event 17)`.
 pub(super) fn describe(operation: &Operation) -> String {
     let mut text = format!("{} {}", operation.op.f(), short(operation.op.stream(), 24));
-    if let Op::Append { messages, .. } = &operation.op
+    if let Op::Append { messages, .. } | Op::AppendAt { messages, .. } = &operation.op
         && let Some(first) = messages.first()
     {
         text.push_str(&format!(" {first}"));

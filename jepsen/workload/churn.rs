@@ -25,7 +25,11 @@ pub(super) async fn work(mut worker: Worker) {
                 close: false,
             },
             6..9 => Op::Delete { stream },
-            9..14 => {
+            12..14 => {
+                append_at_tail(&mut worker, stream).await;
+                continue;
+            }
+            9..12 => {
                 append(&mut worker, &stream).await;
                 continue;
             }
@@ -40,5 +44,24 @@ pub(super) async fn work(mut worker: Worker) {
         };
         // The recorder has the outcome.
         let _ = worker.perform(op).await;
+    }
+}
+
+/// Appends twice at the tail that a HEAD returned. The second append must fail, unless the stream was recreated.
+async fn append_at_tail(worker: &mut Worker, stream: String) {
+    let head = worker.perform(Op::Head { stream: stream.clone() }).await;
+    let Some(expected) = head.ok().and_then(|answer| answer.next) else {
+        return;
+    };
+    for _ in 0..2 {
+        let op = Op::AppendAt {
+            stream: stream.clone(),
+            messages: worker.messages(1),
+            producer: None,
+            expected,
+        };
+        // The recorder has the outcome.
+        let _ = worker.perform(op).await;
+        worker.turn_somewhere();
     }
 }

@@ -92,6 +92,9 @@ impl<'h> Call<'h> {
                 close,
                 ..
             } => self.append(state.as_deref()?, messages, producer.as_ref(), *close),
+            Op::AppendAt { messages, producer, .. } => {
+                self.append(state.as_deref()?, messages, producer.as_ref(), false)
+            }
             Op::Close { producer, .. } => self.append(state.as_deref()?, &[], producer.as_ref(), true),
             Op::Head { .. } => {
                 let answer = self.answer?;
@@ -151,6 +154,9 @@ impl<'h> Call<'h> {
             }
             Some((_, Taken::Fenced | Taken::Gap(_) | Taken::NotFromZero)) => return None,
         }
+        if let Op::AppendAt { expected, .. } = self.op {
+            life = life.at(Some(*expected))?;
+        }
         if !messages.is_empty() {
             life.messages.extend_from_slice(messages);
             life.floor = life.tail.take().unwrap_or(life.floor) + 1;
@@ -164,7 +170,9 @@ impl<'h> Call<'h> {
     /// Whether the refusal is correct in this state.
     fn refused(&self, state: &State, refusal: &Failure) -> bool {
         let producer = match self.op {
-            Op::Append { producer, .. } | Op::Close { producer, .. } => producer.as_ref(),
+            Op::Append { producer, .. } | Op::AppendAt { producer, .. } | Op::Close { producer, .. } => {
+                producer.as_ref()
+            }
             _ => None,
         };
         let taken = |life: &Life| producer.map(|producer| life.takes(producer));
@@ -180,6 +188,12 @@ impl<'h> Call<'h> {
                     && refusal
                         .next
                         .is_none_or(|next| life.tail.is_none_or(|tail| tail == next))
+            }
+            ("offset-mismatch", Some(life)) => {
+                let differs =
+                    matches!((self.op, refusal.next), (Op::AppendAt { expected, .. }, Some(tail)) if *expected != tail);
+                let is_new = taken(life).is_none_or(|taken| taken == Taken::New);
+                differs && is_new && !life.closed && Life::clone(life).at(refusal.next).is_some()
             }
             ("producer-fenced", Some(life)) => taken(life) == Some(Taken::Fenced),
             ("producer-gap", Some(life)) => match taken(life) {
@@ -201,7 +215,12 @@ const fn is_not_found(failure: &Failure) -> bool {
 fn is_telling(failure: &Failure) -> bool {
     let telling = matches!(
         failure.code.as_str(),
-        "stream-exists" | "stream-closed" | "producer-fenced" | "producer-gap" | "producer-epoch-start"
+        "stream-exists"
+            | "stream-closed"
+            | "offset-mismatch"
+            | "producer-fenced"
+            | "producer-gap"
+            | "producer-epoch-start"
     );
     telling || is_not_found(failure)
 }

@@ -348,6 +348,36 @@ pub(super) const PLANTED: &[Planted] = &[
         },
     ),
     (
+        "two appends at one expected offset succeed",
+        "linearizable",
+        "not-linearizable",
+        |b| {
+            b.create("s", 1..2);
+            b.op(10..20, 1, append_at(0, &[1], producer("p", 0, 0)), produced_ok(200, 10));
+            b.op(12..22, 2, append_at(0, &[2], None), ok(204, 20));
+        },
+    ),
+    (
+        "an append at the tail is refused by a stale state",
+        "linearizable",
+        "not-linearizable",
+        |b| {
+            b.create("s", 1..2);
+            b.op(10..20, 1, append_at(0, &[1], producer("p", 0, 0)), produced_ok(200, 10));
+            b.op(30..40, 2, append_at(10, &[2], None), refused_offset(0));
+        },
+    ),
+    (
+        "a producer's retry is refused for its expected offset",
+        "linearizable",
+        "not-linearizable",
+        |b| {
+            b.create("s", 1..2);
+            b.op(10..20, 1, append_at(0, &[1], producer("p", 0, 0)), produced_ok(200, 10));
+            b.op(30..40, 2, append_at(0, &[1], producer("p", 0, 0)), refused_offset(10));
+        },
+    ),
+    (
         "a stream that is there is not found",
         "linearizable",
         "not-linearizable",

@@ -413,3 +413,19 @@ pub(super) fn refused_fenced(epoch: u64) -> Body {
         ..Failure::refusal(403, "producer-fenced")
     })
 }
+
+pub(super) fn append_at(expected: u64, messages: &[u64], producer: Option<Producer>) -> Op {
+    Op::AppendAt {
+        stream: "s".to_owned(),
+        messages: ms(messages),
+        producer,
+        expected,
+    }
+}
+
+pub(super) fn refused_offset(tail: u64) -> Body {
+    Body::Fail(Failure {
+        next: Some(tail),
+        ..Failure::refusal(409, "offset-mismatch")
+    })
+}

@@ -17,6 +17,17 @@ fn tag(life: u64) -> fn(&mut crate::history::Answer) {
 
 const GOOD: &[Good] = &[
     (
+        "one append at an expected offset wins, and its retry is a duplicate",
+        &["linearizable"],
+        |b| {
+            b.create("s", 1..2);
+            b.op(10..20, 1, append_at(0, &[1], producer("p", 0, 0)), produced_ok(200, 10));
+            b.op(12..22, 2, append_at(0, &[2], None), refused_offset(10));
+            b.op(30..40, 2, append_at(0, &[1], producer("p", 0, 0)), produced_ok(204, 10));
+            b.finals("s", &[1], 10);
+        },
+    ),
+    (
         "appends, reads, HEADs one after the other",
         &["order", "lost", "tail", "append-order", "offsets"],
         |b| {

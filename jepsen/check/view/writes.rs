@@ -89,6 +89,11 @@ fn reused(history: &History) -> HashSet<(&str, &Producer)> {
                 producer: Some(producer),
                 messages,
                 ..
+            }
+            | Op::AppendAt {
+                producer: Some(producer),
+                messages,
+                ..
             } => (producer, messages.as_slice()),
             Op::Close {
                 producer: Some(producer),
@@ -108,7 +113,9 @@ fn reused(history: &History) -> HashSet<(&str, &Producer)> {
 fn payload(op: &Op) -> Option<(&[MessageId], Option<&Producer>)> {
     let (messages, producer) = match op {
         Op::Create { messages, .. } => (messages, None),
-        Op::Append { messages, producer, .. } => (messages, producer.as_ref()),
+        Op::Append { messages, producer, .. } | Op::AppendAt { messages, producer, .. } => {
+            (messages, producer.as_ref())
+        }
         _ => return None,
     };
     (!messages.is_empty()).then_some((messages, producer))
