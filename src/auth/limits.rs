@@ -57,6 +57,8 @@ pub struct Limiter {
     creates: Option<Rate>,
     most_live_reads: u32,
     live_reads: Mutex<HashMap<String, u32>>,
+    /// When each waiting request of a client may proceed.
+    queues: Mutex<HashMap<String, Vec<Instant>>>,
 }
 
 /// How much each client may use per period. Who was idle may use all of it at once.
@@ -72,6 +74,10 @@ const LIVE_RETRY_SECONDS: u32 = 5;
 
 /// The longest that one use keeps a client from the next one.
 const LONGEST_WAIT: Duration = Duration::from_secs(600);
+
+/// How many requests of one client may wait for their turn, and for how long. Proxies commonly give up after 60 s.
+const MAX_QUEUED: usize = 256;
+const MAX_QUEUE_WAIT: Duration = Duration::from_secs(30);
 
 /// Beyond a power of two of at least so many clients, those that were idle are forgotten.
 const CLIENTS_BEFORE_CLEANING: usize = 1024;
@@ -125,6 +131,7 @@ impl Limiter {
                 creates: Rate::new(limits.creates.into(), minute),
                 most_live_reads: limits.live_reads,
                 live_reads: Mutex::default(),
+                queues: Mutex::default(),
             })
         })
     }
@@ -143,6 +150,35 @@ impl Limiter {
             Some(rate) if amount > 0 => rate.spend(client, amount, Instant::now()),
             _ => Ok(()),
         }
+    }
+
+    /// Counts a request that is delayed instead of refused. Returns how long it must wait until the limits on requests and
+    /// bytes allow it.
+    ///
+    /// # Errors
+    /// When too many of the client's requests wait, or this one would wait too long. Then it does not count.
+    pub fn enqueue(&self, client: &str) -> Result<Duration, LimitReached> {
+        let (now, pause) = (Instant::now(), self.pause(client));
+        let mut requests = self.requests.as_ref().map(|rate| (rate, rate.covered.lock()));
+        let wait = requests
+            .as_ref()
+            .map_or(pause, |(rate, clients)| pause.max(rate.wait(clients, client, now)));
+        if !wait.is_zero() {
+            let mut queues = self.queues.lock();
+            if !queues.contains_key(client) {
+                queues.retain(|_, queue| queue.last().is_some_and(|turn| *turn > now));
+            }
+            let queue = queues.entry(client.to_owned()).or_default();
+            queue.retain(|turn| *turn > now);
+            if wait > MAX_QUEUE_WAIT || queue.len() >= MAX_QUEUED {
+                return Err(LimitReached::lasting(wait));
+            }
+            queue.push(now + wait);
+        }
+        if let Some((rate, clients)) = &mut requests {
+            rate.charge(clients, client, 1, now);
+        }
+        Ok(wait)
     }
 
     /// Counts bytes that the client gets in any case, also beyond the limit.
@@ -202,6 +238,23 @@ impl Drop for LiveRead {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_clients_queue_is_bounded_in_length_and_time() {
+        let limiter = Limiter::new(Limits {
+            bytes: 1,
+            ..Limits::default()
+        })
+        .unwrap();
+        limiter.charge("busy", 30);
+        for _ in 0..MAX_QUEUED {
+            assert!(!limiter.enqueue("busy").unwrap().is_zero());
+        }
+        assert!(limiter.enqueue("busy").is_err());
+        assert_eq!(limiter.enqueue("other"), Ok(Duration::ZERO));
+        limiter.charge("other", 300);
+        assert!(limiter.enqueue("other").is_err());
+    }
 
     #[test]
     fn a_rate_is_used_up_and_comes_back() {

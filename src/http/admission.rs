@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::request::Parts;
 
 use crate::app::App;
-use crate::backlog::{ResponsePermit, ResponseQuota};
+use crate::backlog::ResponsePermit;
 use crate::body::Incoming;
 use crate::budget::Reservation;
 use crate::limits::OFFLOAD_JSON_BYTES;
@@ -50,7 +50,9 @@ pub(crate) async fn respond(app: &App, request: &Parts, response: Response) -> R
     let mut body = body.map_err(|error| Problem::of(Code::Internal, &error))?;
     let bytes = body.len() as u64;
     let permit = if request.method.is_safe() {
-        ResponseQuota::new(&app.response_budget, &request.extensions, bytes).into_permit(bytes)?
+        let mut permit = ResponsePermit::for_read(&app.response_budget, &request.extensions, bytes);
+        permit.resize(bytes)?;
+        permit
     } else {
         ResponsePermit::forced(&app.response_budget, &request.extensions, bytes)
     };

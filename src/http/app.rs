@@ -16,6 +16,8 @@ use weir_subscription::Subscriptions;
 
 use crate::body::Allowance;
 use crate::budget::Budget;
+use crate::catch_up::{DamagedStreams, ResponseLimit};
+use crate::compat::Compat;
 use crate::cors::Cors;
 use crate::guard::{self, Guard};
 use crate::limits::JSON_SPLITS;
@@ -45,9 +47,11 @@ pub(crate) struct Common {
     all_subscriptions: OnceLock<Arc<dyn Subscriptions>>,
     /// Unset if simple tokens may be stale for any time.
     pub(crate) token_lease: OnceLock<TokenLease>,
+    reads: OnceLock<(ResponseLimit, Compat)>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) settings: Settings,
     pub(crate) shutdown: ShutdownSignal,
+    pub(crate) damaged_streams: DamagedStreams,
     pub(crate) read_cache: ReadCache,
     pub(crate) subscriber_groups: SubscriberGroups,
     pub(crate) meters: RequestMetrics,
@@ -96,6 +100,8 @@ impl App {
             subscriber_groups: SubscriberGroups::new(),
             all_streams: Arc::clone(&streams),
             all_subscriptions: OnceLock::new(),
+            damaged_streams: DamagedStreams::new(),
+            reads: OnceLock::new(),
             token_lease: OnceLock::new(),
             clock,
             shutdown,
@@ -138,6 +144,23 @@ impl App {
             session: None,
             common: Arc::clone(&self.common),
         })
+    }
+
+    /// The state for the rest of a response whose extent the guard has admitted. It may outlast the login's expiry, or a slow
+    /// client with short-lived logins could never finish. A revocation ends it. The token lease is not needed here:
+    /// all of the data was stored before [`App::confirm_login`] let the headers pass.
+    pub(crate) fn for_admitted_read(&self) -> Result<Shared, Fault> {
+        if self.session.as_ref().is_some_and(|session| session.is_revoked()) {
+            return Err(Fault::LoginNeeded);
+        }
+        Ok(self.for_many())
+    }
+
+    /// Whether the login has ended only because its time is over.
+    pub(crate) fn login_has_expired(&self) -> bool {
+        self.session
+            .as_ref()
+            .is_some_and(|session| session.has_ended() && !session.is_revoked())
     }
 
     /// The subscriptions as far as the request's login allows. `None` where they are not served.
@@ -236,6 +259,19 @@ impl App {
 }
 
 impl Common {
+    /// Sets how reads are served. The first call counts.
+    pub(crate) fn serve_reads(&self, limit: ResponseLimit, compat: Compat) {
+        let _ = self.reads.set((limit, compat));
+    }
+
+    pub(crate) fn response_limit(&self) -> ResponseLimit {
+        self.reads.get().copied().unwrap_or_default().0
+    }
+
+    pub(crate) fn compat(&self) -> Compat {
+        self.reads.get().copied().unwrap_or_default().1
+    }
+
     /// Serves these subscriptions. The first ones stay.
     pub(crate) fn serve_subscriptions(&self, subscriptions: Arc<dyn Subscriptions>) {
         let _ = self.all_subscriptions.set(subscriptions);

@@ -1,7 +1,7 @@
 //! Unsent responses: how much memory they take, and whether their clients read them.
 //!
-//! A response is as large as the free memory allows. What a read leaves out, the client's next read returns. So with
-//! many slow clients responses shrink, and none is refused, except for a single large message, which cannot shrink.
+//! Responses are read chunk by chunk. With many slow clients the chunks shrink, and the responses keep their length. Only
+//! a single large message, which cannot shrink, may find no room.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,15 +11,17 @@ use bytes::Bytes;
 use http::Extensions;
 use tokio::time::sleep;
 
-use crate::budget::{Budget, OverBudget, Quota, Reservation, hold};
-use crate::limits::{CONNECTION_SHARES, LEAST_TAKEN_BYTES, RESPONSE_SHARES, SMALL_RESPONSE_BYTES};
+use crate::budget::{Budget, OverBudget, Reservation, hold};
+use crate::limits::{
+    CHUNK_SHARES, CONNECTION_SHARES, LEAST_TAKEN_BYTES, MAX_CHUNK_BYTES, MIN_CHUNK_BYTES, SCARCE_CHUNK_SHARES,
+};
 
 /// Unsent responses of one connection. It is an extension of the requests that read.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     /// Number of unsent responses.
     held: AtomicU64,
-    /// Their bytes, without those shared with other connections, plus the quotas of reads in progress.
+    /// Their bytes, without those shared with other connections, including reads in progress.
     bytes: AtomicU64,
     /// How often `held` fell to 0.
     emptied: AtomicU64,
@@ -50,147 +52,104 @@ impl Backlog {
     }
 }
 
-/// A share of one connection's bytes.
-struct ConnectionBytes {
-    backlog: Option<Arc<Backlog>>,
-    bytes: u64,
-}
-
-impl ConnectionBytes {
-    fn new(backlog: Option<Arc<Backlog>>, bytes: u64) -> Self {
-        if let Some(backlog) = &backlog {
-            backlog.bytes.fetch_add(bytes, Ordering::Relaxed);
-        }
-        Self { backlog, bytes }
-    }
-
-    /// The connection's bytes without this share.
-    fn others(&self) -> u64 {
-        let all = self
-            .backlog
-            .as_ref()
-            .map(|backlog| backlog.bytes.load(Ordering::Relaxed));
-        all.map_or(0, |all| all.saturating_sub(self.bytes))
-    }
-}
-
-impl Drop for ConnectionBytes {
-    fn drop(&mut self) {
-        if let Some(backlog) = &self.backlog {
-            backlog.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-        }
-    }
-}
-
-/// A memory quota for a response that is being read.
-pub(crate) struct ResponseQuota {
-    quota: Quota,
-    part: ConnectionBytes,
-    most_on_connection: u64,
-}
-
-impl ResponseQuota {
-    /// A quota for a response of at most `most` bytes. It is a fraction of the free memory, but never less than
-    /// [`SMALL_RESPONSE_BYTES`] unless `most` is.
-    pub(crate) fn new(budget: &Arc<Budget>, extensions: &Extensions, most: u64) -> Self {
-        let nothing = ConnectionBytes::new(extensions.get::<Arc<Backlog>>().cloned(), 0);
-        let most_on_connection = budget.limit() / CONNECTION_SHARES;
-        let left = most_on_connection.saturating_sub(nothing.others());
-        let bytes = (budget.free() / RESPONSE_SHARES).min(left / (RESPONSE_SHARES / CONNECTION_SHARES));
-        let bytes = bytes.max(SMALL_RESPONSE_BYTES).min(most);
-        Self {
-            quota: Quota::new(budget, bytes),
-            part: ConnectionBytes::new(nothing.backlog.clone(), bytes),
-            most_on_connection,
-        }
-    }
-
-    /// The largest response that fits, in bytes.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.quota.bytes()
-    }
-
-    /// Reserves memory for what was read. A single message may exceed the quota.
-    pub(crate) fn keep(self, bytes: u64) -> Result<Reservation, OverBudget> {
-        let others = self.part.others();
-        if bytes > self.bytes() && others > 0 && others.saturating_add(bytes) > self.most_on_connection {
-            return Err(OverBudget);
-        }
-        self.quota.keep(bytes)
-    }
-
-    /// As [`ResponseQuota::keep`], for a response that no other connection shares.
-    pub(crate) fn into_permit(self, bytes: u64) -> Result<ResponsePermit, OverBudget> {
-        let backlog = self.part.backlog.clone();
-        Ok(ResponsePermit {
-            _room: PermitSource::Own(self.keep(bytes)?),
-            part: ConnectionBytes::new(backlog, bytes),
-        })
-    }
-}
-
-/// Memory permit for one response, held until the response is written to the socket.
+/// The memory of one chunk of a response, counted for the node and for the connection.
 pub(crate) struct ResponsePermit {
-    _room: PermitSource,
-    part: ConnectionBytes,
-}
-
-/// Where the permit's memory is counted.
-enum PermitSource {
-    Own(#[expect(dead_code, reason = "it is kept for what its end does")] Reservation),
-    /// With a read that several responses share.
-    Shared(#[expect(dead_code, reason = "as above")] Arc<dyn Send + Sync>),
+    room: Reservation,
+    backlog: Option<Arc<Backlog>>,
+    most_on_connection: u64,
+    /// Whether the chunk waits for the client.
+    is_unsent: bool,
 }
 
 impl ResponsePermit {
-    /// A permit for a response that cannot be refused, even beyond the budget.
+    /// A permit for bytes that are in memory already, even beyond the budget.
     pub(crate) fn forced(budget: &Arc<Budget>, extensions: &Extensions, bytes: u64) -> Self {
-        let mut room = Reservation::new(budget);
+        let mut permit = Self {
+            room: Reservation::new(budget),
+            backlog: extensions.get::<Arc<Backlog>>().cloned(),
+            most_on_connection: budget.limit() / CONNECTION_SHARES,
+            is_unsent: false,
+        };
+        permit.force(bytes);
+        permit
+    }
+
+    /// A permit to read a chunk of at most `most` bytes. A few clients get large chunks, which are cheaper to read.
+    pub(crate) fn for_read(budget: &Arc<Budget>, extensions: &Extensions, most: u64) -> Self {
+        let mut permit = Self::forced(budget, extensions, 0);
+        let free = budget.free();
+        let plenty = permit.most_on_connection.saturating_sub(budget.limit() - free);
+        let bytes = (plenty / CHUNK_SHARES).max(free / SCARCE_CHUNK_SHARES);
+        // The store's buffers come in powers of two.
+        permit.force(most.min(1 << bytes.clamp(MIN_CHUNK_BYTES, MAX_CHUNK_BYTES).ilog2()));
+        permit
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.room.bytes()
+    }
+
+    /// Adjusts the permit to what was read. That is more only for a single large message.
+    pub(crate) fn resize(&mut self, bytes: u64) -> Result<(), OverBudget> {
+        let before = self.bytes();
+        if bytes <= before {
+            self.force(bytes);
+            return Ok(());
+        }
+        let on_connection = self
+            .backlog
+            .as_ref()
+            .map_or(0, |backlog| backlog.bytes.load(Ordering::Relaxed));
+        let others = on_connection.saturating_sub(before);
+        if others > 0 && others.saturating_add(bytes) > self.most_on_connection {
+            return Err(OverBudget);
+        }
+        self.room.resize(bytes)?;
+        self.count_change(before);
+        Ok(())
+    }
+
+    /// As [`ResponsePermit::resize`], even beyond the budget.
+    pub(crate) fn force(&mut self, bytes: u64) {
+        let before = self.bytes();
+        self.room.force(bytes);
+        self.count_change(before);
+    }
+
+    fn count_change(&self, before: u64) {
+        if let Some(backlog) = &self.backlog {
+            // Wraps around when the permit shrinks.
+            backlog
+                .bytes
+                .fetch_add(self.bytes().wrapping_sub(before), Ordering::Relaxed);
+        }
+    }
+
+    /// As [`ResponsePermit::resize`], for a read that several connections may share.
+    pub(crate) fn share(mut self, bytes: u64) -> Result<Reservation, OverBudget> {
+        self.resize(bytes)?;
+        let mut room = self.room.another();
         room.force(bytes);
-        Self {
-            _room: PermitSource::Own(room),
-            part: ConnectionBytes::new(extensions.get::<Arc<Backlog>>().cloned(), bytes),
-        }
+        Ok(room)
     }
 
-    /// A permit for a shared read, whose memory is reserved already.
-    pub(crate) fn shared(read: Arc<dyn Send + Sync>, extensions: &Extensions) -> Self {
-        Self {
-            _room: PermitSource::Shared(read),
-            part: ConnectionBytes::new(extensions.get::<Arc<Backlog>>().cloned(), 0),
-        }
-    }
-
-    /// Holds the permit until the last of these chunks is sent.
-    pub(crate) fn held_by(self, pieces: &mut [Bytes]) {
+    /// Holds the permit until the last of these pieces is sent.
+    pub(crate) fn held_by(mut self, pieces: &mut [Bytes]) {
         if let Some(last) = pieces.last_mut() {
-            let backlog = self.part.backlog.clone();
-            *last = hold(std::mem::take(last), (self, UnsentResponse::new(backlog)));
+            if let Some(backlog) = &self.backlog {
+                backlog.held.fetch_add(1, Ordering::Relaxed);
+            }
+            self.is_unsent = true;
+            *last = hold(std::mem::take(last), self);
         }
     }
 }
 
-/// A response that its client has not taken yet.
-#[derive(Debug)]
-pub(crate) struct UnsentResponse(Option<Arc<Backlog>>);
-
-impl UnsentResponse {
-    fn new(backlog: Option<Arc<Backlog>>) -> Self {
-        if let Some(backlog) = &backlog {
-            backlog.held.fetch_add(1, Ordering::Relaxed);
-        }
-        Self(backlog)
-    }
-
-    /// For shared bytes, whose memory is reserved already.
-    pub(crate) fn shared(extensions: &Extensions) -> Self {
-        Self::new(extensions.get::<Arc<Backlog>>().cloned())
-    }
-}
-
-impl Drop for UnsentResponse {
+impl Drop for ResponsePermit {
     fn drop(&mut self) {
-        if let Some(backlog) = &self.0
+        self.force(0);
+        if let Some(backlog) = &self.backlog
+            && self.is_unsent
             && backlog.held.fetch_sub(1, Ordering::Relaxed) == 1
         {
             backlog.emptied.fetch_add(1, Ordering::Relaxed);
@@ -206,67 +165,47 @@ mod tests {
 
     use super::*;
 
-    const KIB: u64 = 1024;
+    const MIB: u64 = 1024 * 1024;
 
     fn permit(budget: &Arc<Budget>, extensions: &Extensions, bytes: u64) -> Result<ResponsePermit, OverBudget> {
-        ResponseQuota::new(budget, extensions, 1).into_permit(bytes)
+        let mut permit = ResponsePermit::for_read(budget, extensions, 1);
+        permit.resize(bytes).map(|()| permit)
     }
 
     #[test]
-    fn answers_become_smaller_as_room_runs_out() {
-        let budget = Budget::new(64 * 1024 * KIB);
-        let none = Extensions::new();
-        let quotas: Vec<ResponseQuota> = (0..2000)
-            .map(|_| ResponseQuota::new(&budget, &none, 256 * KIB))
+    fn chunks_become_smaller_as_room_runs_out() {
+        let (budget, none) = (Budget::new(512 * MIB), Extensions::new());
+        let mut permits: Vec<_> = (0..8000)
+            .map(|_| ResponsePermit::for_read(&budget, &none, u64::MAX))
             .collect();
-        let sizes: Vec<u64> = quotas.iter().map(ResponseQuota::bytes).collect();
-        assert_eq!(sizes[0], 256 * KIB);
+        let sizes: Vec<u64> = permits.iter().map(ResponsePermit::bytes).collect();
+        assert_eq!((sizes[0], sizes[7999]), (MAX_CHUNK_BYTES, MIN_CHUNK_BYTES));
         assert!(sizes.windows(2).all(|pair| pair[0] >= pair[1]));
-        assert_eq!(sizes[1999], SMALL_RESPONSE_BYTES);
-        // A quota does not block other reservations; a permit does.
-        assert!(permit(&budget, &none, 2048 * KIB).is_ok());
-        let permits: Vec<ResponsePermit> = quotas
-            .into_iter()
-            .map(|quota| {
-                let bytes = quota.bytes();
-                quota.into_permit(bytes).unwrap()
-            })
-            .collect();
-        assert!(budget.free() < 1024 * KIB);
-        assert!(permit(&budget, &none, 2048 * KIB).is_err());
-        assert!(
-            ResponseQuota::new(&budget, &none, 256 * KIB)
-                .into_permit(SMALL_RESPONSE_BYTES)
-                .is_ok()
-        );
+        assert!(sizes[..200].iter().sum::<u64>() < 100 * MIB);
+        assert!(permit(&budget, &none, 2 * MIB).is_err());
+        assert!(permits[7999].resize(MIN_CHUNK_BYTES).is_ok());
         drop(permits);
-        assert_eq!(budget.free(), 64 * 1024 * KIB);
+        assert_eq!(budget.free(), 512 * MIB);
     }
 
     #[test]
     fn one_connection_leaves_room_for_others() {
-        let budget = Budget::new(64 * 1024 * KIB);
+        let budget = Budget::new(64 * MIB);
         let mut own = Extensions::new();
         let backlog = Arc::<Backlog>::default();
         own.insert(Arc::clone(&backlog));
         // The first response may have any size. The second may not.
-        let first = permit(&budget, &own, 40 * 1024 * KIB).unwrap();
-        assert!(permit(&budget, &own, 17 * KIB).is_err());
-        assert_eq!(
-            ResponseQuota::new(&budget, &own, 256 * KIB).bytes(),
-            SMALL_RESPONSE_BYTES
-        );
-        assert!(permit(&budget, &Extensions::new(), 17 * KIB).is_ok());
+        let first = permit(&budget, &own, 40 * MIB).unwrap();
+        assert!(permit(&budget, &own, MIN_CHUNK_BYTES + 1).is_err());
+        assert!(permit(&budget, &Extensions::new(), MIN_CHUNK_BYTES + 1).is_ok());
         drop(first);
-        let quotas: Vec<ResponseQuota> = (0..500)
-            .map(|_| ResponseQuota::new(&budget, &own, 2048 * KIB))
+        let requests = 0..crate::limits::MAX_H2_STREAMS;
+        let permits: Vec<_> = requests
+            .map(|_| ResponsePermit::for_read(&budget, &own, u64::MAX))
             .collect();
-        assert_eq!(quotas[0].bytes(), 1024 * KIB);
-        assert_eq!(quotas[499].bytes(), SMALL_RESPONSE_BYTES);
-        assert!(budget.free() > 48 * 1024 * KIB, "{}", budget.free());
-        drop(quotas);
-        let bytes = backlog.bytes.load(Ordering::Relaxed);
-        assert_eq!((budget.free(), bytes), (64 * 1024 * KIB, 0));
+        assert!(budget.free() > 48 * MIB, "{}", budget.free());
+        drop(permits);
+        assert_eq!((budget.free(), backlog.bytes.load(Ordering::Relaxed)), (64 * MIB, 0));
     }
 
     #[tokio::test(start_paused = true)]
@@ -277,7 +216,7 @@ mod tests {
         let mut extensions = Extensions::new();
         extensions.insert(Arc::clone(&backlog));
         let limit = pause * 3;
-        let reading = ResponseQuota::new(&budget, &extensions, 1);
+        let reading = ResponsePermit::for_read(&budget, &extensions, 1);
         assert!(timeout(limit, backlog.stalled(pause)).await.is_err(), "nothing to take");
         drop(reading);
 

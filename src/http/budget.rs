@@ -1,6 +1,6 @@
 //! Memory budgets shared by all requests: one for their bodies, one for unsent responses.
 //!
-//! A budget is an atomic counter. No request waits for memory, so there is no queue and no lock.
+//! A budget is an atomic counter. It has no queue and no lock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,8 +12,6 @@ use bytes::Bytes;
 pub(crate) struct Budget {
     limit: u64,
     used: AtomicU64,
-    /// Sum of all [`Quota`]s. They lower [`Budget::free`] but do not block a [`Reservation`].
-    quotas: AtomicU64,
 }
 
 /// Other requests use too much of the budget.
@@ -25,7 +23,6 @@ impl Budget {
         Arc::new(Self {
             limit,
             used: AtomicU64::new(0),
-            quotas: AtomicU64::new(0),
         })
     }
 
@@ -34,12 +31,9 @@ impl Budget {
         self.limit
     }
 
-    /// Bytes that are neither reserved nor covered by a quota.
+    /// Bytes that are not reserved.
     pub(crate) fn free(&self) -> u64 {
-        let used = self.used.load(Ordering::Relaxed);
-        self.limit
-            .saturating_sub(used)
-            .saturating_sub(self.quotas.load(Ordering::Relaxed))
+        self.limit.saturating_sub(self.used.load(Ordering::Relaxed))
     }
 }
 
@@ -90,8 +84,7 @@ impl Reservation {
         }
     }
 
-    #[cfg(test)]
-    fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 }
@@ -99,45 +92,6 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         self.budget.used.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
-/// Bytes that a request may need soon, once it knows how many.
-#[derive(Debug)]
-pub(crate) struct Quota {
-    budget: Arc<Budget>,
-    bytes: u64,
-}
-
-impl Quota {
-    pub(crate) fn new(budget: &Arc<Budget>, bytes: u64) -> Self {
-        budget.quotas.fetch_add(bytes, Ordering::Relaxed);
-        Self {
-            budget: Arc::clone(budget),
-            bytes,
-        }
-    }
-
-    /// The size of the quota, in bytes.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    /// Turns the quota into a reservation of `bytes`. This always succeeds within the quota.
-    pub(crate) fn keep(self, bytes: u64) -> Result<Reservation, OverBudget> {
-        let mut room = Reservation::new(&self.budget);
-        if bytes <= self.bytes {
-            room.force(bytes);
-        } else {
-            room.resize(bytes)?;
-        }
-        Ok(room)
-    }
-}
-
-impl Drop for Quota {
-    fn drop(&mut self) {
-        self.budget.quotas.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -191,23 +145,5 @@ mod tests {
         assert_eq!(alone.resize(9), Ok(()));
         assert_eq!(other.resize(1), Ok(()));
         assert_eq!(alone.resize(10), Err(OverBudget));
-    }
-
-    #[test]
-    fn a_promise_keeps_nobody_from_taking_what_is_there() {
-        let budget = Budget::new(10);
-        let quota = Quota::new(&budget, 8);
-        assert_eq!(budget.free(), 2);
-        let mut other = Reservation::new(&budget);
-        assert_eq!(other.resize(9), Ok(()));
-        assert_eq!(quota.bytes(), 8);
-        let kept = quota.keep(8).unwrap();
-        assert_eq!((kept.bytes(), budget.free()), (8, 0));
-        drop((kept, other));
-        assert_eq!(budget.free(), 10);
-        let mut other = Reservation::new(&budget);
-        other.force(5);
-        assert!(Quota::new(&budget, 2).keep(6).is_err());
-        assert_eq!(budget.free(), 5);
     }
 }

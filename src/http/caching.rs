@@ -12,6 +12,7 @@ use weir_protocol::{Consistency, Offset, ReadResult, StreamName, Timestamp};
 
 use crate::app::App;
 use crate::limits::{KEPT_SECONDS, STALE_SECONDS};
+use crate::read::ReadRequest;
 use crate::response;
 
 /// What the request's URL refers to.
@@ -19,7 +20,8 @@ use crate::response;
 pub(crate) enum Range {
     /// The data after a given offset.
     Fixed,
-    /// The whole stream, as `offset` is absent. Many caches answer a HEAD from such a stored GET.
+    /// The whole stream, as `offset` is absent. Many caches answer a HEAD from such a stored GET. Also its last
+    /// messages, which begin elsewhere after every append.
     Whole,
     /// The data after the current tail: `offset=now`. It has no entity tag.
     Moving,
@@ -37,20 +39,16 @@ pub(crate) enum Caching {
 }
 
 impl Caching {
-    /// The caching of a response with `result`. One that `may_end_at_tail` is kept although the stream goes on.
-    pub(crate) async fn of(
-        app: &App,
-        name: &StreamName,
-        range: Range,
-        result: &ReadResult,
-        may_end_at_tail: bool,
-    ) -> Self {
+    /// The caching of a response with `result`.
+    pub(crate) async fn of(app: &App, request: &ReadRequest, result: &ReadResult) -> Self {
+        // Caches may share a poll among clients that wait with one cursor. A client that comes back after a while has none.
+        let may_end_at_tail = request.cursor.is_some();
         // A name that was used again after all is read from its beginning, and to its end.
         let is_within = (may_end_at_tail || !result.at_tail) && result.start > Offset::ZERO;
-        match range {
+        match request.range {
             Range::Moving | Range::Whole => Self::Never,
             Range::Fixed if is_within && app.settings.cache_control == CacheControl::MaxAge => {
-                Self::while_it_lives(app, name, result).await
+                Self::while_it_lives(app, &request.name, result).await
             }
             Range::Fixed => Self::Revalidate(app.settings.cache_control),
         }

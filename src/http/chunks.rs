@@ -67,3 +67,31 @@ impl http_body::Body for Chunks {
         SizeHint::with_exact(self.left)
     }
 }
+
+/// A streamed body whose length is known.
+struct KnownLength {
+    body: Body,
+    left: u64,
+}
+
+/// Gives a streamed body a `Content-Length`.
+pub(crate) fn sized(body: Body, length: u64) -> Body {
+    Body::new(KnownLength { body, left: length })
+}
+
+impl http_body::Body for KnownLength {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let polled = Pin::new(&mut self.body).poll_frame(cx);
+        if let Poll::Ready(Some(Ok(frame))) = &polled {
+            self.left = self.left.saturating_sub(frame.data_ref().map_or(0, Bytes::len) as u64);
+        }
+        polled
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.left)
+    }
+}

@@ -12,6 +12,7 @@ use weir_protocol::{
     Offset, Payload, Precondition, ReadFrom, StreamName, Written, headers,
 };
 
+use crate::alias::STREAM_ALIAS;
 use crate::app::{App, State};
 use crate::body::Incoming;
 use crate::budget::Reservation;
@@ -35,6 +36,12 @@ async fn create(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Respons
     let name = request::stream_name(&parts.uri)?;
     let created = create_at(app, &name, parts, body).await;
     let created = created.map_err(|problem| problem.about(&name))?;
+    if created.result.status == CreateStreamResult::Created && name.as_str().contains("/__ds/subscriptions/") {
+        tracing::warn!(
+        stream = %name,
+        "created a stream, not a subscription: subscriptions exist only at {STREAM_ROOT}/__ds, so the application's base URL must end with {STREAM_ROOT}"
+        );
+    }
     let mut response = respond(app, parts, &name, &created.result);
     response::set_incarnation(response.headers_mut(), created.incarnation);
     Ok(response)
@@ -116,7 +123,7 @@ fn parse_source(app: &App, text: &str) -> Result<StreamName, Problem> {
     }
     let text = app.public_url.as_ref().map_or(text, |url| url.own_path(text));
     let below_root = text.strip_prefix(STREAM_ROOT).and_then(|rest| rest.strip_prefix('/'));
-    StreamName::from_url_path(below_root.unwrap_or(text))
+    StreamName::from_url_path(below_root.or_else(|| text.strip_prefix(STREAM_ALIAS)).unwrap_or(text))
         .map_err(|error| Problem::new(Code::InvalidFork, format!("Stream-Forked-From: {error}")))
 }
 

@@ -19,11 +19,13 @@ use bytes::Bytes;
 use http::StatusCode;
 use http::request::Parts;
 use tower::{Service, ServiceExt as _};
-use weir_protocol::{Clock, Fault, Streams};
+use weir_protocol::{Clock, Fault, Streams, headers};
 use weir_subscription::Subscriptions;
 
 use crate::app::{App, Shared, State};
 use crate::body::Incoming;
+use crate::catch_up::ResponseLimit;
+use crate::compat::Compat;
 use crate::envelope::ControlError;
 use crate::login::{self, Caller, Logins, Session};
 use crate::route::{Access, Route};
@@ -31,7 +33,7 @@ use crate::router::routes;
 use crate::settings::Settings;
 use crate::shutdown::ShutdownSignal;
 use crate::token_lease::TokenLease;
-use crate::{append, control, middleware, request_metrics};
+use crate::{alias, append, control, middleware, request_metrics};
 
 /// Serves the whole protocol over [`Streams`]. Pass it to [`crate::serve()`].
 #[derive(Clone)]
@@ -54,6 +56,13 @@ impl FrontEnd {
             router,
             logins: None,
         }
+    }
+
+    /// Sets how long catch-up responses may be, and which other server they imitate.
+    #[must_use]
+    pub fn with_reads(self, limit: ResponseLimit, compat: Compat) -> Self {
+        self.app.serve_reads(limit, compat);
+        self
     }
 
     /// Serves subscriptions, too.
@@ -91,6 +100,7 @@ impl FrontEnd {
                 return *refusal;
             }
         };
+        let is_producer = is_producer(route, &parts);
         let is_read = parts.method.is_safe();
         let mut response = self.dispatch(&app, route, Request::from_parts(parts, body)).await;
         let Some(session) = app.session() else { return response };
@@ -104,7 +114,7 @@ impl FrontEnd {
         if matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
             && let Some(problem) = session.denial()
         {
-            response = route.refuse(problem);
+            response = route.refuse(if is_producer { problem.for_producer() } else { problem });
         }
         session.make_private(&mut response);
         response
@@ -120,7 +130,11 @@ impl FrontEnd {
             (Access::Login, Some(logins)) => {
                 let login = login::authenticate(&logins.policies, &*self.app.clock, request);
                 login
-                    .map(Caller::Client)
+                    .map(if is_producer(route, request) {
+                        Caller::Producer
+                    } else {
+                        Caller::Client
+                    })
                     .map_err(|problem| route.refuse(problem).into())
             }
             (Access::Public, _) | (Access::Login, None) => Ok(Caller::Public),
@@ -139,6 +153,10 @@ impl FrontEnd {
             Ok(caller) => open(caller)?,
             Err(refusal) => return open(Caller::Refused).and(Err(refusal)),
         };
+        if let Some(delay) = session.delay() {
+            // A shutdown ends the wait, so that the write is not lost.
+            let _ = tokio::time::timeout(delay, self.app.shutdown.fired()).await;
+        }
         if let Some(lease) = self.app.token_lease.get() {
             lease.covers(session.login()).await.map_err(refuse)?;
         }
@@ -161,6 +179,11 @@ impl FrontEnd {
     }
 }
 
+/// Whether the request is a write of an idempotent producer.
+fn is_producer(route: &Route, request: &Parts) -> bool {
+    matches!(route, Route::Append) && request.headers.contains_key(headers::PRODUCER_ID)
+}
+
 impl<B> Service<http::Request<B>> for FrontEnd
 where
     B: HttpBody<Data = Bytes> + Send + 'static,
@@ -179,6 +202,9 @@ where
         let app = Shared::clone(&self.app);
         if let Some(own) = app.public_url.as_ref().and_then(|url| url.own_target(request.uri())) {
             *request.uri_mut() = own;
+        }
+        if let Some(canonical) = alias::resolve(request.uri()) {
+            *request.uri_mut() = canonical;
         }
         let route = Route::of(&request);
         if matches!(route, Route::Append) && self.logins.is_none() {

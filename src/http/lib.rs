@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `front_end` | all of it as one service, with the short way for appends |
 //! | `route` | which credentials a path needs, and which handler serves it |
+//! | `alias` | the second root of all streams |
 //! | `router` | the routes of streams |
 //! | `serve` | HTTP/1.1 and HTTP/2 on one port, and graceful shutdown |
 //! | `socket` | a client's connection, with or without TLS |
@@ -23,6 +24,8 @@
 //! | `admission` | counts bodies and JSON responses against limits and budgets |
 //! | `guard`, `subscription_guard` | check the rights of every operation, below all handlers |
 //! | `create`, `append`, `delete`, `head`, `read`, `list` | one file per operation |
+//! | `catch_up/` | streams stored messages to a reader |
+//! | `compat` | what `--compat reference` changes in readers' bytes |
 //! | `message_boundary` | reads from inside a message |
 //! | `live/long_poll`, `live/sse` | the live modes of `read` |
 //! | `live/read_cache` | reads and encodings shared by everybody who waits on one stream |
@@ -57,12 +60,13 @@
 //! - A live read starts its watch before it reads, so it misses no append. It never reports a position beyond what it
 //!   has read.
 //! - An event is encoded once for all clients at the same offset. The cache for that is bounded over all streams.
-//! - Request bodies and unsent responses count against memory budgets over all requests. Small responses are always
-//!   sent.
+//! - Request bodies and unsent responses count against memory budgets over all requests. Free memory never decides
+//!   where a catch-up response ends.
 //! - A stream that no client waits for takes no memory here.
 
 mod accept_queue;
 mod admission;
+mod alias;
 mod app;
 mod append;
 mod arrival;
@@ -71,7 +75,9 @@ mod bearer;
 mod body;
 mod budget;
 mod caching;
+mod catch_up;
 mod chunks;
+mod compat;
 mod compression;
 mod conditions;
 mod control;
@@ -112,6 +118,8 @@ mod token_lease;
 
 pub use bearer::{Challenge, bearer_token};
 pub use caching::CacheControl;
+pub use catch_up::ResponseLimit;
+pub use compat::Compat;
 pub use front_end::FrontEnd;
 pub use limits::STALL_TIMEOUT;
 pub use login::{Logins, Policies};

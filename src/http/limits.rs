@@ -35,15 +35,29 @@ pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How much a client must read of its waiting responses within that time, over all its requests, in bytes.
 pub(crate) const LEAST_TAKEN_BYTES: u64 = 64 * 1024;
 
-/// A response may use one part in `RESPONSE_SHARES` of the free memory for responses.
-pub(crate) const RESPONSE_SHARES: u64 = 64;
+/// The sizes of the chunks in which a response is read, in bytes. A larger single message is read whole.
+pub(crate) const MIN_CHUNK_BYTES: u64 = 16 * 1024;
+pub(crate) const MAX_CHUNK_BYTES: u64 = 1024 * 1024;
+
+/// While all responses fit into one connection's share of memory, a chunk may use one part in `CHUNK_SHARES` of what is
+/// left of that share. Beyond that, it gets one part in `SCARCE_CHUNK_SHARES` of the free memory.
+pub(crate) const CHUNK_SHARES: u64 = 32;
+pub(crate) const SCARCE_CHUNK_SHARES: u64 = 1024;
+
+/// The pause before a response tries again to get memory for a chunk, or to read it.
+pub(crate) const CHUNK_RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// How long a response waits for an unavailable stream before it is aborted: longer than an election.
+pub(crate) const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The most stored bytes in a response under [`crate::ResponseLimit::Auto`].
+pub(crate) const AUTO_RESPONSE_BYTES: u64 = 64 * 1024 * 1024;
+/// The most JSON messages in such a response, once it is longer than `max_read_bytes`. The TypeScript client's `json()`
+/// passes them as the arguments of one call, and overflows the stack at about 125,000.
+pub(crate) const AUTO_RESPONSE_MESSAGES: u64 = 100_000;
 
 /// All responses of one connection may use one part in `CONNECTION_SHARES` of the memory for responses. The first of
 /// them may have any size.
 pub(crate) const CONNECTION_SHARES: u64 = 8;
-
-/// A response up to this size is always sent, in bytes.
-pub(crate) const SMALL_RESPONSE_BYTES: u64 = 16 * 1024;
 
 /// The pause after a failed `accept`, which mostly means that file descriptors have run out.
 pub(crate) const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);

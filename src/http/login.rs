@@ -46,12 +46,17 @@ pub(crate) struct Session {
     client: String,
     /// The first check that failed. A [`Fault`] has no room for the reason.
     denial: OnceLock<Denial>,
+    /// For a producer's write, how long the limits delay it. They do not refuse it after that.
+    delay: Option<Duration>,
 }
 
 /// Who sends a request. Each kind has limits of its own, so that clients behind one proxy do not use up each other's.
 pub(crate) enum Caller {
     /// A client that has logged in, or is anonymous.
     Client(Login),
+    /// A client that appends with producer headers. The official `IdempotentProducer` never retries a 429, and loses that
+    /// batch and all later ones. So the limits delay it instead.
+    Producer(Login),
     /// A worker with a valid wake token, named by the subscription's owner. It is counted apart from the owner's other
     /// requests, so that reading a large backlog does not cost it its lease.
     Worker(String),
@@ -94,7 +99,7 @@ pub(crate) fn authenticate(policies: &Policies, clock: &dyn Clock, request: &Par
 }
 
 impl Session {
-    /// Counts a request against its caller's limit. Only a [`Caller::Client`] has rights.
+    /// Counts a request against its caller's limit. Only clients and producers have rights.
     pub(crate) fn open(
         logins: &Logins,
         clock: &Arc<dyn Clock>,
@@ -103,13 +108,17 @@ impl Session {
     ) -> Result<Self, Fault> {
         let client = match &caller {
             _ if logins.limiter.is_none() => String::new(),
-            Caller::Client(login) => login.client(&address(request)),
+            Caller::Client(login) | Caller::Producer(login) => login.client(&address(request)),
             Caller::Worker(owner) => format!("workers of {owner}"),
             Caller::Public => format!("public {}", address(request)),
             Caller::Refused => format!("refused {}", address(request)),
         };
+        let delay = match (&caller, &logins.limiter) {
+            (Caller::Producer(_), Some(limiter)) => Some(limiter.enqueue(&client).map_err(refused)?),
+            _ => None,
+        };
         let (login, policies) = match caller {
-            Caller::Client(login) => (login, logins.policies.clone()),
+            Caller::Client(login) | Caller::Producer(login) => (login, logins.policies.clone()),
             _ => (Login::of_nobody(), no_policies()),
         };
         let session = Self {
@@ -118,9 +127,12 @@ impl Session {
             clock: Arc::clone(clock),
             limiter: logins.limiter.clone(),
             client,
+            delay,
             denial: OnceLock::new(),
         };
-        session.spend(Use::Request)?;
+        if delay.is_none() {
+            session.spend(Use::Request)?;
+        }
         Ok(session)
     }
 
@@ -132,8 +144,14 @@ impl Session {
             clock: Arc::clone(clock),
             limiter: None,
             client: String::new(),
+            delay: None,
             denial: OnceLock::new(),
         }
+    }
+
+    /// How long the request must wait for its turn, if at all.
+    pub(crate) fn delay(&self) -> Option<Duration> {
+        self.delay.filter(|delay| !delay.is_zero())
     }
 
     /// What the login allows.
@@ -210,9 +228,13 @@ impl Session {
 
     /// Counts what the client does, and refuses it beyond a limit.
     pub(crate) fn spend(&self, what: Use) -> Result<(), Fault> {
-        match &self.limiter {
-            Some(limiter) => limiter.spend(&self.client, what).map_err(refused),
-            None => Ok(()),
+        match (&self.limiter, what) {
+            (Some(limiter), Use::Bytes(bytes)) if self.delay.is_some() => {
+                limiter.charge(&self.client, bytes);
+                Ok(())
+            }
+            (Some(limiter), _) => limiter.spend(&self.client, what).map_err(refused),
+            (None, _) => Ok(()),
         }
     }
 
@@ -233,6 +255,7 @@ impl Session {
     pub(crate) fn check_bytes(&self) -> Result<(), Fault> {
         match self.pause() {
             Duration::ZERO => Ok(()),
+            _ if self.delay.is_some() => Ok(()),
             wait => Err(refused(LimitReached::lasting(wait))),
         }
     }
@@ -249,6 +272,11 @@ impl Session {
     /// Whether the login has expired, or was revoked or changed.
     pub(crate) fn has_ended(&self) -> bool {
         !self.policies.borrow().still_holds(&self.login, seconds(&*self.clock))
+    }
+
+    /// Whether the login was revoked or changed, regardless of its expiry.
+    pub(crate) fn is_revoked(&self) -> bool {
+        !self.policies.borrow().still_holds(&self.login, 0)
     }
 
     /// Returns when [`Session::has_ended`] is true.

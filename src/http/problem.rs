@@ -87,6 +87,7 @@ codes! {
     InvalidStreamSeq = BAD_REQUEST "invalid-stream-seq" "Stream-Seq is not valid";
     StreamSeqRegression = CONFLICT "stream-seq-regression" "Stream-Seq did not increase";
     InvalidProducer = BAD_REQUEST "invalid-producer" "The producer headers are not valid";
+    ProducerForbidden = BAD_REQUEST "producer-forbidden" "This login does not allow it";
     ProducerFenced = FORBIDDEN "producer-fenced" "A newer epoch of this producer has written";
     ProducerGap = CONFLICT "producer-gap" "Producer-Seq skipped a number";
     ProducerEpochStart = BAD_REQUEST "producer-epoch-start" "A new Producer-Epoch starts with Producer-Seq 0";
@@ -181,6 +182,14 @@ impl Problem {
         if self.subject == subject {
             self.detail = format!("'{name}' {}", self.detail).into();
             self.subject = Subject::None;
+        }
+        self
+    }
+
+    /// To a producer, 403 means a stale epoch (protocol section 5.2.1). The official one would claim the next, for ever.
+    pub(crate) fn for_producer(mut self) -> Self {
+        if self.code == Code::Forbidden {
+            self.code = Code::ProducerForbidden;
         }
         self
     }

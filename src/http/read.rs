@@ -1,18 +1,20 @@
-//! GET: catch-up reads, and dispatch to the live modes (protocol sections 5.6 to 5.8).
+//! GET: parses a read, finds its beginning, and dispatches to its mode (protocol sections 5.6 to 5.8).
 
 use axum::extract::Request;
 use axum::response::Response;
 use http::HeaderMap;
 use http::request::Parts;
-use weir_protocol::{Consistency, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, cursor};
+use weir_protocol::{
+    Consistency, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, cursor,
+};
 
 use crate::app::{App, State};
-use crate::backlog::ResponseQuota;
-use crate::caching::{Caching, Range};
+use crate::caching::Range;
+use crate::catch_up::{self, History};
 use crate::live::{long_poll, sse};
 use crate::problem::{Code, Problem};
 use crate::request::Query;
-use crate::{conditions, message_boundary, request, response};
+use crate::{conditions, message_boundary, request};
 
 /// How the client receives new data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +29,8 @@ enum Mode {
 pub(crate) struct ReadRequest {
     pub(crate) name: StreamName,
     pub(crate) from: ReadFrom,
+    /// Begin this many messages before the tail. Only with [`ReadFrom::Start`].
+    tail: Option<u64>,
     pub(crate) range: Range,
     /// Whether a browser's `EventSource` resumes after its last event. That event's offset overrides the URL's.
     pub(crate) resumes: bool,
@@ -40,15 +44,49 @@ pub(crate) struct ReadRequest {
 impl ReadRequest {
     /// Executes the request's first read, which renews the stream's TTL, and checks the precondition.
     pub(crate) async fn first_read(&self, app: &App, max_bytes: u64) -> Result<ReadResult, Problem> {
+        let Some(messages) = self.tail else {
+            return self.checked_read(app, self.from, max_bytes).await;
+        };
+        let end = self.checked_read(app, ReadFrom::Now, max_bytes).await?;
+        let history = History {
+            app,
+            name: &self.name,
+            incarnation: end.incarnation,
+        };
+        // A message has at least one byte.
+        let start = if messages >= end.next_offset.position() {
+            Offset::ZERO
+        } else {
+            history
+                .rewind(end.next_offset, messages)
+                .await
+                .map_err(|error| match error {
+                    ReadError::OffsetInvalid => {
+                        Fault::Unavailable("a node with this stream is too old to support tail").into()
+                    }
+                    error => error,
+                })?
+        };
+        let bytes = end.next_offset.position() - start.position();
+        if bytes == 0 {
+            return Ok(end);
+        }
+        let mut first = history.read(start.position(), max_bytes.min(bytes)).await?;
+        // Report the stream as it was when the messages were counted: later appends would make them more than requested.
+        (first.at_tail, first.closed) = (first.next_offset == end.next_offset, end.closed);
+        Ok(first)
+    }
+
+    async fn checked_read(&self, app: &App, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, Problem> {
         let mut read = Read {
-            from: self.from,
+            from,
             max_bytes,
             consistency: self.consistency,
             renews: true,
         };
         let check = |found| conditions::check_incarnation(self.incarnation, found);
         loop {
-            match message_boundary::read(&*app.streams, &self.name, read).await {
+            match message_boundary::read(app, &self.name, read).await {
                 Ok(result) => match check(result.incarnation) {
                     Ok(()) => return Ok(result),
                     // A lagging replica may still have the previous incarnation.
@@ -76,7 +114,7 @@ pub(crate) async fn handle(State(app): State, request: Request) -> Result<Respon
     let (mode, request) = parse(&parts)?;
     let name = request.name.clone();
     match mode {
-        Mode::CatchUp => catch_up(&app, &parts, &request).await,
+        Mode::CatchUp => catch_up::handle(&app, &request, &parts).await,
         Mode::LongPoll => long_poll::handle(&app, &request, &parts).await,
         Mode::Sse => sse::handle(app, request, parts.extensions).await,
     }
@@ -88,10 +126,15 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
     let query = Query::of(&parts.uri);
     let offset = query.one("offset")?;
     let mode = match query.one("live")? {
-        None => Mode::CatchUp,
+        None | Some("false") => Mode::CatchUp,
         Some("long-poll") => Mode::LongPoll,
         Some("sse") => Mode::Sse,
-        Some(_) => return Err(Problem::new(Code::InvalidQuery, "live must be 'long-poll' or 'sse'")),
+        Some(_) => {
+            return Err(Problem::new(
+                Code::InvalidQuery,
+                "live must be 'long-poll', 'sse' or 'false'",
+            ));
+        }
     };
     if mode != Mode::CatchUp && offset.is_none() {
         return Err(Problem::new(
@@ -107,7 +150,13 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
         Mode::CatchUp | Mode::LongPoll => None,
     };
     let from = last_event.map_or(from, ReadFrom::At);
+    let tail = query
+        .one("tail")?
+        .map(parse_tail)
+        .transpose()?
+        .filter(|_| from == ReadFrom::Start);
     let range = match (offset, from) {
+        _ if tail.is_some() => Range::Whole,
         (None, _) => Range::Whole,
         (_, ReadFrom::Now) => Range::Moving,
         (_, ReadFrom::Start | ReadFrom::At(_)) => Range::Fixed,
@@ -115,10 +164,14 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
     let request = ReadRequest {
         name,
         from,
+        tail,
         range,
         resumes: last_event.is_some(),
         consistency: request::consistency(&parts.headers, &query)?,
-        cursor: query.one("cursor")?.and_then(cursor::parse),
+        cursor: query
+            .one("cursor")?
+            .and_then(cursor::parse)
+            .filter(|_| mode != Mode::CatchUp),
         incarnation: conditions::incarnation(&parts.headers)?,
     };
     Ok((mode, request))
@@ -134,17 +187,11 @@ fn last_event(headers: &HeaderMap) -> Result<Option<Offset>, Problem> {
         .transpose()
 }
 
-async fn catch_up(app: &App, parts: &Parts, request: &ReadRequest) -> Result<Response, Problem> {
-    let quota = ResponseQuota::new(&app.response_budget, &parts.extensions, app.settings.max_read_bytes);
-    let result = request.first_read(app, quota.bytes()).await?;
-    app.spend(result.stored_bytes())?;
-    let permit = quota.into_permit(result.stored_bytes())?;
-    let caching = Caching::of(app, &request.name, request.range, &result, false).await;
-    Ok(response::catch_up(
-        &result,
-        request.range,
-        caching,
-        &parts.headers,
-        permit,
-    ))
+/// Parses `tail`. A number beyond 64 bits means all messages, as does any other that exceeds the stream.
+fn parse_tail(text: &str) -> Result<u64, Problem> {
+    if text.bytes().all(|byte| byte.is_ascii_digit()) && text.bytes().any(|byte| byte != b'0') {
+        Ok(text.parse().unwrap_or(u64::MAX))
+    } else {
+        Err(Problem::new(Code::InvalidQuery, "tail must be a positive integer"))
+    }
 }

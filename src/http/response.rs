@@ -2,14 +2,13 @@
 
 use axum::body::Body;
 use axum::response::Response;
-use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, IF_NONE_MATCH, VARY};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use weir_protocol::{ContentType, ETag, Incarnation, Offset, ReadResult, headers, json};
+use weir_protocol::{ContentType, ETag, Incarnation, Offset, ReadResult, headers};
 
-use crate::backlog::ResponsePermit;
+use crate::app::App;
 use crate::caching::{Caching, Range};
-use crate::{chunks, compression};
+use crate::compression;
 
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 
@@ -88,56 +87,26 @@ pub(crate) fn nothing(incarnation: Incarnation, tail: Offset, closed: bool) -> R
     response
 }
 
-/// 200 with the messages. The body shares the stored bytes, and holds `permit` until they are sent.
-fn data(result: &ReadResult, range: Range, caching: Caching, permit: ResponsePermit) -> Response {
+/// 200 with the messages that `result` describes, or 304 if the client has them already.
+pub(crate) fn data(
+    app: &App,
+    result: &ReadResult,
+    range: Range,
+    caching: Caching,
+    request: &HeaderMap,
+    body: impl FnOnce() -> Body,
+) -> Response {
     let mut response = empty(StatusCode::OK);
     let headers = response.headers_mut();
-    describe(headers, result, range, caching);
-    set_content_type(headers, &result.content_type);
-    let mut pieces: Vec<Bytes> = result.runs.iter().map(|run| run.payload.clone()).collect();
-    permit.held_by(&mut pieces);
-    let is_json = result.content_type.is_json();
-    *response.body_mut() = chunks::body(if is_json { json::array(pieces) } else { pieces });
-    response
-}
-
-/// As [`data`], but 304 if the client has this response already.
-pub(crate) fn news(
-    result: &ReadResult,
-    range: Range,
-    caching: Caching,
-    request: &HeaderMap,
-    permit: ResponsePermit,
-) -> Response {
-    if range == Range::Moving || !is_known(request, result.etag()) {
-        return data(result, range, caching, permit);
-    }
-    let mut response = empty(StatusCode::NOT_MODIFIED);
-    describe(response.headers_mut(), result, range, caching);
-    response
-}
-
-/// As [`news`], but may be compressed.
-pub(crate) fn catch_up(
-    result: &ReadResult,
-    range: Range,
-    caching: Caching,
-    request: &HeaderMap,
-    permit: ResponsePermit,
-) -> Response {
-    let mut response = news(result, range, caching, request, permit);
-    if compression::is_worthwhile(&result.content_type) {
-        vary(response.headers_mut(), "accept-encoding");
-        compression::allow(&mut response);
-    }
-    response
-}
-
-fn describe(headers: &mut HeaderMap, result: &ReadResult, range: Range, caching: Caching) {
     position(headers, result.next_offset, result.at_tail, result.at_end());
     set_incarnation(headers, Some(result.incarnation));
     caching.describe(headers);
     if range != Range::Moving {
+        let mut etag = result.etag();
+        if app.compat().rewrites(&result.content_type) {
+            // A response that was cached under the other setting has other bytes.
+            etag.incarnation.id = !etag.incarnation.id;
+        }
         // The tag identifies the messages in any content coding. Only a weak tag may do that (RFC 9110 section
         // 8.8.3.3).
         let weak = if compression::is_worthwhile(&result.content_type) {
@@ -145,8 +114,15 @@ fn describe(headers: &mut HeaderMap, result: &ReadResult, range: Range, caching:
         } else {
             ""
         };
-        set(headers, "etag", &format_args!("{weak}{}", result.etag()));
+        set(headers, "etag", &format_args!("{weak}{etag}"));
+        if is_known(request, etag) {
+            *response.status_mut() = StatusCode::NOT_MODIFIED;
+            return response;
+        }
     }
+    set_content_type(headers, &result.content_type);
+    *response.body_mut() = body();
+    response
 }
 
 fn is_known(request: &HeaderMap, etag: ETag) -> bool {

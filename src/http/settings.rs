@@ -16,9 +16,10 @@ pub struct Settings {
     pub max_body_bytes: u64,
     /// Memory for the bodies of all requests in flight, in bytes. Requests beyond it get 429.
     pub max_inflight_body_bytes: u64,
-    /// Memory for all unsent responses, in bytes. The fuller it is, the smaller responses become.
+    /// Memory for all unsent responses, in bytes. The fuller it is, the smaller the chunks in which they are read.
     pub max_inflight_answer_bytes: u64,
-    /// The most stored bytes in one catch-up response. A larger single message is sent whole.
+    /// The most stored bytes in one catch-up response. A larger single message is sent whole. See also
+    /// [`crate::ResponseLimit`].
     pub max_read_bytes: u64,
     /// How long a long-poll waits for data before its 204.
     pub long_poll_timeout: Duration,

@@ -223,7 +223,9 @@ pub(crate) async fn serve(
         node.name_root(base_url);
     }
     let front_end = FrontEnd::new(node.streams(), node.clock(), config.http(), shutdown.clone());
-    let front_end = front_end.with_subscriptions(node.subscriptions());
+    let front_end = front_end
+        .with_subscriptions(node.subscriptions())
+        .with_reads(config.response_limit(), config.compat);
     let front_end = match logins::for_clients(logins.as_deref(), config.limits()) {
         Some(logins) => front_end.with_logins(logins),
         None => front_end,

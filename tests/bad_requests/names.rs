@@ -117,7 +117,12 @@ fn long_and_reserved() -> Vec<Case> {
             "unknown-path",
         ),
         Case::problem("path: the root", get("/"), 404, "unknown-path"),
-        Case::problem("path: below the list", get("/v1/streams/a"), 404, "unknown-path"),
+        Case::problem(
+            "path: a missing stream below the alias",
+            get("/v1/streams/a"),
+            404,
+            "stream-not-found",
+        ),
         Case::problem("path: in capitals", put("/V1/Stream/a", &[TEXT]), 404, "unknown-path"),
         Case::problem(
             "path: metrics are not served here",

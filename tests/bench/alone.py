@@ -1,5 +1,6 @@
 """The lines that measure Weir alone: memory, restart, failover, idle nodes."""
 
+import argparse
 import http.client
 import statistics
 import threading
@@ -36,6 +37,36 @@ def idle_memory(context):
     more["streams"] = count
     weir = (after - before) / count
     return Figure("idle-memory", "B per stream", weir, "under 500", met=weir < 500, more=more)
+
+
+def slow_readers(context: argparse.Namespace) -> Figure:
+    """200 slow readers of 64 MiB each, one node: the most resident memory that they add"""
+    path, length, step = "/v1/stream/long", 64 << 20, 64 << 10
+    with Home(context.directory) as home, WeirDev(context.weir, home).start() as server:
+        request(server.port, "PUT", path, b"")
+        for _ in range(length // step):
+            request(server.port, "POST", path, bytes(step))
+        # After a restart, no memory that the appends left behind hides what the readers take.
+        server.process.end()
+        server.start()
+        # The store's cache has a limit of its own, so one read fills it first.
+        request(server.port, "GET", path)
+        before = peak = resident_bytes(server.process.pid)
+        connections = [http.client.HTTPConnection("127.0.0.1", server.port, timeout=60) for _ in range(200)]
+        for connection in connections:
+            connection.request("GET", path)
+        responses = [connection.getresponse() for connection in connections]
+        if any(response.length != length for response in responses):
+            raise Failure("a response does not cover the whole stream")
+        for _ in range(50 if context.quick else length // step):
+            if any(len(response.read(step)) != step for response in responses):
+                raise Failure("a response was cut short")
+            time.sleep(0.2)
+            peak = max(peak, resident_bytes(server.process.pid))
+        for connection in connections:
+            connection.close()
+    added = (peak - before) / 2**20
+    return Figure("slow-readers", "MiB", added, "under 200", met=added < 200, more={"before": before, "peak": peak})
 
 
 def restart(context):
@@ -191,6 +222,7 @@ def idle_cpu(context):
 
 LINES = {
     "idle-memory": idle_memory,
+    "slow-readers": slow_readers,
     "restart": restart,
     "leader-kill": leader_kill,
     "idle-cpu": idle_cpu,

@@ -102,7 +102,7 @@ def catch_up(context):
     """16 readers of 16 MiB streams, one node"""
     args = ("--connections", 16, "--streams", 16, "--stream-bytes", 16 << 20, *time_args(context))
     sides = one_node(context, "catch-up", *args)
-    return compare(context, "catch-up", "durable-streams", sides, figures.mib_per_second, "MiB/s", 0.5)
+    return compare(context, "catch-up", "durable-streams", sides, figures.mib_per_second, "MiB/s", 0.85)
 
 
 def sse_args(context):

@@ -3,6 +3,7 @@
 
 mod browser;
 mod client_certificates;
+mod ecosystem;
 mod failover;
 mod https;
 mod key_set;

@@ -28,6 +28,16 @@ fn redb_passes_the_official_suite() {
     passes(Storage::Redb);
 }
 
+#[test]
+fn compat_reference_passes_the_official_suite() {
+    let weir = Weir::start_with(
+        Storage::Memory,
+        &[&FLAGS[..], &["--compat", "reference"]].concat(),
+        None,
+    );
+    passes_at("compat", &weir.url());
+}
+
 /// The suite tests the server's own timeout of long-polls, and waits for it. It receives webhooks on this machine.
 const FLAGS: [&str; 4] = ["--long-poll-timeout", "1s", "--webhook-networks", "loopback"];
 

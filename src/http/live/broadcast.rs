@@ -252,13 +252,15 @@ impl Broadcaster {
         }
         let (from, end) = (self.position, batch.event_end());
         let up_to_date = batch.result.at_tail && self.tail <= end;
+        let compat = self.app.compat();
         let chunk_with = |cursor| {
-            chunk(&batch.event(Control {
+            let control = Control {
                 stream_next_offset: end,
                 stream_cursor: Some(cursor),
                 up_to_date,
                 stream_closed: false,
-            }))
+            };
+            chunk(&batch.event(control, compat))
         };
         let cursor = cursor::interval(self.app.clock.now());
         let common = chunk_with(cursor);

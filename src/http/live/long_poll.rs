@@ -11,15 +11,15 @@ use weir_protocol::{
 };
 
 use crate::app::{App, Shared};
-use crate::backlog::{ResponsePermit, ResponseQuota};
-use crate::budget::OverBudget;
+use crate::backlog::ResponsePermit;
+use crate::budget::{OverBudget, hold};
 use crate::caching::Caching;
 use crate::live::read_cache::{Missing, SharedRead};
 use crate::live::ttl_keep_alive::TtlKeepAlive;
 use crate::live::{Presence, departed};
 use crate::problem::Problem;
 use crate::read::ReadRequest;
-use crate::response;
+use crate::{catch_up, response};
 
 /// A waiting client's position.
 struct Place<'a> {
@@ -58,12 +58,10 @@ pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -
     let extensions = &parts.extensions;
     let deadline = Instant::now() + app.settings.long_poll_timeout;
     let mut watch = app.streams.watch(&request.name).await?;
-    let quota = ResponseQuota::new(&app.response_budget, extensions, app.settings.max_read_bytes);
-    let first = request.first_read(app, quota.bytes()).await?;
-    app.spend(first.stored_bytes())?;
-    let permit = quota.into_permit(first.stored_bytes())?;
+    let permit = ResponsePermit::for_read(&app.response_budget, extensions, app.settings.max_read_bytes);
+    let first = request.first_read(app, permit.bytes()).await?;
     if !first.is_empty() {
-        return Ok(data(app, request, parts, &first, permit).await);
+        return data(app, request, parts, first, permit).await;
     }
     drop(permit);
     let place = Place::after(&request.name, &first);
@@ -78,11 +76,9 @@ pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -
         () = departed(extensions.get()) => Outcome::Nothing,
     };
     match outcome {
-        Outcome::Data(batch) => {
-            app.spend(batch.result.stored_bytes())?;
-            let permit = ResponsePermit::shared(Arc::clone(&batch) as _, extensions);
-            Ok(data(app, request, parts, &batch.result, permit).await)
-        }
+        // The official client stops at a 401. After a 204 it polls again, with a new login.
+        _ if app.login_has_expired() => Ok(nothing(app, request, &place, false)),
+        Outcome::Data(batch) => shared_data(app, request, parts, batch).await,
         Outcome::NoRoom => Err(OverBudget.into()),
         Outcome::Closed => Ok(nothing(app, request, &place, true)),
         Outcome::Nothing => Ok(nothing(app, request, &place, false)),
@@ -130,22 +126,26 @@ async fn wait(app: &App, place: &Place<'_>, watch: &mut dyn TailWatch) -> Outcom
 /// Reads the stream again after it was deleted, replaced or moved, and responds with the result. The read starts at the
 /// client's position: `now` would skip what was appended during the wait. If another stream has the name, it starts
 /// where the request asked to.
-async fn look_again(app: &App, request: &ReadRequest, place: &Place<'_>, parts: &Parts) -> Result<Response, Problem> {
-    let quota = ResponseQuota::new(&app.response_budget, &parts.extensions, app.settings.max_read_bytes);
+async fn look_again(
+    app: &Shared,
+    request: &ReadRequest,
+    place: &Place<'_>,
+    parts: &Parts,
+) -> Result<Response, Problem> {
+    let permit = ResponsePermit::for_read(&app.response_budget, &parts.extensions, app.settings.max_read_bytes);
     let read = Read {
         from: ReadFrom::At(place.position),
-        max_bytes: quota.bytes(),
+        max_bytes: permit.bytes(),
         consistency: request.consistency,
         renews: false,
     };
     let result = match app.streams.read(&request.name, read).await {
         Ok(result) if result.incarnation == place.incarnation => result,
         Ok(_) | Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid) => {
-            request.first_read(app, quota.bytes()).await?
+            request.first_read(app, permit.bytes()).await?
         }
         Err(error) => return Err(error.into()),
     };
-    app.spend(result.stored_bytes())?;
     if result.is_empty() {
         Ok(nothing(
             app,
@@ -154,23 +154,42 @@ async fn look_again(app: &App, request: &ReadRequest, place: &Place<'_>, parts: 
             result.at_end(),
         ))
     } else {
-        let permit = quota.into_permit(result.stored_bytes())?;
-        Ok(data(app, request, parts, &result, permit).await)
+        data(app, request, parts, result, permit).await
     }
 }
 
 /// 200 with the messages, or 304 if the client has them already.
 async fn data(
+    app: &Shared,
+    request: &ReadRequest,
+    parts: &Parts,
+    first: ReadResult,
+    permit: ResponsePermit,
+) -> Result<Response, Problem> {
+    let response = catch_up::respond(app, request, parts, first, permit).await?;
+    Ok(with_cursor(app, request, response))
+}
+
+/// As [`data`], for a read that all waiting clients share. Its memory is counted once.
+async fn shared_data(
     app: &App,
     request: &ReadRequest,
     parts: &Parts,
-    result: &ReadResult,
-    permit: ResponsePermit,
-) -> Response {
-    // Caches may share a poll among clients that wait with one cursor. A client that comes back after a while has none.
-    let is_shared = request.cursor.is_some();
-    let caching = Caching::of(app, &request.name, request.range, result, is_shared).await;
-    let mut response = response::news(result, request.range, caching, &parts.headers, permit);
+    batch: Arc<SharedRead>,
+) -> Result<Response, Problem> {
+    app.spend(batch.result.stored_bytes())?;
+    let mut result = batch.result.clone();
+    if let Some(last) = result.runs.last_mut() {
+        last.payload = hold(last.payload.clone(), batch);
+    }
+    let caching = Caching::of(app, request, &result).await;
+    let permit = ResponsePermit::forced(&app.response_budget, &parts.extensions, 0);
+    let body = || catch_up::whole(app.compat(), &result, permit);
+    let response = response::data(app, &result, request.range, caching, &parts.headers, body);
+    Ok(with_cursor(app, request, response))
+}
+
+fn with_cursor(app: &App, request: &ReadRequest, mut response: Response) -> Response {
     response::set(
         response.headers_mut(),
         headers::STREAM_CURSOR,
@@ -181,13 +200,10 @@ async fn data(
 
 /// 204: no data, for now or for ever. After the end of a stream no client polls again, so no cursor is needed.
 fn nothing(app: &App, request: &ReadRequest, place: &Place<'_>, closed: bool) -> Response {
-    let mut response = response::nothing(place.incarnation, place.position, closed);
-    if !closed {
-        response::set(
-            response.headers_mut(),
-            headers::STREAM_CURSOR,
-            &app.cursor(request.cursor),
-        );
+    let response = response::nothing(place.incarnation, place.position, closed);
+    if closed {
+        response
+    } else {
+        with_cursor(app, request, response)
     }
-    response
 }

@@ -17,8 +17,9 @@ use parking_lot::{Mutex, MutexGuard};
 use weir_protocol::sse::{self, Control};
 use weir_protocol::{Consistency, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, Streams};
 
-use crate::backlog::ResponseQuota;
+use crate::backlog::ResponsePermit;
 use crate::budget::{Budget, Reservation, hold};
+use crate::compat::Compat;
 use crate::limits::{BROADCAST_MOST_BYTES, LIVE_READ_BYTES, READ_CACHE_BYTES, READ_CACHE_RETENTION};
 use crate::live::text;
 
@@ -82,8 +83,8 @@ impl SharedRead {
 
     /// The data event and this control event. Clients share one buffer if their control events are equal, as nearly all
     /// are: a client's cursor depends only on the time, unless the client is ahead of it.
-    pub(crate) fn event(&self, control: Control) -> (Bytes, Option<Bytes>) {
-        let event = self.event.get_or_init(|| self.encode(control));
+    pub(crate) fn event(&self, control: Control, compat: Compat) -> (Bytes, Option<Bytes>) {
+        let event = self.event.get_or_init(|| self.encode(control, compat));
         if event.control == control {
             (event.bytes.clone(), None)
         } else {
@@ -91,9 +92,9 @@ impl SharedRead {
         }
     }
 
-    fn encode(&self, control: Control) -> Event {
+    fn encode(&self, control: Control, compat: Compat) -> Event {
         metrics::counter!("weir_http_sse_events_encoded_total").increment(1);
-        let chunks = text::without_end(&self.result, self.held);
+        let chunks = text::without_end(compat.pieces(&self.result), self.held);
         let data = sse::data_event(&self.result.content_type, &chunks, self.event_end());
         let tail = control.event();
         let data_length = data.len();
@@ -244,14 +245,14 @@ impl ReadCache {
         }
         let kept = key.clone();
         let read = async {
-            let read = self.read(name, incarnation, from, told, self.quota());
+            let read = self.read(name, incarnation, from, told, self.permit());
             read.await.map(Arc::new)
         };
         let batch = self.batches.try_get_with(key, read).await;
         let batch = match batch.map_err(|missing| (*missing).clone()) {
             // The result is that of a concurrent caller, which knew only of an earlier tail.
             Err(Missing::Nothing { closed: false }) if told > from => {
-                let read = self.read(name, incarnation, from, told, self.quota());
+                let read = self.read(name, incarnation, from, told, self.permit());
                 return read.await.map(Arc::new);
             }
             result => result?,
@@ -260,9 +261,9 @@ impl ReadCache {
         Ok(batch)
     }
 
-    /// A quota for a read that belongs to no connection.
-    fn quota(&self) -> ResponseQuota {
-        ResponseQuota::new(&self.response_budget, &Extensions::new(), LIVE_READ_BYTES)
+    /// A permit for a read that belongs to no connection.
+    fn permit(&self) -> ResponsePermit {
+        ResponsePermit::for_read(&self.response_budget, &Extensions::new(), LIVE_READ_BYTES)
     }
 
     /// As [`ReadCache::after`], without the cache: for a client that is far behind and shares its position with no
@@ -275,8 +276,8 @@ impl ReadCache {
         told: Offset,
         extensions: &Extensions,
     ) -> Result<Arc<SharedRead>, Missing> {
-        let quota = ResponseQuota::new(&self.response_budget, extensions, LIVE_READ_BYTES);
-        self.read(name, incarnation, from, told, quota).await.map(Arc::new)
+        let permit = ResponsePermit::for_read(&self.response_budget, extensions, LIVE_READ_BYTES);
+        self.read(name, incarnation, from, told, permit).await.map(Arc::new)
     }
 
     /// Reads what follows `from`. Reads on while the event would contain no data although there is more: a part of a
@@ -287,12 +288,12 @@ impl ReadCache {
         incarnation: Incarnation,
         from: Offset,
         told: Offset,
-        quota: ResponseQuota,
+        permit: ResponsePermit,
     ) -> Result<SharedRead, Missing> {
         let not_yet = || Reservation::new(&self.response_budget);
         let mut read = Read {
             from: ReadFrom::At(from),
-            max_bytes: quota.bytes(),
+            max_bytes: permit.bytes(),
             consistency: Consistency::Eventual,
             renews: false,
         };
@@ -319,7 +320,7 @@ impl ReadCache {
             batch = SharedRead::new(result, not_yet());
         }
         let stored_bytes = batch.result.stored_bytes();
-        batch.room = quota.keep(stored_bytes).map_err(|_| Missing::NoRoom)?;
+        batch.room = permit.share(stored_bytes).map_err(|_| Missing::NoRoom)?;
         Ok(batch)
     }
 

@@ -18,8 +18,7 @@ use weir_protocol::sse::Control;
 use weir_protocol::{Incarnation, Offset, ReadFrom, ReadResult, StreamName, TailEvent, TailWatch, cursor, headers};
 
 use crate::app::Shared;
-use crate::backlog::{ResponseQuota, UnsentResponse};
-use crate::budget::hold;
+use crate::backlog::ResponsePermit;
 use crate::half_close::HalfClose;
 use crate::limits::LIVE_READ_BYTES;
 use crate::live::broadcast::GroupMembership;
@@ -37,9 +36,9 @@ const KEEP_ALIVE: Bytes = Bytes::from_static(b": keep-alive\n\n");
 pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extensions) -> Result<Response, Problem> {
     let watch = app.streams.watch(&request.name).await?;
     let most = LIVE_READ_BYTES.min(app.settings.max_read_bytes);
-    let share = ResponseQuota::new(&app.response_budget, &extensions, most);
-    let first = request.first_read(&app, share.bytes()).await?;
-    let room = share.keep(first.stored_bytes())?;
+    let permit = ResponsePermit::for_read(&app.response_budget, &extensions, most);
+    let first = request.first_read(&app, permit.bytes()).await?;
+    let room = permit.share(first.stored_bytes())?;
     if request.resumes && first.is_empty() && first.at_end() {
         // A browser's `EventSource` reconnects until it gets this (HTML standard, section 9.2.3).
         return Ok(response::nothing(first.incarnation, first.next_offset, true));
@@ -268,12 +267,13 @@ impl Subscriber {
         if batch.is_event_empty() {
             self.outbox.push_back(control.event_alone().into());
         } else {
-            let (event, own_control) = batch.event(control);
-            // Counts as unsent until the socket has taken it.
-            self.outbox.push_back(match batch.is_large() {
-                true => hold(event, UnsentResponse::shared(&self.extensions)),
-                false => event,
-            });
+            let (mut event, own_control) = batch.event(control, self.app.compat());
+            if batch.is_large() {
+                // Counts as unsent until the socket has taken it. Its memory is reserved already.
+                ResponsePermit::forced(&self.app.response_budget, &self.extensions, 0)
+                    .held_by(std::slice::from_mut(&mut event));
+            }
+            self.outbox.push_back(event);
             self.outbox.extend(own_control);
         }
         self.is_live |= at_tail;

@@ -40,8 +40,7 @@ fn unfinished_tail(tail: &[u8]) -> usize {
 }
 
 /// The stored bytes of a read without the last `held`.
-pub(crate) fn without_end(result: &ReadResult, mut held: usize) -> Vec<Bytes> {
-    let mut chunks: Vec<Bytes> = result.runs.iter().map(|run| run.payload.clone()).collect();
+pub(crate) fn without_end(mut chunks: Vec<Bytes>, mut held: usize) -> Vec<Bytes> {
     while let Some(last) = chunks.last_mut().filter(|_| held > 0) {
         let cut = held.min(last.len());
         last.truncate(last.len() - cut);

@@ -73,6 +73,10 @@ pub(crate) struct Fake {
     incarnations: AtomicU64,
     /// The number of reads.
     pub(crate) reads: AtomicU64,
+    /// The stored bytes that all reads returned.
+    pub(crate) bytes_read: AtomicU64,
+    /// Reads that begin here find damage.
+    pub(crate) damaged_at: Mutex<Option<Offset>>,
     /// The number of reads that renewed a TTL.
     pub(crate) renewals: AtomicU64,
     /// The consistency of the last read, head or list.
@@ -329,6 +333,15 @@ impl Streams for Fake {
         // A real read takes a moment, in which other reads may start.
         tokio::task::yield_now().await;
         injected(&self.next_read)?;
+        let from = *self.damaged_at.lock();
+        if from.map(ReadFrom::At) == Some(read.from) {
+            return Err(Fault::Damaged {
+                cause: "a row".to_owned(),
+                from,
+                resume: None,
+            }
+            .into());
+        }
         self.reads.fetch_add(1, Ordering::Relaxed);
         self.renewals.fetch_add(u64::from(read.renews), Ordering::Relaxed);
         *self.last_consistency.lock() = Some(read.consistency);
@@ -336,7 +349,9 @@ impl Streams for Fake {
         match entries.get(name.as_str()) {
             None => Err(ReadError::NotFound),
             Some(entry) if entry.is_gone => Err(ReadError::Gone),
-            Some(entry) => read_entry(entry, read),
+            Some(entry) => read_entry(entry, read).inspect(|result| {
+                self.bytes_read.fetch_add(result.stored_bytes(), Ordering::Relaxed);
+            }),
         }
     }
 
@@ -417,7 +432,7 @@ fn read_entry(entry: &Entry, read: Read) -> Result<ReadResult, ReadError> {
             continue;
         }
         let skip = usize::try_from(start.position().saturating_sub(begin)).unwrap();
-        if skip > 0 && entry.content_type.is_json() {
+        if skip > 0 && entry.content_type.is_json() && read.max_bytes != Read::TO_BOUNDARY {
             return Err(ReadError::OffsetInvalid);
         }
         let message = message.slice(skip..);

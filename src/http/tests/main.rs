@@ -5,6 +5,8 @@
 mod admission;
 mod append;
 mod broadcast;
+mod catch_up;
+mod compat;
 mod compress;
 mod conditions;
 mod create;
@@ -27,5 +29,6 @@ mod socket;
 mod sse;
 mod sse_text;
 mod support;
+mod tail;
 mod token_lease;
 mod wire;

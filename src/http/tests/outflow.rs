@@ -1,5 +1,6 @@
 //! Clients that do not read their responses.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use http_body_util::BodyExt as _;
@@ -29,7 +30,7 @@ async fn length(response: axum::response::Response) -> usize {
 }
 
 #[tokio::test]
-async fn answers_become_smaller_while_others_are_not_taken() {
+async fn responses_keep_their_length_while_others_are_not_taken() {
     let front = Front::with(tight());
     front.send("PUT", &path("s"), &[BINARY], "").await;
     for _ in 0..1024 {
@@ -40,11 +41,13 @@ async fn answers_become_smaller_while_others_are_not_taken() {
     for _ in 0..100 {
         held.push(front.start("GET", &path("s"), &[], "").await);
     }
-    let small = front.start("GET", &path("s"), &[], "").await;
-    assert_eq!(small.headers()["stream-next-offset"], crate::support::offset(16 * 1024));
-    assert!(!small.headers().contains_key("stream-up-to-date"));
-    assert_eq!(length(small).await, 16 * 1024);
-    assert_eq!(length(first).await, 16 * 1024, "a 64th of the budget is as much");
+    assert!(
+        front.fake.bytes_read.load(Ordering::Relaxed) <= 101 * 16 * 1024,
+        "one chunk each"
+    );
+    let last = front.start("GET", &path("s"), &[], "").await;
+    assert_eq!(last.headers()["stream-up-to-date"], "true");
+    assert_eq!((length(last).await, length(first).await), (MIB, MIB));
     drop(held);
     // The memory of the dropped responses is free again, or the large message would not fit.
     front.send("PUT", &path("l"), &[BINARY], vec![b'y'; MIB]).await;
@@ -71,6 +74,19 @@ async fn one_large_message_finds_room_or_is_refused() {
             assert_eq!(length(response).await, MIB * 3 / 4, "{suffix}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_message_in_the_middle_waits_for_room() {
+    let front = Front::with(tight());
+    front.send("PUT", &path("l"), &[BINARY], vec![b'y'; MIB * 3 / 4]).await;
+    front.send("PUT", &path("s"), &[BINARY], "x").await;
+    front.send("POST", &path("s"), &[BINARY], vec![b'y'; MIB / 2]).await;
+    let held = front.start("GET", &path("l"), &[], "").await;
+    let mut waiting = std::pin::pin!(length(front.start("GET", &path("s"), &[], "").await));
+    assert!(timeout(Duration::from_secs(30), &mut waiting).await.is_err());
+    drop(held);
+    assert_eq!(waiting.await, 1 + MIB / 2);
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use http_body_util::BodyExt as _;
 use metrics_util::debugging::{DebugValue, Snapshotter};
 use tokio::sync::mpsc;
 use tower::ServiceExt as _;
-use weir_http::{FrontEnd, Settings, ShutdownSignal, Trigger};
+use weir_http::{Compat, FrontEnd, ResponseLimit, Settings, ShutdownSignal, Trigger};
 use weir_protocol::sse::Parser;
 
 use crate::fake::{Fake, StoppedClock};
@@ -50,6 +50,14 @@ impl Front {
             front_end,
             shutdown,
             trigger,
+        }
+    }
+
+    /// Serves reads as a server without `max_read_bytes` does.
+    pub(crate) fn long(self, compat: Compat) -> Self {
+        Self {
+            front_end: self.front_end.with_reads(ResponseLimit::Auto, compat),
+            ..self
         }
     }
 

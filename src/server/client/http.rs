@@ -121,9 +121,11 @@ impl Client {
     }
 
     /// A catch-up read.
-    pub(crate) fn read(&self, name: &StreamName, offset: &str) -> RequestBuilder {
+    pub(crate) fn read(&self, name: &StreamName, offset: &str, tail: Option<usize>) -> RequestBuilder {
         let mut url = self.stream_url(name);
-        url.query_pairs_mut().append_pair("offset", offset);
+        url.query_pairs_mut()
+            .append_pair("offset", offset)
+            .extend_pairs(tail.map(|count| ("tail", count.to_string())));
         self.http.get(url)
     }
 

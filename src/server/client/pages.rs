@@ -16,6 +16,8 @@ pub(crate) struct Pages<'a> {
     pub(crate) offset: String,
     /// Whether the stream is closed and was read completely.
     pub(crate) closed: bool,
+    /// Skips all but so many messages.
+    tail: Option<usize>,
     begun: bool,
     done: bool,
 }
@@ -35,8 +37,17 @@ impl<'a> Pages<'a> {
             name,
             offset: offset.to_owned(),
             closed: false,
+            tail: None,
             begun: false,
             done: false,
+        }
+    }
+
+    /// Begins `count` messages before the tail. A server without this extension begins at the beginning.
+    pub(crate) fn last(client: &'a Client, name: &'a StreamName, count: usize) -> Self {
+        Self {
+            tail: Some(count),
+            ..Self::new(client, name, "-1")
         }
     }
 
@@ -48,7 +59,7 @@ impl<'a> Pages<'a> {
         if self.done {
             return Ok(None);
         }
-        let request = || self.client.read(self.name, &self.offset);
+        let request = || self.client.read(self.name, &self.offset, self.tail);
         let response = match self.begun {
             true => retry::send(self.client, retry::READ_PATIENCE, request).await?,
             false => retry::begin(self.client, request).await?,

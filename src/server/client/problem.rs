@@ -77,6 +77,12 @@ pub(super) fn answered(status: StatusCode, headers: &HeaderMap, body: &[u8], ask
     let document = serde_json::from_slice(body);
     let document = document.or_else(|_| serde_json::from_slice::<Control>(body).map(Document::from));
     let mut problem = document.unwrap_or_else(|_| plain(status, body, asked.stream.as_ref()));
+    // The server avoids 403 only for the sake of other producers.
+    let status = if problem.kind.ends_with(":producer-forbidden") {
+        StatusCode::FORBIDDEN
+    } else {
+        status
+    };
     // Some details only repeat the title.
     if problem.detail.eq_ignore_ascii_case(&problem.title) {
         problem.detail.clear();

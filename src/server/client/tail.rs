@@ -124,9 +124,9 @@ async fn from(
     })
 }
 
-/// Prints the last `count` messages. Reads the whole stream, as there is no way to find a message's beginning from the end.
+/// Prints the last `count` messages. A server that ignores `tail` sends more.
 async fn last_messages(client: &Client, name: &StreamName, count: usize) -> Result<Place, ClientError> {
-    let mut pages = Pages::new(client, name, "-1");
+    let mut pages = Pages::last(client, name, count);
     let mut last = VecDeque::new();
     while let Some(page) = pages.next().await? {
         last.extend(output::json_lines(&page.body)?);

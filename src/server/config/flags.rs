@@ -30,6 +30,7 @@ impl ConfigArgs {
         }
         layers::apply_environment(&mut settings, std::env::vars_os())?;
         layers::apply_flags(&mut settings, &self.flags)?;
+        layers::apply_compat(&mut settings);
         Ok((Config::new(&settings)?, settings))
     }
 }

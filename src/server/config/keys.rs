@@ -296,14 +296,19 @@ pub(crate) const KEYS: &[Key] = &[
             max: 1024 * GIB,
         },
         default: "536870912",
-        help: "How much all answers together may take in memory until clients have taken them, in bytes; at least max_read_bytes. Answers become smaller as it fills up",
+        help: "How much all answers together may take in memory until clients have taken them, in bytes; at least max_read_bytes. They are read in smaller chunks as it fills up",
     },
     Key {
         name: "max_read_bytes",
-        // A response from another node must fit into one message between nodes.
-        kind: Kind::Bytes { min: 1, max: 64 * MIB },
-        default: "4194304",
-        help: "The most stored bytes in one catch-up answer",
+        kind: Kind::Bytes { min: 0, max: 64 * MIB },
+        default: "0",
+        help: "The most stored bytes in one catch-up response. 0 means 64 MiB, with at most 100,000 JSON messages beyond 4 MiB, or no limit with compat",
+    },
+    Key {
+        name: "compat",
+        kind: Kind::OneOf(&["off", "reference"]),
+        default: "off",
+        help: "Imitates the reference server: headers.offset in state events, whole histories in one response, and bodies of 32 MiB",
     },
     Key {
         name: "long_poll_timeout",

@@ -211,6 +211,18 @@ pub(crate) fn apply_flags(settings: &mut Settings, flags: &[(&'static str, Strin
     Ok(())
 }
 
+/// Adjusts the defaults that depend on `compat`, after all layers are applied.
+pub(crate) fn apply_compat(settings: &mut Settings) {
+    /// Electric Agents allows attachments of 25 MiB.
+    const REFERENCE_BODY_BYTES: u64 = 32 << 20;
+    if settings.get("compat").is_some_and(|compat| compat.text == "reference")
+        && let Some(setting) = settings.get_mut("max_body_bytes")
+        && setting.source == Source::Default
+    {
+        setting.text = REFERENCE_BODY_BYTES.to_string();
+    }
+}
+
 /// Parses and stores a value. All layers use this function.
 fn set(settings: &mut Settings, key: &'static Key, written: &str, source: Source) -> Result<(), ConfigError> {
     let place = match source {

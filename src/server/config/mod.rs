@@ -180,6 +180,7 @@ pub(crate) struct Config {
     max_inflight_body_bytes: u64,
     max_inflight_answer_bytes: u64,
     max_read_bytes: u64,
+    pub(crate) compat: weir_http::Compat,
     #[serde(deserialize_with = "length_of_time")]
     long_poll_timeout: Duration,
     #[serde(deserialize_with = "length_of_time")]
@@ -263,7 +264,10 @@ impl Config {
             max_body_bytes: self.max_body_bytes,
             max_inflight_body_bytes: self.max_inflight_body_bytes,
             max_inflight_answer_bytes: self.max_inflight_answer_bytes,
-            max_read_bytes: self.max_read_bytes,
+            max_read_bytes: match self.max_read_bytes {
+                0 => weir_http::Settings::default().max_read_bytes,
+                bytes => bytes,
+            },
             long_poll_timeout: self.long_poll_timeout,
             sse_max_duration: self.sse_max_duration,
             sse_keep_alive: self.sse_keep_alive,
@@ -272,6 +276,14 @@ impl Config {
             cache_control: self.cache_control,
             public_url: self.public_url.clone(),
             is_encrypted: self.tls_cert.is_some(),
+        }
+    }
+
+    /// How long catch-up responses may be.
+    pub(crate) fn response_limit(&self) -> weir_http::ResponseLimit {
+        match self.max_read_bytes {
+            0 => weir_http::ResponseLimit::Auto,
+            _ => weir_http::ResponseLimit::Fixed,
         }
     }
 

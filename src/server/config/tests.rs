@@ -155,6 +155,7 @@ fn every_key_can_be_set_in_every_layer() {
         "auth_token_staleness" => "7s",
         "cors_allow_origin" => "https://example.org",
         "cache_control" => "private",
+        "compat" => "reference",
         "public_url" => "https://example.org/streams",
         "webhook_networks" => "private",
         "log_filter" => "warn,weir_http=debug",

@@ -1,0 +1,35 @@
+//! Keeps the intact part of a damaged stream readable.
+//!
+//! A response that meets damage after its headers is aborted, and so would every retry be. So responses from a stream that is
+//! known to be damaged are verified first, and end before the damage. The next one begins there, and reports it.
+
+use std::time::Duration;
+
+use moka::future::Cache;
+use weir_protocol::{Incarnation, StreamName};
+
+const MAX_STREAMS: u64 = 4096;
+/// The damage may be repaired by then.
+const RETENTION: Duration = Duration::from_secs(300);
+
+/// The streams in which this node has recently met a range without an intact copy.
+pub(crate) struct DamagedStreams(Cache<(StreamName, Incarnation), ()>);
+
+impl DamagedStreams {
+    pub(crate) fn new() -> Self {
+        Self(
+            Cache::builder()
+                .max_capacity(MAX_STREAMS)
+                .time_to_live(RETENTION)
+                .build(),
+        )
+    }
+
+    pub(super) async fn insert(&self, name: &StreamName, incarnation: Incarnation) {
+        self.0.insert((name.clone(), incarnation), ()).await;
+    }
+
+    pub(super) fn contains(&self, name: &StreamName, incarnation: Incarnation) -> bool {
+        self.0.contains_key(&(name.clone(), incarnation))
+    }
+}

@@ -1,0 +1,118 @@
+//! Decides where a response ends. That depends on the stream and the configuration, never on free memory.
+
+use weir_protocol::{Consistency, Fault, ReadError, ReadResult, StreamMetadata};
+
+use super::history::{History, RECREATED, offset};
+use crate::app::App;
+use crate::compat::Compat;
+use crate::limits::{AUTO_RESPONSE_BYTES, AUTO_RESPONSE_MESSAGES};
+use crate::problem::Problem;
+use crate::read::ReadRequest;
+
+/// How long a catch-up response may be.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ResponseLimit {
+    /// At most [`crate::Settings::max_read_bytes`].
+    #[default]
+    Fixed,
+    /// Beyond that size, up to 64 MiB and 100,000 JSON messages. Unlimited with [`Compat::Reference`].
+    Auto,
+}
+
+/// Describes the whole response that begins with `first`, a read of `chunk_bytes`. The result has no runs.
+pub(super) async fn of(
+    app: &App,
+    request: &ReadRequest,
+    first: &ReadResult,
+    chunk_bytes: u64,
+) -> Result<ReadResult, Problem> {
+    let stream = head(app, request, first).await?;
+    let (max_bytes, max_messages) = match (app.response_limit(), app.compat()) {
+        (ResponseLimit::Fixed, _) => (app.settings.max_read_bytes, None),
+        (ResponseLimit::Auto, Compat::Off) => (AUTO_RESPONSE_BYTES, Some(AUTO_RESPONSE_MESSAGES)),
+        (ResponseLimit::Auto, Compat::Reference) => (u64::MAX, None),
+    };
+    let (start, read, tail) = (
+        first.start.position(),
+        first.next_offset.position(),
+        stream.next_offset.position(),
+    );
+    let limit = start.saturating_add(max_bytes).clamp(read, tail);
+    let uncounted = start.saturating_add(app.settings.max_read_bytes);
+    // The metadata does not count inherited messages.
+    let inherits = stream.fork.as_ref().is_some_and(|(_, base)| first.start < *base);
+    let max_messages = max_messages
+        .filter(|most| first.content_type.is_json() && limit > uncounted && (inherits || stream.message_count > *most));
+
+    let history = History {
+        app,
+        name: &request.name,
+        incarnation: first.incarnation,
+    };
+    let counted: u64 = first.runs.iter().map(|run| run.lengths.len() as u64).sum();
+    let fits = |number: u64, end: u64| {
+        end <= limit && (end <= uncounted || max_messages.is_none_or(|most| counted + number <= most))
+    };
+    // Only damage shortens a first chunk into which everything fits.
+    let is_damaged = tail - start <= chunk_bytes || app.damaged_streams.contains(&request.name, first.incarnation);
+    let end = if max_messages.is_some() || is_damaged {
+        scan_intact(&history, read, tail, fits).await?
+    } else if limit == tail || limit == read {
+        limit
+    } else {
+        match history.round_down(offset(limit)).await {
+            // During a rolling upgrade, an older node cannot find boundaries in JSON.
+            Err(ReadError::OffsetInvalid | ReadError::Fault(Fault::Damaged { .. })) => {
+                scan_intact(&history, read, tail, fits).await?
+            }
+            boundary => boundary?.position(),
+        }
+    };
+    Ok(ReadResult {
+        runs: Vec::new(),
+        content_type: stream.content_type,
+        next_offset: offset(end),
+        at_tail: end == tail,
+        closed: stream.closed,
+        ..*first
+    })
+}
+
+/// The end of the last message that `fits` and precedes any damage.
+async fn scan_intact(
+    history: &History<'_>,
+    from: u64,
+    tail: u64,
+    fits: impl Fn(u64, u64) -> bool,
+) -> Result<u64, ReadError> {
+    let mut reached = from;
+    let passes = |number, end| {
+        if fits(number, end) {
+            reached = end;
+        }
+        reached == end
+    };
+    match history.scan(from, tail, passes).await {
+        Ok(_) | Err(ReadError::Fault(Fault::Damaged { .. })) => Ok(reached),
+        Err(error) => Err(error),
+    }
+}
+
+/// The stream's metadata, at least as recent as `first`, which ended before the tail.
+async fn head(app: &App, request: &ReadRequest, first: &ReadResult) -> Result<StreamMetadata, Problem> {
+    let is_recent =
+        |stream: &StreamMetadata| stream.incarnation == first.incarnation && stream.next_offset > first.next_offset;
+    if request.consistency == Consistency::Eventual
+        && let Some(stream) = app
+            .streams
+            .head(&request.name, Consistency::Eventual)
+            .await
+            .ok()
+            .filter(is_recent)
+    {
+        return Ok(stream);
+    }
+    let stream = app.streams.head(&request.name, Consistency::Linearizable).await?;
+    Ok(Some(stream).filter(is_recent).ok_or(RECREATED)?)
+}

@@ -1,0 +1,108 @@
+//! Bounded reads of data that is known to exist in one incarnation of a stream.
+
+use http::Extensions;
+use weir_protocol::{Consistency, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName};
+
+use crate::app::App;
+use crate::backlog::ResponsePermit;
+use crate::limits::{MAX_CHUNK_BYTES, MIN_CHUNK_BYTES};
+
+pub(crate) const RECREATED: Fault = Fault::Unavailable("the stream was recreated during the request");
+
+/// One incarnation of a stream. All positions are at or before a tail that the request has seen.
+pub(crate) struct History<'a> {
+    pub(crate) app: &'a App,
+    pub(crate) name: &'a StreamName,
+    pub(crate) incarnation: Incarnation,
+}
+
+impl History<'_> {
+    /// Reads at least one message. Any replica that has it will do, so only a lagging one waits for the read barrier.
+    pub(crate) async fn read(&self, from: u64, max_bytes: u64) -> Result<ReadResult, ReadError> {
+        let mut read = Read {
+            from: ReadFrom::At(offset(from)),
+            max_bytes,
+            consistency: Consistency::Eventual,
+            // A long response may outlast the TTL.
+            renews: true,
+        };
+        loop {
+            let error = match self.app.streams.read(self.name, read).await {
+                Ok(result) if result.incarnation == self.incarnation && !result.is_empty() => return Ok(result),
+                Ok(_) => RECREATED.into(),
+                Err(ReadError::Fault(fault)) => {
+                    if matches!(fault, Fault::Damaged { .. }) {
+                        self.app.damaged_streams.insert(self.name, self.incarnation).await;
+                    }
+                    return Err(fault.into());
+                }
+                Err(error) => error,
+            };
+            if read.consistency == Consistency::Linearizable {
+                return Err(error);
+            }
+            read.consistency = Consistency::Linearizable;
+        }
+    }
+
+    /// Passes messages between two boundaries while `passes` accepts their number, counted from 1, and their end. Returns
+    /// how many it passed, and the position after them.
+    pub(super) async fn scan(
+        &self,
+        from: u64,
+        until: u64,
+        mut passes: impl FnMut(u64, u64) -> bool,
+    ) -> Result<(u64, u64), ReadError> {
+        let (mut count, mut position) = (0, from);
+        while position < until {
+            let permit = ResponsePermit::for_read(&self.app.response_budget, &Extensions::new(), until - position);
+            let chunk = self.read(position, permit.bytes()).await?;
+            for length in chunk.runs.iter().flat_map(|run| &run.lengths) {
+                let end = position + u64::from(*length);
+                if !passes(count + 1, end) {
+                    return Ok((count, position));
+                }
+                (count, position) = (count + 1, end);
+            }
+        }
+        Ok((count, position))
+    }
+
+    /// The first message boundary at or after `position`.
+    async fn round_up(&self, position: u64) -> Result<u64, ReadError> {
+        match position.checked_sub(1) {
+            Some(before) => Ok(self.read(before, Read::TO_BOUNDARY).await?.next_offset.position()),
+            None => Ok(0),
+        }
+    }
+
+    /// The last message boundary at or before `position`.
+    pub(crate) async fn round_down(&self, position: Offset) -> Result<Offset, ReadError> {
+        let after = offset(self.round_up(position.position()).await?);
+        self.rewind(after, u64::from(after > position)).await
+    }
+
+    /// The boundary that lies `messages` before the boundary `end`, or the stream's beginning. Looks back in growing
+    /// windows, so the cost is proportional to the size of these messages.
+    pub(crate) async fn rewind(&self, end: Offset, mut messages: u64) -> Result<Offset, ReadError> {
+        let (mut end, mut window) = (end.position(), MIN_CHUNK_BYTES);
+        while messages > 0 && end > 0 {
+            let start = self.round_up(end.saturating_sub(window)).await?;
+            let (found, _) = self.scan(start, end, |_, _| true).await?;
+            if found > messages {
+                let (_, position) = self.scan(start, end, |number, _| number <= found - messages).await?;
+                return Ok(offset(position));
+            }
+            (end, messages) = (start, messages - found);
+            if found == 0 || window < MAX_CHUNK_BYTES {
+                window *= 2;
+            }
+        }
+        Ok(offset(end))
+    }
+}
+
+/// Positions up to a stream's tail are always in range.
+pub(super) fn offset(position: u64) -> Offset {
+    Offset::new(position).unwrap_or(Offset::MAX)
+}

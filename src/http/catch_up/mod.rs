@@ -1,0 +1,94 @@
+//! Responses with a stream's stored messages, of any length and in bounded memory (protocol section 5.6).
+//!
+//! The headers say where a response ends, so that is decided first. The bytes before an offset never change within an
+//! incarnation, so the body can then be read chunk by chunk, without a transaction that spans the response.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `extent` | where a response ends |
+//! | `body` | reads a chunk whenever the client has taken the previous one |
+//! | `damage` | streams whose responses must end before a damaged range |
+//! | `history` | bounded reads of one incarnation; counting messages backwards |
+
+mod body;
+mod damage;
+mod extent;
+mod history;
+
+use axum::response::Response;
+use http::Version;
+use http::request::Parts;
+use weir_protocol::ReadResult;
+
+use crate::app::Shared;
+use crate::backlog::ResponsePermit;
+use crate::caching::Caching;
+use crate::problem::Problem;
+use crate::read::ReadRequest;
+use crate::{compression, response};
+
+pub(crate) use body::whole;
+pub(crate) use damage::DamagedStreams;
+pub use extent::ResponseLimit;
+pub(crate) use history::History;
+
+pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -> Result<Response, Problem> {
+    let permit = ResponsePermit::for_read(&app.response_budget, &parts.extensions, app.settings.max_read_bytes);
+    let first = request.first_read(app, permit.bytes()).await?;
+    let compresses = compression::is_worthwhile(&first.content_type);
+    // HTTP/1.0, which nginx uses by default, ends a compressed body by closing the connection. An abort would look the same.
+    let hides_abort = parts.version == Version::HTTP_10 && !first.at_tail;
+    let mut response = respond(app, request, parts, first, permit).await?;
+    if compresses {
+        response::vary(response.headers_mut(), "accept-encoding");
+        if !hides_abort {
+            compression::allow(&mut response);
+        }
+    }
+    Ok(response)
+}
+
+/// The response that begins with `first`, which was read under `permit`.
+pub(crate) async fn respond(
+    app: &Shared,
+    request: &ReadRequest,
+    parts: &Parts,
+    first: ReadResult,
+    mut permit: ResponsePermit,
+) -> Result<Response, Problem> {
+    app.spend(first.stored_bytes())?;
+    let chunk_bytes = permit.bytes();
+    permit.resize(first.stored_bytes())?;
+    if first.at_tail {
+        let caching = Caching::of(app, request, &first).await;
+        let body = || whole(app.compat(), &first, permit);
+        return Ok(response::data(
+            app,
+            &first,
+            request.range,
+            caching,
+            &parts.headers,
+            body,
+        ));
+    }
+    let extent = extent::of(app, request, &first, chunk_bytes).await?;
+    let caching = Caching::of(app, request, &extent).await;
+    let body = || {
+        body::streamed(
+            app,
+            &request.name,
+            &parts.extensions,
+            &first,
+            permit,
+            extent.next_offset,
+        )
+    };
+    Ok(response::data(
+        app,
+        &extent,
+        request.range,
+        caching,
+        &parts.headers,
+        body,
+    ))
+}

@@ -1,0 +1,149 @@
+//! Responses of many chunks.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use http::{Request, Version};
+use http_body_util::BodyExt as _;
+use tower::ServiceExt as _;
+use weir_http::{Compat, Settings};
+use weir_protocol::{Fault, Offset, ReadError};
+
+use crate::logins::{bearer, guarded};
+use crate::support::{Front, offset, path};
+
+const JSON: &str = "application/json";
+const TEXT: &str = "text/plain";
+const MIB: usize = 1 << 20;
+
+async fn fill(front: &Front, messages: usize, bytes: usize) {
+    front.create("s", TEXT, "").await;
+    for _ in 0..messages {
+        front.append("s", TEXT, &"x".repeat(bytes)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_response_is_the_stream_as_it_was_when_the_response_began() {
+    for live in ["false", "long-poll"] {
+        let front = Front::new().long(Compat::Off);
+        let messages: Vec<_> = (0..600).map(|number| format!("\"{number:10000}\"")).collect();
+        let all = format!("[{}]", messages.join(","));
+        front.create("s", JSON, &all).await;
+        let target = format!("{}?offset=-1&live={live}", path("s"));
+        let (head, body) = front.start("GET", &target, &[], "").await.into_parts();
+        assert_eq!(head.headers["content-length"], all.len().to_string());
+        assert_eq!(head.headers["stream-up-to-date"], "true");
+        let known = [("if-none-match", head.headers["etag"].to_str().unwrap())];
+        assert_eq!(front.start("GET", &target, &known, "").await.status(), 304);
+        front.append("s", JSON, "1").await;
+        assert_eq!(front.start("GET", &target, &known, "").await.status(), 200);
+        assert!(body.collect().await.unwrap().to_bytes() == all);
+    }
+}
+
+#[tokio::test]
+async fn a_response_ends_at_the_last_message_within_its_limit() {
+    for (front, mib) in [
+        (Front::new(), 3),
+        (Front::new().long(Compat::Off), 63),
+        (Front::new().long(Compat::Reference), 66),
+    ] {
+        fill(&front, 22, 3 * MIB).await;
+        front.close("s").await;
+        let response = front.get(&path("s")).await;
+        assert_eq!(response.body.len(), mib * MIB);
+        assert_eq!(response.header("stream-next-offset"), offset((mib * MIB) as u64));
+        assert_eq!(response.header("stream-closed") == "true", mib == 66);
+    }
+}
+
+#[tokio::test]
+async fn json_messages_are_counted_only_beyond_max_read_bytes() {
+    for (max_read_bytes, messages) in [(1000, 100_000), (210_001, 105_000)] {
+        let front = Front::with(Settings {
+            max_read_bytes,
+            ..Settings::default()
+        })
+        .long(Compat::Off);
+        front.create("s", JSON, &format!("[{}1]", "1,".repeat(110_000))).await;
+        let response = front.get(&path("s")).await;
+        assert_eq!(
+            serde_json::from_slice::<Vec<u8>>(&response.body).unwrap().len(),
+            messages
+        );
+        assert_eq!(response.header("stream-up-to-date"), "");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lasting_failure_aborts_the_body_and_a_passing_one_does_not() {
+    let front = Front::new();
+    fill(&front, 2, MIB).await;
+    for coding in ["identity", "gzip", "zstd"] {
+        let start = async || {
+            front
+                .start("GET", &path("s"), &[("accept-encoding", coding)], "")
+                .await
+                .into_body()
+        };
+        for (error, survives) in [
+            (Fault::Storage("a bad disk".to_owned()).into(), false),
+            (Fault::Overloaded.into(), true),
+            // Of a lagging replica.
+            (ReadError::NotFound, true),
+        ] {
+            let body = start().await;
+            *front.fake.next_read.lock() = Some(error);
+            assert_eq!(body.collect().await.is_ok(), survives, "{coding}");
+        }
+        let body = start().await;
+        front.send("DELETE", &path("s"), &[], "").await;
+        fill(&front, 2, MIB).await;
+        assert!(
+            body.collect().await.is_err(),
+            "{coding}: two incarnations in one response"
+        );
+    }
+}
+
+#[tokio::test]
+async fn http_1_0_gets_a_length_by_which_to_notice_an_abort() {
+    let front = Front::new();
+    fill(&front, 2, MIB).await;
+    let request = Request::get(path("s"))
+        .version(Version::HTTP_10)
+        .header("accept-encoding", "gzip");
+    let response = front
+        .front_end
+        .oneshot(request.body(Body::empty()).unwrap())
+        .await
+        .unwrap();
+    assert_eq!(response.headers()["content-length"], (2 * MIB).to_string());
+}
+
+#[tokio::test]
+async fn a_revocation_aborts_the_body() {
+    let (front, policy) = guarded(&["all:/"], &["s"]).await;
+    let headers = [("authorization", &*bearer(0)), ("content-type", TEXT)];
+    front.send("POST", &path("s"), &headers, "x".repeat(MIB)).await;
+    let response = front.start("GET", &path("s"), &headers, "").await;
+    policy.send_replace(Arc::default());
+    assert!(response.into_body().collect().await.is_err());
+}
+
+#[tokio::test]
+async fn the_retry_of_a_response_that_met_damage_ends_before_it() {
+    let (front, intact) = (Front::new(), 2 * MIB as u64);
+    fill(&front, 4, MIB).await;
+    *front.fake.damaged_at.lock() = Offset::new(intact);
+    let aborted = front.start("GET", &path("s"), &[], "").await;
+    assert!(aborted.into_body().collect().await.is_err());
+    assert_eq!(front.get(&path("s")).await.header("stream-next-offset"), offset(intact));
+    front
+        .get(&format!("{}?offset={}", path("s"), offset(intact)))
+        .await
+        .is_problem(500, "data-damaged");
+    *front.fake.damaged_at.lock() = None;
+    assert_eq!(front.get(&path("s")).await.body.len(), 4 * MIB);
+}

@@ -1,0 +1,78 @@
+//! `?offset=-1&tail=N`.
+
+use std::sync::atomic::Ordering;
+
+use crate::support::{Events, Front, offset, path};
+
+const JSON: &str = "application/json";
+
+fn target(query: &str) -> String {
+    format!("{}?{query}", path("s"))
+}
+
+#[tokio::test]
+async fn every_mode_begins_with_the_last_messages_and_reconnects_skip_nothing() {
+    let front = Front::new();
+    front.create("s", JSON, "").await;
+    assert_eq!(front.get(&target("offset=-1&tail=2")).await.text(), "[]");
+    front.append("s", JSON, "[1,2,3,4]").await;
+    for (query, expected) in [
+        ("tail=1", "[4]"),
+        ("offset=-1&tail=2", "[3,4]"),
+        ("offset=-1&tail=2&live=long-poll", "[3,4]"),
+        ("offset=-1&tail=5", "[1,2,3,4]"),
+        ("offset=-1&tail=99999999999999999999999", "[1,2,3,4]"),
+        ("offset=now&tail=2", "[]"),
+        (&format!("offset={}&tail=1", offset(0)), "[1,2,3,4]"),
+    ] {
+        assert_eq!(front.get(&target(query)).await.text(), expected, "{query}");
+    }
+    let sse = target("offset=-1&tail=1&live=sse");
+    let mut resumed = Events::of(front.start("GET", &sse, &[("last-event-id", &offset(2))], "").await);
+    assert_eq!(resumed.data().await, "[2,3,4]");
+    let mut events = Events::of(front.start("GET", &sse, &[], "").await);
+    assert_eq!(events.data().await, "[4]");
+    events.control().await;
+    front.append("s", JSON, "[5,6]").await;
+    assert_eq!(events.data().await, "[5,6]");
+}
+
+#[tokio::test]
+async fn anything_but_a_positive_integer_is_refused() {
+    let front = Front::new();
+    for value in ["0", "00", "", "-1", "%2B1", "1.5", "1e3", "few", "1&tail=1"] {
+        front
+            .get(&target(&format!("offset=-1&tail={value}")))
+            .await
+            .is_problem(400, "invalid-query");
+    }
+}
+
+#[tokio::test]
+async fn messages_of_any_size_are_counted() {
+    let sizes = [5, 1_500_000, 1, 16_384, 16_383, 1, 70_000, 3];
+    for content_type in ["text/plain", "application/octet-stream"] {
+        let front = Front::new();
+        front.create("s", content_type, "").await;
+        for size in sizes {
+            front.append("s", content_type, &"x".repeat(size)).await;
+        }
+        for count in 1..=sizes.len() {
+            let response = front.get(&target(&format!("tail={count}"))).await;
+            assert_eq!(response.body.len(), sizes.iter().rev().take(count).sum::<usize>());
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_cost_does_not_depend_on_the_streams_length() {
+    let cost = async |messages| {
+        let front = Front::new();
+        front
+            .create("s", JSON, &format!("[{}1]", "123456789,".repeat(messages)))
+            .await;
+        assert_eq!(front.get(&target("tail=2")).await.text(), "[123456789,1]");
+        front.fake.bytes_read.load(Ordering::Relaxed)
+    };
+    assert_eq!(cost(5000).await, cost(50_000).await);
+}

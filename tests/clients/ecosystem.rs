@@ -1,0 +1,58 @@
+//! What applications on top of the official clients rely on, beyond the protocol.
+
+use std::process::Command;
+
+use super::{STEP_TIMEOUT, converse};
+use crate::harness::cluster::DevCluster;
+use crate::harness::program::Program;
+use crate::harness::{Storage, Weir, packages, scratch};
+
+fn start(script: &str, arguments: &[String]) -> Program {
+    let mut command = Command::new("node");
+    command.current_dir(packages::npm("clients")).arg(script);
+    Program::start(script, command.args(arguments))
+}
+
+/// With one replica per group, two of the three nodes read each stream remotely.
+#[test]
+fn long_histories_are_read_on_every_node() {
+    let cluster = DevCluster::start(&["--replication-factor", "1"]);
+    let mut program = start("histories.mjs", &cluster.urls());
+    let steps: Vec<_> = std::iter::from_fn(|| program.line(STEP_TIMEOUT)).collect();
+    program.finish(STEP_TIMEOUT);
+    assert_eq!(steps, ["ok one response", "ok last messages", "ok several responses"]);
+}
+
+#[test]
+fn compat_serves_applications_of_the_reference_server() {
+    let mut weir = Weir::start_with(Storage::Redb, &["--compat", "reference"], None);
+    let steps = [
+        "offsets in state events",
+        "fork at an event",
+        "attachment",
+        "subscription below a prefix",
+    ];
+    converse(start("compat.mjs", &[weir.url()]), &mut weir, &steps);
+    assert!(weir.log().contains("created a stream, not a subscription"));
+}
+
+#[test]
+fn limits_and_logins_neither_lose_messages_nor_cause_loops() {
+    let (directory, secret) = (scratch(), "the secret that signs the JWTs of this test");
+    let file = |name: &str, text: &str| {
+        let path = directory.path().join(name);
+        std::fs::write(&path, text).unwrap();
+        path.display().to_string()
+    };
+    let flags = [
+        ["--auth", "on"],
+        ["--auth-token-file", &file("token", "the operator's token of this test")],
+        ["--auth-jwt-secret-file", &file("secret", secret)],
+        ["--auth-jwt-leeway", "0s"],
+        ["--client-max-requests", "20"],
+        ["--client-max-bytes", "100000"],
+    ];
+    let mut weir = Weir::start_with(Storage::Memory, flags.as_flattened(), None);
+    let steps = ["limited producer", "producer without the right", "login expires"];
+    converse(start("limits.mjs", &[weir.url(), secret.to_owned()]), &mut weir, &steps);
+}
