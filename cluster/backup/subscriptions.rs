@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use weir_meta::MetaState;
 use weir_protocol::{HeadError, StreamName};
 use weir_storage::{Batch, Command, Moment, Op, RedbStorage, Storage as _, StorageError, subscriptions};
-use weir_subscription::{Action, Command as Order, Seen, SeenStreams};
+use weir_subscription::{Action, Command as Order, StreamPosition, StreamPositions};
 
 use crate::subscription::seen;
 
@@ -31,7 +31,7 @@ impl Stores<'_> {
                     let seen = self.look(&name)?;
                     Ok((name, seen))
                 });
-                let found = found.collect::<Result<SeenStreams, StorageError>>()?;
+                let found = found.collect::<Result<StreamPositions, StorageError>>()?;
                 store.apply(Batch {
                     commands: vec![command(&subscription.id, found, at)],
                     applied: None,
@@ -45,21 +45,21 @@ impl Stores<'_> {
         }
     }
 
-    fn look(&self, name: &str) -> Result<Seen, StorageError> {
+    fn look(&self, name: &str) -> Result<StreamPosition, StorageError> {
         let group = self.state.group_of(name).and_then(|group| self.groups.get(&group.0));
         let Some((store, name)) = group.zip(StreamName::new(name).ok()) else {
-            return Ok(Seen::default());
+            return Ok(StreamPosition::default());
         };
         // Nothing has expired at the beginning of time. The groups remove what has.
         match store.head(&name, Moment::default()) {
             Ok(metadata) => Ok(seen(&metadata)),
-            Err(HeadError::NotFound | HeadError::Gone) => Ok(Seen::default()),
+            Err(HeadError::NotFound | HeadError::Gone) => Ok(StreamPosition::default()),
             Err(HeadError::Fault(fault)) => Err(StorageError::Damaged(fault.to_string())),
         }
     }
 }
 
-fn command(id: &str, found: SeenStreams, at: Moment) -> Command {
+fn command(id: &str, found: StreamPositions, at: Moment) -> Command {
     let (draw, second_draw) = uuid::Uuid::new_v4().as_u64_pair();
     Command {
         at,

@@ -10,9 +10,9 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use weir_proto::entry as pb;
 use weir_protocol::{Consistency, Fault};
-use weir_storage::subscriptions::{self, Place, Queue};
+use weir_storage::subscriptions::{self, Queue, QueueEntry};
 use weir_storage::{Op, Outcome, Storage, StorageError};
-use weir_subscription::{Action, Command, Note, Notes, Page, Refusal, Response, Secrets, Subscription};
+use weir_subscription::{Action, Command, Notification, Notifications, Page, Refusal, Response, Secrets, Subscription};
 
 use super::Group;
 use crate::codec::Malformed;
@@ -118,7 +118,7 @@ impl Group {
     }
 
     /// The notes of this group's streams that a subscription has not got yet.
-    pub(crate) async fn notes_for(&self, id: &str) -> Result<Option<Notes>, Fault> {
+    pub(crate) async fn notes_for(&self, id: &str) -> Result<Option<Notifications>, Fault> {
         let wanted = id.to_owned();
         let request = pb::SubscriptionRequest {
             id: id.to_owned(),
@@ -229,8 +229,8 @@ impl Group {
         &self,
         queue: Queue,
         limit: usize,
-        wanted: impl Fn(&Place) -> bool + Send + 'static,
-    ) -> Result<Vec<Place>, Fault> {
+        wanted: impl Fn(&QueueEntry) -> bool + Send + 'static,
+    ) -> Result<Vec<QueueEntry>, Fault> {
         self.here(move |storage| subscriptions::queued(storage, queue, limit, wanted))
             .await
     }
@@ -241,7 +241,7 @@ impl Group {
         limit: usize,
         watchers: usize,
         may_be_told: impl Fn(&str) -> bool + Send + 'static,
-    ) -> Result<Vec<Note>, Fault> {
+    ) -> Result<Vec<Notification>, Fault> {
         self.here(move |storage| subscriptions::notes(storage, limit, watchers, may_be_told))
             .await
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use weir_protocol::{Consistency, Offset, Read, ReadError, ReadFrom, Streams as _};
-use weir_subscription::{Ack, Code, Refusal, SeenStreams};
+use weir_subscription::{Ack, Code, Refusal, StreamPositions};
 
 use super::Service;
 use super::look::name_of;
@@ -12,7 +12,7 @@ use crate::limits::SUBSCRIPTION_STEPS_UNDER_WAY;
 
 impl Service {
     /// Refuses acks of what is no offset, or lies in the middle of a JSON message: nobody could read on from there.
-    pub(super) async fn check_boundaries(&self, acks: &[Ack], seen: &SeenStreams) -> Result<(), Refusal> {
+    pub(super) async fn check_boundaries(&self, acks: &[Ack], seen: &StreamPositions) -> Result<(), Refusal> {
         let refused = |ack: &Ack| {
             let text = format!("the offset of '{}' is none that the stream returned", ack.stream);
             Refusal::new(Code::InvalidOffset, text)

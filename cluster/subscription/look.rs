@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use weir_protocol::{Consistency, HeadError, StreamMetadata, StreamName, Streams as _};
-use weir_subscription::{Action, Code, Linked, Refusal, Response, Seen, SeenStreams, Watcher};
+use weir_subscription::{Action, Code, Linked, Refusal, Response, StreamPosition, StreamPositions, Watcher};
 
 use super::Service;
 use crate::limits::{OPTIONAL_LOOK_TIMEOUT, SUBSCRIPTION_STEPS_UNDER_WAY};
 
 /// A stream's metadata in the form that subscriptions keep.
-pub(crate) fn seen(metadata: &StreamMetadata) -> Seen {
-    Seen {
+pub(crate) fn seen(metadata: &StreamMetadata) -> StreamPosition {
+    StreamPosition {
         incarnation: metadata.incarnation.id,
         tail: metadata.next_offset.position(),
         gone: false,
@@ -21,19 +21,19 @@ pub(crate) fn seen(metadata: &StreamMetadata) -> Seen {
 
 impl Service {
     /// Looks at streams, in order. One that is not there has nothing to be seen.
-    pub(super) async fn look(&self, streams: impl IntoIterator<Item = String>) -> Result<SeenStreams, Refusal> {
+    pub(super) async fn look(&self, streams: impl IntoIterator<Item = String>) -> Result<StreamPositions, Refusal> {
         let looks = stream::iter(streams).map(async |stream| {
             let seen = self.look_at(&stream).await?;
             Ok::<_, Refusal>((stream, seen))
         });
-        let looked: Vec<(String, Seen)> = looks.buffered(SUBSCRIPTION_STEPS_UNDER_WAY).try_collect().await?;
+        let looked: Vec<(String, StreamPosition)> = looks.buffered(SUBSCRIPTION_STEPS_UNDER_WAY).try_collect().await?;
         Ok(looked.into_iter().collect())
     }
 
-    async fn look_at(&self, stream: &str) -> Result<Seen, Refusal> {
+    async fn look_at(&self, stream: &str) -> Result<StreamPosition, Refusal> {
         match self.streams().head(&name_of(stream)?, Consistency::Linearizable).await {
             Ok(metadata) => Ok(seen(&metadata)),
-            Err(HeadError::NotFound | HeadError::Gone) => Ok(Seen::default()),
+            Err(HeadError::NotFound | HeadError::Gone) => Ok(StreamPosition::default()),
             Err(HeadError::Fault(fault)) => Err(fault.into()),
         }
     }
@@ -43,21 +43,25 @@ impl Service {
         &self,
         whose: (&str, u64),
         links: impl Iterator<Item = (String, Linked)>,
-    ) -> Result<SeenStreams, Refusal> {
+    ) -> Result<StreamPositions, Refusal> {
         let looks = stream::iter(links).map(|link| self.look_at_link(whose, link));
         let looked = looks.buffered(SUBSCRIPTION_STEPS_UNDER_WAY);
-        let looked: Vec<(String, Seen)> = looked.try_collect().await?;
+        let looked: Vec<(String, StreamPosition)> = looked.try_collect().await?;
         Ok(looked.into_iter().collect())
     }
 
     /// Looks again, and leaves out the streams whose groups do not respond in time.
-    pub(super) async fn look_where_possible(&self, whose: (&str, u64), links: BTreeMap<String, Linked>) -> SeenStreams {
+    pub(super) async fn look_where_possible(
+        &self,
+        whose: (&str, u64),
+        links: BTreeMap<String, Linked>,
+    ) -> StreamPositions {
         let mut waited_for: BTreeSet<u64> = links.keys().filter_map(|stream| self.group_of(stream)).collect();
         let looks = stream::iter(links).map(async |link| self.look_at_link(whose, link).await.ok());
         let looked = looks.buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY);
         let in_time = looked.take_until(tokio::time::sleep(OPTIONAL_LOOK_TIMEOUT));
-        let looked: Vec<Option<(String, Seen)>> = in_time.collect().await;
-        let looked: SeenStreams = looked.into_iter().flatten().collect();
+        let looked: Vec<Option<(String, StreamPosition)>> = in_time.collect().await;
+        let looked: StreamPositions = looked.into_iter().flatten().collect();
         for group in looked.streams.iter().filter_map(|stream| self.group_of(stream)) {
             self.unseen_groups.end(&group);
             waited_for.remove(&group);
@@ -78,11 +82,11 @@ impl Service {
         &self,
         (id, number): (&str, u64),
         (stream, link): (String, Linked),
-    ) -> Result<(String, Seen), Refusal> {
+    ) -> Result<(String, StreamPosition), Refusal> {
         let (known, now) = (link.seen, self.look_at(&stream).await?);
         let now = match (now.exists(), known.exists()) {
             (true, _) => now,
-            (false, false) => Seen { gone: true, ..known },
+            (false, false) => StreamPosition { gone: true, ..known },
             (false, true) => {
                 let watcher = Watcher {
                     id: id.to_owned(),
@@ -98,7 +102,7 @@ impl Service {
 
     /// Has the group of a stream tell of its next change. If it has changed already, returns how it is. Only this tells
     /// whether a stream that has expired is gone, as a read from before may still renew it.
-    pub(super) async fn watch_one(&self, stream: &str, watcher: Watcher) -> Result<Option<Seen>, Refusal> {
+    pub(super) async fn watch_one(&self, stream: &str, watcher: Watcher) -> Result<Option<StreamPosition>, Refusal> {
         let group = self.router().group(&name_of(stream)?)?;
         Ok(match group.command(stream, Action::Watch(watcher)).await? {
             Response::Moved(now) => Some(now),

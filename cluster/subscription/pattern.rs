@@ -2,7 +2,7 @@
 
 use futures_util::future::try_join_all;
 use weir_protocol::{Consistency, ListError, ListRequest, Streams as _};
-use weir_subscription::{Action, Code, Match, Pattern, Refusal, SeenStreams, Subscription};
+use weir_subscription::{Action, Code, Match, Pattern, Refusal, StreamPositions, Subscription};
 
 use super::Service;
 use super::look::seen;
@@ -41,7 +41,7 @@ impl Service {
                 .streams
                 .iter()
                 .filter(|stream| pattern.matches(stream.name.as_str()));
-            let found: SeenStreams = matching
+            let found: StreamPositions = matching
                 .map(|stream| (stream.name.to_string(), seen(&stream.metadata)))
                 .collect();
             request.after = page.streams.last().map(|stream| stream.name.to_string());

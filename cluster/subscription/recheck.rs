@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use weir_subscription::{Action, Linked, Refusal, Seen, SeenStreams, Subscription, Watching};
+use weir_subscription::{Action, Linked, Refusal, StreamPosition, StreamPositions, Subscription, Watching};
 
 use super::Service;
 
@@ -15,12 +15,12 @@ impl Service {
             return false;
         }
         let looked = self.recheck(subscription, Linked::is_pending).await;
-        let is_over = |(stream, now): &(&String, &Seen)| {
+        let is_over = |(stream, now): &(&String, &StreamPosition)| {
             let link = subscription.links.get(*stream);
             now.gone || link.is_some_and(|link| link.seen.incarnation < now.incarnation)
         };
         let over = looked.pairs().filter(is_over);
-        let over: SeenStreams = over.map(|(stream, now)| (stream.clone(), *now)).collect();
+        let over: StreamPositions = over.map(|(stream, now)| (stream.clone(), *now)).collect();
         !over.streams.is_empty() && self.tell_of(subscription, over).await.is_ok()
     }
 
@@ -28,12 +28,12 @@ impl Service {
     /// them.
     pub(super) async fn refresh_links(&self, subscription: &Subscription) {
         let looked = self.recheck(subscription, |_| true).await;
-        let differs = |(stream, now): &(&String, &Seen)| {
+        let differs = |(stream, now): &(&String, &StreamPosition)| {
             let link = subscription.links.get(*stream);
             link.is_some_and(|link| link.seen.differs(now))
         };
         let moved = looked.pairs().filter(differs);
-        let moved: SeenStreams = moved.map(|(stream, now)| (stream.clone(), *now)).collect();
+        let moved: StreamPositions = moved.map(|(stream, now)| (stream.clone(), *now)).collect();
         if !moved.streams.is_empty()
             && let Err(refusal) = self.tell_of(subscription, moved).await
         {
@@ -41,7 +41,7 @@ impl Service {
         }
     }
 
-    async fn recheck(&self, subscription: &Subscription, wanted: impl Fn(&Linked) -> bool) -> SeenStreams {
+    async fn recheck(&self, subscription: &Subscription, wanted: impl Fn(&Linked) -> bool) -> StreamPositions {
         let links = subscription.links.iter();
         let links = links.filter(|(_, link)| !link.watched && wanted(link));
         // Others wait for the end of this round, so it does not wait for the same group again and again.
@@ -55,10 +55,10 @@ impl Service {
             .await
     }
 
-    async fn tell_of(&self, subscription: &Subscription, moved: SeenStreams) -> Result<(), Refusal> {
+    async fn tell_of(&self, subscription: &Subscription, moved: StreamPositions) -> Result<(), Refusal> {
         let watching = Watching {
             number: subscription.number,
-            set: SeenStreams::default(),
+            set: StreamPositions::default(),
             moved,
         };
         self.command(&subscription.id, Action::Watching(watching))

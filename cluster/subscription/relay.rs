@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
-use weir_subscription::{Action, Note, Notify, Pattern, Refusal, Watcher};
+use weir_subscription::{Action, Notification, Notify, Pattern, Refusal, Watcher};
 
 use super::Service;
 use super::pattern::is_gone;
@@ -18,7 +18,7 @@ impl Service {
         let (routing, silent) = (self.router().context().routing.now(), Arc::clone(&self.silent_groups));
         let may_be_told = move |id: &str| !routing.control_group(id).is_some_and(|group| silent.has(&group));
         let notes = group.notes(NOTES_PER_ROUND, WATCHERS_PER_NOTE, may_be_told).await?;
-        let is_full = |note: &Note| note.watchers.len() == WATCHERS_PER_NOTE;
+        let is_full = |note: &Notification| note.watchers.len() == WATCHERS_PER_NOTE;
         let more = notes.len() == NOTES_PER_ROUND || notes.iter().any(is_full);
         let told = notes.into_iter().map(|note| self.tell(group, note));
         let told: Vec<bool> = join_all(told).await.into_iter().collect::<Result<_, _>>()?;
@@ -44,7 +44,7 @@ impl Service {
     }
 
     /// Tells the note's watchers, and removes the watches of those who were told. Returns whether all were.
-    async fn tell(&self, group: &Group, mut note: Note) -> Result<bool, Refusal> {
+    async fn tell(&self, group: &Group, mut note: Notification) -> Result<bool, Refusal> {
         if weir_mutant::is(weir_mutant::Mutant::ForgetNoteEarly) {
             group.command(&note.stream, Action::Settle(note.clone())).await?;
         }
@@ -69,7 +69,7 @@ impl Service {
         Ok(are_all_told)
     }
 
-    async fn notify(&self, group: &Group, note: &Note, watcher: &Watcher) -> Result<(), Refusal> {
+    async fn notify(&self, group: &Group, note: &Notification, watcher: &Watcher) -> Result<(), Refusal> {
         let change = Notify {
             number: watcher.number,
             stream: note.stream.clone(),

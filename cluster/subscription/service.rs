@@ -12,8 +12,8 @@ use weir_proto::entry as pb;
 use weir_protocol::StreamName;
 use weir_subscription::{
     Ack, Acknowledge, Acknowledgement, Action, Claim, Claimed, Code, Config, Create, Created, Fence, Linked,
-    MAX_ID_BYTES, MAX_TOLD, Nothing, Owner, Page, Refusal, Response, Seen, SeenStreams, Subscription, Subscriptions,
-    Transport, Unlink, Wake,
+    MAX_ID_BYTES, MAX_TOLD, Nothing, Owner, Page, Refusal, Response, StreamPosition, StreamPositions, Subscription,
+    Subscriptions, Transport, Unlink, Wake,
 };
 
 use super::counters;
@@ -144,7 +144,7 @@ impl Service {
 
     /// Looks at the streams that nobody watches, after all notes have come. The note of an answered append may still be
     /// on its way, some streams may not be watched yet, and others may just have been linked.
-    async fn look_everywhere(&self, id: &str) -> Result<SeenStreams, Refusal> {
+    async fn look_everywhere(&self, id: &str) -> Result<StreamPositions, Refusal> {
         self.catch_up(id).await?;
         let known = self.known(id).await?;
         let links = unwatched(&known).into_iter();
@@ -188,7 +188,7 @@ impl Service {
         let Ok(now) = self.look(stale).await else {
             return;
         };
-        let now: BTreeMap<&String, &Seen> = now.pairs().collect();
+        let now: BTreeMap<&String, &StreamPosition> = now.pairs().collect();
         for (stream, link) in subscriptions
             .iter_mut()
             .flat_map(|subscription| &mut subscription.links)
@@ -228,7 +228,7 @@ impl Subscriptions for Service {
         // A create with the same configuration, by somebody with the rights, resumes a suspended subscription.
         let takes_over = known.as_ref().is_some_and(|known| self.suspended(known).is_some());
         let seen = match known {
-            Some(_) => SeenStreams::default(),
+            Some(_) => StreamPositions::default(),
             None => self.look(config.streams.iter().cloned()).await?,
         };
         let draws = uuid::Uuid::new_v4().as_u64_pair();
@@ -277,9 +277,9 @@ impl Subscriptions for Service {
         Ok(())
     }
 
-    async fn link(&self, id: &str, named: SeenStreams) -> Result<(), Refusal> {
+    async fn link(&self, id: &str, named: StreamPositions) -> Result<(), Refusal> {
         self.check(id)?;
-        let link = SeenStreams {
+        let link = StreamPositions {
             spellings: named.spellings,
             ..self.look(named.streams).await?
         };
@@ -319,7 +319,7 @@ impl Subscriptions for Service {
         let lease = known.wake.as_ref().and_then(|wake| wake.lease_until);
         let seen = if known.config.is_webhook() || lease.is_some_and(|until| until > now) {
             // The claim is going to be refused.
-            SeenStreams::default()
+            StreamPositions::default()
         } else if is_pending {
             // Nobody watches streams during a wake. The worker can begin without those that do not respond.
             self.look_where_possible((id, known.number), unwatched(&known)).await

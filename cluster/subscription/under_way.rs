@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use url::{Host, Url};
-use weir_storage::subscriptions::Place;
+use weir_storage::subscriptions::QueueEntry;
 
 use crate::limits::{SLOW_WEBHOOKS, SLOW_WEBHOOKS_PER_HOST, WEBHOOKS_PER_HOST, WEBHOOKS_UNDER_WAY, WEBHOOKS_WAITING};
 
@@ -19,7 +19,7 @@ struct Posts {
     quick: Places,
     slow: Places,
     /// Those that found their host busy: looking them up again is not needed as long as it is.
-    waiting: BTreeMap<Place, Arc<str>>,
+    waiting: BTreeMap<QueueEntry, Arc<str>>,
 }
 
 /// How many places are taken.
@@ -77,14 +77,14 @@ pub(super) struct Permit {
 
 impl UnderWay {
     /// Whether a webhook is worth a look: neither under way nor known to wait for its host.
-    pub(super) fn may_begin(&self, place: &Place) -> bool {
+    pub(super) fn may_begin(&self, place: &QueueEntry) -> bool {
         let posts = self.0.lock();
         let waits = posts.waiting.get(place).is_some_and(|host| posts.is_busy(host));
         !waits && !posts.subscriptions.contains(&place.1)
     }
 
     /// Lets a webhook begin, unless it has to wait.
-    pub(super) fn begin(self: &Arc<Self>, place: &Place, host: Arc<str>) -> Result<Permit, Busy> {
+    pub(super) fn begin(self: &Arc<Self>, place: &QueueEntry, host: Arc<str>) -> Result<Permit, Busy> {
         let mut posts = self.0.lock();
         if posts.subscriptions.contains(&place.1) {
             return Err(Busy::Itself);

@@ -1,7 +1,7 @@
 //! Removing the watches of links that are gone. A watch that stays is removed when its stream changes.
 
 use futures_util::{StreamExt as _, stream};
-use weir_subscription::{Action, Note, Refusal, Seen, Watcher};
+use weir_subscription::{Action, Notification, Refusal, StreamPosition, Watcher};
 
 use super::Service;
 use super::look::name_of;
@@ -10,7 +10,12 @@ use crate::limits::{SUBSCRIPTION_STEPS_UNDER_WAY, UNWATCH_TIMEOUT};
 impl Service {
     /// Has the groups of these streams forget who watched them as it knew them. Nobody may watch them again with the same
     /// knowledge: that watch would go, too.
-    pub(super) async fn unwatch(&self, id: &str, number: u64, streams: impl IntoIterator<Item = (String, Seen)>) {
+    pub(super) async fn unwatch(
+        &self,
+        id: &str,
+        number: u64,
+        streams: impl IntoIterator<Item = (String, StreamPosition)>,
+    ) {
         let unwatched =
             stream::iter(streams).for_each_concurrent(SUBSCRIPTION_STEPS_UNDER_WAY, async |(stream, seen)| {
                 if let Err(refusal) = self.unwatch_one(id, number, stream, seen).await {
@@ -22,7 +27,7 @@ impl Service {
         }
     }
 
-    async fn unwatch_one(&self, id: &str, number: u64, stream: String, seen: Seen) -> Result<(), Refusal> {
+    async fn unwatch_one(&self, id: &str, number: u64, stream: String, seen: StreamPosition) -> Result<(), Refusal> {
         let watcher = Watcher {
             id: id.to_owned(),
             number,
@@ -30,7 +35,7 @@ impl Service {
             matched: None,
         };
         let group = self.router().group(&name_of(&stream)?)?;
-        let note = Note {
+        let note = Notification {
             stream: stream.clone(),
             seen,
             watchers: vec![watcher],

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use weir_protocol::{Append, AppendError, ContentType, Payload, ProducerHeaders, Streams as _, json};
-use weir_storage::subscriptions::{Place, Queue};
+use weir_storage::subscriptions::{Queue, QueueEntry};
 use weir_subscription::{
-    Action, Code, Deliver, Delivery, Fence, Nothing, Refusal, Seen, SeenStreams, Subscription, Wake, Watcher, Watching,
-    event,
+    Action, Code, Deliver, Delivery, Fence, Nothing, Refusal, StreamPosition, StreamPositions, Subscription, Wake,
+    Watcher, Watching, event,
 };
 
 use super::Service;
@@ -36,7 +36,7 @@ impl Service {
     /// Looks after the subscriptions that are due. Returns how long it is until the next one is.
     pub(super) async fn upkeep(&self, group: &Group) -> Result<Duration, Refusal> {
         let held_up = Arc::clone(&self.held_up);
-        let is_free = move |(_, id): &Place| !held_up.has(id);
+        let is_free = move |(_, id): &QueueEntry| !held_up.has(id);
         let queue = group.queued(Queue::Upkeep, UPKEEP_PER_ROUND, is_free).await?;
         let now = group.now().steady.as_millis();
         let (due, later): (Vec<_>, Vec<_>) = queue.into_iter().partition(|(at, _)| *at <= now);
@@ -96,7 +96,7 @@ impl Service {
     }
 
     /// Has the groups of streams tell of the next change of each.
-    async fn watch(&self, subscription: &Subscription, streams: Vec<(String, Seen)>) -> Result<(), Refusal> {
+    async fn watch(&self, subscription: &Subscription, streams: Vec<(String, StreamPosition)>) -> Result<(), Refusal> {
         let watches = stream::iter(streams).map(async |(stream, seen)| {
             let watcher = Watcher {
                 id: subscription.id.clone(),
@@ -119,7 +119,7 @@ impl Service {
         if set.is_empty() && moved.is_empty() {
             return failure;
         }
-        let link = |watches: Vec<(String, Seen, bool)>| -> SeenStreams {
+        let link = |watches: Vec<(String, StreamPosition, bool)>| -> StreamPositions {
             watches.into_iter().map(|(stream, seen, _)| (stream, seen)).collect()
         };
         let watching = Watching {

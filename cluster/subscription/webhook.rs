@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
-use weir_storage::subscriptions::{Place, Queue};
+use weir_storage::subscriptions::{Queue, QueueEntry};
 use weir_subscription::{Action, Code, Deliver, Delivery, Refusal, Subscription, Wake, Webhook, webhook_body};
 
 use super::Service;
@@ -23,7 +23,7 @@ impl Service {
     pub(super) async fn post_due(self: &Arc<Self>, group: &Arc<Group>) -> Result<Duration, Refusal> {
         let now = group.now().steady.as_millis();
         let under_way = Arc::clone(&self.under_way);
-        let may_begin = move |place: &Place| under_way.may_begin(place);
+        let may_begin = move |place: &QueueEntry| under_way.may_begin(place);
         let places = group.queued(Queue::Webhooks, WEBHOOKS_LOOKED_AT, may_begin).await?;
         let is_full = places.len() == WEBHOOKS_LOOKED_AT;
         for place in places {

@@ -10,7 +10,8 @@ use serde_json::Value;
 use weir_auth::{Principal, Range, Right};
 use weir_protocol::{Fault, ListRequest, StreamName};
 use weir_subscription::{
-    Acknowledgement, Claimed, Config, Created, Owner, Page, Reach, Refusal, SeenStreams, Subscription, Subscriptions,
+    Acknowledgement, Claimed, Config, Created, Owner, Page, Reach, Refusal, StreamPositions, Subscription,
+    Subscriptions,
 };
 
 use crate::guard::within;
@@ -75,7 +76,7 @@ impl Subscriptions for SubscriptionGuard {
         self.subscriptions.delete(id).await
     }
 
-    async fn link(&self, id: &str, named: SeenStreams) -> Result<(), Refusal> {
+    async fn link(&self, id: &str, named: StreamPositions) -> Result<(), Refusal> {
         self.require(id)?;
         self.require_streams(&named.streams)?;
         self.subscriptions.link(id, named).await

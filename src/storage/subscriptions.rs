@@ -1,6 +1,6 @@
 //! Reads of subscriptions' records, for their leaders and for requests.
 
-use weir_subscription::{Condition, MAX_TOLD, Note, Notes, Page, Secrets, Subscription};
+use weir_subscription::{Condition, MAX_TOLD, Notification, Notifications, Page, Secrets, Subscription};
 
 use crate::contract::Storage;
 use crate::entry::{self, LINKS, NOTES, QUIET_LINKS, SECRETS, UPKEEP, WEBHOOKS};
@@ -117,8 +117,11 @@ pub fn secrets(storage: &dyn Storage) -> Result<Option<Secrets>, StorageError> {
     found.first().map(|(_, value)| entry::decode(value)).transpose()
 }
 
-/// A place in a queue: when it is due, in milliseconds of the steady clock, and whose it is.
-pub type Place = (u64, String);
+/// When a subscription is due, in milliseconds of the steady clock, and its id.
+pub type QueueEntry = (u64, String);
+
+/// The former name of [`QueueEntry`].
+pub type Place = QueueEntry;
 
 /// The first `limit` places of a queue that are `wanted`.
 ///
@@ -128,8 +131,8 @@ pub fn queued(
     storage: &dyn Storage,
     queue: Queue,
     limit: usize,
-    wanted: impl Fn(&Place) -> bool,
-) -> Result<Vec<Place>, StorageError> {
+    wanted: impl Fn(&QueueEntry) -> bool,
+) -> Result<Vec<QueueEntry>, StorageError> {
     let (mut from, until) = entry::all(match queue {
         Queue::Upkeep => UPKEEP,
         Queue::Webhooks => WEBHOOKS,
@@ -155,11 +158,11 @@ pub fn queued(
     }
 }
 
-/// Notes that a subscription has not received yet.
+/// Notifications that a subscription has not received yet.
 ///
 /// # Errors
 /// [`StorageError`].
-pub fn notes_for(storage: &dyn Storage, id: &str) -> Result<Option<Notes>, StorageError> {
+pub fn notes_for(storage: &dyn Storage, id: &str) -> Result<Option<Notifications>, StorageError> {
     let (from, until) = entry::all(NOTES);
     let mut notes = Vec::new();
     for (key, value) in storage.entries(&from, &until, usize::MAX)? {
@@ -168,14 +171,14 @@ pub fn notes_for(storage: &dyn Storage, id: &str) -> Result<Option<Notes>, Stora
         let Some((_, watcher)) = storage.entries(&watch, &format!("{watch}\0"), 1)?.pop() else {
             continue;
         };
-        notes.push(Note {
+        notes.push(Notification {
             stream: stream.to_owned(),
             seen: entry::decode(&value)?,
             watchers: vec![entry::decode(&watcher)?],
             is_whole: false,
         });
     }
-    Ok((!notes.is_empty()).then_some(Notes { notes }))
+    Ok((!notes.is_empty()).then_some(Notifications { notes }))
 }
 
 /// How many watches there are.
@@ -211,7 +214,7 @@ pub fn notes(
     limit: usize,
     watchers: usize,
     may_be_told: impl Fn(&str) -> bool,
-) -> Result<Vec<Note>, StorageError> {
+) -> Result<Vec<Notification>, StorageError> {
     let entries = |from: &str, until: &str, limit| storage.entries(from, until, limit);
     let (mut from, until) = entry::all(NOTES);
     let mut notes = Vec::new();

@@ -7,7 +7,7 @@ use crate::config::Config;
 use crate::error::{Code, Refusal};
 use crate::secrets::{Secrets, Seed};
 use crate::state::{Owner, Subscription};
-use crate::watch::{Note, Pattern, Seen, Watcher};
+use crate::watch::{Notification, Pattern, StreamPosition, Watcher};
 
 /// Something to be done for subscriptions, in one group.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -40,7 +40,7 @@ pub enum Action {
     Delete(Nothing),
     /// Link named streams.
     #[prost(message, tag = "6")]
-    Link(SeenStreams),
+    Link(StreamPositions),
     /// Unlink a named stream.
     #[prost(message, tag = "7")]
     Unlink(Unlink),
@@ -73,7 +73,7 @@ pub enum Action {
     Watch(Watcher),
     /// In a stream's group: these were told.
     #[prost(message, tag = "17")]
-    Settle(Note),
+    Settle(Notification),
     /// In every group: link new streams that match.
     #[prost(message, tag = "18")]
     SetPattern(Pattern),
@@ -91,7 +91,7 @@ pub enum Action {
     TurnKeys(Nothing),
     /// Linked streams are so in a restored backup. Never in a log: only the restoring program runs it.
     #[prost(message, tag = "23")]
-    Restore(SeenStreams),
+    Restore(StreamPositions),
 }
 
 impl Action {
@@ -129,27 +129,27 @@ pub struct Create {
     pub base_url: String,
     /// The named streams, in the order of [`Config::streams`].
     #[prost(message, repeated, tag = "3")]
-    pub seen: Vec<Seen>,
+    pub seen: Vec<StreamPosition>,
     /// See [`Subscription::owner`].
     #[prost(message, optional, tag = "4")]
     pub owner: Option<Owner>,
     /// Whether a subscription that is there already gets this owner.
     #[prost(bool, tag = "5")]
     pub takes_over: bool,
-    /// See [`SeenStreams::spellings`].
+    /// See [`StreamPositions::spellings`].
     #[prost(btree_map = "string, string", tag = "6")]
     pub spellings: BTreeMap<String, String>,
 }
 
 /// Names of streams, and their states as they were seen.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct SeenStreams {
+pub struct StreamPositions {
     /// The names.
     #[prost(string, repeated, tag = "1")]
     pub streams: Vec<String>,
     /// The states, in the same order.
     #[prost(message, repeated, tag = "2")]
-    pub seen: Vec<Seen>,
+    pub seen: Vec<StreamPosition>,
     /// How clients wrote names, where that is a URL's path but not the usual one: workers look for the very text. From cluster
     /// version 4 on.
     #[prost(btree_map = "string, string", tag = "3")]
@@ -172,7 +172,7 @@ pub struct Match {
     pub number: u64,
     /// The streams that match.
     #[prost(message, required, tag = "2")]
-    pub found: SeenStreams,
+    pub found: StreamPositions,
     /// Whether all were looked at.
     #[prost(bool, tag = "3")]
     pub is_last: bool,
@@ -189,7 +189,7 @@ pub struct Notify {
     pub stream: String,
     /// The stream after the change.
     #[prost(message, required, tag = "3")]
-    pub seen: Seen,
+    pub seen: StreamPosition,
     /// Whether the stream is new and matches the pattern.
     #[prost(bool, tag = "4")]
     pub is_match: bool,
@@ -203,10 +203,10 @@ pub struct Watching {
     pub number: u64,
     /// The streams as they are watched: the next change will be told.
     #[prost(message, required, tag = "2")]
-    pub set: SeenStreams,
+    pub set: StreamPositions,
     /// The streams that had changed before.
     #[prost(message, required, tag = "3")]
-    pub moved: SeenStreams,
+    pub moved: StreamPositions,
 }
 
 /// See [`Action::Claim`].
@@ -217,7 +217,7 @@ pub struct Claim {
     pub worker: String,
     /// Linked streams, as they were when the worker asked.
     #[prost(message, required, tag = "2")]
-    pub seen: SeenStreams,
+    pub seen: StreamPositions,
 }
 
 /// Identifies a wake. Only the worker that has it can name it.
@@ -259,7 +259,7 @@ pub struct Acknowledge {
     pub done: bool,
     /// Linked streams as they were when the request came.
     #[prost(message, required, tag = "4")]
-    pub seen: SeenStreams,
+    pub seen: StreamPositions,
     /// Whether the request came as a webhook's callback.
     #[prost(bool, tag = "5")]
     pub is_callback: bool,
@@ -319,7 +319,7 @@ pub enum Response {
     NextWake(bool),
     /// The stream has changed since its watcher looked, so no watch was set.
     #[prost(message, tag = "5")]
-    Moved(Seen),
+    Moved(StreamPosition),
 }
 
 /// A [`Refusal`] as it travels.
@@ -380,15 +380,15 @@ impl Reply {
     }
 }
 
-impl SeenStreams {
+impl StreamPositions {
     /// Names with what was seen of the streams.
-    pub fn pairs(&self) -> impl Iterator<Item = (&String, &Seen)> {
+    pub fn pairs(&self) -> impl Iterator<Item = (&String, &StreamPosition)> {
         self.streams.iter().zip(&self.seen)
     }
 }
 
-impl FromIterator<(String, Seen)> for SeenStreams {
-    fn from_iter<T: IntoIterator<Item = (String, Seen)>>(pairs: T) -> Self {
+impl FromIterator<(String, StreamPosition)> for StreamPositions {
+    fn from_iter<T: IntoIterator<Item = (String, StreamPosition)>>(pairs: T) -> Self {
         let (streams, seen) = pairs.into_iter().unzip();
         Self {
             streams,

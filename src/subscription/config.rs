@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 use weir_protocol::StreamName;
 
-use crate::command::SeenStreams;
+use crate::command::StreamPositions;
 use crate::error::Refusal;
 use crate::glob::Glob;
 use crate::limits::{DEFAULT_LEASE_MS, LEASE_MS, MAX_DESCRIPTION_BYTES, MAX_STREAMS, MAX_URL_BYTES};
@@ -31,7 +31,7 @@ pub struct Config {
     /// For people.
     #[prost(string, optional, tag = "6")]
     pub description: Option<String>,
-    /// See [`crate::SeenStreams::spellings`]. Links keep them, so a stored configuration has none.
+    /// See [`crate::StreamPositions::spellings`]. Links keep them, so a stored configuration has none.
     #[prost(btree_map = "string, string", tag = "7")]
     pub spellings: BTreeMap<String, String>,
 }
@@ -65,9 +65,9 @@ impl Config {
         let pattern = text(&fields, "pattern")?.map(|text| text.trim_matches('/').to_owned());
         let pattern = pattern.filter(|text| !text.is_empty());
         pattern.as_deref().map(Glob::parse).transpose()?;
-        let SeenStreams { streams, spellings, .. } = match present(&fields, "streams") {
+        let StreamPositions { streams, spellings, .. } = match present(&fields, "streams") {
             Some(names) => names_of(names)?,
-            None => SeenStreams::default(),
+            None => StreamPositions::default(),
         };
         if pattern.is_none() && streams.is_empty() {
             return Err(Refusal::invalid("pattern or streams must say which streams are meant"));
@@ -181,7 +181,7 @@ fn is_url_path(text: &str) -> bool {
 }
 
 /// An array of names, sorted, each once.
-pub(crate) fn names_of(value: &Value) -> Result<SeenStreams, Refusal> {
+pub(crate) fn names_of(value: &Value) -> Result<StreamPositions, Refusal> {
     let names = value.as_array().filter(|names| names.len() <= MAX_STREAMS);
     let names =
         names.ok_or_else(|| Refusal::invalid(format!("streams must be an array of at most {MAX_STREAMS} names")))?;
@@ -197,7 +197,7 @@ pub(crate) fn names_of(value: &Value) -> Result<SeenStreams, Refusal> {
         }
         streams.insert(name.as_str().to_owned());
     }
-    Ok(SeenStreams {
+    Ok(StreamPositions {
         streams: streams.into_iter().collect(),
         seen: Vec::new(),
         spellings,

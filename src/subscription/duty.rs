@@ -1,7 +1,7 @@
 //! The next duties of a subscription's leader, and when they are due.
 
 use crate::state::Subscription;
-use crate::watch::Seen;
+use crate::watch::StreamPosition;
 
 /// When the next duties are due, in milliseconds of the steady clock; `None`: not before the next command.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct Duties {
     /// Look for streams that match the pattern.
     pub matches: bool,
     /// Have these streams watched.
-    pub watches: Vec<(String, Seen)>,
+    pub watches: Vec<(String, StreamPosition)>,
     /// Append the event to the wake stream.
     pub event: bool,
     /// Post the webhook.

@@ -48,7 +48,7 @@ mod watch;
 pub use apply::{Change, Now};
 pub use command::{
     Ack, Acknowledge, Action, Claim, Command, Create, Deliver, Delivery, Fence, Match, Nothing, Notify, Refused, Reply,
-    Response, SeenStreams, Unlink, Watching,
+    Response, StreamPositions, Unlink, Watching,
 };
 pub use config::{Config, Reach};
 pub use duty::{Due, Duties};
@@ -63,4 +63,13 @@ pub use signing::SigningKey;
 pub use state::{Answer, Condition, Linked, Owner, Subscription, Wake};
 pub use target::{Networks, Target, is_public};
 pub use token::{Claims, TokenKey};
-pub use watch::{Note, Notes, Page, Pattern, Seen, Watcher};
+pub use watch::{Notification, Notifications, Page, Pattern, StreamPosition, Watcher};
+
+/// The former name of [`StreamPosition`].
+pub type Seen = StreamPosition;
+/// The former name of [`StreamPositions`].
+pub type SeenStreams = StreamPositions;
+/// The former name of [`Notification`].
+pub type Note = Notification;
+/// The former name of [`Notifications`].
+pub type Notes = Notifications;

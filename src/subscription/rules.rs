@@ -10,3 +10,64 @@ pub enum Rules {
     /// its webhook's last answer. An expired stream can be watched until it is removed.
     V4,
 }
+
+impl Rules {
+    /// Whether a subscription records the login that created it.
+    pub(crate) fn records_owners(self) -> bool {
+        self >= Self::V4
+    }
+
+    /// Whether a subscription records its webhook's last response.
+    pub(crate) fn records_answers(self) -> bool {
+        self >= Self::V4
+    }
+
+    /// Whether a link keeps the spelling in which the client named its stream.
+    pub(crate) fn keeps_spellings(self) -> bool {
+        self >= Self::V4
+    }
+
+    /// Whether subscriptions per group, links per subscription and streams per wake are limited.
+    #[must_use]
+    pub fn limits_growth(self) -> bool {
+        self >= Self::V4
+    }
+
+    /// Whether a subscription may not link its own wake stream.
+    pub(crate) fn refuses_own_wake_stream(self) -> bool {
+        self >= Self::V4
+    }
+
+    /// Whether results of a pattern scan are ignored once another scan has finished.
+    pub(crate) fn ignores_late_matches(self) -> bool {
+        self >= Self::V4
+    }
+
+    /// Whether deleted streams are removed from undelivered wakes.
+    pub(crate) fn drops_deleted_streams(self) -> bool {
+        self >= Self::V4
+    }
+
+    /// Whether pauses depend on a wake's announcements and progress, not only on its attempts.
+    pub(crate) fn tracks_progress(self) -> bool {
+        self >= Self::V4
+    }
+
+    /// Whether quiet links have their own key range.
+    #[must_use]
+    pub fn stores_quiet_links_apart(self) -> bool {
+        self >= Self::V4
+    }
+
+    /// Whether an expired stream can be watched until it is removed.
+    #[must_use]
+    pub fn watches_expired_streams(self) -> bool {
+        self >= Self::V4
+    }
+
+    /// Whether the key that signs webhooks can be replaced.
+    #[must_use]
+    pub fn rotates_keys(self) -> bool {
+        self >= Self::V4
+    }
+}

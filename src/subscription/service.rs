@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 use weir_protocol::{Offset, StreamName};
 
-use crate::command::SeenStreams;
+use crate::command::StreamPositions;
 use crate::config::{Config, names_of, object, present, stream_name, text};
 use crate::error::Refusal;
 use crate::limits::MAX_WORKER_BYTES;
@@ -68,7 +68,7 @@ pub trait Subscriptions: Send + Sync + 'static {
     async fn delete(&self, id: &str) -> Result<(), Refusal>;
 
     /// Links streams by name. `named` says nothing of how they are.
-    async fn link(&self, id: &str, named: SeenStreams) -> Result<(), Refusal>;
+    async fn link(&self, id: &str, named: StreamPositions) -> Result<(), Refusal>;
 
     /// Takes such a link back.
     async fn unlink(&self, id: &str, stream: &StreamName) -> Result<(), Refusal>;
@@ -185,7 +185,7 @@ pub fn parse_claim(body: &[u8]) -> Result<String, Refusal> {
 ///
 /// # Errors
 /// [`Refusal`].
-pub fn parse_streams(body: &[u8]) -> Result<SeenStreams, Refusal> {
+pub fn parse_streams(body: &[u8]) -> Result<StreamPositions, Refusal> {
     let fields = object(body)?;
     let names = present(&fields, "streams").ok_or_else(|| Refusal::invalid("streams is missing"))?;
     names_of(names)

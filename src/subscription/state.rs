@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use weir_protocol::Offset;
 
 use crate::config::Config;
-use crate::watch::Seen;
+use crate::watch::StreamPosition;
 
 /// A subscription.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -135,14 +135,14 @@ pub struct Linked {
     pub cursor: Option<u64>,
     /// The stream as it was seen last.
     #[prost(message, required, tag = "4")]
-    pub seen: Seen,
+    pub seen: StreamPosition,
     /// The tail that the webhook of the last wake tells; nothing of a stream that was linked after it.
     #[prost(uint64, optional, tag = "5")]
     pub sent: Option<u64>,
     /// Whether the stream's group tells of the next change.
     #[prost(bool, tag = "6")]
     pub watched: bool,
-    /// See [`crate::SeenStreams::spellings`].
+    /// See [`crate::StreamPositions::spellings`].
     #[prost(string, optional, tag = "7")]
     pub spelling: Option<String>,
 }

@@ -7,7 +7,7 @@ use crate::limits::MAX_TOLD;
 
 /// A stream at one moment, as a subscription needs to know it.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Seen {
+pub struct StreamPosition {
     /// The number of the stream's life: 1 for the first, 0 if there was none yet.
     #[prost(uint64, tag = "1")]
     pub incarnation: u64,
@@ -22,7 +22,7 @@ pub struct Seen {
     pub base: u64,
 }
 
-impl Seen {
+impl StreamPosition {
     /// Whether there is a stream.
     #[must_use]
     pub fn exists(&self) -> bool {
@@ -51,7 +51,7 @@ pub struct Watcher {
     pub number: u64,
     /// The stream as the subscription knows it.
     #[prost(message, required, tag = "3")]
-    pub seen: Seen,
+    pub seen: StreamPosition,
     /// Set where a pattern matched the new stream: that pattern.
     #[prost(string, optional, tag = "4")]
     pub matched: Option<String>,
@@ -59,13 +59,13 @@ pub struct Watcher {
 
 /// A stream has changed, and these are to be told.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Note {
+pub struct Notification {
     /// The stream.
     #[prost(string, tag = "1")]
     pub stream: String,
     /// The stream after the change.
     #[prost(message, required, tag = "2")]
-    pub seen: Seen,
+    pub seen: StreamPosition,
     /// The subscriptions to tell.
     #[prost(message, repeated, tag = "3")]
     pub watchers: Vec<Watcher>,
@@ -76,10 +76,10 @@ pub struct Note {
 
 /// Several notes.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Notes {
+pub struct Notifications {
     /// In the order of streams.
     #[prost(message, repeated, tag = "1")]
-    pub notes: Vec<Note>,
+    pub notes: Vec<Notification>,
 }
 
 /// Some subscriptions, in the order of their ids.

@@ -27,7 +27,7 @@ impl Stored {
         let (from, until) = entry::of(LINKS, id);
         let mut subscription = assemble(overlay.entries(&from, &until, usize::MAX)?)?;
         let mut quiet = BTreeSet::new();
-        if let Some(subscription) = subscription.as_mut().filter(|_| rules >= Rules::V4) {
+        if let Some(subscription) = subscription.as_mut().filter(|_| rules.stores_quiet_links_apart()) {
             let found = match action {
                 Action::Create(_) | Action::Delete(_) => {
                     let (from, until) = entry::of(QUIET_LINKS, id);
@@ -77,7 +77,7 @@ impl Stored {
         let (before, mut old) = split(before, was_quiet.len());
         let (mut after, new) = split(after, 0);
         for (stream, link) in new {
-            let is_quiet = rules >= Rules::V4 && link.is_quiet(is_webhook);
+            let is_quiet = rules.stores_quiet_links_apart() && link.is_quiet(is_webhook);
             if let Some(after) = after.as_mut().filter(|_| is_quiet) {
                 after.links_apart += 1;
             }

@@ -1,6 +1,6 @@
 //! Commands of subscriptions: the state machine of `weir_subscription` over the store's entries.
 
-use weir_subscription::{Action, Change, Code, Command, MAX_SUBSCRIPTIONS, Now, Refusal, Reply, Rules, Subscription};
+use weir_subscription::{Action, Change, Code, Command, MAX_SUBSCRIPTIONS, Now, Refusal, Reply, Subscription};
 
 use crate::entry::{self, COUNT, LINKS};
 use crate::error::StorageError;
@@ -26,14 +26,14 @@ pub(crate) fn run<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command, at: M
         Action::DropPattern(pattern) => watch::drop_pattern(overlay, &pattern)?.into(),
         Action::KeepSecrets(new) => secrets::keep(overlay, &new)?.into(),
         // Programs that know only version 3 see no action here.
-        Action::RotateKey(_) | Action::TurnKeys(_) if rules < Rules::V4 => Reply::default(),
+        Action::RotateKey(_) | Action::TurnKeys(_) if !rules.rotates_keys() => Reply::default(),
         Action::RotateKey(seed) => {
             secrets::change(overlay, |secrets| secrets.rotate(seed, at.steady.as_millis()))?.into()
         }
         Action::TurnKeys(_) => secrets::change(overlay, |secrets| secrets.turn(at.steady.as_millis()))?.into(),
         action => {
             let before = Stored::load(overlay, &key, &action, rules)?;
-            if rules >= Rules::V4
+            if rules.limits_growth()
                 && let Some(refusal) = count(overlay, before.exists(), &action)?
             {
                 return Ok(refusal.into());

@@ -1,7 +1,7 @@
 //! What a stream's group does for subscriptions: tells them once when the stream changes, in the transaction that changes it.
 
 use weir_protocol::StreamName;
-use weir_subscription::{Note, Nothing, Pattern, Response, Rules, Seen, Watcher};
+use weir_subscription::{Nothing, Notification, Pattern, Response, Rules, StreamPosition, Watcher};
 
 use crate::entry::{self, NOTES};
 use crate::error::StorageError;
@@ -15,8 +15,8 @@ pub(crate) fn done() -> Response {
     Response::Done(Nothing {})
 }
 
-fn seen(record: &StreamRecord) -> Seen {
-    Seen {
+fn seen(record: &StreamRecord) -> StreamPosition {
+    StreamPosition {
         incarnation: record.id,
         tail: record.tail.position(),
         gone: false,
@@ -35,11 +35,11 @@ pub(crate) fn watch<R: Rows>(
     let name = StreamName::new(stream).map_err(|error| StorageError::Damaged(error.to_string()))?;
     let record = overlay.load(&name)?;
     // A read from before the end of its TTL may still renew an expired stream. If none does, its removal is told.
-    let is_over = |record: &StreamRecord| rules < Rules::V4 && record.is_expired(at);
+    let is_over = |record: &StreamRecord| !rules.watches_expired_streams() && record.is_expired(at);
     let record = record.filter(|record| record.state == State::Live && !is_over(record));
     let now = match &record {
         Some(record) => seen(record),
-        None => Seen {
+        None => StreamPosition {
             gone: true,
             ..watcher.seen
         },
@@ -65,7 +65,7 @@ pub(crate) fn appended<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName,
 /// After a stream has gone.
 pub(crate) fn gone<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, record: &mut StreamRecord) {
     if std::mem::take(&mut record.is_watched) {
-        let gone = Seen {
+        let gone = StreamPosition {
             gone: true,
             ..seen(record)
         };
@@ -90,7 +90,7 @@ pub(crate) fn created<R: Rows>(
             matched: Some(pattern.pattern),
             id: pattern.id,
             number: pattern.number,
-            seen: Seen::default(),
+            seen: StreamPosition::default(),
         };
         overlay.put_entry(entry::key('w', name.as_str(), &watcher.id), entry::encode(&watcher));
     }
@@ -100,12 +100,12 @@ pub(crate) fn created<R: Rows>(
     Ok(())
 }
 
-fn leave_note<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, seen: Seen) {
+fn leave_note<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, seen: StreamPosition) {
     overlay.put_entry(format!("{NOTES}{name}"), entry::encode(&seen));
 }
 
 /// Removes the watches of those who were told, and the note after the last of them, unless there is news again.
-pub(crate) fn settle<R: Rows>(overlay: &mut Overlay<'_, R>, note: &Note) -> Result<Response, StorageError> {
+pub(crate) fn settle<R: Rows>(overlay: &mut Overlay<'_, R>, note: &Notification) -> Result<Response, StorageError> {
     let is_there = |overlay: &Overlay<'_, R>, key: &str, value: Option<bytes::Bytes>| {
         let found = overlay.entries(key, &format!("{key}\0"), 1)?;
         Ok::<_, StorageError>(found.into_iter().next().map(|(_, found)| found) == value)
@@ -171,12 +171,12 @@ pub(crate) fn note(
     (key, value): &entry::Entry,
     limit: usize,
     may_be_told: impl Fn(&str) -> bool,
-) -> Result<Note, StorageError> {
+) -> Result<Notification, StorageError> {
     let stream = key.strip_prefix(NOTES).unwrap_or_default();
-    let mut note = Note {
+    let mut note = Notification {
         stream: stream.to_owned(),
         seen: entry::decode(value)?,
-        ..Note::default()
+        ..Notification::default()
     };
     let (mut from, until) = entry::of('w', stream);
     let mut is_whole = true;
@@ -207,7 +207,7 @@ pub(crate) fn note(
 }
 
 /// Whether a watcher is to be told that the stream was so. One that knows a later state waits for another note.
-fn is_news(seen: &Seen, watcher: &Watcher) -> bool {
+fn is_news(seen: &StreamPosition, watcher: &Watcher) -> bool {
     let known = &watcher.seen;
     let is_later = match known.incarnation == seen.incarnation {
         true => (known.gone, known.tail) > (seen.gone, seen.tail),

@@ -5,7 +5,6 @@ use super::wake::pause_ms;
 use crate::command::{Deliver, Delivery};
 use crate::error::Refusal;
 use crate::limits::LONGEST_RETRY_MS;
-use crate::rules::Rules;
 use crate::state::{Answer, Subscription};
 
 impl Subscription {
@@ -35,7 +34,7 @@ impl Subscription {
         self.last_failure.clear();
         if !self.config.is_webhook() {
             // Nobody may have read the event who still lives: it is told again, with growing pauses.
-            wake.announced += u32::from(context.rules >= Rules::V4);
+            wake.announced += u32::from(context.rules.tracks_progress());
             let pause = lease.saturating_mul(1 << (wake.announcements() - 1).min(6));
             wake.deliver_at = wake.deliver_at.map(|_| context.now + pause);
             if wake.holder.is_none() && self.pending().is_none() {
@@ -59,7 +58,7 @@ impl Subscription {
     /// Keeps what the webhook answered, also where its worker has ended the wake before that.
     fn note_answer(&mut self, deliver: &Deliver, context: &Context) {
         if let Some(status) = deliver.status
-            && context.rules >= Rules::V4
+            && context.rules.records_answers()
             && deliver.fence.number == self.number
         {
             self.last_answer = Some(Answer {

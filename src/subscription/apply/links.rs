@@ -1,26 +1,26 @@
 //! Streams that come, grow and go.
 
 use super::{Context, wakes_itself};
-use crate::command::{Match, Notify, SeenStreams, Watching};
+use crate::command::{Match, Notify, StreamPositions, Watching};
 use crate::error::{Code, Refusal};
 use crate::limits::{CATCH_UP_PAUSE_MS, MAX_LINKS, RESTORED_GENERATIONS};
 use crate::rules::Rules;
 use crate::state::{Linked, Subscription};
-use crate::watch::Seen;
+use crate::watch::StreamPosition;
 
 impl Subscription {
     /// Links named streams: from their tails on, or from their beginnings if they are not there yet.
-    pub(super) fn link(&mut self, mut named: SeenStreams, rules: Rules) {
+    pub(super) fn link(&mut self, mut named: StreamPositions, rules: Rules) {
         for (stream, seen) in named.streams.into_iter().zip(named.seen) {
-            let spelling = named.spellings.remove(&stream).filter(|_| rules >= Rules::V4);
+            let spelling = named.spellings.remove(&stream).filter(|_| rules.keeps_spellings());
             let link = self.links.entry(stream).or_insert_with(|| begin_at_tail(seen));
             link.explicit = true;
             link.spelling = spelling.or(link.spelling.take());
         }
     }
 
-    pub(super) fn link_named(&mut self, link: SeenStreams, context: &Context) -> Result<(), Refusal> {
-        if context.rules >= Rules::V4 {
+    pub(super) fn link_named(&mut self, link: StreamPositions, context: &Context) -> Result<(), Refusal> {
+        if context.rules.limits_growth() {
             self.check_new(&link.streams)?;
         }
         self.link(link, context.rules);
@@ -43,7 +43,8 @@ impl Subscription {
 
     /// Whether a stream that matches the pattern can be linked. If not, people can see that something is left out.
     fn has_room(&mut self, stream: &str, context: &Context) -> bool {
-        let has_room = context.rules < Rules::V4 || self.link_count() < MAX_LINKS || self.links.contains_key(stream);
+        let has_room =
+            !context.rules.limits_growth() || self.link_count() < MAX_LINKS || self.links.contains_key(stream);
         self.is_full |= !has_room;
         has_room
     }
@@ -62,7 +63,7 @@ impl Subscription {
     pub(super) fn unlink(&mut self, stream: &str, context: &Context) {
         if let Some(link) = self.links.get_mut(stream) {
             link.explicit = false;
-            if !link.glob || (link.seen.gone && context.rules >= Rules::V4) {
+            if !link.glob || (link.seen.gone && context.rules.drops_deleted_streams()) {
                 self.links.remove(stream);
             }
         }
@@ -71,7 +72,7 @@ impl Subscription {
     /// Links streams that were there when the pattern came.
     pub(super) fn link_matching(&mut self, found: Match, context: &Context) -> Result<(), Refusal> {
         self.check_number(found.number)?;
-        if context.rules >= Rules::V4 && self.match_at.is_none() {
+        if context.rules.ignores_late_matches() && self.match_at.is_none() {
             // Somebody else has found all of them. Streams that came later are read from their beginnings, and their notes may
             // still be on their way.
             return Ok(());
@@ -124,7 +125,7 @@ impl Subscription {
         Ok(())
     }
 
-    pub(super) fn see_all(&mut self, seen: &SeenStreams, context: &Context) {
+    pub(super) fn see_all(&mut self, seen: &StreamPositions, context: &Context) {
         for (stream, seen) in seen.pairs() {
             self.see(stream, *seen, context);
         }
@@ -132,7 +133,7 @@ impl Subscription {
 
     /// Takes streams as a restored backup has them. Its groups were copied one after the other: a cursor may lie beyond
     /// a stream's end, the watch that the subscription counts on may be spent, and a group may not know the pattern.
-    pub(super) fn restore(&mut self, found: &SeenStreams, context: &Context) {
+    pub(super) fn restore(&mut self, found: &StreamPositions, context: &Context) {
         for (stream, now) in found.pairs() {
             let Some(link) = self.links.get_mut(stream) else {
                 continue;
@@ -140,9 +141,9 @@ impl Subscription {
             (link.watched, link.sent) = (false, None);
             if !now.exists() {
                 // Ids that the old cluster gave out after the copy are given out again.
-                link.seen = Seen {
+                link.seen = StreamPosition {
                     gone: true,
-                    ..Seen::default()
+                    ..StreamPosition::default()
                 };
                 link.cursor = None;
             } else if now.incarnation == link.seen.incarnation {
@@ -164,7 +165,7 @@ impl Subscription {
     }
 
     /// Takes note of how a linked stream is. What is older than what is known changes nothing.
-    pub(super) fn see(&mut self, stream: &str, seen: Seen, context: &Context) {
+    pub(super) fn see(&mut self, stream: &str, seen: StreamPosition, context: &Context) {
         let Some(link) = self.links.get_mut(stream) else {
             return;
         };
@@ -192,7 +193,7 @@ impl Subscription {
     }
 }
 
-fn begin_at_tail(seen: Seen) -> Linked {
+fn begin_at_tail(seen: StreamPosition) -> Linked {
     Linked {
         cursor: seen.exists().then_some(seen.tail),
         seen,
@@ -201,7 +202,7 @@ fn begin_at_tail(seen: Seen) -> Linked {
 }
 
 /// For a stream that nobody was told of: all of its own data is news.
-fn begin_at_base(seen: Seen) -> Linked {
+fn begin_at_base(seen: StreamPosition) -> Linked {
     Linked {
         cursor: (seen.base > 0).then_some(seen.base),
         seen,

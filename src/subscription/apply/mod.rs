@@ -12,7 +12,7 @@ mod links;
 mod wake;
 mod worker;
 
-use crate::command::{Action, Command, Create, Response, SeenStreams};
+use crate::command::{Action, Command, Create, Response, StreamPositions};
 use crate::error::{Code, Refusal};
 use crate::limits::MATCH_GRACE_MS;
 use crate::rules::Rules;
@@ -81,13 +81,13 @@ impl Subscription {
         create: Create,
         context: &Context,
     ) -> (Change, Result<Response, Refusal>) {
-        let owner = create.owner.filter(|_| context.rules >= Rules::V4);
+        let owner = create.owner.filter(|_| context.rules.records_owners());
         if let Some(mut before) = before {
             if before.config != create.config {
                 let text = format!("a different subscription has the id '{id}'");
                 return (Change::None, Err(Refusal::new(Code::Exists, text)));
             }
-            let change = match create.takes_over && context.rules >= Rules::V4 {
+            let change = match create.takes_over && context.rules.records_owners() {
                 true => {
                     before.owner = owner;
                     // The failures of before were the old owner's.
@@ -102,7 +102,7 @@ impl Subscription {
         let own = create.config.wake_stream.as_ref();
         if own.is_some_and(|own| create.config.streams.contains(own))
             && !create.config.is_webhook()
-            && context.rules >= Rules::V4
+            && context.rules.refuses_own_wake_stream()
         {
             return (Change::None, Err(wakes_itself()));
         }
@@ -117,7 +117,7 @@ impl Subscription {
             owner,
             ..Self::default()
         };
-        let link = SeenStreams {
+        let link = StreamPositions {
             streams: new.config.streams.clone(),
             seen: create.seen,
             spellings: create.spellings,

@@ -2,7 +2,6 @@
 
 use super::Context;
 use crate::limits::{FIRST_RETRY_MS, LONGEST_RETRY_MS, MAX_TOLD};
-use crate::rules::Rules;
 use crate::state::{Linked, Subscription, Wake};
 
 impl Subscription {
@@ -33,15 +32,16 @@ impl Subscription {
             ..Wake::default()
         });
         if self.config.is_webhook() {
-            let mut room = match context.rules {
-                Rules::V3 => usize::MAX,
-                Rules::V4 => MAX_TOLD,
+            let mut room = if context.rules.limits_growth() {
+                MAX_TOLD
+            } else {
+                usize::MAX
             };
             for link in self.links.values_mut() {
                 // The next wake tells of the others.
                 let is_told = !link.is_pending() || room > 0;
                 room -= usize::from(is_told && link.is_pending());
-                let tail = match context.rules >= Rules::V4 && link.seen.gone {
+                let tail = match context.rules.drops_deleted_streams() && link.seen.gone {
                     true => link.position(),
                     false => link.seen.tail,
                 };
@@ -66,7 +66,7 @@ impl Subscription {
     /// Revises a wake that no worker has, after a stream is gone. Otherwise it would be delivered for ever, as nobody
     /// can read what it tells of, and would hold up the other streams.
     pub(super) fn revise_wake(&mut self, context: &Context) {
-        let free = |wake: &&mut Wake| wake.lease_until.is_none() && context.rules >= Rules::V4;
+        let free = |wake: &&mut Wake| wake.lease_until.is_none() && context.rules.drops_deleted_streams();
         let cause = self.pending().cloned();
         let Some(wake) = self.wake.as_mut().filter(free) else {
             return;

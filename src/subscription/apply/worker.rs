@@ -3,7 +3,6 @@
 use super::Context;
 use crate::command::{Ack, Acknowledge, Claim, Fence, Response};
 use crate::error::{Code, Refusal};
-use crate::rules::Rules;
 use crate::state::Subscription;
 
 impl Subscription {
@@ -65,7 +64,7 @@ impl Subscription {
         if let Some(wake) = &mut self.wake {
             wake.lease_until = Some(lease_until);
             wake.deliver_at = None;
-            wake.has_progress |= has_progress && context.rules >= Rules::V4;
+            wake.has_progress |= has_progress && context.rules.tracks_progress();
         }
         Ok(Response::NextWake(false))
     }
