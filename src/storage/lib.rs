@@ -13,7 +13,7 @@
 //! | `rows` | the interface between rules and backend: a coherent view, and a set of changes to commit |
 //! | `record` | a stream's record |
 //! | `reference` | forks whose source is in another group |
-//! | `subscriptions`, `entry` | what a store keeps for subscriptions |
+//! | `subscriptions/`, `entry` | what a store keeps for subscriptions |
 //! | `row` | payload, cut into rows of consecutive bytes |
 //! | `meta` | records, producers, forks and deadlines in maps, for the memory and the file backend |
 //! | `memory` | backend: maps in memory |

@@ -172,7 +172,8 @@ mod tests {
 
     use super::*;
     use crate::command::{Op, Outcome};
-    use crate::entry::{COUNT, LINKS, encode, key};
+    use crate::entry::encode;
+    use crate::subscriptions::key::EntryKey;
 
     fn run(storage: &MemoryStorage, key: &str, action: Action) -> Option<Code> {
         let command = Command {
@@ -197,14 +198,15 @@ mod tests {
             storage.apply_one(Op::Upgrade(rules), at).unwrap();
             assert_eq!(run(&storage, id, create()), None);
             if version == 3 {
+                let key = |id: &str, stream: &str| EntryKey::ActiveLink { id, stream }.encode();
                 let links = (0..40).flat_map(|id| (0..id * 10).map(move |link| (id, link)));
-                let keys = links.map(|(id, link)| key(LINKS, &format!("{id:02}"), &format!("{link:03}")));
-                let heads = (0..40).map(|id| key(LINKS, &format!("{id:02}"), ""));
+                let keys = links.map(|(id, link)| key(&format!("{id:02}"), &format!("{link:03}")));
+                let heads = (0..40).map(|id| key(&format!("{id:02}"), ""));
                 let entries = heads.chain(keys).map(|key| (key, Bytes::new()));
                 storage.tables.write().unwrap().meta.entries.extend(entries);
             }
         }
-        let count = || storage.entries(COUNT, "c\0", 1).unwrap().pop().unwrap().1;
+        let count = || storage.entries("c", "c\0", 1).unwrap().pop().unwrap().1;
         // Those of version 3 count, too.
         assert_eq!(Some(count()), encode(&42_u64));
         let nearly_full = encode(&(MAX_SUBSCRIPTIONS - 1)).unwrap();
@@ -214,7 +216,7 @@ mod tests {
             .unwrap()
             .meta
             .entries
-            .insert(COUNT.to_owned(), nearly_full);
+            .insert(EntryKey::Count.encode(), nearly_full);
         assert_eq!(run(&storage, "last", create()), None);
         assert_eq!(run(&storage, "more", create()), Some(Code::TooMany));
         assert_eq!(run(&storage, "last", create()), None);

@@ -15,9 +15,9 @@ use super::chunk::{
 use super::export::visit;
 use super::fault;
 use super::tables::{FORMAT_KEY, GARBAGE, NEXT_ID_KEY, ROWS, decode_row, encode_format};
-use crate::entry::SECRETS;
 use crate::error::StorageError;
 use crate::row::RowRef;
+use crate::subscriptions::key::Kind;
 use crate::version::RulesVersion;
 
 /// # Errors
@@ -40,7 +40,7 @@ pub(super) fn digest(transaction: &ReadTransaction) -> Result<u128, StorageError
                 META_TABLE if key == FORMAT_KEY.as_bytes() => value != encode_format(RulesVersion::FIRST),
                 META_TABLE => key == NEXT_ID_KEY.as_bytes(),
                 // Nothing that is told to anybody may depend on them.
-                ENTRIES_TABLE => key != SECRETS.as_bytes(),
+                ENTRIES_TABLE => Kind::of(key) != Some(Kind::Secrets),
                 PRODUCERS_TABLE => !garbage.contains(&stream_id(key)),
                 _ => true,
             };

@@ -9,8 +9,8 @@
 //! | `fork` | where a fork leaves its source |
 //! | `chain` | a fork's bytes together with those that it inherited |
 //! | `remote` | forks whose source is in another group |
-//! | `subscription`, `stored` | subscriptions, and how they are stored |
-//! | `watch`, `secrets` | who is told of streams, and the cluster's keys |
+//!
+//! The rules of subscriptions are in `crate::subscriptions`.
 
 mod append;
 mod chain;
@@ -24,25 +24,21 @@ mod precondition;
 mod producers;
 mod read;
 mod remote;
-mod secrets;
-mod stored;
-mod subscription;
 mod touch;
-mod watch;
 
 use crate::command::{Applied, Batch, Change, Command, Op, Outcome};
-use crate::entry::is_work;
 use crate::error::StorageError;
 use crate::overlay::Overlay;
 use crate::rows::{Mutations, Rows};
+use crate::subscriptions::key::is_work;
+use crate::subscriptions::{self, watch};
 use crate::version::RulesVersion;
 
+pub(crate) use crate::entry::entries_of;
 pub(crate) use head::head;
 pub(crate) use list::list;
 pub(crate) use producers::unmarked;
 pub(crate) use read::{fetch, inherited, read};
-pub(crate) use stored::{add_links, assemble, entries_of};
-pub(crate) use watch::note;
 
 /// Why an operation stopped: the rules refuse it, or the store failed.
 pub(crate) enum Stop<E> {
@@ -108,7 +104,7 @@ fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outco
             Outcome::Acknowledge
         }
         Op::Probe(reference) => Outcome::Probe(remote::probe(overlay, &reference, at)?),
-        Op::Subscription(command) => Outcome::Subscription(subscription::run(overlay, command, at)?),
+        Op::Subscription(command) => Outcome::Subscription(subscriptions::apply(overlay, command, at)?),
         Op::Upgrade(rules) => {
             overlay.upgrade(rules);
             Outcome::Upgrade

@@ -3,9 +3,10 @@
 use weir_protocol::StreamName;
 use weir_subscription::{Nothing, Notification, Pattern, Response, Rules, StreamPosition, Watcher};
 
-use crate::entry::{self, NOTES};
+use super::key::{EntryKey, Kind};
+use super::stored::value;
+use crate::entry;
 use crate::error::StorageError;
-use crate::limits::WATCHERS_PER_READ;
 use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::{State, StreamRecord};
@@ -47,7 +48,7 @@ pub(crate) fn watch<R: Rows>(
     if watcher.seen.differs(&now) {
         return Ok(Response::Moved(now));
     }
-    overlay.put_entry(entry::key('w', stream, &watcher.id), entry::encode(&watcher));
+    overlay.put_entry(watch_key(stream, &watcher).encode(), entry::encode(&watcher));
     if let Some(mut record) = record.filter(|record| !record.is_watched) {
         record.is_watched = true;
         overlay.put_stream(&name, record);
@@ -82,7 +83,7 @@ pub(crate) fn created<R: Rows>(
     if overlay.rules().of_subscriptions().is_none() {
         return Ok(());
     }
-    let (from, until) = entry::of('w', name.as_str());
+    let (from, until) = Kind::Watch.range_of(name.as_str());
     let mut is_awaited = !overlay.entries(&from, &until, 1)?.is_empty();
     for pattern in matching(overlay, name.as_str())? {
         is_awaited = true;
@@ -92,7 +93,7 @@ pub(crate) fn created<R: Rows>(
             number: pattern.number,
             seen: StreamPosition::default(),
         };
-        overlay.put_entry(entry::key('w', name.as_str(), &watcher.id), entry::encode(&watcher));
+        overlay.put_entry(watch_key(name.as_str(), &watcher).encode(), entry::encode(&watcher));
     }
     if is_awaited {
         leave_note(overlay, name, seen(record));
@@ -101,27 +102,32 @@ pub(crate) fn created<R: Rows>(
 }
 
 fn leave_note<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, seen: StreamPosition) {
-    overlay.put_entry(format!("{NOTES}{name}"), entry::encode(&seen));
+    let stream = name.as_str();
+    overlay.put_entry(EntryKey::Notification { stream }.encode(), entry::encode(&seen));
 }
 
 /// Removes the watches of those who were told, and the note after the last of them, unless there is news again.
 pub(crate) fn settle<R: Rows>(overlay: &mut Overlay<'_, R>, note: &Notification) -> Result<Response, StorageError> {
-    let is_there = |overlay: &Overlay<'_, R>, key: &str, value: Option<bytes::Bytes>| {
-        let found = overlay.entries(key, &format!("{key}\0"), 1)?;
-        Ok::<_, StorageError>(found.into_iter().next().map(|(_, found)| found) == value)
-    };
+    let stream = &note.stream;
     for watcher in &note.watchers {
-        let key = entry::key('w', &note.stream, &watcher.id);
+        let key = watch_key(stream, watcher);
         // It may have been set anew meanwhile.
-        if is_there(overlay, &key, entry::encode(watcher))? {
-            overlay.put_entry(key, None);
+        if value(overlay, key)?.as_ref() == Some(watcher) {
+            overlay.put_entry(key.encode(), None);
         }
     }
-    let key = format!("{NOTES}{}", note.stream);
-    if note.is_whole && is_there(overlay, &key, entry::encode(&note.seen))? {
-        overlay.put_entry(key, None);
+    let key = EntryKey::Notification { stream };
+    if note.is_whole && value(overlay, key)? == Some(note.seen) {
+        overlay.put_entry(key.encode(), None);
     }
     Ok(done())
+}
+
+fn watch_key<'a>(stream: &'a str, watcher: &'a Watcher) -> EntryKey<'a> {
+    EntryKey::Watch {
+        stream,
+        id: &watcher.id,
+    }
 }
 
 fn prefix(pattern: &Pattern) -> String {
@@ -129,18 +135,17 @@ fn prefix(pattern: &Pattern) -> String {
 }
 
 pub(crate) fn set_pattern<R: Rows>(overlay: &mut Overlay<'_, R>, pattern: &Pattern) -> Result<Response, StorageError> {
-    overlay.put_entry(entry::key('p', &prefix(pattern), &pattern.id), entry::encode(pattern));
+    let (prefix, id) = (&prefix(pattern), &pattern.id);
+    overlay.put_entry(EntryKey::Pattern { prefix, id }.encode(), entry::encode(pattern));
     Ok(done())
 }
 
 /// Removes a pattern, unless another subscription with the same id has one there.
 pub(crate) fn drop_pattern<R: Rows>(overlay: &mut Overlay<'_, R>, pattern: &Pattern) -> Result<Response, StorageError> {
-    let key = entry::key('p', &prefix(pattern), &pattern.id);
-    if let Some((key, value)) = overlay.entries(&key, &format!("{key}\0"), 1)?.pop() {
-        let known: Pattern = entry::decode(&value)?;
-        if known.number == pattern.number {
-            overlay.put_entry(key, None);
-        }
+    let (prefix, id) = (&prefix(pattern), &pattern.id);
+    let key = EntryKey::Pattern { prefix, id };
+    if value(overlay, key)?.is_some_and(|known: Pattern| known.number == pattern.number) {
+        overlay.put_entry(key.encode(), None);
     }
     Ok(done())
 }
@@ -148,13 +153,13 @@ pub(crate) fn drop_pattern<R: Rows>(overlay: &mut Overlay<'_, R>, pattern: &Patt
 /// The patterns that a name matches. Only those are looked at whose literal beginning is one of the name's.
 fn matching<R: Rows>(overlay: &Overlay<'_, R>, name: &str) -> Result<Vec<Pattern>, StorageError> {
     let mut found = Vec::new();
-    let (first, last) = entry::all('p');
+    let (first, last) = Kind::Pattern.range();
     if overlay.entries(&first, &last, 1)?.is_empty() {
         return Ok(found);
     }
     let ends = name.match_indices('/').map(|(at, _)| at);
     for end in [0].into_iter().chain(ends).chain([name.len()]) {
-        let (from, until) = entry::of('p', &name[..end]);
+        let (from, until) = Kind::Pattern.range_of(&name[..end]);
         for (_, value) in overlay.entries(&from, &until, usize::MAX)? {
             let pattern: Pattern = entry::decode(&value)?;
             if pattern.matches(name) {
@@ -163,55 +168,4 @@ fn matching<R: Rows>(overlay: &Overlay<'_, R>, name: &str) -> Result<Vec<Pattern
         }
     }
     Ok(found)
-}
-
-/// Reads what is to be told of a note: `limit` watchers at most, and only those whose ids `may_be_told`.
-pub(crate) fn note(
-    entries: impl Fn(&str, &str, usize) -> Result<Vec<entry::Entry>, StorageError>,
-    (key, value): &entry::Entry,
-    limit: usize,
-    may_be_told: impl Fn(&str) -> bool,
-) -> Result<Notification, StorageError> {
-    let stream = key.strip_prefix(NOTES).unwrap_or_default();
-    let mut note = Notification {
-        stream: stream.to_owned(),
-        seen: entry::decode(value)?,
-        ..Notification::default()
-    };
-    let (mut from, until) = entry::of('w', stream);
-    let mut is_whole = true;
-    // Those who were told watch what comes next, before those who were not.
-    loop {
-        let page = entries(&from, &until, WATCHERS_PER_READ)?;
-        for (_, value) in &page {
-            let watcher: Watcher = entry::decode(value)?;
-            if !is_news(&note.seen, &watcher) {
-                continue;
-            }
-            if !may_be_told(&watcher.id) {
-                is_whole = false;
-                continue;
-            }
-            if note.watchers.len() == limit {
-                return Ok(note);
-            }
-            note.watchers.push(watcher);
-        }
-        match page.last().filter(|_| page.len() == WATCHERS_PER_READ) {
-            Some((last, _)) => from = format!("{last}\0"),
-            None => break,
-        }
-    }
-    note.is_whole = is_whole;
-    Ok(note)
-}
-
-/// Whether a watcher is to be told that the stream was so. One that knows a later state waits for another note.
-fn is_news(seen: &StreamPosition, watcher: &Watcher) -> bool {
-    let known = &watcher.seen;
-    let is_later = match known.incarnation == seen.incarnation {
-        true => (known.gone, known.tail) > (seen.gone, seen.tail),
-        false => known.incarnation > seen.incarnation,
-    };
-    watcher.matched.is_some() || (known.differs(seen) && !is_later)
 }

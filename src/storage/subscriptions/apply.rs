@@ -2,15 +2,20 @@
 
 use weir_subscription::{Action, Change, Code, Command, MAX_SUBSCRIPTIONS, Now, Refusal, Reply, Subscription};
 
-use crate::entry::{self, COUNT, LINKS};
+use super::key::{EntryKey, Kind};
+use super::stored::{Stored, value};
+use super::{secrets, watch};
+use crate::entry;
 use crate::error::StorageError;
 use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::rows::Rows;
-use crate::rules::stored::Stored;
-use crate::rules::{secrets, watch};
 
-pub(crate) fn run<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command, at: Moment) -> Result<Reply, StorageError> {
+pub(crate) fn apply<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    command: Command,
+    at: Moment,
+) -> Result<Reply, StorageError> {
     let Some(rules) = overlay.rules().of_subscriptions() else {
         let refusal = Refusal::new(Code::NotSupported, "the cluster's version does not know subscriptions");
         return Ok(refusal.into());
@@ -73,8 +78,8 @@ fn count<R: Rows>(
         Action::Delete(_) if exists => false,
         _ => return Ok(None),
     };
-    let count = match overlay.entries(COUNT, &format!("{COUNT}\0"), 1)?.pop() {
-        Some((_, count)) => entry::decode::<u64>(&count)?,
+    let count = match value(overlay, EntryKey::Count)? {
+        Some(count) => count,
         None => count_all(overlay)?,
     };
     if is_new && count >= MAX_SUBSCRIPTIONS {
@@ -82,22 +87,26 @@ fn count<R: Rows>(
         return Ok(Some(Refusal::new(Code::TooMany, text)));
     }
     let count = if is_new { count + 1 } else { count.saturating_sub(1) };
-    overlay.put_entry(COUNT.to_owned(), entry::encode(&count));
+    overlay.put_entry(EntryKey::Count.encode(), entry::encode(&count));
     Ok(None)
 }
 
 /// Counts the subscriptions, page by page, as there may be a million, with many links each.
 fn count_all<R: Rows>(overlay: &Overlay<'_, R>) -> Result<u64, StorageError> {
-    let (mut from, until) = entry::all(LINKS);
+    let (mut from, until) = Kind::Subscription.range();
     let mut count = 0;
     loop {
         let page = overlay.entries(&from, &until, PAGE)?;
-        count += page.iter().filter(|(key, _)| key.ends_with(entry::MARK)).count() as u64;
-        let last = page.get(PAGE - 1).and_then(|(last, _)| last.split_once(entry::MARK));
-        let Some((last, _)) = last else {
+        if page.is_empty() {
             return Ok(count);
-        };
-        // What follows of the last one are its links.
-        from = format!("{last}{}", entry::AFTER_MARK);
+        }
+        for (key, _) in &page {
+            if let EntryKey::Subscription { id } = EntryKey::decode(key)? {
+                count += 1;
+                // The next page begins after its links.
+                from = Kind::Subscription.range_of(id).1;
+            }
+            from = from.max(entry::successor(key));
+        }
     }
 }

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weir_subscription::{Action, Due, Linked, MAX_TOLD, Rules, Subscription};
 
-use crate::entry::{self, Entry, KeyRange, LINKS, QUIET_LINKS, UPKEEP, WEBHOOKS};
+use super::key::{EntryKey, Kind, Queue};
+use crate::entry::{self, Entry};
 use crate::error::StorageError;
 use crate::overlay::Overlay;
 use crate::rows::Rows;
@@ -24,13 +25,13 @@ impl Stored {
         action: &Action,
         rules: Rules,
     ) -> Result<Self, StorageError> {
-        let (from, until) = entry::of(LINKS, id);
+        let (from, until) = Kind::Subscription.range_of(id);
         let mut subscription = assemble(overlay.entries(&from, &until, usize::MAX)?)?;
         let mut quiet = BTreeSet::new();
         if let Some(subscription) = subscription.as_mut().filter(|_| rules.stores_quiet_links_apart()) {
             let found = match action {
                 Action::Create(_) | Action::Delete(_) => {
-                    let (from, until) = entry::of(QUIET_LINKS, id);
+                    let (from, until) = Kind::QuietLink.range_of(id);
                     // A create only tells of them.
                     let is_delete = matches!(action, Action::Delete(_));
                     overlay.entries(&from, &until, if is_delete { usize::MAX } else { MAX_TOLD })?
@@ -38,13 +39,13 @@ impl Stored {
                 _ => {
                     let mut found = Vec::new();
                     for stream in action.streams() {
-                        let key = entry::key(QUIET_LINKS, id, stream);
-                        found.extend(overlay.entries(&key, &format!("{key}\0"), 1)?);
+                        let (from, until) = EntryKey::QuietLink { id, stream }.range();
+                        found.extend(overlay.entries(&from, &until, 1)?);
                     }
                     found
                 }
             };
-            add_links(subscription, &entry::key(QUIET_LINKS, id, ""), found, |stream| {
+            add_links(subscription, found, |stream| {
                 quiet.insert(stream.to_owned());
             })?;
         }
@@ -94,61 +95,59 @@ impl Stored {
         }
         if before != after {
             let head = after.as_ref().and_then(entry::encode);
-            overlay.put_entry(key(&id, "", false), head);
+            overlay.put_entry(EntryKey::Subscription { id: &id }.encode(), head);
         }
     }
 }
 
 fn key(id: &str, stream: &str, is_quiet: bool) -> String {
-    entry::key(if is_quiet { QUIET_LINKS } else { LINKS }, id, stream)
+    if is_quiet {
+        EntryKey::QuietLink { id, stream }.encode()
+    } else {
+        EntryKey::ActiveLink { id, stream }.encode()
+    }
 }
 
 /// A subscription from its entries: the first has all but its links.
-pub(crate) fn assemble(entries: Vec<entry::Entry>) -> Result<Option<Subscription>, StorageError> {
+pub(super) fn assemble(entries: Vec<Entry>) -> Result<Option<Subscription>, StorageError> {
     let mut entries = entries.into_iter();
-    let Some((head, value)) = entries.next() else {
+    let Some((_, head)) = entries.next() else {
         return Ok(None);
     };
-    let mut subscription: Subscription = entry::decode(&value)?;
-    for (key, value) in entries {
-        let stream = key.strip_prefix(&head).unwrap_or_default().to_owned();
-        subscription.links.insert(stream, entry::decode(&value)?);
-    }
+    let mut subscription = entry::decode(&head)?;
+    add_links(&mut subscription, entries, |_| {})?;
     Ok(Some(subscription))
 }
 
-/// See [`crate::Storage::entries_of`].
-pub(crate) fn entries_of(
-    view: &impl Rows,
-    first: &KeyRange,
-    second: &KeyRange,
-    limit: usize,
-) -> Result<Vec<Entry>, StorageError> {
-    let mut found = view.entries(&first.0, &first.1, usize::MAX)?;
-    let room = limit.saturating_sub(found.len());
-    found.extend(view.entries(&second.0, &second.1, room)?);
-    Ok(found)
-}
-
-/// Adds links that were kept apart. Their keys begin with `head`.
-pub(crate) fn add_links(
+/// Adds the links that a subscription does not have yet, and reports the quiet ones among them.
+pub(super) fn add_links(
     subscription: &mut Subscription,
-    head: &str,
-    entries: Vec<entry::Entry>,
-    mut added: impl FnMut(&str),
+    entries: impl IntoIterator<Item = Entry>,
+    mut added_quiet: impl FnMut(&str),
 ) -> Result<(), StorageError> {
     for (key, value) in entries {
-        let stream = key.strip_prefix(head).unwrap_or_default();
-        if subscription
-            .links
-            .insert(stream.to_owned(), entry::decode(&value)?)
-            .is_none()
-        {
-            subscription.links_apart = subscription.links_apart.saturating_sub(1);
-            added(stream);
-        }
+        let stream = match EntryKey::decode(&key)? {
+            EntryKey::ActiveLink { stream, .. } => stream,
+            EntryKey::QuietLink { stream, .. } if !subscription.links.contains_key(stream) => {
+                subscription.links_apart = subscription.links_apart.saturating_sub(1);
+                added_quiet(stream);
+                stream
+            }
+            _ => continue,
+        };
+        subscription.links.insert(stream.to_owned(), entry::decode(&value)?);
     }
     Ok(())
+}
+
+/// The value of one entry.
+pub(super) fn value<M: prost::Message + Default>(
+    overlay: &Overlay<'_, impl Rows>,
+    key: EntryKey<'_>,
+) -> Result<Option<M>, StorageError> {
+    let key = key.encode();
+    let found = overlay.entries(&key, &entry::successor(&key), 1)?;
+    found.first().map(|(_, value)| entry::decode(value)).transpose()
 }
 
 /// Takes the links out of a subscription, of which `quiet` are stored apart.
@@ -164,15 +163,18 @@ fn split(subscription: Option<Subscription>, quiet: usize) -> (Option<Subscripti
 }
 
 pub(super) fn move_in_queues<R: Rows>(overlay: &mut Overlay<'_, R>, id: &str, was: Due, is: Due) {
-    for (queue, was, is) in [(UPKEEP, was.upkeep, is.upkeep), (WEBHOOKS, was.webhook, is.webhook)] {
+    for (queue, was, is) in [
+        (Queue::Upkeep, was.upkeep, is.upkeep),
+        (Queue::Webhooks, was.webhook, is.webhook),
+    ] {
         if was == is {
             continue;
         }
         if let Some(at) = was {
-            overlay.put_entry(entry::place(queue, at, id), None);
+            overlay.put_entry(EntryKey::Queued { queue, at, id }.encode(), None);
         }
         if let Some(at) = is {
-            overlay.put_entry(entry::place(queue, at, id), Some(bytes::Bytes::new()));
+            overlay.put_entry(EntryKey::Queued { queue, at, id }.encode(), Some(bytes::Bytes::new()));
         }
     }
 }

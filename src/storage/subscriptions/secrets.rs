@@ -2,17 +2,18 @@
 
 use weir_subscription::{Due, Response, Secrets};
 
-use crate::entry::{self, SECRETS};
+use super::key::EntryKey;
+use super::stored::{move_in_queues, value};
+use super::watch;
+use crate::entry;
 use crate::error::StorageError;
 use crate::overlay::Overlay;
 use crate::rows::Rows;
-use crate::rules::stored::move_in_queues;
-use crate::rules::watch;
 
 /// Keeps the first secrets that are drawn.
 pub(super) fn keep<R: Rows>(overlay: &mut Overlay<'_, R>, secrets: &Secrets) -> Result<Response, StorageError> {
     if load(overlay)?.is_none() {
-        overlay.put_entry(SECRETS.to_owned(), entry::encode(secrets));
+        overlay.put_entry(EntryKey::Secrets.encode(), entry::encode(secrets));
     }
     Ok(watch::done())
 }
@@ -31,12 +32,11 @@ pub(super) fn change<R: Rows>(
         };
         // No subscription has the empty id.
         move_in_queues(overlay, "", due(&before), due(&after));
-        overlay.put_entry(SECRETS.to_owned(), entry::encode(&after));
+        overlay.put_entry(EntryKey::Secrets.encode(), entry::encode(&after));
     }
     Ok(watch::done())
 }
 
 fn load<R: Rows>(overlay: &Overlay<'_, R>) -> Result<Option<Secrets>, StorageError> {
-    let found = overlay.entries(SECRETS, &format!("{SECRETS}\0"), 1)?;
-    found.first().map(|(_, value)| entry::decode(value)).transpose()
+    value(overlay, EntryKey::Secrets)
 }

@@ -1,0 +1,24 @@
+//! Subscriptions in a store: their entries, the commands that change them, and reads.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `key` | the keys of all entries |
+//! | `apply` | dispatches commands, and runs the state machine of `weir_subscription` |
+//! | `stored` | loads and saves one subscription |
+//! | `watch` | watches, patterns and change notifications, in a stream's group |
+//! | `secrets` | the cluster's keys |
+//! | `read` | reads for requests and for a group's leader |
+
+mod apply;
+pub(crate) mod key;
+mod read;
+mod secrets;
+mod stored;
+pub(crate) mod watch;
+
+pub(crate) use apply::apply;
+pub use key::Queue;
+pub use read::{
+    Links, Place, QueueEntry, conditions, get, has_work, linked, list, load, notes, notes_for, queued, secrets,
+    watches, without_quiet_links,
+};
