@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 use weir_protocol::{Fault, StreamName};
-use weir_storage::Outcome;
 
 use crate::control::ReplicaManager;
+pub(crate) use crate::group::mixed_up;
 use crate::group::{Group, NodeContext};
 use crate::routing::Routing;
 
@@ -50,8 +50,4 @@ impl Router {
     pub(crate) fn context(&self) -> &NodeContext {
         self.manager.context()
     }
-}
-
-pub(crate) fn mixed_up(outcome: &Outcome) -> Fault {
-    Fault::Storage(format!("a write had another write's answer: {outcome:?}"))
 }

@@ -73,6 +73,7 @@ use crate::version::Compatibility;
 pub(crate) use copy::MAX_COPIED_ROWS_BYTES;
 pub(crate) use failover::read_reply;
 pub(crate) use health::{Ailment, Offline};
+pub(crate) use propose::mixed_up;
 pub(crate) use serve::GroupRequest;
 pub(crate) use staging::rebuild_file;
 pub(crate) use streams_state::{StoreKind, StreamsState};

@@ -41,6 +41,11 @@ pub(super) struct Proposals {
     in_flight: Arc<InFlightWrites>,
 }
 
+/// The fault for an outcome that belongs to another kind of command.
+pub(crate) fn mixed_up(outcome: &Outcome) -> Fault {
+    Fault::Storage(format!("a write had another write's answer: {outcome:?}"))
+}
+
 impl Group {
     /// Proposes `op`. Returns after a majority has it on disk and the leader has applied it.
     pub(crate) async fn propose(&self, op: Op) -> Result<Outcome, Fault> {

@@ -10,11 +10,11 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use weir_proto::entry as pb;
 use weir_protocol::{Consistency, Fault};
-use weir_storage::subscriptions::{self, Queue, QueueEntry};
+use weir_storage::subscriptions::{self, Links, Queue, QueueEntry};
 use weir_storage::{Op, Outcome, Storage, StorageError};
 use weir_subscription::{Action, Command, Notification, Notifications, Page, Refusal, Response, Secrets, Subscription};
 
-use super::Group;
+use super::{Group, mixed_up};
 use crate::codec::Malformed;
 use crate::limits::{COUNTED_AT_A_TIME, READ_TIMEOUT, SUBSCRIPTION_COUNT_INTERVAL, SUBSCRIPTION_COUNT_PAUSES};
 use crate::peer::{Method, Status};
@@ -88,33 +88,29 @@ impl Group {
         };
         match self.propose(Op::Subscription(command)).await? {
             Outcome::Subscription(reply) => reply.into_result(),
-            other => Err(crate::router::mixed_up(&other).into()),
+            other => Err(mixed_up(&other).into()),
         }
     }
 
-    /// A subscription as it is after all that was answered before, without the links on which nothing is to be done.
-    pub(crate) async fn subscription_without_quiet_links(&self, id: &str) -> Result<Option<Subscription>, Fault> {
-        let wanted = id.to_owned();
+    /// Reads a subscription. Leaders read eventually, from their own replica: the state machine checks whatever they
+    /// propose as a result. Another node may send more links than were asked for.
+    pub(crate) async fn subscription(
+        &self,
+        id: &str,
+        links: Links,
+        consistency: Consistency,
+    ) -> Result<Option<Subscription>, Fault> {
         let request = pb::SubscriptionRequest {
             id: id.to_owned(),
-            without_quiet_links: true,
+            without_quiet_links: matches!(links, Links::None | Links::Active),
             ..pb::SubscriptionRequest::default()
         };
-        self.kept(request, move |storage| {
-            subscriptions::without_quiet_links(storage, &wanted)
-        })
-        .await
-    }
-
-    /// A subscription as it is after all that was answered before, with all links.
-    pub(crate) async fn subscription(&self, id: &str) -> Result<Option<Subscription>, Fault> {
-        let wanted = id.to_owned();
-        let request = pb::SubscriptionRequest {
-            id: id.to_owned(),
-            ..pb::SubscriptionRequest::default()
-        };
-        self.kept(request, move |storage| subscriptions::get(storage, &wanted))
-            .await
+        let id = id.to_owned();
+        let read = move |storage: &dyn Storage| subscriptions::load(storage, &id, &links);
+        match consistency {
+            Consistency::Linearizable => self.read_linearizable(request, read).await,
+            Consistency::Eventual => self.read_replica(read).await,
+        }
     }
 
     /// The notes of this group's streams that a subscription has not got yet.
@@ -125,7 +121,7 @@ impl Group {
             notes: true,
             ..pb::SubscriptionRequest::default()
         };
-        self.kept(request, move |storage| subscriptions::notes_for(storage, &wanted))
+        self.read_linearizable(request, move |storage| subscriptions::notes_for(storage, &wanted))
             .await
     }
 
@@ -135,7 +131,7 @@ impl Group {
             secrets: true,
             ..pb::SubscriptionRequest::default()
         };
-        self.kept(request, subscriptions::secrets).await
+        self.read_linearizable(request, subscriptions::secrets).await
     }
 
     /// One page of this group's subscriptions.
@@ -144,14 +140,14 @@ impl Group {
             list: Some(request.clone()),
             ..pb::SubscriptionRequest::default()
         };
-        let page = self.kept(asked, move |storage| {
+        let page = self.read_linearizable(asked, move |storage| {
             let limit = usize::try_from(request.limit).unwrap_or(usize::MAX);
             subscriptions::list(storage, &request.prefix, request.after.as_deref(), limit).map(Some)
         });
         Ok(page.await?.unwrap_or_default())
     }
 
-    async fn kept<T: prost::Message + Default + 'static>(
+    async fn read_linearizable<T: prost::Message + Default + 'static>(
         &self,
         request: pb::SubscriptionRequest,
         read: impl FnOnce(&dyn Storage) -> Result<Option<T>, StorageError> + Send + 'static,
@@ -170,8 +166,14 @@ impl Group {
             (true, ..) => encoded(self.secrets().await),
             (_, true, _) => encoded(self.notes_for(&request.id).await),
             (.., Some(list)) => encoded(self.list_subscriptions(list).await.map(Some)),
-            _ if request.without_quiet_links => encoded(self.subscription_without_quiet_links(&request.id).await),
-            _ => encoded(self.subscription(&request.id).await),
+            _ => {
+                let links = if request.without_quiet_links {
+                    Links::Active
+                } else {
+                    Links::All
+                };
+                encoded(self.subscription(&request.id, links, Consistency::Linearizable).await)
+            }
         };
         Ok(match found {
             Ok(found) => {
@@ -187,7 +189,7 @@ impl Group {
         let mut next = Some(String::new());
         while let Some(from) = next {
             let read = move |storage: &dyn Storage| subscriptions::conditions(storage, &from, COUNTED_AT_A_TIME);
-            let (conditions, rest) = self.here(read).await?;
+            let (conditions, rest) = self.read_replica(read).await?;
             for condition in conditions {
                 *counted.entry(condition.name()).or_default() += 1;
             }
@@ -204,19 +206,6 @@ impl Group {
         }
     }
 
-    /// A subscription of the replica here, which leads: whatever comes of it is checked when it is applied.
-    pub(crate) async fn subscription_here(&self, id: &str) -> Result<Option<Subscription>, Fault> {
-        let id = id.to_owned();
-        self.here(move |storage| subscriptions::get(storage, &id)).await
-    }
-
-    /// Reads a subscription here without the links on which nothing is to be done.
-    pub(crate) async fn duties_here(&self, id: &str) -> Result<Option<Subscription>, Fault> {
-        let id = id.to_owned();
-        self.here(move |storage| subscriptions::without_quiet_links(storage, &id))
-            .await
-    }
-
     /// Whether the replica here has anything to do for subscriptions, now or later. An idle group must cost next to nothing,
     /// so this takes no thread of its own.
     pub(crate) fn has_subscription_work(&self) -> bool {
@@ -231,7 +220,7 @@ impl Group {
         limit: usize,
         wanted: impl Fn(&QueueEntry) -> bool + Send + 'static,
     ) -> Result<Vec<QueueEntry>, Fault> {
-        self.here(move |storage| subscriptions::queued(storage, queue, limit, wanted))
+        self.read_replica(move |storage| subscriptions::queued(storage, queue, limit, wanted))
             .await
     }
 
@@ -242,11 +231,11 @@ impl Group {
         watchers: usize,
         may_be_told: impl Fn(&str) -> bool + Send + 'static,
     ) -> Result<Vec<Notification>, Fault> {
-        self.here(move |storage| subscriptions::notes(storage, limit, watchers, may_be_told))
+        self.read_replica(move |storage| subscriptions::notes(storage, limit, watchers, may_be_told))
             .await
     }
 
-    async fn here<T: Send + 'static>(
+    async fn read_replica<T: Send + 'static>(
         &self,
         read: impl FnOnce(&dyn Storage) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, Fault> {

@@ -2,19 +2,18 @@
 //!
 //! | file | what it holds |
 //! |---|---|
-//! | `service` | the trait `Subscriptions`: which commands an operation takes, in which groups |
+//! | `service` | shared state; the trait `Subscriptions` |
+//! | `create`, `get`, `delete`, `link` | operations of clients |
+//! | `claim`, `authenticate`, `acknowledge` | operations of workers |
+//! | `scheduler`, `pauses` | rounds of background work for the groups that this node leads; backoff of failed steps |
+//! | `relay` | round: delivers change notifications to subscriptions |
+//! | `upkeep` | round: sets watches, announces wakes, ends leases |
+//! | `webhook`, `in_flight` | round: posts webhooks; limits on concurrent ones |
+//! | `watch`, `pattern` | watches and patterns in the groups of streams |
+//! | `announce` | appends events to wake streams |
+//! | `positions`, `recheck` | fetches the positions of streams; updates them during a wake |
 //! | `keys` | the cluster's secrets, and replacing the key that signs webhooks |
-//! | `look` | how streams are now, for those who must not miss an answered append |
-//! | `recheck` | looking at streams during a wake, when nobody watches them |
-//! | `boundary` | which offsets workers may acknowledge |
 //! | `owner` | whether the rights of a subscription's creator still cover it |
-//! | `pattern` | telling every group of a pattern, and finding the streams that match already |
-//! | `scheduler` | rounds for the groups that this node leads, when they have something to do |
-//! | `pauses` | steps that failed, which others need not wait for |
-//! | `relay` | telling subscriptions of streams that have changed |
-//! | `unwatch` | removing the watches of links that are gone |
-//! | `upkeep` | watches to set, events to append, leases to end |
-//! | `webhook`, `under_way` | posting webhooks; how many at a time, per host and in all |
 //! | `counters` | metrics of wakes |
 //!
 //! Invariants:
@@ -22,23 +21,30 @@
 //! - Every step may be done twice.
 //! - A slow receiver holds up nobody else, and a group that does not respond only those who need it.
 
-mod boundary;
+mod acknowledge;
+mod announce;
+mod authenticate;
+mod claim;
 mod counters;
+mod create;
+mod delete;
+mod get;
+mod in_flight;
 mod keys;
-mod look;
+mod link;
 mod owner;
 mod pattern;
 mod pauses;
+mod positions;
 mod recheck;
 mod relay;
 mod scheduler;
 mod service;
-mod under_way;
-mod unwatch;
 mod upkeep;
+mod watch;
 mod webhook;
 
 pub use keys::NextKey;
-pub(crate) use look::seen;
+pub(crate) use positions::seen;
 pub(crate) use scheduler::run;
 pub(crate) use service::Service;

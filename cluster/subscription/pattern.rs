@@ -5,7 +5,7 @@ use weir_protocol::{Consistency, ListError, ListRequest, Streams as _};
 use weir_subscription::{Action, Code, Match, Pattern, Refusal, StreamPositions, Subscription};
 
 use super::Service;
-use super::look::seen;
+use super::positions::seen;
 use crate::limits::LISTED_PER_STEP;
 
 pub(super) fn pattern_of(subscription: &Subscription) -> Option<Pattern> {

@@ -1,68 +1,48 @@
-//! Looks at streams during a wake. Nobody watches them then, so that a busy stream costs one note per wake. A worker's
-//! last word comes with a look at them. Without such a word, the leader has to look.
+//! Updates the positions of a wake's streams. They are not watched, so that a busy stream costs one notification per wake.
 
-use std::collections::BTreeMap;
-
-use weir_subscription::{Action, Linked, Refusal, StreamPosition, StreamPositions, Subscription, Watching};
+use weir_subscription::{Action, StreamPosition, StreamPositions, Subscription, Watching};
 
 use super::Service;
+use super::positions::{Policy, unwatched};
+
+/// The step that needs current positions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Before {
+    /// A retry must not name a stream that was deleted or re-created.
+    Delivery,
+    /// The wake ends without an ack, and the next one names the current tails.
+    WakeEnds,
+}
 
 impl Service {
-    /// Whether a wake that is to be delivered again tells of a stream that is gone, or was created anew. If so, the
-    /// subscription is told, and may have another wake, or none.
-    pub(super) async fn is_outdated(&self, subscription: &Subscription) -> bool {
-        if subscription.wake.as_ref().is_none_or(|wake| wake.deliveries == 0) {
-            return false;
+    /// Returns whether the subscription was updated. It may then have another wake, or none.
+    pub(super) async fn recheck(&self, subscription: &Subscription, before: Before) -> bool {
+        let mut streams = unwatched(subscription);
+        if before == Before::Delivery {
+            let is_retry = subscription.wake.as_ref().is_some_and(|wake| wake.deliveries > 0);
+            streams.retain(|stream| is_retry && subscription.links[stream].is_pending());
         }
-        let looked = self.recheck(subscription, Linked::is_pending).await;
-        let is_over = |(stream, now): &(&String, &StreamPosition)| {
-            let link = subscription.links.get(*stream);
-            now.gone || link.is_some_and(|link| link.seen.incarnation < now.incarnation)
+        let positions = self.positions(streams, Some(subscription), Policy::Background).await;
+        let StreamPositions { streams, seen, .. } = positions.unwrap_or_default();
+        let matters = |(stream, now): &(String, StreamPosition)| {
+            let known = subscription.links[stream].seen;
+            match before {
+                Before::Delivery => now.gone || known.incarnation < now.incarnation,
+                Before::WakeEnds => known.differs(now),
+            }
         };
-        let over = looked.pairs().filter(is_over);
-        let over: StreamPositions = over.map(|(stream, now)| (stream.clone(), *now)).collect();
-        !over.streams.is_empty() && self.tell_of(subscription, over).await.is_ok()
-    }
-
-    /// Tells a subscription how its streams are, before a wake ends without its worker's word: the next one tells of
-    /// them.
-    pub(super) async fn refresh_links(&self, subscription: &Subscription) {
-        let looked = self.recheck(subscription, |_| true).await;
-        let differs = |(stream, now): &(&String, &StreamPosition)| {
-            let link = subscription.links.get(*stream);
-            link.is_some_and(|link| link.seen.differs(now))
-        };
-        let moved = looked.pairs().filter(differs);
-        let moved: StreamPositions = moved.map(|(stream, now)| (stream.clone(), *now)).collect();
-        if !moved.streams.is_empty()
-            && let Err(refusal) = self.tell_of(subscription, moved).await
-        {
-            tracing::debug!(subscription = subscription.id, %refusal, "the next wake tells of streams as they were");
-        }
-    }
-
-    async fn recheck(&self, subscription: &Subscription, wanted: impl Fn(&Linked) -> bool) -> StreamPositions {
-        let links = subscription.links.iter();
-        let links = links.filter(|(_, link)| !link.watched && wanted(link));
-        // Others wait for the end of this round, so it does not wait for the same group again and again.
-        let is_silent = |stream: &str| {
-            self.group_of(stream)
-                .is_some_and(|group| self.unseen_groups.has(&group))
-        };
-        let links = links.filter(|(stream, _)| !is_silent(stream));
-        let links: BTreeMap<String, Linked> = links.map(|(stream, link)| (stream.clone(), link.clone())).collect();
-        self.look_where_possible((&subscription.id, subscription.number), links)
-            .await
-    }
-
-    async fn tell_of(&self, subscription: &Subscription, moved: StreamPositions) -> Result<(), Refusal> {
         let watching = Watching {
             number: subscription.number,
             set: StreamPositions::default(),
-            moved,
+            moved: streams.into_iter().zip(seen).filter(matters).collect(),
         };
-        self.command(&subscription.id, Action::Watching(watching))
-            .await
-            .map(drop)
+        if watching.moved.streams.is_empty() {
+            return false;
+        }
+        let updated = self.command(&subscription.id, Action::Watching(watching)).await;
+        if let Err(refusal) = &updated {
+            tracing::debug!(subscription = subscription.id, %refusal, "a wake keeps its old positions");
+        }
+        updated.is_ok()
     }
 }

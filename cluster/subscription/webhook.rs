@@ -1,161 +1,148 @@
-//! Posting webhooks.
+//! Delivers the wake of a webhook subscription: admits it, posts it, and records the result.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout;
-use weir_storage::subscriptions::{Queue, QueueEntry};
+use tokio::time::{Instant, timeout};
+use weir_protocol::Consistency;
+use weir_storage::subscriptions::{Links, Queue, QueueEntry};
 use weir_subscription::{Action, Code, Deliver, Delivery, Refusal, Subscription, Wake, Webhook, webhook_body};
 
-use super::Service;
-use super::counters;
+use super::in_flight::{Busy, Permit, host};
 use super::pattern::is_gone;
+use super::recheck::Before;
 use super::scheduler::until;
-use super::under_way::{Busy, host};
-use super::upkeep::fence;
+use super::{Service, counters};
 use crate::group::Group;
 use crate::limits::{
     SLOW_WEBHOOK_CHECKED_EVERY, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, WEBHOOK_SLOW_AFTER, WEBHOOKS_LOOKED_AT,
 };
 
+/// The result of one attempt to post a webhook.
+enum Attempt {
+    /// The receiver responded with a status from 200 to 299.
+    Accepted { status: u32, body: Vec<u8> },
+    /// The request failed. The status is 0 without a response.
+    Failed { status: u32, reason: String },
+    /// No request was sent, for this reason.
+    NotSent(String),
+    /// The wake ended before the response came.
+    Cancelled,
+}
+
 impl Service {
-    /// Begins to post the webhooks that are due. Returns how long it is until the next one is.
+    /// Starts the webhooks that are due. Returns how long it is until the next one is.
     pub(super) async fn post_due(self: &Arc<Self>, group: &Arc<Group>) -> Result<Duration, Refusal> {
         let now = group.now().steady.as_millis();
-        let under_way = Arc::clone(&self.under_way);
-        let may_begin = move |place: &QueueEntry| under_way.may_begin(place);
-        let places = group.queued(Queue::Webhooks, WEBHOOKS_LOOKED_AT, may_begin).await?;
-        let is_full = places.len() == WEBHOOKS_LOOKED_AT;
-        for place in places {
-            let (at, id) = &place;
+        let in_flight = Arc::clone(&self.in_flight);
+        let may_begin = move |entry: &QueueEntry| in_flight.may_begin(entry);
+        let entries = group.queued(Queue::Webhooks, WEBHOOKS_LOOKED_AT, may_begin).await?;
+        let is_full = entries.len() == WEBHOOKS_LOOKED_AT;
+        for entry in entries {
+            let (at, id) = &entry;
             if *at > now {
                 return Ok(until(*at, now));
             }
-            let Some(subscription) = group.duties_here(id).await? else {
+            let Some(head) = group.subscription(id, Links::None, Consistency::Eventual).await? else {
                 continue;
             };
-            let host = host(subscription.config.webhook_url.as_deref().unwrap_or_default());
-            let permit = match self.under_way.begin(&place, host) {
+            let host = host(head.config.webhook_url.as_deref().unwrap_or_default());
+            let permit = match self.in_flight.begin(&entry, host) {
                 Ok(permit) => permit,
                 Err(Busy::Itself | Busy::Host) => continue,
                 // The end of any of them begins the next round.
                 Err(Busy::Node) => return Ok(SUBSCRIPTION_INTERVAL),
             };
-            // An attempt that has just ended may have had the permit until now, and this was read before its end.
-            let subscription = group.subscription_here(id).await?;
-            let Some(subscription) = subscription.filter(|subscription| subscription.duties(now).webhook) else {
-                continue;
-            };
-            let (service, work, group) = (Arc::clone(self), Arc::clone(&self.router().context().work), group.id());
-            tokio::spawn(async move {
-                let mut permit = permit;
-                let slow_down = || {
-                    let may_go_on = permit.slow_down();
-                    work.tell(group);
-                    may_go_on
-                };
-                if !service.deliver(subscription, slow_down).await {
-                    // Without a majority all of this fails at once, and would begin again at once.
-                    tokio::time::sleep(SUBSCRIPTION_PAUSE).await;
-                }
-                drop(permit);
-                // Others may have waited for the permit.
-                work.tell(group);
-            });
+            tokio::spawn(Arc::clone(self).run_delivery(Arc::clone(group), head, permit));
         }
-        Ok(match is_full {
-            true => Duration::ZERO,
-            false => SUBSCRIPTION_INTERVAL,
-        })
+        Ok(if is_full { Duration::ZERO } else { SUBSCRIPTION_INTERVAL })
     }
 
-    /// Posts the webhook and records what became of it. Returns false if that cannot be recorded now.
-    async fn deliver(&self, mut subscription: Subscription, slow_down: impl FnOnce() -> bool + Send) -> bool {
+    async fn run_delivery(self: Arc<Self>, group: Arc<Group>, head: Subscription, mut permit: Permit) {
+        if let Err(refusal) = self.deliver(&group, &head, &mut permit).await
+            && refusal.code != Code::Fenced
+            && !is_gone(&refusal)
+        {
+            tracing::debug!(subscription = head.id, %refusal, "the result of a webhook is not recorded");
+            // Without a majority, this would fail and start again in a tight loop.
+            tokio::time::sleep(SUBSCRIPTION_PAUSE).await;
+        }
+        drop(permit);
+        // Others may have waited for the permit.
+        self.router().context().work.tell(group.id());
+    }
+
+    async fn deliver(&self, group: &Group, head: &Subscription, permit: &mut Permit) -> Result<(), Refusal> {
+        // `head` may be older than the result of the attempt that had the permit before.
+        let current = group.subscription(&head.id, Links::All, Consistency::Eventual).await?;
+        let now = group.now().steady.as_millis();
+        let Some(mut subscription) = current.filter(|current| current.duties(now).webhook) else {
+            return Ok(());
+        };
         self.correct_root(&mut subscription);
         let Some(wake) = &subscription.wake else {
-            return true;
+            return Ok(());
         };
-        if self.is_outdated(&subscription).await {
-            return true;
+        if self.recheck(&subscription, Before::Delivery).await {
+            return Ok(());
         }
-        let posted = match self.suspended(&subscription) {
-            Some(reason) => Some((None, Err(reason))),
-            None => self.post(&subscription, wake, slow_down).await,
+        let (delivery, status, failure) = match self.post(&subscription, wake, permit).await {
+            Attempt::Accepted { status, body } => (outcome(&body), Some(status), String::new()),
+            Attempt::Failed { status, reason } => (Delivery::Failed, Some(status), reason),
+            Attempt::NotSent(reason) => (Delivery::Failed, None, reason),
+            Attempt::Cancelled => return Ok(()),
         };
-        let Some((status, posted)) = posted else {
-            return true;
-        };
-        let (delivery, failure) = match posted {
-            Ok(response) => (outcome(&response), String::new()),
-            Err(failure) => {
-                tracing::info!(
-                    subscription = subscription.id,
-                    failure,
-                    "a webhook is posted again later"
-                );
-                (Delivery::Failed, failure)
-            }
-        };
+        if delivery == Delivery::Failed {
+            tracing::info!(subscription = head.id, failure, "a webhook is posted again later");
+        }
         counters::delivered("webhook", wake, delivery);
         let deliver = Deliver {
-            fence: fence(&subscription, wake),
+            fence: subscription.fence(wake),
             delivery: delivery.into(),
             failure,
             status,
         };
-        let Err(refusal) = self.command(&subscription.id, Action::Deliver(deliver)).await else {
-            return true;
-        };
-        tracing::debug!(subscription = subscription.id, %refusal, "what became of a webhook is not recorded");
-        // The wake may be over, and the subscription deleted.
-        refusal.code == Code::Fenced || is_gone(&refusal)
+        self.command(&head.id, Action::Deliver(deliver)).await.map(drop)
     }
 
-    /// Posts the webhook. Returns the status of the answer, too, unless nothing was sent; nothing if the wake ended
-    /// before the answer came. `slow_down` says whether a slow one may go on.
-    async fn post(
-        &self,
-        subscription: &Subscription,
-        wake: &Wake,
-        slow_down: impl FnOnce() -> bool + Send,
-    ) -> Option<(Option<u32>, Result<Vec<u8>, String>)> {
+    async fn post(&self, subscription: &Subscription, wake: &Wake, permit: &mut Permit) -> Attempt {
+        if let Some(reason) = self.suspended(subscription) {
+            return Attempt::NotSent(reason);
+        }
         let Some(transport) = self.transport() else {
-            return Some((None, Err("this node posts no webhooks".to_owned())));
+            return Attempt::NotSent("this node posts no webhooks".to_owned());
         };
-        Some(match self.webhook(subscription, wake).await {
-            Err(failure) => (None, Err(failure)),
-            Ok(webhook) => {
-                let mut post = transport.post_for_status(webhook);
-                let (status, posted) = match timeout(WEBHOOK_SLOW_AFTER, &mut post).await {
-                    Ok(posted) => posted,
-                    Err(_) if slow_down() => loop {
-                        // The next wake must not wait for an answer that nobody needs any more.
-                        match timeout(SLOW_WEBHOOK_CHECKED_EVERY, &mut post).await {
-                            Ok(posted) => break posted,
-                            Err(_) if self.is_over(subscription, wake).await => return None,
-                            Err(_) => {}
-                        }
-                    },
-                    Err(_) => {
-                        let failure = format!(
-                            "the receiver did not answer within {WEBHOOK_SLOW_AFTER:?}, and too many others are slow, too"
-                        );
-                        (0, Err(failure))
-                    }
-                };
-                (Some(status), posted)
+        let mut response = match self.webhook(subscription, wake).await {
+            Ok(webhook) => transport.post_for_status(webhook),
+            Err(reason) => return Attempt::NotSent(reason),
+        };
+        let began = Instant::now();
+        loop {
+            match timeout(SLOW_WEBHOOK_CHECKED_EVERY, &mut response).await {
+                Ok((status, Ok(body))) => return Attempt::Accepted { status, body },
+                Ok((status, Err(reason))) => return Attempt::Failed { status, reason },
+                Err(_) if began.elapsed() < WEBHOOK_SLOW_AFTER => {}
+                Err(_) if !permit.slow_down() => {
+                    let reason = format!(
+                        "the receiver did not answer within {WEBHOOK_SLOW_AFTER:?}, and too many others are slow, too"
+                    );
+                    return Attempt::Failed { status: 0, reason };
+                }
+                // The next wake must not wait for a response that is no longer needed.
+                Err(_) if self.is_over(subscription, wake).await => return Attempt::Cancelled,
+                Err(_) => {}
             }
-        })
+        }
     }
 
     async fn is_over(&self, subscription: &Subscription, wake: &Wake) -> bool {
-        let now = self.find(&subscription.id).await;
+        let now = self.find(&subscription.id, Links::None).await;
         now.is_ok_and(|now| now.and_then(|now| now.wake).is_none_or(|now| now.id != wake.id))
     }
 
     async fn webhook(&self, subscription: &Subscription, wake: &Wake) -> Result<Webhook, String> {
         let secrets = self.current_secrets().await.map_err(|refusal| refusal.to_string())?;
-        let token = secrets.token_key().sign(&fence(subscription, wake));
+        let token = secrets.token_key().sign(&subscription.fence(wake));
         let body = webhook_body(subscription, wake, &token).to_string().into_bytes();
         let seconds = self.router().context().time.wall().as_millis() / 1000;
         let keys = secrets.signing_keys();

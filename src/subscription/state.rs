@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use weir_protocol::Offset;
 
+use crate::command::Fence;
 use crate::config::Config;
 use crate::watch::StreamPosition;
 
@@ -181,6 +182,16 @@ impl Subscription {
     #[must_use]
     pub fn link_count(&self) -> usize {
         self.links.len() + usize::try_from(self.links_apart).unwrap_or(usize::MAX)
+    }
+
+    /// Identifies the subscription's wake in tokens and commands.
+    #[must_use]
+    pub fn fence(&self, wake: &Wake) -> Fence {
+        Fence {
+            number: self.number,
+            generation: self.generation,
+            wake_id: wake.id.clone(),
+        }
     }
 
     /// The condition. Needs no links.

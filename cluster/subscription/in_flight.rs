@@ -11,7 +11,7 @@ use crate::limits::{SLOW_WEBHOOKS, SLOW_WEBHOOKS_PER_HOST, WEBHOOKS_PER_HOST, WE
 
 /// The webhooks in flight on this node.
 #[derive(Default)]
-pub(super) struct UnderWay(Mutex<Posts>);
+pub(super) struct InFlight(Mutex<Posts>);
 
 #[derive(Default)]
 struct Posts {
@@ -69,13 +69,13 @@ pub(super) enum Busy {
 
 /// The place of a webhook in flight. Dropping it frees the place.
 pub(super) struct Permit {
-    of: Arc<UnderWay>,
+    of: Arc<InFlight>,
     id: String,
     host: Arc<str>,
     is_slow: bool,
 }
 
-impl UnderWay {
+impl InFlight {
     /// Whether a webhook is worth a look: neither under way nor known to wait for its host.
     pub(super) fn may_begin(&self, place: &QueueEntry) -> bool {
         let posts = self.0.lock();
@@ -115,6 +115,9 @@ impl UnderWay {
 impl Permit {
     /// Makes room for quicker webhooks. Returns false if there are too many slow ones already: this one has to end.
     pub(super) fn slow_down(&mut self) -> bool {
+        if self.is_slow {
+            return true;
+        }
         let mut posts = self.of.0.lock();
         if posts.slow.in_all >= SLOW_WEBHOOKS || posts.slow.of(&self.host) >= SLOW_WEBHOOKS_PER_HOST {
             return false;
@@ -182,10 +185,10 @@ mod tests {
 
     #[test]
     fn a_busy_host_hides_no_other() {
-        let under_way = Arc::new(UnderWay::default());
+        let in_flight = Arc::new(InFlight::default());
         let place = |number: usize| (7, format!("{number:06}"));
         let (slow, other) = (host("https://slow.example/"), host("https://other.example/"));
-        let begin = |number, host: &Arc<str>| under_way.begin(&place(number), Arc::clone(host));
+        let begin = |number, host: &Arc<str>| in_flight.begin(&place(number), Arc::clone(host));
         let mut permits: Vec<Permit> = (0..WEBHOOKS_PER_HOST)
             .filter_map(|number| begin(number, &slow).ok())
             .collect();
@@ -193,24 +196,24 @@ mod tests {
         assert_eq!(begin(0, &slow).err(), Some(Busy::Itself));
         assert_eq!(begin(100, &slow).err(), Some(Busy::Host));
         assert_eq!(
-            [0, 100, 101].map(|number| under_way.may_begin(&place(number))),
+            [0, 100, 101].map(|number| in_flight.may_begin(&place(number))),
             [false, false, true]
         );
         permits.extend(begin(101, &other).ok());
-        assert!(!under_way.may_begin(&place(101)));
+        assert!(!in_flight.may_begin(&place(101)));
         // Once one has ended, another may begin.
         drop(permits.remove(0));
-        assert!(under_way.may_begin(&place(100)));
+        assert!(in_flight.may_begin(&place(100)));
         assert!(begin(100, &slow).is_ok());
     }
     #[test]
     fn a_slow_webhook_leaves_its_place_to_others() {
-        let under_way = Arc::new(UnderWay::default());
+        let in_flight = Arc::new(InFlight::default());
         let slow = host("https://slow.example/");
         let mut begun = 0;
         let mut begin = || {
             begun += 1;
-            under_way.begin(&(7, begun.to_string()), Arc::clone(&slow)).ok()
+            in_flight.begin(&(7, begun.to_string()), Arc::clone(&slow)).ok()
         };
         let mut permits = Vec::new();
         for _ in 0..SLOW_WEBHOOKS_PER_HOST {
@@ -228,7 +231,7 @@ mod tests {
         permits.remove(0);
         assert!(permits.last_mut().unwrap().slow_down() && begin().is_some());
         permits.clear();
-        let posts = under_way.0.lock();
+        let posts = in_flight.0.lock();
         assert_eq!(
             (posts.quick.in_all, posts.slow.in_all, posts.subscriptions.len()),
             (0, 0, 0)

@@ -1,0 +1,73 @@
+//! Delivers the wake of a pull subscription, as an event in its wake stream.
+
+use bytes::Bytes;
+use weir_protocol::{Append, AppendError, ContentType, Payload, ProducerHeaders, Streams as _, json};
+use weir_subscription::{Action, Deliver, Delivery, Refusal, Subscription, Wake, event};
+
+use super::positions::name_of;
+use super::{Service, counters};
+
+impl Service {
+    /// Appends the event to the wake stream. The producer's numbers make a repetition no second event.
+    pub(super) async fn announce(&self, subscription: &Subscription, wake: &Wake) -> Result<(), Refusal> {
+        let failure = match self.suspended(subscription) {
+            Some(reason) => Some(reason),
+            None => match self.append_event(subscription, wake).await {
+                Ok(()) => None,
+                Err(AppendError::Fault(fault)) => return Err(fault.into()),
+                Err(error) => Some(format!("the event was not appended to the wake stream: {error}")),
+            },
+        };
+        if let Some(failure) = &failure {
+            tracing::info!(subscription = subscription.id, failure, "a wake is announced later");
+        }
+        let delivery = match failure {
+            None => Delivery::Accepted,
+            Some(_) => Delivery::Failed,
+        };
+        counters::delivered("pull-wake", wake, delivery);
+        let deliver = Deliver {
+            fence: subscription.fence(wake),
+            delivery: delivery.into(),
+            failure: failure.unwrap_or_default(),
+            status: None,
+        };
+        self.command(&subscription.id, Action::Deliver(deliver)).await.map(drop)
+    }
+
+    async fn append_event(&self, subscription: &Subscription, wake: &Wake) -> Result<(), AppendError> {
+        let name = subscription.config.wake_stream.as_deref().unwrap_or_default();
+        let name = name_of(name).map_err(|_| AppendError::NotFound)?;
+        let now = self.router().context().time.wall();
+        let event = Bytes::from(event(subscription, wake, now).to_string());
+        let mut content_type = ContentType::parse("application/json").ok();
+        let mut seq = u64::from(wake.deliveries);
+        loop {
+            let is_json = content_type.as_ref().is_some_and(ContentType::is_json);
+            let payload = match is_json {
+                true => json::split(&event).ok(),
+                // Appends are not told apart there.
+                false => Payload::single(Bytes::from_iter(event.iter().copied().chain(*b"\n"))),
+            };
+            let append = Append {
+                content_type: content_type.clone(),
+                payload: payload.unwrap_or_else(Payload::empty),
+                close: false,
+                stream_seq: None,
+                producer: Some(ProducerHeaders {
+                    id: format!("subscription-{:016x}", subscription.number).into(),
+                    epoch: subscription.generation,
+                    seq,
+                }),
+            };
+            match self.streams().append(&name, append).await {
+                Ok(_) | Err(AppendError::EpochFenced { .. }) => return Ok(()),
+                // An attempt before did not come through, or the wake stream is a new one.
+                Err(AppendError::SequenceGap { expected, .. }) if expected < seq => seq = expected,
+                Err(AppendError::EpochMustStartAtZero) if seq > 0 => seq = 0,
+                Err(AppendError::ContentTypeMismatch(other)) if is_json => content_type = Some(other),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}

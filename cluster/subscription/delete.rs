@@ -1,0 +1,23 @@
+//! Deletes a subscription, with its pattern and its watches.
+
+use weir_storage::subscriptions::Links;
+use weir_subscription::{Action, Code, Nothing, Refusal};
+
+use super::Service;
+
+impl Service {
+    pub(super) async fn delete(&self, id: &str) -> Result<(), Refusal> {
+        let Some(subscription) = self.find(id, Links::All).await? else {
+            return Ok(());
+        };
+        match self.command(id, Action::Delete(Nothing {})).await {
+            Err(refusal) if refusal.code != Code::NotFound => return Err(refusal),
+            _ => {}
+        }
+        self.withdraw(&subscription).await;
+        let watched = subscription.links.iter().filter(|(_, link)| link.watched);
+        let watched = watched.map(|(stream, link)| (stream.clone(), link.seen)).collect();
+        self.unwatch(&subscription, watched).await;
+        Ok(())
+    }
+}

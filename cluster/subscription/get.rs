@@ -1,0 +1,62 @@
+//! Describes one subscription, or a page of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::try_join_all;
+use weir_proto::entry as pb;
+use weir_storage::subscriptions::Links;
+use weir_subscription::{Page, Refusal, StreamPosition, Subscription};
+
+use super::Service;
+use super::positions::Policy;
+
+impl Service {
+    pub(super) async fn get(&self, id: &str) -> Result<Subscription, Refusal> {
+        let mut subscription = self.load(id, Links::All).await?;
+        self.describe(std::slice::from_mut(&mut subscription)).await;
+        Ok(subscription)
+    }
+
+    pub(super) async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, Refusal> {
+        self.check("list")?;
+        let request = pb::ListRequest {
+            prefix: prefix.to_owned(),
+            after: after.map(ToOwned::to_owned),
+            limit: limit as u64,
+            eventual: false,
+            with_expired: false,
+        };
+        let groups = self.router().groups();
+        let pages = groups.iter().map(|group| group.list_subscriptions(request.clone()));
+        let mut all = Page::merged(try_join_all(pages).await?, limit);
+        self.describe(&mut all.subscriptions).await;
+        Ok(all)
+    }
+
+    /// Finds out what is not stored: whether a subscription is suspended, and how far streams have grown during a wake,
+    /// as their subscription is told only after it.
+    async fn describe(&self, subscriptions: &mut [Subscription]) {
+        for subscription in &mut *subscriptions {
+            subscription.suspended = self.suspended(subscription);
+            self.correct_root(subscription);
+        }
+        let links = subscriptions.iter().flat_map(|subscription| &subscription.links);
+        let stale = links.filter(|(_, link)| link.seen.exists() && !link.watched);
+        let stale: BTreeSet<String> = stale.map(|(stream, _)| stream.clone()).collect();
+        // While a group is away, what is known is better than nothing.
+        let Ok(now) = self
+            .positions(stale.into_iter().collect(), None, Policy::Required)
+            .await
+        else {
+            return;
+        };
+        let now: BTreeMap<&String, &StreamPosition> = now.pairs().collect();
+        for (stream, link) in subscriptions
+            .iter_mut()
+            .flat_map(|subscription| &mut subscription.links)
+        {
+            let same_life = now.get(stream).filter(|now| now.incarnation == link.seen.incarnation);
+            link.seen.tail = same_life.map_or(0, |now| now.tail).max(link.seen.tail);
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Fetches the current positions of streams, as the notification of an acknowledged append may still be in flight.
+
+use std::collections::BTreeSet;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use weir_protocol::{Consistency, HeadError, StreamMetadata, StreamName, Streams as _};
+use weir_subscription::{Code, Refusal, StreamPosition, StreamPositions, Subscription};
+
+use super::Service;
+use crate::limits::{OPTIONAL_LOOK_TIMEOUT, SUBSCRIPTION_STEPS_UNDER_WAY};
+
+/// A stream's metadata in the form that subscriptions keep.
+pub(crate) fn seen(metadata: &StreamMetadata) -> StreamPosition {
+    StreamPosition {
+        incarnation: metadata.incarnation.id,
+        tail: metadata.next_offset.position(),
+        gone: false,
+        base: metadata.fork.as_ref().map_or(0, |(_, offset)| offset.position()),
+    }
+}
+
+/// How [`Service::positions`] treats groups that do not respond.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Policy {
+    /// Fail. The positions are in the order of the streams.
+    Required,
+    /// Leave their streams out, after a short wait.
+    BestEffort,
+    /// As `BestEffort`, and skip groups that timed out recently: other subscriptions wait for the same round.
+    Background,
+}
+
+/// The streams whose changes the subscription is not notified of.
+pub(super) fn unwatched(subscription: &Subscription) -> Vec<String> {
+    let links = subscription.links.iter().filter(|(_, link)| !link.watched);
+    links.map(|(stream, _)| stream.clone()).collect()
+}
+
+impl Service {
+    /// Fetches positions. A missing stream ends the incarnation that `linked_to` knows, and otherwise yields an empty
+    /// position.
+    pub(super) async fn positions(
+        &self,
+        mut streams: Vec<String>,
+        linked_to: Option<&Subscription>,
+        policy: Policy,
+    ) -> Result<StreamPositions, Refusal> {
+        let fetch = |stream| self.position(stream, linked_to);
+        if policy == Policy::Required {
+            let fetched = stream::iter(streams).map(fetch).buffered(SUBSCRIPTION_STEPS_UNDER_WAY);
+            return Ok(fetched.try_collect::<Vec<_>>().await?.into_iter().collect());
+        }
+        if policy == Policy::Background {
+            streams.retain(|stream| {
+                !self
+                    .group_of(stream)
+                    .is_some_and(|group| self.unseen_groups.has(&group))
+            });
+        }
+        let mut silent: BTreeSet<u64> = streams.iter().filter_map(|stream| self.group_of(stream)).collect();
+        let fetched = stream::iter(streams)
+            .map(fetch)
+            .buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY);
+        let fetched: Vec<_> = fetched
+            .take_until(tokio::time::sleep(OPTIONAL_LOOK_TIMEOUT))
+            .collect()
+            .await;
+        let positions: StreamPositions = fetched.into_iter().flatten().collect();
+        for group in positions.streams.iter().filter_map(|stream| self.group_of(stream)) {
+            self.unseen_groups.end(&group);
+            silent.remove(&group);
+        }
+        let timeout = Refusal::new(
+            Code::Unavailable,
+            "a group did not return the positions of its streams in time",
+        );
+        for group in silent {
+            self.unseen_groups.begin(group, &timeout);
+        }
+        Ok(positions)
+    }
+
+    async fn position(
+        &self,
+        stream: String,
+        linked_to: Option<&Subscription>,
+    ) -> Result<(String, StreamPosition), Refusal> {
+        let link = linked_to.and_then(|subscription| Some((subscription, subscription.links.get(&stream)?.seen)));
+        let position = match self.streams().head(&name_of(&stream)?, Consistency::Linearizable).await {
+            Ok(metadata) => seen(&metadata),
+            Err(HeadError::Fault(fault)) => return Err(fault.into()),
+            Err(HeadError::NotFound | HeadError::Gone) => match link {
+                // An earlier read may still renew an expired stream. Only its state machine knows that it is gone.
+                Some((subscription, known)) if known.exists() => {
+                    self.watch_one(subscription, &stream, known).await?.unwrap_or(known)
+                }
+                _ => StreamPosition::default(),
+            },
+        };
+        Ok((stream, position))
+    }
+
+    fn group_of(&self, stream: &str) -> Option<u64> {
+        let group = self.router().group(&name_of(stream).ok()?);
+        group.ok().map(|group| group.id())
+    }
+}
+
+/// A name that was checked when it came in.
+pub(super) fn name_of(stream: &str) -> Result<StreamName, Refusal> {
+    StreamName::new(stream).map_err(|error| Refusal::new(Code::Internal, format!("{stream:?}: {error}")))
+}

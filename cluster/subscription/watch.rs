@@ -1,0 +1,96 @@
+//! Sets and removes watches in the groups of streams.
+
+use futures_util::{StreamExt as _, stream};
+use weir_subscription::{Action, Notification, Refusal, Response, StreamPosition, Subscription, Watcher, Watching};
+
+use super::Service;
+use super::pattern::is_gone;
+use super::positions::name_of;
+use crate::limits::{SUBSCRIPTION_STEPS_UNDER_WAY, UNWATCH_TIMEOUT};
+
+fn watcher(subscription: &Subscription, seen: StreamPosition) -> Watcher {
+    Watcher {
+        id: subscription.id.clone(),
+        number: subscription.number,
+        seen,
+        matched: None,
+    }
+}
+
+impl Service {
+    /// Watches streams from these positions, and records the results in the subscription.
+    pub(super) async fn watch(
+        &self,
+        subscription: &Subscription,
+        streams: Vec<(String, StreamPosition)>,
+    ) -> Result<(), Refusal> {
+        let results = stream::iter(streams).map(async |(stream, known)| {
+            let result = self.watch_one(subscription, &stream, known).await;
+            (stream, known, result)
+        });
+        let results: Vec<_> = results.buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY).collect().await;
+        let (mut set, mut moved, mut failure) = (Vec::new(), Vec::new(), Ok(()));
+        for (stream, known, result) in results {
+            match result {
+                Ok(None) => set.push((stream, known)),
+                Ok(Some(now)) => moved.push((stream, now)),
+                Err(refusal) => failure = Err(refusal),
+            }
+        }
+        if set.is_empty() && moved.is_empty() {
+            return failure;
+        }
+        let watching = Watching {
+            number: subscription.number,
+            set: set.iter().cloned().collect(),
+            moved: moved.into_iter().collect(),
+        };
+        let recorded = self.command(&subscription.id, Action::Watching(watching)).await;
+        if recorded.as_ref().is_err_and(is_gone) {
+            self.unwatch(subscription, set).await;
+        }
+        recorded.and(failure)
+    }
+
+    /// Sets one watch. If the stream has left the `known` position already, returns its current one instead.
+    pub(super) async fn watch_one(
+        &self,
+        subscription: &Subscription,
+        stream: &str,
+        known: StreamPosition,
+    ) -> Result<Option<StreamPosition>, Refusal> {
+        let watch = Action::Watch(watcher(subscription, known));
+        Ok(match self.stream_command(stream, watch).await? {
+            Response::Moved(now) => Some(now),
+            _ => None,
+        })
+    }
+
+    /// Removes watches, if their groups respond. The subscription must not watch the same positions again, as those
+    /// watches could be removed, too.
+    pub(super) async fn unwatch(&self, subscription: &Subscription, streams: Vec<(String, StreamPosition)>) {
+        let removed =
+            stream::iter(streams).for_each_concurrent(SUBSCRIPTION_STEPS_UNDER_WAY, async |(stream, seen)| {
+                let notification = Notification {
+                    stream: stream.clone(),
+                    seen,
+                    watchers: vec![watcher(subscription, seen)],
+                    // Others may watch it.
+                    is_whole: false,
+                };
+                if let Err(refusal) = self.stream_command(&stream, Action::Settle(notification)).await {
+                    tracing::debug!(%refusal, "a watch stays until its stream changes");
+                }
+            });
+        if tokio::time::timeout(UNWATCH_TIMEOUT, removed).await.is_err() {
+            tracing::debug!(
+                subscription = subscription.id,
+                "some watches stay until their streams change"
+            );
+        }
+    }
+
+    async fn stream_command(&self, stream: &str, action: Action) -> Result<Response, Refusal> {
+        self.router().group(&name_of(stream)?)?.command(stream, action).await
+    }
+}
