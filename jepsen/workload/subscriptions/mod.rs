@@ -170,7 +170,17 @@ async fn write(mut worker: Worker) {
                 let stream = worker.shared(NEWEST).unwrap_or(stream);
                 append(&mut worker, &stream).await;
             }
+            15..19 => recreate(&mut worker, folder).await,
             _ => append(&mut worker, &stream).await,
         }
     }
+}
+
+/// Creates, deletes and re-creates a new stream without a pause, so that the notification of the first incarnation is still
+/// in flight. The name is never used again: another create would restore a lost link before the checker sees it.
+async fn recreate(worker: &mut Worker, folder: &str) {
+    let stream = format!("subs/{folder}/again-{}-t", worker.number());
+    make(worker, stream.clone()).await;
+    drop(worker.perform(Op::Delete { stream: stream.clone() }).await);
+    make(worker, stream).await;
 }
