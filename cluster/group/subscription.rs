@@ -103,6 +103,10 @@ impl Group {
         let request = pb::SubscriptionRequest {
             id: id.to_owned(),
             without_quiet_links: matches!(links, Links::None | Links::Active),
+            streams: match &links {
+                Links::Named(streams) => streams.clone(),
+                _ => Vec::new(),
+            },
             ..pb::SubscriptionRequest::default()
         };
         let id = id.to_owned();
@@ -169,8 +173,10 @@ impl Group {
             _ => {
                 let links = if request.without_quiet_links {
                     Links::Active
-                } else {
+                } else if request.streams.is_empty() {
                     Links::All
+                } else {
+                    Links::Named(request.streams)
                 };
                 encoded(self.subscription(&request.id, links, Consistency::Linearizable).await)
             }

@@ -18,7 +18,7 @@ impl Service {
     }
 
     pub(super) async fn unlink(&self, id: &str, stream: &StreamName) -> Result<(), Refusal> {
-        let known = self.load(id, Links::Active).await?;
+        let known = self.load(id, Links::Named(vec![stream.to_string()])).await?;
         let unlink = Unlink {
             stream: stream.to_string(),
         };

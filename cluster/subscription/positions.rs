@@ -30,9 +30,13 @@ pub(super) enum Policy {
     Background,
 }
 
-/// The streams whose changes the subscription is not notified of.
+/// The streams whose changes the subscription may not be notified of. A pending link counts: its watch
+/// may be spent.
 pub(super) fn unwatched(subscription: &Subscription) -> Vec<String> {
-    let links = subscription.links.iter().filter(|(_, link)| !link.watched);
+    let links = subscription
+        .links
+        .iter()
+        .filter(|(_, link)| !link.watched || link.is_pending());
     links.map(|(stream, _)| stream.clone()).collect()
 }
 

@@ -24,6 +24,9 @@ use crate::streams::ClusterStreams;
 /// The cluster version that brought subscriptions.
 const SUPPORTED_FROM: u32 = 3;
 
+/// The cluster version that brought fenced watches, tokens that name a login, and the options of deliveries.
+pub(super) const EXTENDED_FROM: u32 = 5;
+
 /// Subscriptions of the whole cluster, as one node serves them and looks after them.
 pub(crate) struct Service {
     streams: Arc<ClusterStreams>,
@@ -113,6 +116,11 @@ impl Service {
     /// Whether the cluster's version knows subscriptions.
     pub(super) fn is_supported(&self) -> bool {
         self.router().context().versions.running() >= SUPPORTED_FROM
+    }
+
+    /// Whether all nodes know what came with [`EXTENDED_FROM`].
+    pub(super) fn is_extended(&self) -> bool {
+        self.router().context().versions.running() >= EXTENDED_FROM
     }
 
     /// Refuses what this cluster's version does not know yet.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use weir_protocol::Consistency;
-use weir_storage::subscriptions::{Links, Queue, QueueEntry};
+use weir_storage::subscriptions::{Links, Queue, QueueEntry, REPAIR_ID};
 use weir_subscription::{Action, Code, Nothing, Refusal};
 
 use super::pattern::is_gone;
@@ -45,6 +45,9 @@ impl Service {
     async fn look_after(&self, group: &Group, id: &str, now: u64) -> Result<(), Refusal> {
         if id.is_empty() {
             return group.command("", Action::TurnKeys(Nothing {})).await.map(drop);
+        }
+        if id == REPAIR_ID {
+            return group.command("", Action::Repair(Nothing {})).await.map(drop);
         }
         let Some(subscription) = group.subscription(id, Links::Active, Consistency::Eventual).await? else {
             return Ok(());

@@ -1,7 +1,9 @@
 //! Sets and removes watches in the groups of streams.
 
 use futures_util::{StreamExt as _, stream};
-use weir_subscription::{Action, Notification, Refusal, Response, StreamPosition, Subscription, Watcher, Watching};
+use weir_subscription::{
+    Action, Notification, Refusal, Response, StreamPosition, Subscription, Watched, Watcher, Watching,
+};
 
 use super::Service;
 use super::pattern::is_gone;
@@ -45,7 +47,13 @@ impl Service {
             set: set.iter().cloned().collect(),
             moved: moved.into_iter().collect(),
         };
-        let recorded = self.command(&subscription.id, Action::Watching(watching)).await;
+        let unlinks = subscription.unlinks;
+        let action = if self.is_extended() {
+            Action::Watched(Watched { watching, unlinks })
+        } else {
+            Action::Watching(watching)
+        };
+        let recorded = self.command(&subscription.id, action).await;
         if recorded.as_ref().is_err_and(is_gone) {
             self.unwatch(subscription, set).await;
         }

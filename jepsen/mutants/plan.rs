@@ -62,6 +62,8 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         Mutant::KeepGeneration => (Workload::Subscriptions, &[Kind::Pause], 20),
         // The leader dies, or cannot reach the subscription's group.
         Mutant::ForgetNoteEarly => (Workload::Subscriptions, &[Kind::Kill, Kind::Partition], 45),
+        // A stream is re-created while its notification waits for the subscription's group.
+        Mutant::SettleAnyIncarnation => (Workload::Subscriptions, &[Kind::Pause], 45),
         // The source is deleted before it is retained for the fork.
         Mutant::ForkBeforeRetain => (Workload::Fork, &[Kind::Partition, Kind::Kill], 45),
     };

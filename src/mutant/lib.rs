@@ -57,10 +57,12 @@ pub enum Mutant {
     KeepGeneration,
     /// A leader forgets that a stream has changed before it has told the subscriptions.
     ForgetNoteEarly,
+    /// The notification of a stream's first incarnation settles the watch of the next one.
+    SettleAnyIncarnation,
 }
 
 /// All bugs with their names.
-pub const MUTANTS: [(Mutant, &str); 15] = [
+pub const MUTANTS: [(Mutant, &str); 16] = [
     (Mutant::AnswerBeforeFsync, "answer-before-fsync"),
     (Mutant::AnswerBeforeQuorum, "answer-before-quorum"),
     (Mutant::ReadWithoutBarrier, "read-without-barrier"),
@@ -76,6 +78,7 @@ pub const MUTANTS: [(Mutant, &str); 15] = [
     (Mutant::TrustOwnClock, "trust-own-clock"),
     (Mutant::KeepGeneration, "keep-generation"),
     (Mutant::ForgetNoteEarly, "forget-note-early"),
+    (Mutant::SettleAnyIncarnation, "settle-any-incarnation"),
 ];
 
 impl Mutant {

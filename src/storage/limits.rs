@@ -31,3 +31,8 @@ pub(crate) const MAX_REMOVED_FORKS: usize = 1024;
 
 /// How many watchers of a stream are read at a time to find those who do not know yet that it has changed.
 pub(crate) const WATCHERS_PER_READ: usize = 1024;
+
+/// Subscriptions that one step of a repair covers, and quiet links of each. Both are part of the rules.
+pub(crate) const REPAIRED_SUBSCRIPTIONS: usize = 16;
+/// See [`REPAIRED_SUBSCRIPTIONS`].
+pub(crate) const REPAIRED_LINKS: usize = 256;

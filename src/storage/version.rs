@@ -75,7 +75,8 @@ impl RulesVersion {
         match self.0 {
             ..=2 => None,
             3 => Some(Rules::V3),
-            4.. => Some(Rules::V4),
+            4 => Some(Rules::V4),
+            5.. => Some(Rules::V5),
         }
     }
 

@@ -24,7 +24,7 @@ pub struct Command {
     /// The action.
     #[prost(
         oneof = "Action",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
     )]
     pub action: Option<Action>,
 }
@@ -92,6 +92,15 @@ pub enum Action {
     /// Linked streams are so in a restored backup. Never in a log: only the restoring program runs it.
     #[prost(message, tag = "23")]
     Restore(StreamPositions),
+    /// Replaces `Watching`. From cluster version 5 on, as all below.
+    #[prost(message, tag = "24")]
+    Watched(Watched),
+    /// Repair the next page of the group's subscriptions, after the upgrade to version 5.
+    #[prost(message, tag = "25")]
+    Repair(Nothing),
+    /// Set the watches of the active links and of these again. Never in a log: `Repair` runs it.
+    #[prost(message, tag = "26")]
+    Rewatch(Rewatch),
 }
 
 impl Action {
@@ -103,7 +112,10 @@ impl Action {
             Self::Unlink(unlink) => vec![&unlink.stream],
             Self::Match(found) => found.found.streams.iter().collect(),
             Self::Notify(change) => vec![&change.stream],
-            Self::Watching(watching) => watching.set.streams.iter().chain(&watching.moved.streams).collect(),
+            Self::Rewatch(rewatch) => rewatch.streams.iter().collect(),
+            Self::Watching(watching) | Self::Watched(Watched { watching, .. }) => {
+                watching.set.streams.iter().chain(&watching.moved.streams).collect()
+            }
             Self::Claim(claim) => claim.seen.streams.iter().collect(),
             Self::Acknowledge(said) => {
                 let acked = said.acks.iter().map(|ack| &ack.stream);
@@ -207,6 +219,28 @@ pub struct Watching {
     /// The streams that had changed before.
     #[prost(message, required, tag = "3")]
     pub moved: StreamPositions,
+}
+
+/// See [`Action::Watched`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Watched {
+    /// The results of the watch commands.
+    #[prost(message, required, tag = "1")]
+    pub watching: Watching,
+    /// [`Subscription::unlinks`] before they were sent. A stream that was unlinked and linked again may have spent its watch.
+    #[prost(uint64, tag = "2")]
+    pub unlinks: u64,
+}
+
+/// See [`Action::Rewatch`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Rewatch {
+    /// Quiet links to watch again.
+    #[prost(string, repeated, tag = "1")]
+    pub streams: Vec<String>,
+    /// Whether to scan for unlinked streams that match the pattern.
+    #[prost(bool, tag = "2")]
+    pub rescans: bool,
 }
 
 /// See [`Action::Claim`].

@@ -1,6 +1,6 @@
 //! The next duties of a subscription's leader, and when they are due.
 
-use crate::state::Subscription;
+use crate::state::{Linked, Subscription};
 use crate::watch::StreamPosition;
 
 /// When the next duties are due, in milliseconds of the steady clock; `None`: not before the next command.
@@ -28,6 +28,12 @@ pub struct Duties {
 }
 
 impl Subscription {
+    /// Pending streams are not watched during a wake, so a busy stream costs one notification per wake. The others must
+    /// be: one wake may follow another without end.
+    fn needs_watch(&self, link: &Linked) -> bool {
+        !link.watched && (self.wake.is_none() || (self.watches_during_wakes && link.is_idle()))
+    }
+
     /// When its leader has to look at it.
     #[must_use]
     pub fn due(&self) -> Due {
@@ -37,8 +43,7 @@ impl Subscription {
             false => (None, deliver_at),
         };
         let lease = self.wake.as_ref().and_then(|wake| wake.lease_until);
-        // What a wake under way does not need to know is asked at its end: a busy stream costs one note per wake.
-        let is_unwatched = self.wake.is_none() && self.links.values().any(|link| !link.watched);
+        let is_unwatched = self.links.values().any(|link| self.needs_watch(link));
         let upkeep = [event, lease, self.match_at, is_unwatched.then_some(0)];
         Due {
             upkeep: upkeep.into_iter().flatten().min(),
@@ -52,7 +57,7 @@ impl Subscription {
         let is_due = |at: Option<u64>| at.is_some_and(|at| at <= now);
         let wake = self.wake.as_ref();
         let delivers = wake.is_some_and(|wake| is_due(wake.deliver_at));
-        let unwatched = self.links.iter().filter(|(_, link)| wake.is_none() && !link.watched);
+        let unwatched = self.links.iter().filter(|(_, link)| self.needs_watch(link));
         Duties {
             matches: is_due(self.match_at),
             watches: unwatched.map(|(stream, link)| (stream.clone(), link.seen)).collect(),

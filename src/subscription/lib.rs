@@ -48,7 +48,7 @@ mod watch;
 pub use apply::{Change, Now};
 pub use command::{
     Ack, Acknowledge, Action, Claim, Command, Create, Deliver, Delivery, Fence, Match, Nothing, Notify, Refused, Reply,
-    Response, StreamPositions, Unlink, Watching,
+    Response, Rewatch, StreamPositions, Unlink, Watched, Watching,
 };
 pub use config::{Config, Reach};
 pub use duty::{Due, Duties};

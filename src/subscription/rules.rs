@@ -9,6 +9,8 @@ pub enum Rules {
     /// Cluster version 4: the number of links is limited, and quiet ones are stored apart; a subscription knows its owner, and
     /// its webhook's last answer. An expired stream can be watched until it is removed.
     V4,
+    /// Cluster version 5: see the methods that ask for it.
+    V5,
 }
 
 impl Rules {
@@ -69,5 +71,22 @@ impl Rules {
     #[must_use]
     pub fn rotates_keys(self) -> bool {
         self >= Self::V4
+    }
+
+    /// Whether a delayed command cannot remove, overwrite or confirm a watch of a later incarnation or subscription.
+    #[must_use]
+    pub fn fences_watches(self) -> bool {
+        self >= Self::V5
+    }
+
+    /// Whether linking and unlinking consult the pattern, whose notification may still be in flight.
+    pub(crate) fn derives_glob_links(self) -> bool {
+        self >= Self::V5
+    }
+
+    /// Whether links without pending data are watched and become quiet, also during a wake.
+    #[must_use]
+    pub fn parks_idle_links(self) -> bool {
+        self >= Self::V5
     }
 }

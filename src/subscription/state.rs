@@ -66,6 +66,13 @@ pub struct Subscription {
     /// Why it is suspended, if it is. Never stored, but determined for each response.
     #[prost(string, optional, tag = "16")]
     pub suspended: Option<String>,
+    /// Whether links without pending data are watched during a wake. Every command of cluster version 5 sets it; the fields
+    /// below are new in that version, too.
+    #[prost(bool, tag = "19")]
+    pub watches_during_wakes: bool,
+    /// Counts the links that clients have removed: see [`crate::Watched`].
+    #[prost(uint64, tag = "20")]
+    pub unlinks: u64,
 }
 
 /// The result of an attempt to post a webhook.
@@ -235,6 +242,18 @@ impl Linked {
     pub fn is_quiet(&self, is_webhook: bool) -> bool {
         let is_sent = !is_webhook || self.sent == Some(self.seen.tail);
         self.watched && is_sent && !self.seen.gone && !self.is_pending()
+    }
+
+    /// Whether the link only waits for its deleted stream to be re-created. It is then stored like a quiet one.
+    #[must_use]
+    pub fn awaits_stream(&self, is_webhook: bool) -> bool {
+        let is_sent = !is_webhook || self.sent == Some(self.position());
+        self.explicit && self.watched && self.seen.gone && is_sent
+    }
+
+    /// Whether nothing is pending, and the link outlives the current wake.
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.is_pending() && (self.explicit || !self.seen.gone)
     }
 
     /// Whether data lies behind the cursor.

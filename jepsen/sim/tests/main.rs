@@ -53,7 +53,11 @@ fn subscriptions_lose_nothing_whenever_a_leader_dies() {
 #[cfg(feature = "mutants")]
 #[test]
 fn bugs_planted_in_subscriptions_are_found() {
-    for (bug, found) in [("keep-generation", "wakes: "), ("forget-note-early", "delivery: ")] {
+    for (bug, found) in [
+        ("keep-generation", "wakes: "),
+        ("forget-note-early", "delivery: "),
+        ("settle-any-incarnation", "delivery: "),
+    ] {
         let _turn = TURN.lock();
         let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
         command.args(["many", "--workload", "subscriptions", "--count", "8"]);

@@ -8,7 +8,7 @@ use weir_mutant::MUTANTS;
 use crate::absent::workspace;
 
 /// Each bug's file, and how often the file names the bug.
-const PLACES: [(&str, &str, usize); 15] = [
+const PLACES: [(&str, &str, usize); 16] = [
     ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 2),
     ("AnswerBeforeQuorum", "cluster/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/group/read.rs", 1),
@@ -23,6 +23,7 @@ const PLACES: [(&str, &str, usize); 15] = [
     ("TrustOwnClock", "cluster/time.rs", 1),
     ("KeepGeneration", "src/subscription/apply/wake.rs", 1),
     ("ForgetNoteEarly", "cluster/subscription/relay.rs", 1),
+    ("SettleAnyIncarnation", "src/storage/subscriptions/watch.rs", 1),
     // What `weir` says of itself names none of them.
     ("", "src/server/main.rs", 0),
 ];

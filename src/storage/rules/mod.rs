@@ -106,7 +106,7 @@ fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outco
         Op::Probe(reference) => Outcome::Probe(remote::probe(overlay, &reference, at)?),
         Op::Subscription(command) => Outcome::Subscription(subscriptions::apply(overlay, command, at)?),
         Op::Upgrade(rules) => {
-            overlay.upgrade(rules);
+            subscriptions::upgrade(overlay, rules)?;
             Outcome::Upgrade
         }
     })

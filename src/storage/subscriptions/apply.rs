@@ -4,7 +4,7 @@ use weir_subscription::{Action, Change, Code, Command, MAX_SUBSCRIPTIONS, Now, R
 
 use super::key::{EntryKey, Kind};
 use super::stored::{Stored, value};
-use super::{secrets, watch};
+use super::{repair, secrets, watch};
 use crate::entry;
 use crate::error::StorageError;
 use crate::moment::Moment;
@@ -36,6 +36,8 @@ pub(crate) fn apply<R: Rows>(
             secrets::change(overlay, |secrets| secrets.rotate(seed, at.steady.as_millis()))?.into()
         }
         Action::TurnKeys(_) => secrets::change(overlay, |secrets| secrets.turn(at.steady.as_millis()))?.into(),
+        Action::Watched(_) | Action::Repair(_) | Action::Rewatch(_) if !rules.fences_watches() => Reply::default(),
+        Action::Repair(_) => repair::step(overlay, at)?.into(),
         action => {
             let before = Stored::load(overlay, &key, &action, rules)?;
             if rules.limits_growth()

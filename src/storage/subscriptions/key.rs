@@ -99,17 +99,31 @@ pub(crate) enum EntryKey<'a> {
     QuietLink { id: &'a str, stream: &'a str },
     /// When a subscription is due. The empty id stands for the rotation of the secrets.
     Queued { queue: Queue, at: u64, id: &'a str },
-    /// A subscription to notify of the stream's next change.
-    Watch { stream: &'a str, id: &'a str },
+    /// A subscription to notify of the stream's next change. From version 5 on the key has its number, so that a
+    /// deleted subscription cannot overwrite the watch of a new one with the same id.
+    Watch {
+        stream: &'a str,
+        id: &'a str,
+        number: Option<u64>,
+    },
     /// The position of a changed stream, until all its watchers are notified.
     Notification { stream: &'a str },
-    /// A pattern, by its literal prefix.
-    Pattern { prefix: &'a str, id: &'a str },
+    /// A pattern, by its literal prefix. It has a number as a watch does.
+    Pattern {
+        prefix: &'a str,
+        id: &'a str,
+        number: Option<u64>,
+    },
 }
 
 impl<'a> EntryKey<'a> {
     pub(crate) fn encode(self) -> String {
         let pair = |kind: Kind, first: &str, second: &str| format!("{}{first}{SEPARATOR}{second}", kind.letter());
+        let suffix = |number: Option<u64>| {
+            number
+                .map(|number| format!("{SEPARATOR}{number:x}"))
+                .unwrap_or_default()
+        };
         match self {
             Self::Count => Kind::Count.letter().into(),
             Self::Secrets => Kind::Secrets.letter().into(),
@@ -117,9 +131,9 @@ impl<'a> EntryKey<'a> {
             Self::ActiveLink { id, stream } => pair(Kind::Subscription, id, stream),
             Self::QuietLink { id, stream } => pair(Kind::QuietLink, id, stream),
             Self::Queued { queue, at, id } => format!("{}{at:0TIME_DIGITS$x}{id}", Kind::from(queue).letter()),
-            Self::Watch { stream, id } => pair(Kind::Watch, stream, id),
+            Self::Watch { stream, id, number } => pair(Kind::Watch, stream, id) + &suffix(number),
             Self::Notification { stream } => format!("{}{stream}", Kind::Notification.letter()),
-            Self::Pattern { prefix, id } => pair(Kind::Pattern, prefix, id),
+            Self::Pattern { prefix, id, number } => pair(Kind::Pattern, prefix, id) + &suffix(number),
         }
     }
 
@@ -132,6 +146,13 @@ impl<'a> EntryKey<'a> {
     fn parse(key: &'a str) -> Option<Self> {
         let fields = key.get(1..)?;
         let pair = fields.split_once(SEPARATOR);
+        let numbered = || {
+            let (first, rest) = pair?;
+            Some(match rest.split_once(SEPARATOR) {
+                Some((id, number)) => (first, id, Some(u64::from_str_radix(number, 16).ok()?)),
+                None => (first, rest, None),
+            })
+        };
         let queued = |queue| {
             let (at, id) = fields.split_at_checked(TIME_DIGITS)?;
             let at = u64::from_str_radix(at, 16).ok()?;
@@ -147,9 +168,9 @@ impl<'a> EntryKey<'a> {
             Kind::QuietLink => pair.map(|(id, stream)| Self::QuietLink { id, stream }),
             Kind::Upkeep => queued(Queue::Upkeep),
             Kind::Webhooks => queued(Queue::Webhooks),
-            Kind::Watch => pair.map(|(stream, id)| Self::Watch { stream, id }),
+            Kind::Watch => numbered().map(|(stream, id, number)| Self::Watch { stream, id, number }),
             Kind::Notification => Some(Self::Notification { stream: fields }),
-            Kind::Pattern => pair.map(|(prefix, id)| Self::Pattern { prefix, id }),
+            Kind::Pattern => numbered().map(|(prefix, id, number)| Self::Pattern { prefix, id, number }),
         }
     }
 
@@ -174,6 +195,8 @@ mod tests {
     fn keys_have_their_released_bytes_and_round_trip() {
         let (id, stream, prefix, at) = ("é/1", "a/b", "", 255);
         let queued = |queue| EntryKey::Queued { queue, at, id };
+        let watch = |number| EntryKey::Watch { stream, id, number };
+        let pattern = |number| EntryKey::Pattern { prefix, id, number };
         for (key, text) in [
             (EntryKey::Count, "c"),
             (EntryKey::Secrets, "k"),
@@ -182,9 +205,11 @@ mod tests {
             (EntryKey::QuietLink { id, stream }, "qé/1\u{1}a/b"),
             (queued(Queue::Upkeep), "t00000000000000ffé/1"),
             (queued(Queue::Webhooks), "h00000000000000ffé/1"),
-            (EntryKey::Watch { stream, id }, "wa/b\u{1}é/1"),
+            (watch(Some(26)), "wa/b\u{1}é/1\u{1}1a"),
+            (watch(None), "wa/b\u{1}é/1"),
             (EntryKey::Notification { stream }, "na/b"),
-            (EntryKey::Pattern { prefix, id }, "p\u{1}é/1"),
+            (pattern(Some(26)), "p\u{1}é/1\u{1}1a"),
+            (pattern(None), "p\u{1}é/1"),
         ] {
             assert_eq!((key.encode().as_str(), EntryKey::decode(text)), (text, Ok(key)));
             let (from, until) = Kind::of(text.as_bytes()).unwrap().range();

@@ -7,11 +7,13 @@
 //! | `stored` | loads and saves one subscription |
 //! | `watch` | watches, patterns and change notifications, in a stream's group |
 //! | `secrets` | the cluster's keys |
+//! | `repair` | recovers the links that earlier versions lost |
 //! | `read` | reads for requests and for a group's leader |
 
 mod apply;
 pub(crate) mod key;
 mod read;
+mod repair;
 mod secrets;
 mod stored;
 pub(crate) mod watch;
@@ -22,3 +24,5 @@ pub use read::{
     Links, Place, QueueEntry, conditions, get, has_work, linked, list, load, notes, notes_for, queued, secrets,
     watches, without_quiet_links,
 };
+pub use repair::REPAIR_ID;
+pub(crate) use repair::upgrade;

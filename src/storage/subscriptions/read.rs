@@ -5,7 +5,7 @@ use weir_subscription::{
 };
 
 use super::key::{EntryKey, Kind, Queue};
-use super::stored::assemble;
+use super::stored::{add_links, assemble};
 use crate::contract::Storage;
 use crate::entry::{self, Entry, KeyRange};
 use crate::error::StorageError;
@@ -18,6 +18,8 @@ pub enum Links {
     None,
     /// Those that are not quiet: see [`weir_subscription::Linked::is_quiet`].
     Active,
+    /// The active ones, and those of these streams.
+    Named(Vec<String>),
     /// The active ones, and quiet ones up to [`MAX_TOLD`] in all.
     All,
 }
@@ -35,9 +37,25 @@ pub fn load(storage: &dyn Storage, id: &str, links: &Links) -> Result<Option<Sub
     assemble(match links {
         Links::None => scan(storage, &EntryKey::Subscription { id }.range(), 1)?,
         Links::Active => scan(storage, &active, usize::MAX)?,
+        Links::Named(streams) => return load_named(storage, id, streams),
         // The first entry is the subscription itself.
         Links::All => storage.entries_of(&active, &Kind::QuietLink.range_of(id), MAX_TOLD + 1)?,
     })
+}
+
+fn load_named(storage: &dyn Storage, id: &str, streams: &[String]) -> Result<Option<Subscription>, StorageError> {
+    let Some(mut subscription) = load(storage, id, &Links::Active)? else {
+        return Ok(None);
+    };
+    for stream in streams {
+        if !subscription.links.contains_key(stream) {
+            // Both keys in one view: the link may have become active since.
+            let keys = [EntryKey::ActiveLink { id, stream }, EntryKey::QuietLink { id, stream }];
+            let [active, quiet] = keys.map(EntryKey::range);
+            add_links(&mut subscription, storage.entries_of(&active, &quiet, 1)?, |_| {})?;
+        }
+    }
+    Ok(Some(subscription))
 }
 
 /// [`load`] with [`Links::All`].
@@ -178,13 +196,18 @@ pub fn notes_for(storage: &dyn Storage, id: &str) -> Result<Option<Notifications
         let EntryKey::Notification { stream } = EntryKey::decode(&key)? else {
             continue;
         };
-        let Some((_, watcher)) = scan(storage, &EntryKey::Watch { stream, id }.range(), 1)?.pop() else {
+        let number = None;
+        let watchers = scan(storage, &EntryKey::Watch { stream, id, number }.range(), usize::MAX)?;
+        if watchers.is_empty() {
             continue;
-        };
+        }
         notes.push(Notification {
             stream: stream.to_owned(),
             seen: entry::decode(&value)?,
-            watchers: vec![entry::decode(&watcher)?],
+            watchers: watchers
+                .iter()
+                .map(|(_, value)| entry::decode(value))
+                .collect::<Result<_, _>>()?,
             is_whole: false,
         });
     }

@@ -78,7 +78,8 @@ impl Stored {
         let (before, mut old) = split(before, was_quiet.len());
         let (mut after, new) = split(after, 0);
         for (stream, link) in new {
-            let is_quiet = rules.stores_quiet_links_apart() && link.is_quiet(is_webhook);
+            let is_quiet = (rules.stores_quiet_links_apart() && link.is_quiet(is_webhook))
+                || (rules.parks_idle_links() && link.awaits_stream(is_webhook));
             if let Some(after) = after.as_mut().filter(|_| is_quiet) {
                 after.links_apart += 1;
             }
@@ -167,7 +168,8 @@ pub(super) fn move_in_queues<R: Rows>(overlay: &mut Overlay<'_, R>, id: &str, wa
         (Queue::Upkeep, was.upkeep, is.upkeep),
         (Queue::Webhooks, was.webhook, is.webhook),
     ] {
-        if was == is {
+        // An entry that stays due at once is written again, which wakes the leader for the remaining work.
+        if was == is && is != Some(0) {
             continue;
         }
         if let Some(at) = was {

@@ -1,5 +1,6 @@
 //! What a stream's group does for subscriptions: tells them once when the stream changes, in the transaction that changes it.
 
+use weir_mutant::Mutant;
 use weir_protocol::StreamName;
 use weir_subscription::{Nothing, Notification, Pattern, Response, Rules, StreamPosition, Watcher};
 
@@ -29,7 +30,7 @@ fn seen(record: &StreamRecord) -> StreamPosition {
 pub(crate) fn watch<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     stream: &str,
-    watcher: Watcher,
+    mut watcher: Watcher,
     at: Moment,
     rules: Rules,
 ) -> Result<Response, StorageError> {
@@ -48,7 +49,15 @@ pub(crate) fn watch<R: Rows>(
     if watcher.seen.differs(&now) {
         return Ok(Response::Moved(now));
     }
-    overlay.put_entry(watch_key(stream, &watcher).encode(), entry::encode(&watcher));
+    if rules.fences_watches()
+        && !now.exists()
+        && let Some(notified) = value::<StreamPosition>(overlay, EntryKey::Notification { stream })?
+        && notified.incarnation > watcher.seen.incarnation
+    {
+        // That incarnation is gone. Its notification is no news to this watch, and must not settle it.
+        watcher.seen = StreamPosition { gone: true, ..notified };
+    }
+    put_watch(overlay, stream, &watcher)?;
     if let Some(mut record) = record.filter(|record| !record.is_watched) {
         record.is_watched = true;
         overlay.put_stream(&name, record);
@@ -93,7 +102,7 @@ pub(crate) fn created<R: Rows>(
             number: pattern.number,
             seen: StreamPosition::default(),
         };
-        overlay.put_entry(watch_key(name.as_str(), &watcher).encode(), entry::encode(&watcher));
+        put_watch(overlay, name.as_str(), &watcher)?;
     }
     if is_awaited {
         leave_note(overlay, name, seen(record));
@@ -109,25 +118,53 @@ fn leave_note<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, seen: St
 /// Removes the watches of those who were told, and the note after the last of them, unless there is news again.
 pub(crate) fn settle<R: Rows>(overlay: &mut Overlay<'_, R>, note: &Notification) -> Result<Response, StorageError> {
     let stream = &note.stream;
+    let stored: Option<StreamPosition> = value(overlay, EntryKey::Notification { stream })?;
+    let is_outdated = fences_watches(overlay)
+        && stored.is_none_or(|stored| stored.incarnation != note.seen.incarnation)
+        && !weir_mutant::is(Mutant::SettleAnyIncarnation);
     for watcher in &note.watchers {
-        let key = watch_key(stream, watcher);
-        // It may have been set anew meanwhile.
-        if value(overlay, key)?.as_ref() == Some(watcher) {
-            overlay.put_entry(key.encode(), None);
+        // A watch for a stream's creation is the same for every incarnation, so only the latest one settles it. Settling a
+        // watch at its own position cancels it.
+        if is_outdated && !watcher.seen.exists() && watcher.seen != note.seen {
+            continue;
+        }
+        let id = &watcher.id;
+        for number in [None, Some(watcher.number)] {
+            // It may have been set anew meanwhile.
+            remove_if(overlay, EntryKey::Watch { stream, id, number }, |known: Watcher| {
+                known == *watcher
+            })?;
         }
     }
-    let key = EntryKey::Notification { stream };
-    if note.is_whole && value(overlay, key)? == Some(note.seen) {
-        overlay.put_entry(key.encode(), None);
+    if note.is_whole && stored == Some(note.seen) {
+        overlay.put_entry(EntryKey::Notification { stream }.encode(), None);
     }
     Ok(done())
 }
 
-fn watch_key<'a>(stream: &'a str, watcher: &'a Watcher) -> EntryKey<'a> {
-    EntryKey::Watch {
-        stream,
-        id: &watcher.id,
+pub(super) fn fences_watches<R: Rows>(overlay: &Overlay<'_, R>) -> bool {
+    overlay.rules().of_subscriptions().is_some_and(Rules::fences_watches)
+}
+
+fn put_watch<R: Rows>(overlay: &mut Overlay<'_, R>, stream: &str, watcher: &Watcher) -> Result<(), StorageError> {
+    let id = &watcher.id;
+    let key = |number| EntryKey::Watch { stream, id, number };
+    // An earlier version may have stored it without its number.
+    remove_if(overlay, key(None), |known: Watcher| known.number == watcher.number)?;
+    let number = fences_watches(overlay).then_some(watcher.number);
+    overlay.put_entry(key(number).encode(), entry::encode(watcher));
+    Ok(())
+}
+
+fn remove_if<M: prost::Message + Default>(
+    overlay: &mut Overlay<'_, impl Rows>,
+    key: EntryKey<'_>,
+    is_meant: impl FnOnce(M) -> bool,
+) -> Result<(), StorageError> {
+    if value(overlay, key)?.is_some_and(is_meant) {
+        overlay.put_entry(key.encode(), None);
     }
+    Ok(())
 }
 
 fn prefix(pattern: &Pattern) -> String {
@@ -136,16 +173,22 @@ fn prefix(pattern: &Pattern) -> String {
 
 pub(crate) fn set_pattern<R: Rows>(overlay: &mut Overlay<'_, R>, pattern: &Pattern) -> Result<Response, StorageError> {
     let (prefix, id) = (&prefix(pattern), &pattern.id);
-    overlay.put_entry(EntryKey::Pattern { prefix, id }.encode(), entry::encode(pattern));
+    // An earlier version may have stored it without its number.
+    drop_pattern(overlay, pattern)?;
+    let number = fences_watches(overlay).then_some(pattern.number);
+    overlay.put_entry(
+        EntryKey::Pattern { prefix, id, number }.encode(),
+        entry::encode(pattern),
+    );
     Ok(done())
 }
 
 /// Removes a pattern, unless another subscription with the same id has one there.
 pub(crate) fn drop_pattern<R: Rows>(overlay: &mut Overlay<'_, R>, pattern: &Pattern) -> Result<Response, StorageError> {
     let (prefix, id) = (&prefix(pattern), &pattern.id);
-    let key = EntryKey::Pattern { prefix, id };
-    if value(overlay, key)?.is_some_and(|known: Pattern| known.number == pattern.number) {
-        overlay.put_entry(key.encode(), None);
+    for number in [None, Some(pattern.number)] {
+        let key = EntryKey::Pattern { prefix, id, number };
+        remove_if(overlay, key, |known: Pattern| known.number == pattern.number)?;
     }
     Ok(done())
 }

@@ -5,6 +5,7 @@
 //! | `create`, `append`, `producers`, `deletes`, `expiry`, `forks` | writes, with every backend |
 //! | `reads`, `lists`, `batches`, `versions` | reads, batches and versions of the rules, with every backend |
 //! | `subscriptions` | what stores keep for subscriptions |
+//! | `lost_wakes` | delayed and reordered notifications, and the repair after an upgrade |
 //! | `many_links` | what commands of a subscription with many links cost |
 //! | `subscription_rules` | random histories of subscriptions, by the rules of each version |
 //! | `keeping` | persistence, and concurrent readers |
@@ -28,6 +29,7 @@ mod expiry;
 mod forks;
 mod keeping;
 mod lists;
+mod lost_wakes;
 mod many_links;
 mod model;
 mod producers;

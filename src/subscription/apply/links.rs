@@ -1,7 +1,7 @@
 //! Streams that come, grow and go.
 
 use super::{Context, wakes_itself};
-use crate::command::{Match, Notify, StreamPositions, Watching};
+use crate::command::{Match, Notify, Rewatch, StreamPositions, Watched, Watching};
 use crate::error::{Code, Refusal};
 use crate::limits::{CATCH_UP_PAUSE_MS, MAX_LINKS, RESTORED_GENERATIONS};
 use crate::rules::Rules;
@@ -23,8 +23,25 @@ impl Subscription {
         if context.rules.limits_growth() {
             self.check_new(&link.streams)?;
         }
+        // After the first scan, an unlinked stream that matches is new. Its notification must not find a cursor at the tail.
+        if self.match_at.is_none() || self.catches_up {
+            let matches = self.matcher(context);
+            for (stream, seen) in link.pairs().filter(|(stream, seen)| seen.exists() && matches(stream)) {
+                self.links
+                    .entry(stream.clone())
+                    .or_insert_with(|| begin_at_base(*seen))
+                    .glob = true;
+            }
+        }
         self.link(link, context.rules);
         Ok(())
+    }
+
+    /// Tells whether the pattern links a stream.
+    fn matcher(&self, context: &Context) -> impl Fn(&str) -> bool + use<> {
+        let glob = self.config.glob().filter(|_| context.rules.derives_glob_links());
+        let own = self.config.wake_stream.clone();
+        move |stream| own.as_deref() != Some(stream) && glob.as_ref().is_some_and(|glob| glob.matches(stream))
     }
 
     /// Checks named streams. Those that are linked already may stay.
@@ -61,10 +78,13 @@ impl Subscription {
     /// Takes back that a stream was named. Where the pattern matches, the link and its cursor stay as long as the
     /// stream.
     pub(super) fn unlink(&mut self, stream: &str, context: &Context) {
+        let matches = self.matcher(context);
         if let Some(link) = self.links.get_mut(stream) {
             link.explicit = false;
+            link.glob |= link.seen.exists() && matches(stream);
             if !link.glob || (link.seen.gone && context.rules.drops_deleted_streams()) {
                 self.links.remove(stream);
+                self.unlinks += u64::from(context.rules.fences_watches());
             }
         }
     }
@@ -115,7 +135,10 @@ impl Subscription {
         self.check_number(watching.number)?;
         for (stream, seen) in watching.set.pairs() {
             // A note may have come before this: then the watch is spent.
-            if let Some(link) = self.links.get_mut(stream).filter(|link| !link.seen.differs(seen)) {
+            if let Some(link) = self.links.get_mut(stream)
+                && !link.seen.differs(seen)
+                && (link.seen.incarnation == seen.incarnation || !context.rules.fences_watches())
+            {
                 link.watched = true;
             }
         }
@@ -123,6 +146,37 @@ impl Subscription {
         self.revise_wake(context);
         self.wake(None, context);
         Ok(())
+    }
+
+    pub(super) fn watched(&mut self, mut watched: Watched, context: &Context) -> Result<(), Refusal> {
+        if watched.unlinks != self.unlinks {
+            watched.watching.set = StreamPositions::default();
+        }
+        self.watching(watched.watching, context)
+    }
+
+    /// Recovers the watches and links that earlier versions may have lost.
+    pub(super) fn rewatch(&mut self, rewatch: &Rewatch, context: &Context) {
+        for link in self.links.values_mut() {
+            link.watched = false;
+        }
+        if rewatch.rescans && self.config.pattern.is_some() && self.match_at.is_none() {
+            self.catches_up = true;
+            self.match_at = Some(context.now);
+        }
+    }
+
+    /// Lets idle links become quiet, so that later commands need not read them.
+    pub(super) fn park_idle_links(&mut self, context: &Context) {
+        if !context.rules.parks_idle_links() {
+            return;
+        }
+        self.watches_during_wakes = true;
+        if self.wake.is_none() && self.config.is_webhook() {
+            for link in self.links.values_mut().filter(|link| link.is_idle()) {
+                link.sent = Some(link.position());
+            }
+        }
     }
 
     pub(super) fn see_all(&mut self, seen: &StreamPositions, context: &Context) {

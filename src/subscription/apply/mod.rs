@@ -72,6 +72,7 @@ impl Subscription {
         };
         let result = subscription.step(action, &context);
         subscription.use_room(&context);
+        subscription.park_idle_links(&context);
         (Change::Put(Box::new(subscription)), result)
     }
 
@@ -135,6 +136,8 @@ impl Subscription {
             Action::Match(found) => self.link_matching(found, context)?,
             Action::Notify(change) => self.notified(change, context)?,
             Action::Watching(watching) => self.watching(watching, context)?,
+            Action::Watched(watched) => self.watched(watched, context)?,
+            Action::Rewatch(rewatch) => self.rewatch(&rewatch, context),
             Action::Claim(claim) => return self.claim(claim, context),
             Action::Acknowledge(acknowledge) => return self.acknowledge(acknowledge, context),
             Action::Release(fence) => self.release(&fence, context)?,
@@ -149,6 +152,7 @@ impl Subscription {
             | Action::DropPattern(_)
             | Action::KeepSecrets(_)
             | Action::RotateKey(_)
+            | Action::Repair(_)
             | Action::TurnKeys(_) => return Err(unknown()),
         }
         Ok(done())

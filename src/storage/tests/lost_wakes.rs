@@ -1,0 +1,351 @@
+//! No wake is lost when the commands between groups are delayed, reordered and repeated while streams come and go.
+
+use std::collections::BTreeSet;
+
+use weir_protocol::Lifetime;
+use weir_storage::subscriptions::{Queue, REPAIR_ID, get, notes, queued, without_quiet_links};
+use weir_storage::{Op, Outcome, RulesVersion};
+use weir_subscription::{
+    Ack, Acknowledge, Action, Claim, Command, Config, Create, Match, Nothing, Notification, Notify, Pattern, Response,
+    StreamPosition, StreamPositions, Subscription, Unlink, Watched, Watcher, Watching,
+};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::support::{CreateWords as _, Kind, Store, fork, message, text, text_stream};
+
+const MATCHED: &str = "in/a";
+const NAMED: &str = "named";
+
+/// A command that a leader has sent, and that is not applied yet.
+#[derive(Clone)]
+enum InFlight {
+    Notify(Notification),
+    Settle(Notification),
+    Watch {
+        stream: String,
+        watcher: Watcher,
+        unlinks: u64,
+    },
+    Watched(Watched),
+    Pattern(Action),
+}
+
+/// One store plays the groups of the subscription and of its streams.
+struct World {
+    store: Store,
+    version: u32,
+    draws: u64,
+    names: BTreeSet<String>,
+    in_flight: Vec<InFlight>,
+}
+
+impl World {
+    fn new(version: u32) -> Self {
+        let mut world = Self {
+            store: Store::new(Kind::Memory),
+            version,
+            draws: 0,
+            names: [MATCHED, NAMED].map(str::to_owned).into(),
+            in_flight: Vec::new(),
+        };
+        world.upgrade(version);
+        world.store.created("source", text_stream().with(message("inherited")));
+        world.subscribe();
+        world
+    }
+
+    fn upgrade(&mut self, version: u32) {
+        self.version = version;
+        self.store.apply(vec![Op::Upgrade(RulesVersion::new(version).unwrap())]);
+    }
+
+    fn run(&mut self, key: &str, action: Action) -> Option<Response> {
+        self.draws += 1;
+        let command = Command {
+            key: key.to_owned(),
+            draw: self.draws,
+            second_draw: 0,
+            action: Some(action),
+        };
+        match self.store.apply(vec![Op::Subscription(command)]).outcomes.pop() {
+            Some(Outcome::Subscription(reply)) => reply.into_result().ok(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn subscription(&self) -> Subscription {
+        get(&**self.store.storage(), "s").unwrap().unwrap()
+    }
+
+    fn position(&self, stream: &str) -> StreamPosition {
+        let position = self.store.head(stream).map(|head| StreamPosition {
+            incarnation: head.incarnation.id,
+            tail: head.next_offset.position(),
+            gone: false,
+            base: head.fork.map_or(0, |(_, offset)| offset.position()),
+        });
+        position.unwrap_or_default()
+    }
+
+    fn pattern(&self) -> Pattern {
+        Pattern {
+            id: "s".to_owned(),
+            number: self.subscription().number,
+            pattern: "in/*".to_owned(),
+            wake_stream: None,
+        }
+    }
+
+    fn subscribe(&mut self) {
+        let config = Config {
+            pattern: Some("in/*".to_owned()),
+            wake_stream: Some("wakes".to_owned()),
+            lease_ttl_ms: 1000,
+            ..Config::default()
+        };
+        self.run(
+            "s",
+            Action::Create(Create {
+                config,
+                ..Create::default()
+            }),
+        );
+        self.link(NAMED);
+        self.scan();
+    }
+
+    fn link(&mut self, stream: &str) {
+        let named = StreamPositions::from_iter([(stream.to_owned(), self.position(stream))]);
+        self.run("s", Action::Link(named));
+    }
+
+    fn scan(&mut self) {
+        let pattern = self.pattern();
+        self.run("", Action::SetPattern(pattern.clone()));
+        let all = self.names.iter().map(|name| (name.clone(), self.position(name)));
+        let found = all.filter(|(name, position)| position.exists() && pattern.matches(name));
+        let found = Match {
+            number: pattern.number,
+            found: found.collect(),
+            is_last: true,
+        };
+        self.run("s", Action::Match(found));
+    }
+
+    /// Sends what the leaders find to do.
+    fn lead(&mut self) {
+        let notifications = notes(&**self.store.storage(), 9, 9, |_| true).unwrap();
+        self.in_flight.extend(notifications.into_iter().map(InFlight::Notify));
+        let known = without_quiet_links(&**self.store.storage(), "s").unwrap().unwrap();
+        for (stream, seen) in known.duties(0).watches {
+            let watcher = Watcher {
+                id: "s".to_owned(),
+                number: known.number,
+                seen,
+                matched: None,
+            };
+            self.in_flight.push(InFlight::Watch {
+                stream,
+                watcher,
+                unlinks: known.unlinks,
+            });
+        }
+    }
+
+    fn arrive(&mut self, command: InFlight) {
+        match command {
+            InFlight::Notify(notification) => {
+                for watcher in &notification.watchers {
+                    let change = Notify {
+                        number: watcher.number,
+                        stream: notification.stream.clone(),
+                        seen: notification.seen,
+                        is_match: watcher.matched.is_some(),
+                    };
+                    self.run("s", Action::Notify(change));
+                }
+                self.in_flight.push(InFlight::Settle(notification));
+            }
+            InFlight::Settle(notification) => drop(self.run("", Action::Settle(notification))),
+            InFlight::Watch {
+                stream,
+                watcher,
+                unlinks,
+            } => {
+                let mut watching = Watching {
+                    number: watcher.number,
+                    ..Watching::default()
+                };
+                match self.run(&stream, Action::Watch(watcher.clone())) {
+                    Some(Response::Moved(now)) => watching.moved = StreamPositions::from_iter([(stream, now)]),
+                    _ => watching.set = StreamPositions::from_iter([(stream, watcher.seen)]),
+                }
+                self.in_flight.push(InFlight::Watched(Watched { watching, unlinks }));
+            }
+            InFlight::Watched(watched) if self.version < 5 => drop(self.run("s", Action::Watching(watched.watching))),
+            InFlight::Watched(watched) => drop(self.run("s", Action::Watched(watched))),
+            InFlight::Pattern(action) => drop(self.run("", action)),
+        }
+    }
+
+    /// Acknowledges what the subscription knows. It reads no stream, which would hide a lost notification.
+    fn work(&mut self) -> bool {
+        let Some(wake) = self.subscription().wake else {
+            return false;
+        };
+        if let Some(Response::Subscription(claimed)) = self.run("s", Action::Claim(Claim::default())) {
+            let pending = claimed.links.iter().filter(|(_, link)| link.is_pending());
+            let acks = pending.map(|(stream, link)| Ack {
+                stream: stream.clone(),
+                position: link.seen.tail,
+            });
+            let said = Acknowledge {
+                fence: claimed.fence(&wake),
+                acks: acks.collect(),
+                done: true,
+                ..Acknowledge::default()
+            };
+            self.run("s", Action::Acknowledge(said)).unwrap();
+        }
+        true
+    }
+
+    fn step(&mut self, draw: usize) {
+        let stream = [MATCHED, NAMED][draw / 32 % 2];
+        match draw % 32 {
+            0..3 => drop(self.store.create(stream, text_stream())),
+            3 => drop(self.store.create(stream, fork("source", None, 0))),
+            4 => drop(self.store.create(stream, text_stream().lasting(Lifetime::Ttl(1)))),
+            5..9 => drop(self.store.delete(stream)),
+            9 => drop(self.store.append(stream, text("more"))),
+            10 => {
+                self.store.pass_seconds(2);
+                let cutoff = self.store.at();
+                self.store.apply(vec![Op::Expire { cutoff, limit: 9 }]);
+            }
+            11 => drop(self.work()),
+            12 => self.link(stream),
+            13 => drop(self.run(
+                "s",
+                Action::Unlink(Unlink {
+                    stream: stream.to_owned(),
+                }),
+            )),
+            14 if stream == NAMED => {
+                let late = [Action::SetPattern(self.pattern()), Action::DropPattern(self.pattern())];
+                self.in_flight.extend(late.map(InFlight::Pattern));
+                self.run("s", Action::Delete(Nothing {}));
+                self.subscribe();
+            }
+            20.. if !self.in_flight.is_empty() => {
+                let command = self.in_flight.swap_remove(draw / 64 % self.in_flight.len());
+                self.arrive(command);
+            }
+            _ => self.lead(),
+        }
+    }
+
+    /// Lets leaders and the worker run until they have nothing to do.
+    fn drain(&mut self) {
+        for _ in 0..100 {
+            let upkeep = queued(&**self.store.storage(), Queue::Upkeep, 9, |_| true).unwrap();
+            if upkeep.iter().any(|(_, id)| id == REPAIR_ID) {
+                self.run("", Action::Repair(Nothing {})).unwrap();
+            }
+            if self.subscription().match_at.is_some() {
+                self.scan();
+            }
+            self.lead();
+            if !self.work() && self.in_flight.is_empty() && upkeep.is_empty() {
+                return;
+            }
+            while let Some(command) = self.in_flight.pop() {
+                self.arrive(command);
+            }
+        }
+        panic!("the work does not end: {:?}", self.subscription());
+    }
+
+    /// Appends to all streams, and returns those whose data does not reach the worker.
+    fn lost(&mut self) -> Vec<String> {
+        self.link(NAMED);
+        self.drain();
+        for name in &self.names {
+            drop(self.store.create(name, text_stream()));
+            self.store.append(name, text("last")).unwrap();
+        }
+        self.drain();
+        let links = self.subscription().links;
+        let is_lost = |name: &&String| {
+            links
+                .get(*name)
+                .is_none_or(|link| link.seen != self.position(name) || link.is_pending())
+        };
+        self.names.iter().filter(is_lost).cloned().collect()
+    }
+}
+
+fn history(version: u32, seed: u64) -> World {
+    let mut world = World::new(version);
+    for step in 0..10 + seed % 50 {
+        world.step(usize::try_from(xxh3_64_with_seed(&step.to_le_bytes(), seed) >> 32).unwrap());
+    }
+    world
+}
+
+#[test]
+fn no_interleaving_loses_a_wake() {
+    let is_release = std::env::var("WEIR_TESTS").is_ok_and(|profile| profile == "release");
+    for seed in 0..if is_release { 10_000 } else { 1500 } {
+        assert_eq!(
+            history(RulesVersion::NEWEST.number(), seed).lost(),
+            [""; 0],
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn the_upgrade_recovers_what_version_4_lost() {
+    let mut losses = BTreeSet::new();
+    for seed in 0..600 {
+        let mut world = history(4, seed);
+        losses.extend(world.lost());
+        world.upgrade(5);
+        assert_eq!(world.lost(), [""; 0], "seed {seed}");
+    }
+    assert_eq!(Vec::from_iter(losses), [MATCHED, NAMED]);
+}
+
+#[test]
+fn the_repair_covers_every_page() {
+    let mut world = World::new(4);
+    for number in 0..40 {
+        world.run(&format!("before-{number}"), Action::Create(Create::default()));
+    }
+    // These links count on watches that do not exist.
+    let names = (0..300).map(|number| format!("named/{number}"));
+    let set: StreamPositions = names.map(|name| (name, StreamPosition::default())).collect();
+    world.names.extend(set.streams.clone());
+    world.run("s", Action::Link(set.clone()));
+    let number = world.subscription().number;
+    world.run(
+        "s",
+        Action::Watching(Watching {
+            number,
+            set,
+            ..Watching::default()
+        }),
+    );
+    assert_eq!(world.lost().len(), 300);
+    world.upgrade(5);
+    assert_eq!(world.lost(), [""; 0]);
+}
+
+#[test]
+fn naming_a_new_stream_does_not_skip_what_its_pattern_owes() {
+    let mut world = World::new(5);
+    world.store.created(MATCHED, text_stream().with(message("first")));
+    world.link(MATCHED);
+    assert_eq!(world.subscription().links[MATCHED].pending_bytes(), 5);
+}
