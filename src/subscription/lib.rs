@@ -25,7 +25,7 @@
 //! Invariants:
 //! - A generation has one holder: every takeover raises it.
 //! - A cursor never goes back, except with its stream: a new life of a stream is read from its beginning.
-//! - A request's acks count all or none, and never beyond a tail that was seen.
+//! - A request's acks count all or none, and never beyond a tail that was seen. Those of re-created streams never count.
 //! - Whatever is pending has a wake, or a duty that leads to one.
 
 mod apply;

@@ -89,4 +89,14 @@ impl Rules {
     pub fn parks_idle_links(self) -> bool {
         self >= Self::V5
     }
+
+    /// Whether a re-created stream invalidates only its own acks, instead of the wake.
+    pub(crate) fn fences_per_stream(self) -> bool {
+        self >= Self::V5
+    }
+
+    /// Whether a wake that ends without progress delays the next one, however it ends.
+    pub(crate) fn backs_off_without_progress(self) -> bool {
+        self >= Self::V5
+    }
 }

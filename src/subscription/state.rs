@@ -38,7 +38,7 @@ pub struct Subscription {
     /// The reason why the last of them failed.
     #[prost(string, tag = "9")]
     pub last_failure: String,
-    /// Releases since the last ack: the more, the longer the pause before the next event.
+    /// Wakes in a row that ended without progress: the more, the longer the pause before the next delivery.
     #[prost(uint32, tag = "10")]
     pub releases: u32,
     /// When its leader looks for streams that match the pattern; nothing once that is done.
@@ -153,6 +153,9 @@ pub struct Linked {
     /// See [`crate::StreamPositions::spellings`].
     #[prost(string, optional, tag = "7")]
     pub spelling: Option<String>,
+    /// The generation whose worker was given an earlier incarnation of the stream. From cluster version 5 on.
+    #[prost(uint64, optional, tag = "8")]
+    pub recreated_in: Option<u64>,
 }
 
 /// The condition of a subscription, for operators.
@@ -249,6 +252,11 @@ impl Linked {
     pub fn awaits_stream(&self, is_webhook: bool) -> bool {
         let is_sent = !is_webhook || self.sent == Some(self.position());
         self.explicit && self.watched && self.seen.gone && is_sent
+    }
+
+    /// Whether the current webhook names the stream as pending.
+    pub(crate) fn is_sent_as_pending(&self) -> bool {
+        self.sent.is_some_and(|sent| sent > self.position())
     }
 
     /// Whether nothing is pending, and the link outlives the current wake.

@@ -174,7 +174,11 @@ impl Worker<'_> {
                 held.streams[at].acked_offset.clone_from(&pages.offset);
                 let work = &held.streams[at];
                 let ack = std::iter::once((&*work.path, &*work.acked_offset));
-                held.acknowledge(client, id, ack, false).await?;
+                match held.acknowledge(client, id, ack, false).await {
+                    // It was re-created or unlinked. The wake goes on for the other streams.
+                    Err(error) if error.code() == Some("INVALID_OFFSET") => break,
+                    acknowledged => acknowledged?,
+                };
             }
             held.streams[at].has_pending = false;
         }

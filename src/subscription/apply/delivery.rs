@@ -12,7 +12,7 @@ impl Subscription {
     /// snapshot.
     pub(super) fn delivered(&mut self, deliver: Deliver, context: &Context) -> Result<(), Refusal> {
         self.note_answer(&deliver, context);
-        self.check_fence(&deliver.fence, context)?;
+        self.check_fence(&deliver.fence, context.now)?;
         let lease = self.config.lease_ttl_ms;
         let Some(wake) = &mut self.wake else {
             return Ok(());

@@ -236,8 +236,12 @@ impl Subscription {
             if known.incarnation != 0 {
                 link.sent = None;
                 // Offsets begin anew: a worker of the old life must not acknowledge the new one.
-                if self.wake.is_some() {
-                    self.next_wake(context);
+                match &self.wake {
+                    Some(_) if !context.rules.fences_per_stream() => self.next_wake(context),
+                    Some(wake) if wake.holder.is_some() || self.config.is_webhook() => {
+                        link.recreated_in = Some(self.generation)
+                    }
+                    _ => {}
                 }
             }
         }

@@ -18,6 +18,9 @@ impl Subscription {
         }
         let cause = cause.filter(|cause| self.links.get(*cause).is_some_and(|link| link.is_pending()));
         let Some(stream) = cause.map(ToOwned::to_owned).or_else(|| self.pending().cloned()) else {
+            if context.rules.backs_off_without_progress() {
+                self.releases = 0;
+            }
             return;
         };
         self.generation += 1;
@@ -71,14 +74,16 @@ impl Subscription {
         let Some(wake) = self.wake.as_mut().filter(free) else {
             return;
         };
-        let is_lost = |link: &Linked| link.seen.gone && link.sent.is_some_and(|sent| sent > link.position());
+        let is_recreated = |link: &Linked| link.recreated_in == Some(self.generation);
+        let is_lost = |link: &Linked| is_recreated(link) || (link.seen.gone && link.is_sent_as_pending());
+        let is_empty = context.rules.fences_per_stream() && !self.links.values().any(Linked::is_sent_as_pending);
         if !self.config.is_webhook() {
             match cause {
                 None => self.end_wake(),
                 Some(_) if self.links.get(&wake.stream).is_some_and(Linked::is_pending) => {}
                 Some(cause) => wake.stream = cause,
             }
-        } else if wake.deliveries > 0 && self.links.values().any(is_lost) {
+        } else if (wake.deliveries > 0 || is_empty) && self.links.values().any(is_lost) {
             // All attempts to post one wake are the same, so this takes another wake. It keeps the pause.
             let deliver_at = wake.deliver_at;
             self.next_wake(context);

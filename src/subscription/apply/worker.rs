@@ -3,7 +3,7 @@
 use super::Context;
 use crate::command::{Ack, Acknowledge, Claim, Fence, Response};
 use crate::error::{Code, Refusal};
-use crate::state::Subscription;
+use crate::state::{Linked, Subscription};
 
 impl Subscription {
     /// Gives the wake to a worker, unless another one's lease runs.
@@ -37,13 +37,11 @@ impl Subscription {
     }
 
     /// Moves cursors, and begins the lease anew or ends the wake.
-    pub(super) fn acknowledge(&mut self, said: Acknowledge, context: &Context) -> Result<Response, Refusal> {
-        if self.config.is_webhook() != said.is_callback {
-            let right = if said.is_callback { "ack" } else { "callback" };
-            return Err(Refusal::invalid(format!("workers of this subscription use {right}")));
-        }
+    pub(super) fn acknowledge(&mut self, mut said: Acknowledge, context: &Context) -> Result<Response, Refusal> {
+        self.check_route(said.is_callback)?;
         self.see_all(&said.seen, context);
-        self.check_fence(&said.fence, context)?;
+        self.check_fence(&said.fence, context.now)?;
+        self.drop_outdated_acks(&mut said.acks, context)?;
         said.acks.iter().try_for_each(|ack| self.check_ack(ack))?;
         let mut has_progress = false;
         for ack in &said.acks {
@@ -52,8 +50,11 @@ impl Subscription {
                 link.cursor = Some(ack.position.max(link.position()));
             }
         }
-        if !said.acks.is_empty() {
+        let backs_off = context.rules.backs_off_without_progress();
+        if has_progress || (!backs_off && !said.acks.is_empty()) {
             self.releases = 0;
+        } else if backs_off && said.done {
+            self.count_release();
         }
         self.failures = 0;
         if said.done {
@@ -67,6 +68,53 @@ impl Subscription {
             wake.has_progress |= has_progress && context.rules.tracks_progress();
         }
         Ok(Response::NextWake(false))
+    }
+
+    /// Drops acks of re-created streams, whose offsets mean nothing any more. The other acks count, or a stream that is
+    /// re-created often would starve them. A request without others is refused.
+    fn drop_outdated_acks(&mut self, acks: &mut Vec<Ack>, context: &Context) -> Result<(), Refusal> {
+        let is_recreated = |link: &Linked| link.recreated_in == Some(self.generation);
+        let outdated = acks.extract_if(.., |ack| self.links.get(&ack.stream).is_some_and(is_recreated));
+        let Some(ack) = outdated.last().filter(|_| acks.is_empty()) else {
+            return Ok(());
+        };
+        let text = format!(
+            "'{}' was re-created during the wake; the next wake has its new data",
+            ack.stream
+        );
+        if self.links.values().any(|link| link.is_pending() && !is_recreated(link)) {
+            return Err(Refusal::new(Code::InvalidOffset, text));
+        }
+        // The worker has nothing left to do, so the new data need not wait for its lease.
+        self.next_wake(context);
+        Err(Refusal::new(Code::Fenced, text))
+    }
+
+    fn count_release(&mut self) {
+        let has_progress = self.wake.as_ref().is_some_and(|wake| wake.has_progress);
+        self.releases = if has_progress {
+            0
+        } else {
+            self.releases.saturating_add(1)
+        };
+    }
+
+    /// Checks a worker's request against this state, so that most refusals need neither a stream nor a log entry.
+    ///
+    /// # Errors
+    /// What the state machine would refuse it with.
+    pub fn check_worker(&self, fence: &Fence, is_callback: bool) -> Result<(), Refusal> {
+        self.check_route(is_callback)?;
+        // Only the log's time ends a lease.
+        self.check_fence(fence, 0)
+    }
+
+    fn check_route(&self, is_callback: bool) -> Result<(), Refusal> {
+        if self.config.is_webhook() != is_callback {
+            let right = if is_callback { "ack" } else { "callback" };
+            return Err(Refusal::invalid(format!("workers of this subscription use {right}")));
+        }
+        Ok(())
     }
 
     fn check_ack(&self, ack: &Ack) -> Result<(), Refusal> {
@@ -89,22 +137,19 @@ impl Subscription {
                 "wakes of a webhook subscription are posted, not claimed",
             ));
         }
-        self.check_fence(fence, context)?;
-        self.releases = match self.wake.as_ref().is_some_and(|wake| wake.has_progress) {
-            true => 0,
-            false => self.releases.saturating_add(1),
-        };
+        self.check_fence(fence, context.now)?;
+        self.count_release();
         self.next_wake(context);
         Ok(())
     }
 
     /// Refuses every worker but the one that has the wake under way.
-    pub(super) fn check_fence(&self, fence: &Fence, context: &Context) -> Result<(), Refusal> {
+    pub(super) fn check_fence(&self, fence: &Fence, now: u64) -> Result<(), Refusal> {
         if fence.number != self.number {
             let text = "the token was not given out for this subscription";
             return Err(Refusal::new(Code::TokenInvalid, text));
         }
-        let is_over = |until: u64| until <= context.now;
+        let is_over = |until: u64| until <= now;
         let current = self.wake.as_ref().filter(|wake| wake.id == fence.wake_id);
         let current = current.filter(|wake| !wake.lease_until.is_some_and(is_over));
         match current.is_some() && self.generation == fence.generation {
