@@ -1,28 +1,76 @@
-//! Verifies the tokens of wakes.
+//! Issues and verifies the tokens of wakes.
 
+use ring::hmac;
+use weir_meta::TokenInfo;
 use weir_storage::subscriptions::Links;
-use weir_subscription::{Acknowledgement, Code, Fence, Owner, Refusal};
+use weir_subscription::{Code, Owner, Refusal, TokenKey, WakeToken};
 
 use super::Service;
 
+/// Identifies a simple token and its grants. It must not reveal the token's hash, which signs links.
+fn fingerprint(token: &TokenInfo) -> Vec<u8> {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, &token.hash);
+    let tag = hmac::sign(&key, format!("wake\n{}", token.grants.join("\n")).as_bytes());
+    tag.as_ref().iter().copied().take(8).collect()
+}
+
 impl Service {
-    pub(super) async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, Refusal> {
-        self.check(id)?;
-        let invalid = || Refusal::new(Code::TokenInvalid, "the token was not issued for this subscription");
-        let fence = self.token_key().await?.verify(token).ok_or_else(invalid)?;
-        let known = self
-            .find(id, Links::Active)
-            .await?
-            .filter(|known| known.number == fence.number);
-        Ok(known.ok_or_else(invalid)?.owner)
+    /// The part of a claim's token that binds it to the worker's login.
+    pub(super) fn bind(&self, login: Option<Owner>, expires_at: Option<u64>) -> WakeToken {
+        let state = self.states.borrow();
+        let name = login.as_ref().and_then(|login| login.token.as_ref());
+        WakeToken {
+            fingerprint: name.map(|name| state.tokens().get(name).map(fingerprint).unwrap_or_default()),
+            meta_version: state.version(),
+            login,
+            expires_at,
+            ..WakeToken::default()
+        }
     }
 
-    pub(super) async fn claims(&self, token: &str, said: &Acknowledgement) -> Result<Fence, Refusal> {
-        let claims = self.token_key().await?.verify(token);
-        let claims = claims.ok_or_else(|| Refusal::new(Code::TokenInvalid, "the token is none of this server's"))?;
-        match claims.generation == said.generation && claims.wake_id == said.wake_id {
-            true => Ok(claims),
-            false => Err(Refusal::new(Code::Fenced, "the token belongs to another wake")),
+    /// Signs a token in a format that every node can verify.
+    pub(super) fn issue(&self, key: &TokenKey, id: &str, token: &WakeToken) -> String {
+        if self.is_extended() {
+            key.issue(id, token)
+        } else {
+            key.sign(&token.fence)
         }
+    }
+
+    /// Verifies a token. A forged one costs no read of a subscription, so its refusal cannot depend on one.
+    pub(super) async fn authenticate(&self, id: &str, text: &str) -> Result<WakeToken, Refusal> {
+        self.check(id)?;
+        let key = self.token_key().await?;
+        if let Some(token) = key.open(id, text) {
+            if self.is_revoked(&token) {
+                return Err(Refusal::new(
+                    Code::TokenInvalid,
+                    "the token that claimed the wake was revoked",
+                ));
+            }
+            return Ok(token);
+        }
+        // Tokens of cluster versions 3 and 4 have only the subscription's number.
+        let invalid = || Refusal::new(Code::TokenInvalid, "the token was not issued for this subscription");
+        let fence = key.verify(text).ok_or_else(invalid)?;
+        let known = self.find(id, Links::None).await?;
+        let login = known
+            .filter(|known| known.number == fence.number)
+            .ok_or_else(invalid)?
+            .owner;
+        Ok(WakeToken {
+            fence,
+            login,
+            ..WakeToken::default()
+        })
+    }
+
+    fn is_revoked(&self, token: &WakeToken) -> bool {
+        let state = self.states.borrow();
+        let name = token.login.as_ref().and_then(|login| login.token.as_ref());
+        // A node that lags may not know a new token yet.
+        token.fingerprint.is_some()
+            && state.version() >= token.meta_version
+            && name.and_then(|name| state.tokens().get(name)).map(fingerprint) != token.fingerprint
     }
 }

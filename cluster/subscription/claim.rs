@@ -1,29 +1,29 @@
 //! Gives the wake of a pull subscription to a worker.
 
-use std::collections::BTreeMap;
-
 use weir_storage::subscriptions::Links;
-use weir_subscription::{Action, Claim, Claimed, Code, Linked, MAX_TOLD, Refusal, StreamPositions};
+use weir_subscription::{Action, Claim, Claimed, Code, Linked, Owner, Refusal, StreamPositions, Subscription};
 
 use super::Service;
 use super::positions::{Policy, unwatched};
 use super::service::subscription_of;
 
 impl Service {
-    pub(super) async fn claim(&self, id: &str, worker: String) -> Result<Claimed, Refusal> {
+    pub(super) async fn claim_for(
+        &self,
+        login: Option<Owner>,
+        expires_at: Option<u64>,
+        id: &str,
+        worker: String,
+    ) -> Result<Claimed, Refusal> {
+        let mut token = self.bind(login, expires_at);
         let known = self.load(id, Links::Active).await?;
-        let reason = match known.owner.is_some() && known.links_apart > 0 {
-            // The worker gets to know all of them.
-            true => self.suspended(&self.load(id, Links::All).await?),
-            false => self.suspended(&known),
-        };
-        if let Some(reason) = reason {
-            return Err(Refusal::new(
-                Code::Forbidden,
-                format!("the subscription is suspended: {reason}"),
-            ));
+        let names_quiet_links = |subscription: &Subscription| subscription.links_apart > 0;
+        if known.owner.is_some() && names_quiet_links(&known) {
+            self.require_active(&self.load(id, Links::All).await?)?;
+        } else {
+            self.require_active(&known)?;
         }
-        let is_pending = known.links.values().any(weir_subscription::Linked::is_pending);
+        let is_pending = known.links.values().any(Linked::is_pending);
         let now = self.router().context().time.steady().as_millis();
         let lease = known.wake.as_ref().and_then(|wake| wake.lease_until);
         let seen = if known.config.is_webhook() || lease.is_some_and(|until| until > now) {
@@ -36,13 +36,8 @@ impl Service {
         } else {
             self.barrier(id).await?
         };
-        // A worker that gets an error must not hold the wake, so the answer's parts are read first.
+        // A worker that gets an error must not hold the wake, so the key is read first.
         let token_key = self.token_key().await?;
-        let is_held = known.wake.as_ref().is_some_and(|wake| wake.holder.is_some());
-        let quiet = match known.links_apart > 0 && !is_held {
-            true => self.load(id, Links::All).await?.links,
-            false => BTreeMap::new(),
-        };
         let claim = async |seen| {
             let worker = worker.clone();
             self.command(id, Action::Claim(Claim { worker, seen })).await
@@ -53,23 +48,18 @@ impl Service {
             claimed => claimed?,
         };
         let mut subscription = subscription_of(claimed)?;
-        // The worker gets to know all streams, also those without news.
-        let count = subscription.link_count().min(MAX_TOLD);
-        let add = |links: &mut BTreeMap<String, Linked>, quiet| {
-            for (stream, link) in quiet {
-                links.entry(stream).or_insert(link);
-            }
-        };
-        add(&mut subscription.links, quiet);
-        if subscription.links.len() < count
+        // If this read fails, the worker does without the streams that have nothing pending.
+        if names_quiet_links(&subscription)
             && let Ok(whole) = self.load(id, Links::All).await
+            && whole.number == subscription.number
         {
-            // Some have become quiet since, or the holder's lease was over.
-            add(&mut subscription.links, whole.links);
+            for (stream, link) in whole.links {
+                subscription.links.entry(stream).or_insert(link);
+            }
         }
-        let wake = subscription.wake.as_ref().map(|wake| subscription.fence(wake));
-        let claims = wake.ok_or_else(|| Refusal::new(Code::Internal, "a claim without a wake"))?;
-        let token = token_key.sign(&claims);
+        let fence = subscription.wake.as_ref().map(|wake| subscription.fence(wake));
+        token.fence = fence.ok_or_else(|| Refusal::new(Code::Internal, "a claim without a wake"))?;
+        let token = self.issue(&token_key, id, &token);
         Ok(Claimed { subscription, token })
     }
 

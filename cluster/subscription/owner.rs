@@ -1,11 +1,17 @@
 //! Suspends subscriptions whose creator has lost the rights to them.
 
 use weir_auth::{Grants, Right};
-use weir_subscription::{Reach, Subscription};
+use weir_subscription::{Code, Reach, Refusal, Subscription};
 
 use super::Service;
 
 impl Service {
+    /// Refuses the workers of a suspended subscription.
+    pub(super) fn require_active(&self, subscription: &Subscription) -> Result<(), Refusal> {
+        let refusal = |reason| Refusal::new(Code::Forbidden, format!("the subscription is suspended: {reason}"));
+        self.suspended(subscription).map(refusal).map_or(Ok(()), Err)
+    }
+
     /// Why a subscription is suspended, if it is. Then nobody is woken for it, and nobody can claim its wakes. Judges
     /// the links that were read.
     pub(super) fn suspended(&self, subscription: &Subscription) -> Option<String> {
@@ -14,7 +20,7 @@ impl Service {
         let Some(token) = state.tokens().get(name) else {
             return Some(format!("the token '{name}' that created it was revoked"));
         };
-        let now = self.router().context().time.wall().as_millis() / 1000;
+        let now = self.wall_seconds();
         if token.expires_at.is_some_and(|end| now >= end) {
             return Some(format!("the token '{name}' that created it has expired"));
         }

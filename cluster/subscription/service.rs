@@ -109,6 +109,11 @@ impl Service {
         }
     }
 
+    /// The cluster's wall clock, in seconds since 1970.
+    pub(super) fn wall_seconds(&self) -> u64 {
+        self.router().context().time.wall().as_millis() / 1000
+    }
+
     pub(super) fn transport(&self) -> Option<&Arc<dyn Transport>> {
         self.transport.get()
     }
@@ -199,11 +204,21 @@ impl Subscriptions for Service {
     }
 
     async fn claim(&self, id: &str, worker: String) -> Result<Claimed, Refusal> {
-        self.claim(id, worker).await
+        self.claim_for(None, None, id, worker).await
+    }
+
+    async fn claim_for(
+        &self,
+        login: Option<Owner>,
+        expires_at: Option<u64>,
+        id: &str,
+        worker: String,
+    ) -> Result<Claimed, Refusal> {
+        self.claim_for(login, expires_at, id, worker).await
     }
 
     async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, Refusal> {
-        self.authenticate(id, token).await
+        Ok(self.authenticate(id, token).await?.login)
     }
 
     async fn acknowledge(

@@ -6,7 +6,9 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use weir_protocol::Consistency;
 use weir_storage::subscriptions::{Links, Queue, QueueEntry};
-use weir_subscription::{Action, Code, Deliver, Delivery, Refusal, Subscription, Wake, Webhook, webhook_body};
+use weir_subscription::{
+    Action, Code, Deliver, Delivery, Refusal, Subscription, Wake, WakeToken, Webhook, webhook_body,
+};
 
 use super::in_flight::{Busy, Permit, host};
 use super::pattern::is_gone;
@@ -142,9 +144,14 @@ impl Service {
 
     async fn webhook(&self, subscription: &Subscription, wake: &Wake) -> Result<Webhook, String> {
         let secrets = self.current_secrets().await.map_err(|refusal| refusal.to_string())?;
-        let token = secrets.token_key().sign(&subscription.fence(wake));
+        let token = WakeToken {
+            fence: subscription.fence(wake),
+            login: subscription.owner.clone(),
+            ..WakeToken::default()
+        };
+        let token = self.issue(&secrets.token_key(), &subscription.id, &token);
         let body = webhook_body(subscription, wake, &token).to_string().into_bytes();
-        let seconds = self.router().context().time.wall().as_millis() / 1000;
+        let seconds = self.wall_seconds();
         let keys = secrets.signing_keys();
         let signature = keys
             .first()

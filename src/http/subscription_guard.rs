@@ -89,7 +89,10 @@ impl Subscriptions for SubscriptionGuard {
 
     async fn claim(&self, id: &str, worker: String) -> Result<Claimed, Refusal> {
         self.require(id)?;
-        self.subscriptions.claim(id, worker).await
+        let login = self.session.login();
+        self.subscriptions
+            .claim_for(owner(&login.principal), login.expires_at, id, worker)
+            .await
     }
 
     async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, Refusal> {

@@ -54,7 +54,7 @@ pub use config::{Config, Reach};
 pub use duty::{Due, Duties};
 pub use error::{Code, Refusal};
 pub use glob::Glob;
-pub use limits::{MAX_ID_BYTES, MAX_LINKS, MAX_RESPONSE_BYTES, MAX_SUBSCRIPTIONS, MAX_TOLD};
+pub use limits::{MAX_ID_BYTES, MAX_LINKS, MAX_RESPONSE_BYTES, MAX_STREAMS, MAX_SUBSCRIPTIONS, MAX_TOLD};
 pub use render::{claimed, described, event, refused, webhook_body};
 pub use rules::Rules;
 pub use secrets::{Secrets, Seed};
@@ -62,7 +62,7 @@ pub use service::{Acknowledgement, Claimed, Created, Subscriptions, Transport, W
 pub use signing::SigningKey;
 pub use state::{Answer, Condition, Linked, Owner, Subscription, Wake};
 pub use target::{Networks, Target, is_public};
-pub use token::{Claims, TokenKey};
+pub use token::{Claims, TokenKey, WakeToken};
 pub use watch::{Notification, Notifications, Page, Pattern, StreamPosition, Watcher};
 
 /// The former name of [`StreamPosition`].

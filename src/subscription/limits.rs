@@ -16,7 +16,7 @@ pub const MAX_TOLD: usize = 100_000;
 pub const MAX_SUBSCRIPTIONS: u64 = 1_000_000;
 
 /// Streams that one request may name.
-pub(crate) const MAX_STREAMS: usize = 10_000;
+pub const MAX_STREAMS: usize = 10_000;
 
 /// The longest pattern, in bytes, and its most segments.
 pub(crate) const MAX_PATTERN_BYTES: usize = 1024;

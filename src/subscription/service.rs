@@ -76,6 +76,18 @@ pub trait Subscriptions: Send + Sync + 'static {
     /// Gives the wake to a worker.
     async fn claim(&self, id: &str, worker: String) -> Result<Claimed, Refusal>;
 
+    /// Gives the wake to a worker that keeps it only while `login` is valid. That expires at `expires_at`, in seconds since
+    /// 1970.
+    async fn claim_for(
+        &self,
+        _login: Option<Owner>,
+        _expires_at: Option<u64>,
+        id: &str,
+        worker: String,
+    ) -> Result<Claimed, Refusal> {
+        self.claim(id, worker).await
+    }
+
     /// Verifies a wake's token, so that the front end can refuse a request before it reads the body. Returns the login
     /// whose limits the request counts against. The refusal does not reveal whether the subscription exists.
     async fn authenticate(&self, _id: &str, _token: &str) -> Result<Option<Owner>, Refusal> {
