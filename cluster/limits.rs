@@ -126,7 +126,7 @@ pub(crate) const WEBHOOKS_PER_HOST: usize = 32;
 /// From when on a webhook counts as slow. It may last as long as its lease, but must not hold up others.
 pub(crate) const WEBHOOK_SLOW_AFTER: Duration = Duration::from_secs(30);
 
-/// How often to look whether anybody still needs a slow webhook's answer.
+/// How often to look whether anybody still needs a webhook's answer.
 pub(crate) const SLOW_WEBHOOK_CHECKED_EVERY: Duration = Duration::from_secs(5);
 
 /// Slow webhooks that a node has under way in all, and to one host. Further ones are given up.

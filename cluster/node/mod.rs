@@ -98,6 +98,11 @@ impl Node {
         self.subscriptions.name_root(base_url);
     }
 
+    /// Sets the scheme of the nodes' ports for clients, `http` or `https`, for callbacks that go directly to a node.
+    pub fn set_client_scheme(&self, scheme: &'static str) {
+        self.subscriptions.set_client_scheme(scheme);
+    }
+
     #[cfg(test)]
     pub(crate) fn cluster_streams(&self) -> &Arc<ClusterStreams> {
         &self.streams

@@ -17,7 +17,8 @@ impl Service {
     ) -> Result<Claimed, Refusal> {
         let mut token = self.bind(login, expires_at);
         let known = self.load(id, Links::Active).await?;
-        let names_quiet_links = |subscription: &Subscription| subscription.links_apart > 0;
+        let names_quiet_links =
+            |subscription: &Subscription| subscription.links_apart > 0 && !subscription.is_pending_only();
         if known.owner.is_some() && names_quiet_links(&known) {
             self.require_active(&self.load(id, Links::All).await?)?;
         } else {

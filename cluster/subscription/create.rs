@@ -1,11 +1,11 @@
 //! Creates a subscription, or confirms an existing one.
 
 use weir_storage::subscriptions::Links;
-use weir_subscription::{Action, Code, Config, Create, Created, Owner, Refusal, StreamPositions};
+use weir_subscription::{Action, Config, Create, Created, Owner, Refusal, StreamPositions};
 
 use super::Service;
 use super::positions::Policy;
-use super::service::subscription_of;
+use super::service::{EXTENDED_FROM, subscription_of};
 
 impl Service {
     pub(super) async fn create_for(
@@ -16,13 +16,16 @@ impl Service {
         base_url: &str,
     ) -> Result<Created, Refusal> {
         let spellings = std::mem::take(&mut config.spellings);
+        let lints = config.lints.take().unwrap_or_default();
         let known = self.find(id, Links::Active).await?;
-        if let (None, Some(url)) = (&known, &config.webhook_url) {
-            match self.transport() {
-                Some(transport) => transport.check(url).await?,
-                None => return Err(Refusal::new(Code::WebhookUrlRejected, "this server posts no webhooks")),
-            }
+        if known.is_none() {
+            lints.check()?;
+            self.check_url(config.webhook_url.as_deref()).await?;
         }
+        if config.pending_only || config.webhook_headers.is_some() {
+            self.require_version(EXTENDED_FROM, "pending_only and webhook.headers")?;
+        }
+        let base_url = self.base_url_to_store(base_url, known.as_ref());
         // A create with the same configuration, by somebody with the rights, resumes a suspended subscription.
         let takes_over = known.as_ref().is_some_and(|known| self.suspended(known).is_some());
         let seen = match known {
@@ -32,7 +35,8 @@ impl Service {
         let draws = uuid::Uuid::new_v4().as_u64_pair();
         let create = Create {
             config,
-            base_url: base_url.to_owned(),
+            base_url_is_node: self.node_at(&base_url).is_some(),
+            base_url,
             seen: seen.seen,
             owner,
             takes_over,
@@ -47,6 +51,7 @@ impl Service {
             subscription = self.load(id, Links::All).await?;
         }
         self.correct_root(&mut subscription);
+        subscription.warnings = lints.into_warnings();
         Ok(Created { is_new, subscription })
     }
 }

@@ -141,6 +141,9 @@ impl Drop for Permit {
     }
 }
 
+/// Stands for all names of this machine in [`host`].
+pub(super) const LOOPBACK: &str = "127.0.0.1";
+
 /// The host and port to which a URL leads, however they are written.
 pub(super) fn host(url: &str) -> Arc<str> {
     let Ok(url) = Url::parse(url) else {
@@ -153,7 +156,7 @@ pub(super) fn host(url: &str) -> Arc<str> {
         None => String::new(),
     };
     let host = match host.as_str() {
-        "localhost" | "::1" => "127.0.0.1",
+        "localhost" | "::1" => LOOPBACK,
         other => other,
     };
     format!("{host} {}", url.port_or_known_default().unwrap_or_default()).into()

@@ -3,7 +3,7 @@
 //! | file | what it holds |
 //! |---|---|
 //! | `service` | shared state; the trait `Subscriptions` |
-//! | `create`, `get`, `delete`, `link` | operations of clients |
+//! | `create`, `get`, `update`, `delete`, `link` | operations of clients |
 //! | `claim`, `authenticate`, `acknowledge` | operations of workers |
 //! | `scheduler`, `pauses` | rounds of background work for the groups that this node leads; backoff of failed steps |
 //! | `relay` | round: delivers change notifications to subscriptions |
@@ -12,6 +12,7 @@
 //! | `watch`, `pattern` | watches and patterns in the groups of streams |
 //! | `announce` | appends events to wake streams |
 //! | `positions`, `recheck` | fetches the positions of streams; updates them during a wake |
+//! | `base_url` | the address at which receivers reach the cluster |
 //! | `keys` | the cluster's secrets, and replacing the key that signs webhooks |
 //! | `owner` | whether the rights of a subscription's creator still cover it |
 //! | `counters` | metrics of wakes |
@@ -24,6 +25,7 @@
 mod acknowledge;
 mod announce;
 mod authenticate;
+mod base_url;
 mod claim;
 mod counters;
 mod create;
@@ -40,6 +42,7 @@ mod recheck;
 mod relay;
 mod scheduler;
 mod service;
+mod update;
 mod upkeep;
 mod watch;
 mod webhook;

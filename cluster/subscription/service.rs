@@ -10,7 +10,7 @@ use weir_protocol::{Consistency, StreamName};
 use weir_storage::subscriptions::Links;
 use weir_subscription::{
     Acknowledgement, Action, Claimed, Code, Config, Created, MAX_ID_BYTES, Owner, Page, Refusal, Response,
-    StreamPositions, Subscription, Subscriptions, Transport,
+    StreamPositions, Subscription, Subscriptions, Transport, Update,
 };
 
 use super::counters;
@@ -32,7 +32,9 @@ pub(crate) struct Service {
     streams: Arc<ClusterStreams>,
     transport: OnceLock<Arc<dyn Transport>>,
     /// The root of all streams as clients know it, if the operator says so.
-    base_url: OnceLock<String>,
+    pub(super) base_url: OnceLock<String>,
+    /// The scheme of this node's port for clients.
+    pub(super) client_scheme: OnceLock<&'static str>,
     /// The control plane's state, which has the tokens.
     pub(super) states: watch::Receiver<Arc<MetaState>>,
     pub(super) secrets: SecretsCopy,
@@ -70,6 +72,7 @@ impl Service {
             streams,
             transport: OnceLock::new(),
             base_url: OnceLock::new(),
+            client_scheme: OnceLock::new(),
             states,
             secrets: SecretsCopy::default(),
             in_flight: Arc::default(),
@@ -94,19 +97,6 @@ impl Service {
     pub(crate) fn post_by(&self, transport: Arc<dyn Transport>) {
         // The first one stays.
         let _ = self.transport.set(transport);
-    }
-
-    /// Has all subscriptions name this root of all streams, whatever their creators knew.
-    pub(crate) fn name_root(&self, base_url: String) {
-        // The first one stays.
-        let _ = self.base_url.set(base_url);
-    }
-
-    /// Corrects the address that clients and receivers get.
-    pub(super) fn correct_root(&self, subscription: &mut Subscription) {
-        if let Some(base_url) = self.base_url.get() {
-            subscription.base_url.clone_from(base_url);
-        }
     }
 
     /// The cluster's wall clock, in seconds since 1970.
@@ -189,6 +179,10 @@ impl Subscriptions for Service {
 
     async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, Refusal> {
         self.list(prefix, after, limit).await
+    }
+
+    async fn update(&self, id: &str, update: Update) -> Result<Subscription, Refusal> {
+        self.update(id, update).await
     }
 
     async fn delete(&self, id: &str) -> Result<(), Refusal> {

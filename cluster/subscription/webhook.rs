@@ -33,6 +33,15 @@ enum Attempt {
 }
 
 impl Service {
+    /// Refuses a URL that webhooks may not be posted to.
+    pub(super) async fn check_url(&self, url: Option<&str>) -> Result<(), Refusal> {
+        match (url, self.transport()) {
+            (None, _) => Ok(()),
+            (Some(url), Some(transport)) => transport.check(url).await,
+            (Some(_), None) => Err(Refusal::new(Code::WebhookUrlRejected, "this server posts no webhooks")),
+        }
+    }
+
     /// Starts the webhooks that are due. Returns how long it is until the next one is.
     pub(super) async fn post_due(self: &Arc<Self>, group: &Arc<Group>) -> Result<Duration, Refusal> {
         let now = group.now().steady.as_millis();
@@ -75,10 +84,16 @@ impl Service {
     }
 
     async fn deliver(&self, group: &Group, head: &Subscription, permit: &mut Permit) -> Result<(), Refusal> {
+        let links = if head.is_pending_only() {
+            Links::Active
+        } else {
+            Links::All
+        };
         // `head` may be older than the result of the attempt that had the permit before.
-        let current = group.subscription(&head.id, Links::All, Consistency::Eventual).await?;
+        let current = group.subscription(&head.id, links, Consistency::Eventual).await?;
         let now = group.now().steady.as_millis();
-        let Some(mut subscription) = current.filter(|current| current.duties(now).webhook) else {
+        let is_due = |current: &Subscription| current.generation == head.generation && current.duties(now).webhook;
+        let Some(mut subscription) = current.filter(is_due) else {
             return Ok(());
         };
         self.correct_root(&mut subscription);
@@ -114,8 +129,9 @@ impl Service {
         let Some(transport) = self.transport() else {
             return Attempt::NotSent("this node posts no webhooks".to_owned());
         };
+        let headers = subscription.config.webhook_headers.clone().unwrap_or_default();
         let mut response = match self.webhook(subscription, wake).await {
-            Ok(webhook) => transport.post_for_status(webhook),
+            Ok(webhook) => transport.post_with_headers(webhook, &headers),
             Err(reason) => return Attempt::NotSent(reason),
         };
         let began = Instant::now();
@@ -123,6 +139,8 @@ impl Service {
             match timeout(SLOW_WEBHOOK_CHECKED_EVERY, &mut response).await {
                 Ok((status, Ok(body))) => return Attempt::Accepted { status, body },
                 Ok((status, Err(reason))) => return Attempt::Failed { status, reason },
+                // The next wake must not wait for a response that is no longer needed.
+                Err(_) if self.is_over(subscription, wake).await => return Attempt::Cancelled,
                 Err(_) if began.elapsed() < WEBHOOK_SLOW_AFTER => {}
                 Err(_) if !permit.slow_down() => {
                     let reason = format!(
@@ -130,8 +148,6 @@ impl Service {
                     );
                     return Attempt::Failed { status: 0, reason };
                 }
-                // The next wake must not wait for a response that is no longer needed.
-                Err(_) if self.is_over(subscription, wake).await => return Attempt::Cancelled,
                 Err(_) => {}
             }
         }

@@ -11,7 +11,7 @@ use weir_auth::{Principal, Range, Right};
 use weir_protocol::{Fault, ListRequest, StreamName};
 use weir_subscription::{
     Acknowledgement, Claimed, Config, Created, Owner, Page, Reach, Refusal, StreamPositions, Subscription,
-    Subscriptions,
+    Subscriptions, Update,
 };
 
 use crate::guard::within;
@@ -26,6 +26,18 @@ pub(crate) struct SubscriptionGuard {
 impl SubscriptionGuard {
     fn require(&self, id: &str) -> Result<(), Fault> {
         self.session.require(Right::Subscribe, id)
+    }
+
+    fn require_reach(&self, id: &str, config: &Config) -> Result<(), Fault> {
+        for reach in config.reach() {
+            match reach {
+                Reach::Itself => self.require(id)?,
+                Reach::Stream(stream) => self.session.require(Right::Read, &stream)?,
+                Reach::Below(path) => self.session.require_below(Right::Read, &path)?,
+                Reach::WakeStream(stream) => self.session.require(Right::Append, &stream)?,
+            }
+        }
+        Ok(())
     }
 
     /// Workers learn names and tails of linked streams.
@@ -54,14 +66,7 @@ fn owner(principal: &Principal) -> Option<Owner> {
 #[async_trait]
 impl Subscriptions for SubscriptionGuard {
     async fn create_for(&self, _: Option<Owner>, id: &str, config: Config, base_url: &str) -> Result<Created, Refusal> {
-        for reach in config.reach() {
-            match reach {
-                Reach::Itself => self.require(id)?,
-                Reach::Stream(stream) => self.session.require(Right::Read, &stream)?,
-                Reach::Below(path) => self.session.require_below(Right::Read, &path)?,
-                Reach::WakeStream(stream) => self.session.require(Right::Append, &stream)?,
-            }
-        }
+        self.require_reach(id, &config)?;
         let owner = owner(&self.session.login().principal);
         self.subscriptions.create_for(owner, id, config, base_url).await
     }
@@ -69,6 +74,16 @@ impl Subscriptions for SubscriptionGuard {
     async fn get(&self, id: &str) -> Result<Subscription, Refusal> {
         self.require(id)?;
         self.subscriptions.get(id).await
+    }
+
+    /// Redirecting wakes takes the same rights as creating the subscription.
+    async fn update(&self, id: &str, update: Update) -> Result<Subscription, Refusal> {
+        let known = self.get(id).await?;
+        self.require_reach(id, &known.config)?;
+        let named = known.links.into_iter().filter(|(_, link)| link.explicit);
+        self.require_streams(&named.map(|(stream, _)| stream).collect::<Vec<_>>())?;
+        let login = owner(&self.session.login().principal);
+        self.subscriptions.update(id, Update { login, ..update }).await
     }
 
     async fn delete(&self, id: &str) -> Result<(), Refusal> {

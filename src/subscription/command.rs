@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::config::Config;
 use crate::error::{Code, Refusal};
+use crate::headers::Headers;
 use crate::secrets::{Secrets, Seed};
 use crate::state::{Owner, Subscription};
 use crate::watch::{Notification, Pattern, StreamPosition, Watcher};
@@ -24,7 +25,7 @@ pub struct Command {
     /// The action.
     #[prost(
         oneof = "Action",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27"
     )]
     pub action: Option<Action>,
 }
@@ -101,6 +102,9 @@ pub enum Action {
     /// Set the watches of the active links and of these again. Never in a log: `Repair` runs it.
     #[prost(message, tag = "26")]
     Rewatch(Rewatch),
+    /// Change how wakes are delivered.
+    #[prost(message, tag = "27")]
+    Update(Update),
 }
 
 impl Action {
@@ -151,6 +155,9 @@ pub struct Create {
     /// See [`StreamPositions::spellings`].
     #[prost(btree_map = "string, string", tag = "6")]
     pub spellings: BTreeMap<String, String>,
+    /// See [`Subscription::base_url_is_node`].
+    #[prost(bool, tag = "7")]
+    pub base_url_is_node: bool,
 }
 
 /// Names of streams, and their states as they were seen.
@@ -166,6 +173,23 @@ pub struct StreamPositions {
     /// version 4 on.
     #[prost(btree_map = "string, string", tag = "3")]
     pub spellings: BTreeMap<String, String>,
+}
+
+/// See [`Action::Update`]. Absent fields stay as they are.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Update {
+    /// See [`Config::webhook_url`].
+    #[prost(string, optional, tag = "1")]
+    pub webhook_url: Option<String>,
+    /// Replaces all headers.
+    #[prost(message, optional, tag = "2")]
+    pub webhook_headers: Option<Headers>,
+    /// See [`Config::pending_only`].
+    #[prost(bool, optional, tag = "3")]
+    pub pending_only: Option<bool>,
+    /// The request's login. It becomes the owner if the URL changes, so that revoking it stops those webhooks.
+    #[prost(message, optional, tag = "4")]
+    pub login: Option<Owner>,
 }
 
 /// See [`Action::Unlink`].

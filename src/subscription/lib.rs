@@ -6,6 +6,8 @@
 //! | file | what it holds |
 //! |---|---|
 //! | `config` | what a client asks for, normalised |
+//! | `request/` | parses the bodies of requests |
+//! | `headers` | a subscription's own headers for its webhooks |
 //! | `glob` | patterns of stream names |
 //! | `state` | what is stored of a subscription: links, wake, lease |
 //! | `command` | commands and replies, as they travel through the log |
@@ -34,8 +36,10 @@ mod config;
 mod duty;
 mod error;
 mod glob;
+mod headers;
 mod limits;
 mod render;
+mod request;
 mod rules;
 mod secrets;
 mod service;
@@ -48,17 +52,19 @@ mod watch;
 pub use apply::{Change, Now};
 pub use command::{
     Ack, Acknowledge, Action, Claim, Command, Create, Deliver, Delivery, Fence, Match, Nothing, Notify, Refused, Reply,
-    Response, Rewatch, StreamPositions, Unlink, Watched, Watching,
+    Response, Rewatch, StreamPositions, Unlink, Update, Watched, Watching,
 };
 pub use config::{Config, Reach};
 pub use duty::{Due, Duties};
 pub use error::{Code, Refusal};
 pub use glob::Glob;
+pub use headers::Headers;
 pub use limits::{MAX_ID_BYTES, MAX_LINKS, MAX_RESPONSE_BYTES, MAX_STREAMS, MAX_SUBSCRIPTIONS, MAX_TOLD};
 pub use render::{claimed, described, event, refused, webhook_body};
+pub use request::{Lints, parse_claim, parse_streams};
 pub use rules::Rules;
 pub use secrets::{Secrets, Seed};
-pub use service::{Acknowledgement, Claimed, Created, Subscriptions, Transport, Webhook, parse_claim, parse_streams};
+pub use service::{Acknowledgement, Claimed, Created, Subscriptions, Transport, Webhook};
 pub use signing::SigningKey;
 pub use state::{Answer, Condition, Linked, Owner, Subscription, Wake};
 pub use target::{Networks, Target, is_public};

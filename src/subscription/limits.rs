@@ -27,6 +27,18 @@ pub(crate) const MAX_DESCRIPTION_BYTES: usize = 4096;
 pub(crate) const MAX_URL_BYTES: usize = 2048;
 pub(crate) const MAX_WORKER_BYTES: usize = 512;
 
+/// Names and values of a subscription's webhook headers together, in bytes.
+pub(crate) const MAX_HEADER_BYTES: usize = 8192;
+
+/// Fields of one JSON object in a request.
+pub(crate) const MAX_FIELDS: usize = 64;
+
+/// The longest JSON string that is decoded, in bytes: every valid value fits, also if all of it is escaped.
+pub(crate) const MAX_TEXT_BYTES: usize = 64 * 1024;
+
+/// Mistakes, and warnings, that are reported for one request.
+pub(crate) const MAX_LINTS: usize = 8;
+
 /// How long a lease may be, and is when nobody says.
 pub(crate) const LEASE_MS: std::ops::RangeInclusive<u64> = 1_000..=600_000;
 pub(crate) const DEFAULT_LEASE_MS: u64 = 30_000;

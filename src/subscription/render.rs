@@ -57,7 +57,11 @@ pub fn described(subscription: &Subscription, key_id: &str) -> Value {
     if let Some(url) = &config.webhook_url {
         let jwks_url = format!("{base_url}/__ds/jwks.json");
         let signing = json!({"alg": "ed25519", "kid": key_id, "jwks_url": jwks_url});
-        put("webhook", json!({"url": url, "signing": signing}));
+        let mut webhook = json!({"url": url, "signing": signing});
+        if let Some(headers) = &config.webhook_headers {
+            webhook["header_names"] = headers.iter().map(|(name, _)| name).collect();
+        }
+        put("webhook", webhook);
     }
     if let Some(stream) = &config.wake_stream {
         put("wake_stream", json!(path(stream)));
@@ -74,7 +78,21 @@ pub fn described(subscription: &Subscription, key_id: &str) -> Value {
     if let Some(description) = &config.description {
         put("description", json!(description));
     }
-    // From here on the protocol has no such fields: they are for operators.
+    extensions(subscription, put);
+    Value::Object(fields)
+}
+
+/// The fields of a description that the protocol does not have.
+fn extensions(subscription: &Subscription, mut put: impl FnMut(&str, Value)) {
+    if subscription.is_pending_only() {
+        put("pending_only", json!(true));
+    }
+    if let Some(limit) = subscription.wake_limit {
+        put("wake_limit", json!(MAX_TOLD.min(limit as usize)));
+    }
+    if !subscription.warnings.is_empty() {
+        put("warnings", json!(subscription.warnings));
+    }
     put("condition", json!(subscription.condition().name()));
     if let Some(wake) = &subscription.wake {
         let mut fields =
@@ -115,7 +133,6 @@ pub fn described(subscription: &Subscription, key_id: &str) -> Value {
     if more > 0 {
         put("more_streams", json!(more));
     }
-    Value::Object(fields)
 }
 
 /// The streams of a wake, with the tail that `tail` says of each. Where there are too many, those without news are left out.
@@ -124,7 +141,8 @@ fn streams(subscription: &Subscription, mut tail: impl FnMut(&Linked) -> Option<
     let links = links.filter_map(|(stream, link)| Some((stream, link, tail(link)?.max(link.position()))));
     let links: Vec<_> = links.collect();
     let has_news = |(_, link, tail): &(&String, &Linked, u64)| *tail > link.position();
-    let mut room = MAX_TOLD.saturating_sub(links.iter().filter(|link| has_news(link)).count());
+    let limit = if subscription.is_pending_only() { 0 } else { MAX_TOLD };
+    let mut room = limit.saturating_sub(links.iter().filter(|link| has_news(link)).count());
     let is_told = |link: &(&String, &Linked, u64)| {
         let is_told = has_news(link) || room > 0;
         room -= usize::from(is_told && !has_news(link));

@@ -99,4 +99,10 @@ impl Rules {
     pub(crate) fn backs_off_without_progress(self) -> bool {
         self >= Self::V5
     }
+
+    /// Whether deliveries can be updated, follow the latest address of the cluster, and shrink after a 413.
+    #[must_use]
+    pub fn adapts_deliveries(self) -> bool {
+        self >= Self::V5
+    }
 }

@@ -6,10 +6,10 @@ use async_trait::async_trait;
 use serde_json::Value;
 use weir_protocol::{Offset, StreamName};
 
-use crate::command::StreamPositions;
-use crate::config::{Config, names_of, object, present, stream_name, text};
-use crate::error::Refusal;
-use crate::limits::MAX_WORKER_BYTES;
+use crate::command::{StreamPositions, Update};
+use crate::config::Config;
+use crate::error::{Code, Refusal};
+use crate::headers::Headers;
 use crate::state::{Owner, Subscription};
 use crate::watch::Page;
 
@@ -63,6 +63,14 @@ pub trait Subscriptions: Send + Sync + 'static {
 
     /// Describes a subscription.
     async fn get(&self, id: &str) -> Result<Subscription, Refusal>;
+
+    /// Changes how wakes are delivered, and returns the subscription. Links and cursors stay.
+    async fn update(&self, _id: &str, _update: Update) -> Result<Subscription, Refusal> {
+        Err(Refusal::new(
+            Code::NotSupported,
+            "these subscriptions cannot be updated",
+        ))
+    }
 
     /// Removes a subscription.
     async fn delete(&self, id: &str) -> Result<(), Refusal>;
@@ -142,63 +150,12 @@ pub trait Transport: Send + Sync + 'static {
     async fn post_for_status(&self, webhook: Webhook) -> (u32, Result<Vec<u8>, String>) {
         (0, self.post(webhook).await)
     }
-}
 
-impl Acknowledgement {
-    /// Parses the body of `callback`, `ack` or `release`.
-    ///
-    /// # Errors
-    /// [`Refusal`], by the first field that is wrong.
-    pub fn parse(body: &[u8]) -> Result<Self, Refusal> {
-        let fields = object(body)?;
-        let wake_id = text(&fields, "wake_id")?.ok_or_else(|| Refusal::invalid("wake_id is missing"))?;
-        let generation = present(&fields, "generation").and_then(Value::as_u64);
-        let acks = match present(&fields, "acks") {
-            None => Vec::new(),
-            Some(Value::Array(acks)) => acks.iter().map(ack).collect::<Result<_, _>>()?,
-            Some(_) => return Err(Refusal::invalid("acks must be an array")),
-        };
-        let done = match present(&fields, "done") {
-            None => false,
-            Some(Value::Bool(done)) => *done,
-            Some(_) => return Err(Refusal::invalid("done must be true or false")),
-        };
-        Ok(Self {
-            wake_id,
-            generation: generation.ok_or_else(|| Refusal::invalid("generation must be a positive integer"))?,
-            acks,
-            done,
-        })
+    /// As [`Transport::post_for_status`], with the subscription's own headers.
+    async fn post_with_headers(&self, webhook: Webhook, headers: &Headers) -> (u32, Result<Vec<u8>, String>) {
+        if !headers.is_empty() {
+            return (0, Err("this transport cannot send headers".to_owned()));
+        }
+        self.post_for_status(webhook).await
     }
-}
-
-fn ack(ack: &Value) -> Result<(StreamName, Offset), Refusal> {
-    let field = |name: &str| ack.get(name).and_then(Value::as_str);
-    let stream = field("stream").or_else(|| field("path"));
-    let (Some(stream), Some(offset)) = (stream, field("offset")) else {
-        return Err(Refusal::invalid("each of acks needs a stream and an offset"));
-    };
-    // No stream reaches that far. It is refused only after the token was checked.
-    let position = Offset::parse(offset).unwrap_or(Offset::MAX);
-    Ok((stream_name(stream)?, position))
-}
-
-/// Parses the body of a claim: the worker's name.
-///
-/// # Errors
-/// [`Refusal`].
-pub fn parse_claim(body: &[u8]) -> Result<String, Refusal> {
-    let worker = text(&object(body)?, "worker")?;
-    let worker = worker.filter(|worker| (1..=MAX_WORKER_BYTES).contains(&worker.len()));
-    worker.ok_or_else(|| Refusal::invalid(format!("worker must be a name of 1 to {MAX_WORKER_BYTES} bytes")))
-}
-
-/// Parses the body of `/streams`: names.
-///
-/// # Errors
-/// [`Refusal`].
-pub fn parse_streams(body: &[u8]) -> Result<StreamPositions, Refusal> {
-    let fields = object(body)?;
-    let names = present(&fields, "streams").ok_or_else(|| Refusal::invalid("streams is missing"))?;
-    names_of(names)
 }

@@ -73,6 +73,18 @@ pub struct Subscription {
     /// Counts the links that clients have removed: see [`crate::Watched`].
     #[prost(uint64, tag = "20")]
     pub unlinks: u64,
+    /// Set after a receiver responded with 413: webhooks then name only pending streams, and at most so many.
+    #[prost(uint32, optional, tag = "21")]
+    pub wake_limit: Option<u32>,
+    /// The first pending stream that did not fit into the last webhook. The next one begins there, so that none starves.
+    #[prost(string, tag = "22")]
+    pub resume_at: String,
+    /// Whether `base_url` names one node, for which any other can stand in, and not a proxy.
+    #[prost(bool, tag = "23")]
+    pub base_url_is_node: bool,
+    /// Findings about the request that is being answered. Never stored.
+    #[prost(string, repeated, tag = "24")]
+    pub warnings: Vec<String>,
 }
 
 /// The result of an attempt to post a webhook.
@@ -202,6 +214,12 @@ impl Subscription {
             generation: self.generation,
             wake_id: wake.id.clone(),
         }
+    }
+
+    /// Whether wakes name only pending streams, so that delivering one needs no quiet links.
+    #[must_use]
+    pub fn is_pending_only(&self) -> bool {
+        self.config.pending_only || self.wake_limit.is_some()
     }
 
     /// The condition. Needs no links.

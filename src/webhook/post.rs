@@ -7,14 +7,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, USER_AGENT};
-use http::{Request, Uri};
+use http::{HeaderName, HeaderValue, Request, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::{ClientConfig, RootCertStore};
-use weir_subscription::{Code, MAX_RESPONSE_BYTES, Networks, Refusal, Target, Transport, Webhook};
+use weir_subscription::{Code, Headers, MAX_RESPONSE_BYTES, Networks, Refusal, Target, Transport, Webhook};
 
 use crate::resolve::{Judge, Resolver};
 
@@ -65,7 +65,7 @@ impl Poster {
     }
 
     /// Notes the status in `answered`, as soon as there is one.
-    async fn exchange(&self, webhook: Webhook, answered: &mut u32) -> Result<Vec<u8>, String> {
+    async fn exchange(&self, webhook: Webhook, headers: &Headers, answered: &mut u32) -> Result<Vec<u8>, String> {
         let target = Target::parse(&webhook.url, self.judge.networks).map_err(|refusal| refusal.to_string())?;
         let uri: Uri = target.url.as_str().parse().map_err(|error| format!("{error}"))?;
         let request = Request::post(uri)
@@ -73,7 +73,13 @@ impl Poster {
             .header(USER_AGENT, concat!("weir/", env!("CARGO_PKG_VERSION")))
             .header("webhook-signature", webhook.signature)
             .body(Full::from(webhook.body));
-        let request = request.map_err(|error| error.to_string())?;
+        let mut request = request.map_err(|error| error.to_string())?;
+        for (name, value) in headers.iter() {
+            let name = HeaderName::try_from(name).map_err(|error| error.to_string())?;
+            let mut value = HeaderValue::try_from(value).map_err(|error| error.to_string())?;
+            value.set_sensitive(true);
+            request.headers_mut().insert(name, value);
+        }
         let response = self.client.request(request).await.map_err(|error| causes(&error))?;
         let status = response.status();
         *answered = status.as_u16().into();
@@ -122,8 +128,12 @@ impl Transport for Poster {
     }
 
     async fn post_for_status(&self, webhook: Webhook) -> (u32, Result<Vec<u8>, String>) {
+        self.post_with_headers(webhook, &Headers::default()).await
+    }
+
+    async fn post_with_headers(&self, webhook: Webhook, headers: &Headers) -> (u32, Result<Vec<u8>, String>) {
         let (timeout, mut status) = (webhook.timeout, 0);
-        let answered = tokio::time::timeout(timeout, self.exchange(webhook, &mut status)).await;
+        let answered = tokio::time::timeout(timeout, self.exchange(webhook, headers, &mut status)).await;
         let answered = answered.unwrap_or_else(|_| Err(format!("the receiver did not answer within {timeout:?}")));
         (status, answered)
     }

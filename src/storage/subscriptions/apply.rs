@@ -37,6 +37,7 @@ pub(crate) fn apply<R: Rows>(
         }
         Action::TurnKeys(_) => secrets::change(overlay, |secrets| secrets.turn(at.steady.as_millis()))?.into(),
         Action::Watched(_) | Action::Repair(_) | Action::Rewatch(_) if !rules.fences_watches() => Reply::default(),
+        Action::Update(_) if !rules.adapts_deliveries() => Reply::default(),
         Action::Repair(_) => repair::step(overlay, at)?.into(),
         action => {
             let before = Stored::load(overlay, &key, &action, rules)?;

@@ -4,8 +4,10 @@ use super::Context;
 use super::wake::pause_ms;
 use crate::command::{Deliver, Delivery};
 use crate::error::Refusal;
-use crate::limits::LONGEST_RETRY_MS;
+use crate::limits::{LONGEST_RETRY_MS, MAX_TOLD};
 use crate::state::{Answer, Subscription};
+
+const CONTENT_TOO_LARGE: u32 = 413;
 
 impl Subscription {
     /// An attempt to deliver a wake has ended. The result counts for that very wake only: another one had another
@@ -13,6 +15,9 @@ impl Subscription {
     pub(super) fn delivered(&mut self, deliver: Deliver, context: &Context) -> Result<(), Refusal> {
         self.note_answer(&deliver, context);
         self.check_fence(&deliver.fence, context.now)?;
+        if deliver.status == Some(CONTENT_TOO_LARGE) && self.shrink_wake(context) {
+            return Ok(());
+        }
         let lease = self.config.lease_ttl_ms;
         let Some(wake) = &mut self.wake else {
             return Ok(());
@@ -42,6 +47,8 @@ impl Subscription {
             }
             return Ok(());
         }
+        // The receiver's limit may have been raised, or its 413 may have had another cause.
+        self.wake_limit = self.wake_limit.map(|limit| limit.saturating_add(1));
         if deliver.delivery() == Delivery::Done {
             for link in self.links.values_mut() {
                 link.cursor = link.cursor.max(link.sent.filter(|sent| *sent > 0));
@@ -53,6 +60,20 @@ impl Subscription {
             wake.lease_until = wake.lease_until.or(Some(context.now + lease));
         }
         Ok(())
+    }
+
+    /// Replaces a wake that was too large for its receiver: first by its pending streams, then by half of them. Returns
+    /// false if it cannot get smaller.
+    fn shrink_wake(&mut self, context: &Context) -> bool {
+        let is_leased = self.wake.as_ref().is_some_and(|wake| wake.lease_until.is_some());
+        let named = self.links.values().filter(|link| link.is_sent_as_pending()).count();
+        let limit = if self.is_pending_only() { named / 2 } else { MAX_TOLD };
+        if is_leased || limit == 0 || !context.rules.adapts_deliveries() {
+            return false;
+        }
+        self.wake_limit = u32::try_from(limit).ok();
+        self.next_wake(context);
+        true
     }
 
     /// Keeps what the webhook answered, also where its worker has ended the wake before that.

@@ -5,10 +5,12 @@
 //! | `wake` | how wakes begin and end |
 //! | `links` | streams that come, grow and go |
 //! | `worker` | claim, acknowledge, release |
+//! | `update` | changes of the webhook and of what wakes name |
 //! | `delivery` | the results of webhooks and events |
 
 mod delivery;
 mod links;
+mod update;
 mod wake;
 mod worker;
 
@@ -88,15 +90,22 @@ impl Subscription {
                 let text = format!("a different subscription has the id '{id}'");
                 return (Change::None, Err(Refusal::new(Code::Exists, text)));
             }
-            let change = match create.takes_over && context.rules.records_owners() {
-                true => {
-                    before.owner = owner;
-                    // The failures of before were the old owner's.
-                    let deliver_at = before.wake.as_mut().and_then(|wake| wake.deliver_at.as_mut());
-                    deliver_at.into_iter().for_each(|at| *at = context.now.min(*at));
-                    Change::Put(Box::new(before.clone()))
-                }
-                false => Change::None,
+            let takes_over = create.takes_over && context.rules.records_owners();
+            if takes_over {
+                before.owner = owner;
+                // The failures of before were the old owner's.
+                let deliver_at = before.wake.as_mut().and_then(|wake| wake.deliver_at.as_mut());
+                deliver_at.into_iter().for_each(|at| *at = context.now.min(*at));
+            }
+            let moves =
+                context.rules.adapts_deliveries() && !create.base_url.is_empty() && create.base_url != before.base_url;
+            if moves {
+                (before.base_url, before.base_url_is_node) = (create.base_url, create.base_url_is_node);
+            }
+            let change = if takes_over || moves {
+                Change::Put(Box::new(before.clone()))
+            } else {
+                Change::None
             };
             return (change, Ok(Response::Subscription(Box::new(before))));
         }
@@ -114,6 +123,7 @@ impl Subscription {
             match_at: create.config.pattern.as_ref().map(|_| context.now + MATCH_GRACE_MS),
             config: create.config,
             base_url: create.base_url,
+            base_url_is_node: create.base_url_is_node && context.rules.adapts_deliveries(),
             created_at: context.wall,
             owner,
             ..Self::default()
@@ -131,6 +141,7 @@ impl Subscription {
     /// Does what `action` says. A refusal changes nothing but what follows from the time and from how the streams are.
     fn step(&mut self, action: Action, context: &Context) -> Result<Response, Refusal> {
         match action {
+            Action::Update(update) => self.update(update, context)?,
             Action::Link(link) => self.link_named(link, context)?,
             Action::Unlink(unlink) => self.unlink(&unlink.stream, context),
             Action::Match(found) => self.link_matching(found, context)?,

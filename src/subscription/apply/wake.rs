@@ -35,20 +35,27 @@ impl Subscription {
             ..Wake::default()
         });
         if self.config.is_webhook() {
-            let mut room = if context.rules.limits_growth() {
-                MAX_TOLD
-            } else {
-                usize::MAX
-            };
-            for link in self.links.values_mut() {
-                // The next wake tells of the others.
-                let is_told = !link.is_pending() || room > 0;
-                room -= usize::from(is_told && link.is_pending());
-                let tail = match context.rules.drops_deleted_streams() && link.seen.gone {
-                    true => link.position(),
-                    false => link.seen.tail,
-                };
-                link.sent = is_told.then_some(tail);
+            self.snapshot_tails(context);
+        }
+    }
+
+    /// Records the tails that the wake's webhook names. Pending streams beyond the limit wait for the next wake.
+    fn snapshot_tails(&mut self, context: &Context) {
+        let limit = if context.rules.limits_growth() {
+            MAX_TOLD
+        } else {
+            usize::MAX
+        };
+        let mut room = self.wake_limit.map_or(limit, |own| limit.min(own as usize));
+        let start = std::mem::take(&mut self.resume_at);
+        let (last, first): (Vec<_>, Vec<_>) = self.links.iter_mut().partition(|(stream, _)| **stream < start);
+        for (stream, link) in first.into_iter().chain(last) {
+            let is_named = !link.is_pending() || room > 0;
+            room -= usize::from(is_named && link.is_pending());
+            let is_dropped = context.rules.drops_deleted_streams() && link.seen.gone;
+            link.sent = is_named.then_some(if is_dropped { link.position() } else { link.seen.tail });
+            if !is_named && self.resume_at.is_empty() && context.rules.adapts_deliveries() {
+                self.resume_at.clone_from(stream);
             }
         }
     }

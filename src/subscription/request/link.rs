@@ -1,0 +1,59 @@
+//! Parses names of streams.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use weir_protocol::StreamName;
+
+use super::json::{Fields, scalar};
+use super::{Lints, excerpt};
+use crate::command::StreamPositions;
+use crate::error::Refusal;
+use crate::limits::MAX_STREAMS;
+
+/// Parses the body of `/streams`: names.
+///
+/// # Errors
+/// [`Refusal`].
+pub fn parse_streams(body: &[u8]) -> Result<StreamPositions, Refusal> {
+    let names = Fields::of_body(body)?.array("streams", MAX_STREAMS)?;
+    let mut lints = Lints::default();
+    let named = names_of(
+        &names.ok_or_else(|| Refusal::invalid("streams is missing"))?,
+        &mut lints,
+    )?;
+    lints.check()?;
+    Ok(named)
+}
+
+/// A stream's name, written as in a URL below the root of all streams.
+pub(super) fn stream_name(text: &str) -> Result<StreamName, Refusal> {
+    let text = text.trim_matches('/');
+    StreamName::from_url_path(text).map_err(|error| Refusal::invalid(format!("{:?}: {error}", excerpt(text))))
+}
+
+/// Whether a name may stand in a URL as it is written (RFC 3986 section 3.3). Workers append it to the root of all streams.
+fn is_url_path(text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@/%".contains(&byte);
+    text.bytes().all(is_plain)
+}
+
+/// An array of names, sorted, each once.
+pub(super) fn names_of(names: &[&str], lints: &mut Lints) -> Result<StreamPositions, Refusal> {
+    let mut spellings = BTreeMap::new();
+    let mut streams = BTreeSet::new();
+    for written in names {
+        let written: String = scalar("each of streams", written, "a string")?;
+        lints.name(&written);
+        let written = written.trim_matches('/');
+        let name = stream_name(written)?;
+        if is_url_path(written) && name.to_url_path() != written {
+            spellings.insert(name.as_str().to_owned(), written.to_owned());
+        }
+        streams.insert(name.as_str().to_owned());
+    }
+    Ok(StreamPositions {
+        streams: streams.into_iter().collect(),
+        seen: Vec::new(),
+        spellings,
+    })
+}
