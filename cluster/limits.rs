@@ -118,7 +118,10 @@ pub(crate) const KEYS_REREAD_AFTER: Duration = Duration::from_secs(1);
 /// Streams that are listed at a time to find those that match a pattern.
 pub(crate) const LISTED_PER_STEP: usize = 1000;
 
-/// Webhooks that a node has under way in all, and to one host, without the slow ones.
+/// Webhooks that a node has in flight. It may have as many slow ones in addition.
+pub(crate) const WEBHOOK_SLOTS: usize = 1024;
+
+/// Webhooks that a node has in flight for one tenant, in all and to one host, without the slow ones.
 pub(crate) const WEBHOOKS_UNDER_WAY: usize = 256;
 /// See [`WEBHOOKS_UNDER_WAY`].
 pub(crate) const WEBHOOKS_PER_HOST: usize = 32;
@@ -129,7 +132,7 @@ pub(crate) const WEBHOOK_SLOW_AFTER: Duration = Duration::from_secs(30);
 /// How often to look whether anybody still needs a webhook's answer.
 pub(crate) const SLOW_WEBHOOK_CHECKED_EVERY: Duration = Duration::from_secs(5);
 
-/// Slow webhooks that a node has under way in all, and to one host. Further ones are given up.
+/// Slow webhooks that a node has in flight for one tenant, in all and to one host. Further ones are given up.
 pub(crate) const SLOW_WEBHOOKS: usize = 512;
 /// See [`SLOW_WEBHOOKS`].
 pub(crate) const SLOW_WEBHOOKS_PER_HOST: usize = 128;

@@ -1,4 +1,7 @@
-//! The webhooks that a node has under way: bounded per host and in all, so that a slow receiver holds up nobody else.
+//! Admits webhooks, so that slow receivers delay only their own tenant.
+//!
+//! A tenant may start a webhook while it holds less than a fraction of the slots that are still free. So its share shrinks
+//! as the node fills, and slots remain for tenants that hold few. Webhooks that take long move to a second pool.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,8 +9,70 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use url::{Host, Url};
 use weir_storage::subscriptions::QueueEntry;
+use weir_subscription::{Owner, Subscription};
 
-use crate::limits::{SLOW_WEBHOOKS, SLOW_WEBHOOKS_PER_HOST, WEBHOOKS_PER_HOST, WEBHOOKS_UNDER_WAY, WEBHOOKS_WAITING};
+use crate::limits::{
+    SLOW_WEBHOOKS, SLOW_WEBHOOKS_PER_HOST, WEBHOOK_SLOTS, WEBHOOKS_PER_HOST, WEBHOOKS_UNDER_WAY, WEBHOOKS_WAITING,
+};
+
+/// The webhooks of one tenant to one host.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Lane {
+    tenant: Arc<str>,
+    host: Arc<str>,
+}
+
+impl Lane {
+    pub(super) fn of(subscription: &Subscription) -> Self {
+        let host = host(subscription.config.webhook_url.as_deref().unwrap_or_default());
+        let tenant = match &subscription.owner {
+            Some(Owner { token: Some(name), .. }) => format!("token {name}"),
+            Some(Owner {
+                subject: Some(name), ..
+            }) => format!("subject {name}"),
+            _ => format!("host {host}"),
+        };
+        Self {
+            tenant: tenant.into(),
+            host,
+        }
+    }
+}
+
+/// [`WEBHOOK_SLOTS`] slots. A tenant that is alone gets `PER_TENANT` of them.
+#[derive(Default)]
+struct Pool<const PER_TENANT: usize, const PER_LANE: usize> {
+    taken: usize,
+    tenants: BTreeMap<Arc<str>, usize>,
+    lanes: BTreeMap<Lane, usize>,
+}
+
+impl<const PER_TENANT: usize, const PER_LANE: usize> Pool<PER_TENANT, PER_LANE> {
+    fn has_room(&self, lane: &Lane) -> bool {
+        let held = self.tenants.get(&lane.tenant).copied().unwrap_or_default();
+        let left_by_others = WEBHOOK_SLOTS - (self.taken - held);
+        held * WEBHOOK_SLOTS < left_by_others * PER_TENANT && self.lanes.get(lane).is_none_or(|held| *held < PER_LANE)
+    }
+
+    fn take(&mut self, lane: &Lane) {
+        self.taken += 1;
+        *self.tenants.entry(Arc::clone(&lane.tenant)).or_default() += 1;
+        *self.lanes.entry(lane.clone()).or_default() += 1;
+    }
+
+    fn free(&mut self, lane: &Lane) {
+        self.taken -= 1;
+        decrement(&mut self.tenants, &lane.tenant);
+        decrement(&mut self.lanes, lane);
+    }
+}
+
+fn decrement<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {
+    match counts.get_mut(key) {
+        Some(count) if *count > 1 => *count -= 1,
+        _ => drop(counts.remove(key)),
+    }
+}
 
 /// The webhooks in flight on this node.
 #[derive(Default)]
@@ -16,116 +81,64 @@ pub(super) struct InFlight(Mutex<Posts>);
 #[derive(Default)]
 struct Posts {
     subscriptions: BTreeSet<String>,
-    quick: Places,
-    slow: Places,
-    /// Those that found their host busy: looking them up again is not needed as long as it is.
-    waiting: BTreeMap<QueueEntry, Arc<str>>,
+    quick: Pool<WEBHOOKS_UNDER_WAY, WEBHOOKS_PER_HOST>,
+    slow: Pool<SLOW_WEBHOOKS, SLOW_WEBHOOKS_PER_HOST>,
+    /// Webhooks that found no room. Their subscriptions are not read again until there is some.
+    waiting: BTreeMap<QueueEntry, Lane>,
 }
 
-/// How many places are taken.
-#[derive(Default)]
-struct Places {
-    in_all: usize,
-    hosts: BTreeMap<Arc<str>, usize>,
-}
-
-impl Places {
-    fn of(&self, host: &str) -> usize {
-        self.hosts.get(host).copied().unwrap_or_default()
-    }
-
-    fn take(&mut self, host: &Arc<str>) {
-        self.in_all += 1;
-        *self.hosts.entry(Arc::clone(host)).or_default() += 1;
-    }
-
-    fn leave(&mut self, host: &str) {
-        self.in_all -= 1;
-        if let Some(count) = self.hosts.get_mut(host) {
-            *count -= 1;
-            if *count == 0 {
-                self.hosts.remove(host);
-            }
-        }
-    }
-}
-
-impl Posts {
-    fn is_busy(&self, host: &str) -> bool {
-        self.quick.of(host) >= WEBHOOKS_PER_HOST
-    }
-}
-
-/// Why a webhook has to wait.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Busy {
-    /// Its subscription has one under way.
-    Itself,
-    /// Its host has as many as it may.
-    Host,
-    /// The node has.
-    Node,
-}
-
-/// The place of a webhook in flight. Dropping it frees the place.
+/// The slot of a webhook in flight. Dropping it frees the slot.
 pub(super) struct Permit {
     of: Arc<InFlight>,
     id: String,
-    host: Arc<str>,
+    lane: Lane,
     is_slow: bool,
 }
 
 impl InFlight {
-    /// Whether a webhook is worth a look: neither under way nor known to wait for its host.
-    pub(super) fn may_begin(&self, place: &QueueEntry) -> bool {
+    /// Whether a webhook is neither in flight nor known to lack room.
+    pub(super) fn may_begin(&self, entry: &QueueEntry) -> bool {
         let posts = self.0.lock();
-        let waits = posts.waiting.get(place).is_some_and(|host| posts.is_busy(host));
-        !waits && !posts.subscriptions.contains(&place.1)
+        let has_room = posts.waiting.get(entry).is_none_or(|lane| posts.quick.has_room(lane));
+        has_room && !posts.subscriptions.contains(&entry.1)
     }
 
-    /// Lets a webhook begin, unless it has to wait.
-    pub(super) fn begin(self: &Arc<Self>, place: &QueueEntry, host: Arc<str>) -> Result<Permit, Busy> {
+    /// Admits a webhook, unless it has to wait.
+    pub(super) fn begin(self: &Arc<Self>, entry: &QueueEntry, lane: Lane) -> Option<Permit> {
         let mut posts = self.0.lock();
-        if posts.subscriptions.contains(&place.1) {
-            return Err(Busy::Itself);
+        if posts.subscriptions.contains(&entry.1) {
+            return None;
         }
-        if posts.quick.in_all >= WEBHOOKS_UNDER_WAY {
-            return Err(Busy::Node);
-        }
-        if posts.is_busy(&host) {
+        if !posts.quick.has_room(&lane) {
             if posts.waiting.len() >= WEBHOOKS_WAITING {
                 // Some may have been deleted, or are another node's now.
                 posts.waiting.clear();
             }
-            posts.waiting.insert(place.clone(), host);
-            return Err(Busy::Host);
+            posts.waiting.insert(entry.clone(), lane);
+            return None;
         }
-        posts.waiting.remove(place);
-        posts.subscriptions.insert(place.1.clone());
-        posts.quick.take(&host);
-        Ok(Permit {
+        posts.waiting.remove(entry);
+        posts.subscriptions.insert(entry.1.clone());
+        posts.quick.take(&lane);
+        Some(Permit {
             of: Arc::clone(self),
-            id: place.1.clone(),
-            host,
+            id: entry.1.clone(),
+            lane,
             is_slow: false,
         })
     }
 }
 
 impl Permit {
-    /// Makes room for quicker webhooks. Returns false if there are too many slow ones already: this one has to end.
+    /// Moves the webhook to the pool of slow ones. Returns false if that has no room: the webhook has to end.
     pub(super) fn slow_down(&mut self) -> bool {
-        if self.is_slow {
-            return true;
-        }
         let mut posts = self.of.0.lock();
-        if posts.slow.in_all >= SLOW_WEBHOOKS || posts.slow.of(&self.host) >= SLOW_WEBHOOKS_PER_HOST {
-            return false;
+        if !self.is_slow && posts.slow.has_room(&self.lane) {
+            posts.quick.free(&self.lane);
+            posts.slow.take(&self.lane);
+            self.is_slow = true;
         }
-        posts.quick.leave(&self.host);
-        posts.slow.take(&self.host);
-        self.is_slow = true;
-        true
+        self.is_slow
     }
 }
 
@@ -133,11 +146,11 @@ impl Drop for Permit {
     fn drop(&mut self) {
         let mut posts = self.of.0.lock();
         posts.subscriptions.remove(&self.id);
-        let places = match self.is_slow {
-            true => &mut posts.slow,
-            false => &mut posts.quick,
-        };
-        places.leave(&self.host);
+        if self.is_slow {
+            posts.slow.free(&self.lane);
+        } else {
+            posts.quick.free(&self.lane);
+        }
     }
 }
 
@@ -186,37 +199,62 @@ mod tests {
         }
     }
 
+    fn lane(tenant: &str, host: &str) -> Lane {
+        let mut subscription = Subscription::default();
+        subscription.config.webhook_url = Some(format!("https://{host}.example/"));
+        subscription.owner.get_or_insert_default().token = Some(tenant.to_owned());
+        Lane::of(&subscription)
+    }
+
+    #[test]
+    fn tenants_with_hanging_receivers_leave_room_for_others() {
+        let in_flight = Arc::new(InFlight::default());
+        let flood = |tenant: usize| -> Vec<Permit> {
+            let begin = |number: usize| {
+                let lane = lane(&tenant.to_string(), &format!("host{}", number / 40));
+                in_flight.begin(&(0, format!("{tenant}/{number}")), lane)
+            };
+            (0..600).filter_map(begin).collect()
+        };
+        let held: Vec<_> = (0..16).map(flood).collect();
+        assert_eq!(held[0].len(), WEBHOOKS_UNDER_WAY);
+        // Also on a host where the others hang.
+        assert!(in_flight.begin(&(0, "b".to_owned()), lane("b", "host0")).is_some());
+        let more: Vec<_> = (16..32).map(flood).collect();
+        assert_eq!(held.iter().chain(&more).flatten().count(), WEBHOOK_SLOTS);
+    }
+
     #[test]
     fn a_busy_host_hides_no_other() {
         let in_flight = Arc::new(InFlight::default());
         let place = |number: usize| (7, format!("{number:06}"));
-        let (slow, other) = (host("https://slow.example/"), host("https://other.example/"));
-        let begin = |number, host: &Arc<str>| in_flight.begin(&place(number), Arc::clone(host));
+        let (slow, other) = (lane("a", "slow"), lane("a", "other"));
+        let begin = |number, lane: &Lane| in_flight.begin(&place(number), lane.clone());
         let mut permits: Vec<Permit> = (0..WEBHOOKS_PER_HOST)
-            .filter_map(|number| begin(number, &slow).ok())
+            .filter_map(|number| begin(number, &slow))
             .collect();
         assert_eq!(permits.len(), WEBHOOKS_PER_HOST);
-        assert_eq!(begin(0, &slow).err(), Some(Busy::Itself));
-        assert_eq!(begin(100, &slow).err(), Some(Busy::Host));
+        assert!(begin(0, &slow).is_none());
+        assert!(begin(100, &slow).is_none());
         assert_eq!(
             [0, 100, 101].map(|number| in_flight.may_begin(&place(number))),
             [false, false, true]
         );
-        permits.extend(begin(101, &other).ok());
+        permits.extend(begin(101, &other));
         assert!(!in_flight.may_begin(&place(101)));
         // Once one has ended, another may begin.
         drop(permits.remove(0));
         assert!(in_flight.may_begin(&place(100)));
-        assert!(begin(100, &slow).is_ok());
+        assert!(begin(100, &slow).is_some());
     }
     #[test]
     fn a_slow_webhook_leaves_its_place_to_others() {
         let in_flight = Arc::new(InFlight::default());
-        let slow = host("https://slow.example/");
+        let slow = lane("a", "slow");
         let mut begun = 0;
         let mut begin = || {
             begun += 1;
-            in_flight.begin(&(7, begun.to_string()), Arc::clone(&slow)).ok()
+            in_flight.begin(&(7, begun.to_string()), slow.clone())
         };
         let mut permits = Vec::new();
         for _ in 0..SLOW_WEBHOOKS_PER_HOST {
@@ -236,7 +274,7 @@ mod tests {
         permits.clear();
         let posts = in_flight.0.lock();
         assert_eq!(
-            (posts.quick.in_all, posts.slow.in_all, posts.subscriptions.len()),
+            (posts.quick.taken, posts.slow.taken, posts.subscriptions.len()),
             (0, 0, 0)
         );
     }

@@ -10,7 +10,7 @@ use weir_subscription::{
     Action, Code, Deliver, Delivery, Refusal, Subscription, Wake, WakeToken, Webhook, webhook_body,
 };
 
-use super::in_flight::{Busy, Permit, host};
+use super::in_flight::{Lane, Permit};
 use super::pattern::is_gone;
 use super::recheck::Before;
 use super::scheduler::until;
@@ -57,14 +57,9 @@ impl Service {
             let Some(head) = group.subscription(id, Links::None, Consistency::Eventual).await? else {
                 continue;
             };
-            let host = host(head.config.webhook_url.as_deref().unwrap_or_default());
-            let permit = match self.in_flight.begin(&entry, host) {
-                Ok(permit) => permit,
-                Err(Busy::Itself | Busy::Host) => continue,
-                // The end of any of them begins the next round.
-                Err(Busy::Node) => return Ok(SUBSCRIPTION_INTERVAL),
-            };
-            tokio::spawn(Arc::clone(self).run_delivery(Arc::clone(group), head, permit));
+            if let Some(permit) = self.in_flight.begin(&entry, Lane::of(&head)) {
+                tokio::spawn(Arc::clone(self).run_delivery(Arc::clone(group), head, permit));
+            }
         }
         Ok(if is_full { Duration::ZERO } else { SUBSCRIPTION_INTERVAL })
     }
