@@ -148,6 +148,10 @@ fn embedded(address: Ipv6Addr) -> Vec<Ipv4Addr> {
 pub fn is_public(address: IpAddr) -> bool {
     match address.to_canonical() {
         IpAddr::V4(address) => is_public_v4(address) && !is_metadata_v4(address),
+        // DNS64 gives every IPv4 host an address with this prefix (RFC 6052 section 2.1).
+        IpAddr::V6(address) if address.segments().starts_with(&[0x64, 0xff9b, 0, 0, 0, 0]) => {
+            embedded(address).into_iter().all(|address| is_public(address.into()))
+        }
         IpAddr::V6(address) => is_public_v6(address),
     }
 }
@@ -232,7 +236,7 @@ mod tests {
     fn a_name_is_judged_by_all_its_addresses() {
         let target = Target::parse("https://example.org/", Networks::Loopback).unwrap();
         let check = |addresses: &[&str]| target.check(addresses.iter().map(|text| text.parse().unwrap())).is_ok();
-        assert!(check(&["1.1.1.1", "2606:4700::1111"]));
+        assert!(check(&["1.1.1.1", "2606:4700::1111", "64:ff9b::101:101"]));
         for refused in [
             "10.1.2.3",
             "172.31.0.1",
@@ -250,6 +254,10 @@ mod tests {
             "2002:a00:1::",
             "3fff::1",
             "64:ff9b::a00:1",
+            "64:ff9b::7f00:1",
+            "64:ff9b::a9fe:a9fe",
+            "64:ff9b::a83f:8110",
+            "64:ff9b:1::101:101",
             "::ffff:127.0.0.1",
         ] {
             assert!(!check(&["1.1.1.1", refused]), "{refused}");
