@@ -31,6 +31,11 @@ pub(super) struct Subscription {
     pub(super) suspended: Option<String>,
     #[serde(default)]
     pub(super) streams_left_out: bool,
+    #[serde(default)]
+    pub(super) pending_only: bool,
+    pub(super) wake_limit: Option<u64>,
+    #[serde(default)]
+    pub(super) warnings: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -46,6 +51,7 @@ pub(super) struct Link {
 #[derive(Debug, Deserialize)]
 pub(super) struct Webhook {
     pub(super) url: String,
+    pub(super) header_names: Option<Vec<String>>,
 }
 
 #[derive(Debug, Deserialize)]

@@ -5,8 +5,10 @@ use std::time::Duration;
 use clap::Args;
 use reqwest::{Method, StatusCode};
 use serde_json::{Map, Value, json};
+use weir_subscription::Headers;
 
 use super::api::{self, Subscription};
+use super::update::headers_file;
 use crate::client::{Client, ClientError, Named, existing_stream, report, say};
 use crate::config;
 use crate::exit::Exit;
@@ -30,6 +32,12 @@ pub(super) struct CreateArgs {
     /// Where the server posts wakes
     #[arg(long, value_name = "URL")]
     webhook: Option<String>,
+    /// Send the headers in this file with each webhook, one `Name: value` per line
+    #[arg(long, value_name = "PATH", conflicts_with = "wake_stream", value_parser = headers_file)]
+    headers_file: Option<Headers>,
+    /// Wakes name only the streams with pending data, instead of all linked ones
+    #[arg(long)]
+    pending_only: bool,
     /// The stream in which the server announces wakes
     #[arg(long, value_name = "NAME", value_parser = existing_stream)]
     wake_stream: Option<Named>,
@@ -53,7 +61,15 @@ impl CreateArgs {
         put("pattern", self.pattern.as_ref().map(|pattern| json!(pattern)));
         let streams: Vec<String> = self.streams.iter().map(|stream| stream.to_url_path()).collect();
         put("streams", (!streams.is_empty()).then(|| json!(streams)));
-        put("webhook", self.webhook.as_ref().map(|url| json!({ "url": url })));
+        let headers = self
+            .headers_file
+            .as_ref()
+            .map(|headers| Value::from_iter(headers.iter()));
+        put(
+            "webhook",
+            self.webhook.as_ref().map(|url| json!({"url": url, "headers": headers})),
+        );
+        put("pending_only", self.pending_only.then_some(Value::Bool(true)));
         let wake_stream = self.wake_stream.as_ref();
         put("wake_stream", wake_stream.map(|stream| json!(stream.to_url_path())));
         put(
@@ -77,6 +93,9 @@ pub(super) async fn run(client: &Client, args: &CreateArgs) -> Result<(), Client
     let streams = subscription.streams.len();
     let text = format!("{}: {verb}, {}, linked streams: {streams}", args.id, subscription.kind);
     report(args.json, &value, &text)?;
+    for warning in &subscription.warnings {
+        say(format!("weir: {warning}"));
+    }
     let Some(stream) = &args.wake_stream else {
         return Ok(());
     };

@@ -3,7 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `api` | what the server says of subscriptions and wakes |
-//! | `create` | `create` |
+//! | `create`, `update` | the commands of these names |
 //! | `list`, `show` | what an operator needs to see |
 //! | `claim` | `claim`, and acknowledging |
 //! | `rotate_key` | replacing the key that signs webhooks |
@@ -16,6 +16,7 @@ mod list;
 mod rotate_key;
 mod show;
 mod tail;
+mod update;
 
 use clap::{Args, Subcommand};
 use reqwest::Method;
@@ -38,6 +39,7 @@ enum Operation {
     /// Show a subscription: its streams, its wake, and what its webhook answered
     Show(IdArgs),
     Create(create::CreateArgs),
+    Update(update::UpdateArgs),
     /// Delete a subscription; its streams stay
     Delete(IdArgs),
     Claim(claim::ClaimArgs),
@@ -65,6 +67,7 @@ impl SubscriptionArgs {
             Operation::List(args) => list::run(&client, args).await,
             Operation::Show(args) => show::run(&client, &args.id, args.json).await,
             Operation::Create(args) => create::run(&client, args).await,
+            Operation::Update(args) => update::run(&client, args).await,
             Operation::Delete(args) => delete(&client, args).await,
             Operation::Claim(args) => claim::run(&client, args).await,
             Operation::Tail(args) => tail::run(&client, args).await,

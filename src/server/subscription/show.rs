@@ -32,10 +32,22 @@ fn described(subscription: &Subscription) -> String {
     );
     let left_out = "some that match the pattern: there are too many";
     let lease = Duration::from_millis(subscription.lease_ttl_ms);
+    let headers = subscription
+        .webhook
+        .as_ref()
+        .and_then(|webhook| webhook.header_names.as_ref());
+    let named = match subscription.wake_limit {
+        Some(limit) => Some(format!(
+            "up to {limit} pending streams, since the receiver answered 413"
+        )),
+        None => subscription.pending_only.then(|| "pending streams only".to_owned()),
+    };
     let fields = [
         ("id", Some(subscription.id.clone())),
         ("description", subscription.description.clone()),
         ("wakes are", Some(told)),
+        ("headers", headers.map(|names| names.join(", "))),
+        ("wakes name", named),
         ("pattern", subscription.pattern.clone()),
         ("lease", Some(humantime::format_duration(lease).to_string())),
         ("created", Some(subscription.created_at.clone())),

@@ -59,7 +59,7 @@ impl Config {
 }
 
 impl Update {
-    /// Parses the body of a PATCH.
+    /// Parses the body of `/update`.
     ///
     /// # Errors
     /// [`Refusal`], also for a field that cannot be changed.

@@ -1,11 +1,13 @@
 //! `weir subscription` against a server.
 
-use std::io::{Read as _, Write as _};
+use std::io::{Read, Write as _};
 use std::net::TcpListener;
 use std::process::Command;
+use std::sync::{Arc, mpsc};
 use std::thread;
 
 use serde_json::Value;
+use tokio_rustls::rustls::{self, ServerConfig, ServerConnection, StreamOwned};
 
 use crate::support::{ANY, Done, LONG, Running, Server, eventually, get, weir};
 
@@ -178,13 +180,7 @@ fn refusing_receiver() -> String {
     let url = format!("http://{}/in", listener.local_addr().unwrap());
     thread::spawn(move || {
         for mut connection in listener.incoming().map_while(Result::ok) {
-            let (mut request, mut part) = (Vec::new(), [0; 4096]);
-            while !request.ends_with(b"}") {
-                match connection.read(&mut part) {
-                    Ok(count @ 1..) => request.extend_from_slice(&part[..count]),
-                    _ => break,
-                }
-            }
+            read_webhook(&mut connection);
             let _ = connection.write_all(b"HTTP/1.1 418 No\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
         }
     });
@@ -215,6 +211,108 @@ fn what_a_webhook_answered_is_seen_and_counted() {
     });
     let complaint = run(&server, &["tail", "hook"]).refused(1);
     assert_eq!(complaint, "error: the wakes of 'hook' are posted to its webhook\n");
+}
+
+/// Receives webhooks by HTTPS, and refuses those that name an idle stream as too large. Returns its URL, its certificate and
+/// the requests that it accepts.
+fn private_receiver() -> (String, String, mpsc::Receiver<String>) {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let certificate = rcgen::CertificateParams::new(["127.0.0.1".to_owned()])
+        .unwrap()
+        .self_signed(&key)
+        .unwrap();
+    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = config
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth();
+    let config = Arc::new(
+        config
+            .with_single_cert(vec![certificate.der().clone()], key.serialize_der().try_into().unwrap())
+            .unwrap(),
+    );
+    let listener = TcpListener::bind(ANY).unwrap();
+    let url = format!("https://{}/in", listener.local_addr().unwrap());
+    let (sender, accepted) = mpsc::channel();
+    thread::spawn(move || {
+        for socket in listener.incoming().map_while(Result::ok) {
+            let mut connection = StreamOwned::new(ServerConnection::new(Arc::clone(&config)).unwrap(), socket);
+            let request = read_webhook(&mut connection);
+            let is_accepted = request.ends_with('}') && !request.contains(r#""has_pending":false"#);
+            let status = if is_accepted { 200 } else { 413 };
+            let _ = write!(
+                connection,
+                "HTTP/1.1 {status} X\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+            );
+            if is_accepted {
+                let _ = sender.send(request);
+            }
+        }
+    });
+    (url, certificate.pem(), accepted)
+}
+
+fn read_webhook(connection: &mut impl Read) -> String {
+    let (mut request, mut part) = (Vec::new(), [0; 4096]);
+    while !request.ends_with(b"}") {
+        match connection.read(&mut part) {
+            Ok(count @ 1..) => request.extend_from_slice(&part[..count]),
+            _ => break,
+        }
+    }
+    String::from_utf8(request).unwrap()
+}
+
+#[test]
+fn a_webhook_moves_to_a_receiver_with_a_private_ca_and_a_secret() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &str| {
+        std::fs::write(dir.path().join(name), text).unwrap();
+        dir.path().join(name).display().to_string()
+    };
+    let (url, certificate, accepted) = private_receiver();
+    let server = Server::start_with(
+        &dir.path().join("data"),
+        &["--webhook-ca-file", &file("ca.pem", &certificate)],
+    );
+    write(&server, "in/idle", "old");
+    run(
+        &server,
+        &["create", "hook", "--pattern", "in/*", "--webhook", &refusing_receiver()],
+    )
+    .ok();
+    write(&server, "in/busy", "news");
+    let update = |url: &str, headers: &str| {
+        run(
+            &server,
+            &[
+                "update",
+                "hook",
+                "--webhook",
+                url,
+                "--headers-file",
+                &file("headers", headers),
+            ],
+        )
+    };
+    let fails_with = |reason: &str| eventually(reason, || run(&server, &["show", "hook"]).ok().contains(reason));
+    fails_with("answered 418");
+    update("ftp://127.0.0.1/", "A: b").refused(6);
+    update(&private_receiver().0, "A: b").ok();
+    fails_with("invalid peer certificate");
+
+    update(&url, "\u{feff}# staging\r\nAuthorization: Bearer hush:1 \r\n\r\n").ok();
+    let request = accepted.recv_timeout(LONG).unwrap();
+    assert!(
+        request.contains("\r\nauthorization: Bearer hush:1\r\n") && request.contains(r#""acked_offset":"-1""#),
+        "{request}"
+    );
+    let shown = run(&server, &["show", "hook"]).ok();
+    assert!(
+        shown.contains("headers       authorization\n") && shown.contains("since the receiver answered 413"),
+        "{shown}"
+    );
+    assert!(!server.admin("/v1/subscriptions").1.contains("hush"));
 }
 
 #[test]

@@ -1,0 +1,65 @@
+//! `weir subscription update`.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use reqwest::Method;
+use serde_json::json;
+use weir_subscription::Headers;
+
+use super::api::{self, Subscription};
+use crate::client::{Client, ClientError, report};
+
+/// Change how the wakes of a subscription are delivered. Its links and cursors stay.
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("change").multiple(true).required(true))]
+pub(super) struct UpdateArgs {
+    /// The subscription
+    id: String,
+    /// Where the server posts wakes; stored headers must be given again, or removed
+    #[arg(long, value_name = "URL", group = "change")]
+    webhook: Option<String>,
+    /// Replace the webhook's headers by those in this file, one `Name: value` per line
+    #[arg(long, value_name = "PATH", group = "change", value_parser = headers_file)]
+    headers_file: Option<Headers>,
+    /// Remove the webhook's headers
+    #[arg(long, group = "change", conflicts_with = "headers_file")]
+    no_headers: bool,
+    /// Whether wakes name only the streams with pending data
+    #[arg(long, value_name = "BOOL", group = "change", num_args = 0..=1, default_missing_value = "true")]
+    pending_only: Option<bool>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Reads headers from a file: on the command line, other users could see them.
+pub(super) fn headers_file(path: &str) -> Result<Headers, String> {
+    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..);
+    let mut headers = Headers::default();
+    for (line, number) in lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#')) {
+        let (name, value) = line
+            .split_once(':')
+            .ok_or_else(|| format!("line {number} is not `Name: value`"))?;
+        headers
+            .insert(name.trim_end(), value)
+            .map_err(|error| format!("line {number}: {error}"))?;
+    }
+    if headers.is_empty() {
+        return Err("the file has no headers".to_owned());
+    }
+    Ok(headers)
+}
+
+pub(super) async fn run(client: &Client, args: &UpdateArgs) -> Result<(), ClientError> {
+    let headers = args
+        .headers_file
+        .as_ref()
+        .map(|headers| BTreeMap::from_iter(headers.iter()));
+    let headers = headers.or(args.no_headers.then(BTreeMap::new));
+    let body = json!({"webhook": {"url": args.webhook, "headers": headers}, "pending_only": args.pending_only});
+    let request = client.subscription(Method::POST, &[&args.id, "update"]);
+    let (value, _) = api::ask::<Subscription>(client, request.body(body.to_string())).await?;
+    report(args.json, &value, &format!("{}: updated", args.id))
+}
