@@ -154,6 +154,39 @@ def agents(context):
     webhooks(context, "agents", None, lambda number: {"streams": [f"orders/{number}"]})
 
 
+def wake_cost(context: argparse.Namespace, links: int) -> tuple[float, float, float]:
+    """Processor seconds, latency and bytes of one append with its wake. Wakes do not overlap."""
+    wakes = 200 if context.quick else 3_000
+    with Home(context.directory) as home, WeirDev(context.weir, home).start() as server, Receiver() as receiver:
+        in_threads(server.port, links, lambda connection, number: connection.ask("PUT", f"{ROOT}/orders/{number}"))
+        config = {"type": "webhook", "webhook": {"url": receiver.url}, "pattern": "orders/*", "pending_only": True}
+        subscribe(server.port, 1, lambda _: config)
+        # The leader sets the watches after it has responded.
+        time.sleep(10)
+        connection, latencies, before = Connection(server.port), [], cpu_seconds(server.process.pid)
+        for number in range(wakes):
+            stream, begun = f"orders/{number % links}", time.monotonic()
+            connection.ask("POST", f"{ROOT}/{stream}", b"{}")
+            wait_until(lambda: receiver.arrived, "a webhook", poll_s=0.005)
+            latencies.append(receiver.arrived.pop(stream) - begun)
+        used = cpu_seconds(server.process.pid) - before
+        return used / wakes, statistics.median(latencies), receiver.bytes / receiver.wakes
+
+
+def pending(context: argparse.Namespace) -> None:
+    """A wake that names pending streams only, at 10 and at 10,000 links; fails above twice the cost"""
+    runs = [{links: wake_cost(context, links) for links in (10, 10_000)} for _ in range(context.runs)]
+    costs = {}
+    for links in runs[0]:
+        costs[links], latency, size = map(statistics.median, zip(*(run[links] for run in runs), strict=True))
+        figure = f"{costs[links] * 1000:.2f} ms of processor time, p50 {latency * 1000:.1f} ms, {size:.0f} B"
+        row("pending", f"an append and its wake, {links:,} links", figure)
+    ratio = costs[10_000] / costs[10]
+    row("pending", "processor time at 10,000 links, relative to 10", f"{ratio:.2f}")
+    if ratio > 2:
+        raise Failure("the cost of a wake grows with the number of links")
+
+
 def appends(context):
     """Appends without any subscription, beside another build (--beside)"""
     if not context.beside:
@@ -182,7 +215,7 @@ def appends(context):
             )
 
 
-LINES = {"idle": idle, "pattern": pattern, "agents": agents, "appends": appends}
+LINES = {"idle": idle, "pattern": pattern, "pending": pending, "agents": agents, "appends": appends}
 
 
 def main():
