@@ -9,6 +9,8 @@ mod clocks;
 #[cfg(test)]
 mod dead_nodes;
 #[cfg(test)]
+mod deliveries;
+#[cfg(test)]
 mod ending;
 #[cfg(test)]
 mod forks;

@@ -3,7 +3,7 @@
 use weir_cluster::Node;
 use weir_cluster::meta::{MetaCommand, TokenInfo};
 use weir_protocol::Consistency;
-use weir_subscription::{Code, Config, Owner, Refusal, parse_streams};
+use weir_subscription::{Acknowledgement, Claimed, Code, Config, Owner, Refusal, parse_streams};
 
 use crate::subscriptions::{BASE_URL, create_json, pull, write};
 use crate::support::{Place, append, name, read_all, three, until, until_led};
@@ -131,5 +131,66 @@ async fn a_subscription_is_suspended_while_its_owner_may_not_read_a_stream_that_
     assert_eq!(claim(&node).await.unwrap_err().code, Code::Forbidden);
     node.subscriptions().unlink("s", &name("other")).await.unwrap();
     claim(&node).await.unwrap();
+    node.close().await.unwrap();
+}
+
+async fn report(node: &Node, claimed: &Claimed, done: bool) -> Result<bool, Code> {
+    let subscription = &claimed.subscription;
+    let said = Acknowledgement {
+        wake_id: subscription.wake.clone().unwrap().id,
+        generation: subscription.generation,
+        acks: Vec::new(),
+        done,
+    };
+    let reported = node
+        .subscriptions()
+        .acknowledge(&subscription.id, &claimed.token, said, false)
+        .await;
+    reported.map_err(|refusal| refusal.code)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_worker_keeps_its_lease_only_while_the_logins_hold() {
+    let mut place = Place::new().await;
+    let node = place.open(|_| {}).await.unwrap();
+    until_led(&node).await;
+    create_token(&node, &["all:/"]).await;
+    let web = Some(Owner {
+        token: Some("web".to_owned()),
+        subject: None,
+    });
+    let subscriptions = node.subscriptions();
+    let claim = async |id: &str, owner, login, expires_at| {
+        subscriptions.create_for(owner, id, pull(id), BASE_URL).await.unwrap();
+        write(&node, id).await;
+        subscriptions
+            .claim_for(login, expires_at, id, "w".to_owned())
+            .await
+            .unwrap()
+    };
+    let claimed = claim("claimed", None, web.clone(), None).await;
+    let owned = claim("owned", web.clone(), None, Some(u64::MAX)).await;
+    let expired = claim("expired", None, None, Some(1)).await;
+    assert_eq!(subscriptions.authenticate("claimed", &claimed.token).await, Ok(web));
+    for wake in [&claimed, &owned] {
+        assert_eq!(report(&node, wake, false).await, Ok(false));
+    }
+    assert_eq!(report(&node, &expired, false).await, Err(Code::TokenInvalid));
+    assert_eq!(report(&node, &expired, true).await, Ok(true));
+
+    revoke_token(&node).await;
+    until("the revocation is known", || async {
+        report(&node, &claimed, false).await.is_err()
+    })
+    .await;
+    assert_eq!(report(&node, &claimed, true).await, Err(Code::TokenInvalid));
+    assert_eq!(report(&node, &owned, true).await, Err(Code::Forbidden));
+    // Another token with the same name resumes the subscription, but not the claim.
+    create_token(&node, &["all:owned", "all:wakes"]).await;
+    until("the new token is known", || async {
+        report(&node, &owned, false).await.is_ok()
+    })
+    .await;
+    assert_eq!(report(&node, &claimed, true).await, Err(Code::TokenInvalid));
     node.close().await.unwrap();
 }

@@ -69,7 +69,10 @@ fn run(mut world: World, steps: Vec<Step>) -> Result<(), TestCaseError> {
                 let moved = cursors(&world);
                 let count = acks
                     .iter()
-                    .filter(|(stream, at)| moved.get(*stream).is_some_and(|(_, now)| now == at))
+                    .filter(|(stream, at)| {
+                        let is_recreated = world.state().links[*stream].recreated_in == Some(fence.generation);
+                        moved[*stream].1 == if is_recreated { 0 } else { *at }
+                    })
                     .count();
                 prop_assert!(!is_done || done || count == acks.len(), "{:?} {:?}", acks, moved);
                 prop_assert!(
@@ -128,11 +131,13 @@ proptest! {
 
     #[test]
     fn claimed_wakes_keep_the_rules(steps in prop::collection::vec(step(), 1..60)) {
-        run(World::with(pull(&STREAMS)), steps)?;
+        run(World::with(pull(&STREAMS)), steps.clone())?;
+        run(World::with(pull(&STREAMS)).upgraded(), steps)?;
     }
 
     #[test]
     fn posted_wakes_keep_the_rules(steps in prop::collection::vec(step(), 1..60)) {
-        run(World::with(webhook(&STREAMS)), steps)?;
+        run(World::with(webhook(&STREAMS)), steps.clone())?;
+        run(World::with(webhook(&STREAMS)).upgraded(), steps)?;
     }
 }

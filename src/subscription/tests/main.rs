@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod deliveries;
 mod history;
 mod keys;
 mod life;
+mod requests;
 mod support;

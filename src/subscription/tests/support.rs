@@ -55,6 +55,12 @@ impl World {
         world
     }
 
+    /// Continues under the newest rules.
+    pub(crate) fn upgraded(mut self) -> Self {
+        self.rules = Rules::V5;
+        self
+    }
+
     pub(crate) fn run(&mut self, action: Action) -> Result<Response, Refusal> {
         self.draws += 1;
         let command = Command {

@@ -1,0 +1,129 @@
+//! The address that receivers get, and the options of subscriptions across an upgrade.
+
+use futures_util::future::join_all;
+use weir_protocol::Offset;
+use weir_subscription::{Acknowledgement, Code, Config, Update};
+
+use crate::subscriptions::{BASE_URL, finish, pull, write};
+use crate::support::{Place, append, name, places, scattered, until, until_led};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn callbacks_name_a_node_that_is_alive() {
+    let (mut places, addresses) = places(3).await;
+    let opened = places.iter_mut().enumerate().map(|(number, place)| {
+        let addresses = addresses.clone();
+        place.open(move |options| {
+            options.nodes = addresses;
+            options.client_address = format!("node{number}.example:80");
+        })
+    });
+    let mut nodes: Vec<_> = join_all(opened).await.into_iter().map(Result::unwrap).collect();
+    until_led(&nodes[0]).await;
+    let subscriptions = nodes[0].subscriptions();
+    let direct = "http://NODE2.example/v1/stream";
+    subscriptions.create("direct", pull("a"), direct).await.unwrap();
+    // The latest PUT counts, unless it came through a port forward.
+    for base_url in ["http://old.example/v1/stream", BASE_URL, "http://localhost:9/v1/stream"] {
+        subscriptions.create("proxied", pull("a"), base_url).await.unwrap();
+    }
+    let names = async |id, url: &str| subscriptions.get(id).await.is_ok_and(|found| found.base_url == url);
+    until("the creating node is named", || names("direct", direct)).await;
+    nodes[0].set_client_scheme("https");
+    drop(nodes.pop());
+    until("another node stands in", || {
+        names("direct", "https://node0.example:80/v1/stream")
+    })
+    .await;
+    until("the proxy is still named", || names("proxied", BASE_URL)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn callbacks_follow_a_node_to_another_address() {
+    let mut place = Place::new().await;
+    for address in ["old.example:80", "new.example:80"] {
+        let node = place
+            .open(|options| options.client_address = address.to_owned())
+            .await
+            .unwrap();
+        until_led(&node).await;
+        let (subscriptions, url) = (node.subscriptions(), format!("http://{address}/v1/stream"));
+        if address.starts_with("old") {
+            subscriptions.create("s", pull("a"), &url).await.unwrap();
+        }
+        until("its address is named", || async {
+            subscriptions.get("s").await.unwrap().base_url == url
+        })
+        .await;
+        node.close().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn options_wait_for_their_version_and_old_subscriptions_go_on() {
+    let mut place = Place::new().await;
+    let node = place.open(|options| options.versions.newest = 4).await.unwrap();
+    until_led(&node).await;
+    let update = Update::parse(br#"{"pending_only":true}"#).unwrap();
+    let config = Config {
+        pending_only: true,
+        ..pull("a")
+    };
+    node.subscriptions()
+        .create("s", pull("chat-*"), BASE_URL)
+        .await
+        .unwrap();
+    let refusals = [
+        node.subscriptions().update("s", update.clone()).await.unwrap_err(),
+        node.subscriptions().create("t", config, BASE_URL).await.unwrap_err(),
+    ];
+    assert_eq!(refusals.map(|refusal| refusal.code), [Code::NotSupported; 2]);
+    write(&node, "chat-*").await;
+    let claimed = node.subscriptions().claim("s", "w".to_owned()).await.unwrap();
+    node.close().await.unwrap();
+    drop(node);
+
+    let node = place.open(|_| {}).await.unwrap();
+    until_led(&node).await;
+    node.admin().upgrade().await.unwrap();
+    let subscriptions = node.subscriptions();
+    assert_eq!(finish(&node, &claimed).await, Ok(false));
+    let body = br#"{"type":"pull-wake","pattern":"chat-*","wake_stream":"wakes","lease_ttl_ms":60000}"#;
+    let create = async |id| subscriptions.create(id, Config::parse(body).unwrap(), BASE_URL).await;
+    assert_eq!(create("s").await.unwrap().subscription.warnings.len(), 1);
+    assert_eq!(create("t").await.unwrap_err().code, Code::InvalidRequest);
+    assert!(subscriptions.update("s", update).await.unwrap().is_pending_only());
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pending_only_claim_reads_no_quiet_link_and_can_still_ack_one() {
+    let (_places, nodes) = scattered().await;
+    for stream in ["in/busy", "in/quiet"] {
+        write(&nodes[0], stream).await;
+    }
+    let config = Config {
+        pending_only: true,
+        ..pull("in/*")
+    };
+    let subscriptions = nodes[0].subscriptions();
+    subscriptions.create("s", config, BASE_URL).await.unwrap();
+    until("the link is quiet", || async {
+        subscriptions.get("s").await.unwrap().links["in/quiet"].watched
+    })
+    .await;
+    append(&nodes[0], "in/busy", "more").await;
+    let claimed = subscriptions.claim("s", "w".to_owned()).await.unwrap();
+    assert_eq!(Vec::from_iter(claimed.subscription.links.keys()), ["in/busy"]);
+    for node in &nodes {
+        let said = Acknowledgement {
+            wake_id: claimed.subscription.wake.clone().unwrap().id,
+            generation: claimed.subscription.generation,
+            acks: vec![(name("in/quiet"), Offset::new(5).unwrap())],
+            done: false,
+        };
+        assert_eq!(
+            node.subscriptions().acknowledge("s", &claimed.token, said, false).await,
+            Ok(false)
+        );
+    }
+}
