@@ -109,6 +109,16 @@ impl Subscription {
             };
             return (change, Ok(Response::Subscription(Box::new(before))));
         }
+        // A confirmation has no positions. If a delete overtook it, the subscription would lack its links.
+        if context.rules.fences_watches() && create.seen.len() < create.config.streams.len() {
+            return (
+                Change::None,
+                Err(Refusal::new(
+                    Code::Unavailable,
+                    "the subscription was deleted during the request",
+                )),
+            );
+        }
         let own = create.config.wake_stream.as_ref();
         if own.is_some_and(|own| create.config.streams.contains(own))
             && !create.config.is_webhook()

@@ -1,6 +1,8 @@
 //! Wakes under the rules of cluster version 5: re-created streams, backoff, shrinking and updates.
 
-use weir_subscription::{Action, Code, Config, Deliver, Delivery, Owner, Update, described, webhook_body};
+use weir_subscription::{
+    Action, Code, Config, Create, Deliver, Delivery, Nothing, Owner, Update, described, webhook_body,
+};
 
 use crate::support::{World, pull, webhook};
 
@@ -181,4 +183,18 @@ fn an_update_keeps_cursors_and_secrets() {
         r#"{"webhook":{"url":"https://other.example/"}}"#,
     )
     .unwrap_err();
+}
+
+#[test]
+fn a_confirmation_that_a_delete_overtook_creates_nothing() {
+    let config = pull(&["a"]);
+    let mut world = awake(config.clone(), &[]);
+    world.run(Action::Delete(Nothing {})).unwrap();
+    let refused = world
+        .run(Action::Create(Create {
+            config,
+            ..Create::default()
+        }))
+        .unwrap_err();
+    assert_eq!((refused.code, world.subscription), (Code::Unavailable, None));
 }
