@@ -14,6 +14,7 @@ use weir_storage::subscriptions::{self, Links, Queue, QueueEntry};
 use weir_storage::{Op, Outcome, Storage, StorageError};
 use weir_subscription::{Action, Command, Notification, Notifications, Page, Refusal, Response, Secrets, Subscription};
 
+use super::failover::{NOT_SERVING, read_reply};
 use super::{Group, mixed_up};
 use crate::codec::Malformed;
 use crate::limits::{COUNTED_AT_A_TIME, READ_TIMEOUT, SUBSCRIPTION_COUNT_INTERVAL, SUBSCRIPTION_COUNT_PAUSES};
@@ -62,8 +63,24 @@ pub(super) async fn keep_count(group: Weak<Group>) {
     }
 }
 
-fn encoded(found: Result<Option<impl prost::Message>, Fault>) -> Result<Option<Bytes>, Fault> {
-    found.map(|found| found.map(|found| found.encode_to_vec().into()))
+fn list(storage: &dyn Storage, request: &pb::ListRequest) -> Result<Option<Page>, StorageError> {
+    let limit = usize::try_from(request.limit).unwrap_or(usize::MAX);
+    subscriptions::list(storage, &request.prefix, request.after.as_deref(), limit).map(Some)
+}
+
+fn read_for_peer(storage: &dyn Storage, request: pb::SubscriptionRequest) -> Result<Option<Bytes>, StorageError> {
+    fn encoded(found: Option<impl prost::Message>) -> Option<Bytes> {
+        found.map(|found| found.encode_to_vec().into())
+    }
+    let load = |links| subscriptions::load(storage, &request.id, &links).map(encoded);
+    match &request.list {
+        Some(page) => list(storage, page).map(encoded),
+        None if request.secrets => subscriptions::secrets(storage).map(encoded),
+        None if request.notes => subscriptions::notes_for(storage, &request.id).map(encoded),
+        None if request.without_quiet_links => load(Links::Active),
+        None if request.streams.is_empty() => load(Links::All),
+        None => load(Links::Named(request.streams)),
+    }
 }
 
 impl Group {
@@ -144,10 +161,7 @@ impl Group {
             list: Some(request.clone()),
             ..pb::SubscriptionRequest::default()
         };
-        let page = self.read_linearizable(asked, move |storage| {
-            let limit = usize::try_from(request.limit).unwrap_or(usize::MAX);
-            subscriptions::list(storage, &request.prefix, request.after.as_deref(), limit).map(Some)
-        });
+        let page = self.read_linearizable(asked, move |storage| list(storage, &request));
         Ok(page.await?.unwrap_or_default())
     }
 
@@ -156,38 +170,39 @@ impl Group {
         request: pb::SubscriptionRequest,
         read: impl FnOnce(&dyn Storage) -> Result<Option<T>, StorageError> + Send + 'static,
     ) -> Result<Option<T>, Fault> {
-        if let Some(local) = self.readable(Consistency::Linearizable).await? {
-            return Ok(self.with_storage(&local, read).await??);
-        }
-        let reply: pb::SubscriptionReply = self.ask(Method::Subscription, &request, READ_TIMEOUT).await?;
-        let malformed = |_| super::remote::NOBODY;
-        reply.found.map(|found| T::decode(found).map_err(malformed)).transpose()
+        let remote = |_| async {
+            let reply: pb::SubscriptionReply = self.ask(Method::Subscription, &request, READ_TIMEOUT).await?;
+            let malformed = |_| super::remote::NOBODY;
+            reply.found.map(|found| T::decode(found).map_err(malformed)).transpose()
+        };
+        let result = self.read_after_barrier(read).await;
+        self.with_failover(result, Consistency::Linearizable, remote).await
+    }
+
+    async fn read_after_barrier<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn Storage) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let local = self.readable(Consistency::Linearizable).await?.ok_or(NOT_SERVING)?;
+        Ok(self.with_storage(&local, read).await??)
     }
 
     pub(super) async fn serve_subscription(&self, body: Bytes) -> Result<(Status, Bytes), Malformed> {
         let request = pb::SubscriptionRequest::decode(body)?;
-        let found = match (request.secrets, request.notes, request.list) {
-            (true, ..) => encoded(self.secrets().await),
-            (_, true, _) => encoded(self.notes_for(&request.id).await),
-            (.., Some(list)) => encoded(self.list_subscriptions(list).await.map(Some)),
-            _ => {
-                let links = if request.without_quiet_links {
-                    Links::Active
-                } else if request.streams.is_empty() {
-                    Links::All
-                } else {
-                    Links::Named(request.streams)
-                };
-                encoded(self.subscription(&request.id, links, Consistency::Linearizable).await)
-            }
-        };
-        Ok(match found {
-            Ok(found) => {
-                let reply = pb::SubscriptionReply { found };
-                (Status::Done, reply.encode_to_vec().into())
-            }
-            Err(_) => (Status::Unavailable, Bytes::new()),
-        })
+        Ok(
+            match self
+                .read_after_barrier(move |storage| read_for_peer(storage, request))
+                .await
+            {
+                // The reply has no field for a fault.
+                Err(fault) if !matches!(fault, NOT_SERVING | Fault::Damaged { .. }) => {
+                    (Status::Unavailable, Bytes::new())
+                }
+                found => read_reply(found, |found| pb::SubscriptionReply {
+                    found: found.unwrap_or_default(),
+                }),
+            },
+        )
     }
 
     async fn count_conditions(&self) -> Result<Conditions, Fault> {
