@@ -1,7 +1,8 @@
 //! Commands and reads of subscriptions in one group.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Weak;
+use std::sync::{OnceLock, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -27,6 +28,8 @@ const NOT_HERE: Fault = Fault::Unavailable("this node has no replica of the subs
 pub(crate) struct Work {
     groups: Mutex<BTreeSet<u64>>,
     told: Notify,
+    /// See [`crate::Probe::delay_subscription_commands`].
+    pub(crate) delay: OnceLock<fn(&Command) -> Option<Duration>>,
 }
 
 impl Work {
@@ -103,6 +106,9 @@ impl Group {
             second_draw,
             action: Some(action),
         };
+        if let Some(delay) = self.context.work.delay.get().and_then(|delay| delay(&command)) {
+            tokio::time::sleep(delay).await;
+        }
         match self.propose(Op::Subscription(command)).await? {
             Outcome::Subscription(reply) => reply.into_result(),
             other => Err(mixed_up(&other).into()),

@@ -1,14 +1,34 @@
 //! Moments in which the end of a leader would lose a wake if less were stored. The simulation kills leaders in exactly these.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use weir_cluster::SubscriptionWork;
+use weir_subscription::{Action, Command};
 
 use crate::node::Machine;
 use crate::rng::Rng;
 
 /// Number of ambushes per seed.
 const AMBUSHES: usize = 4;
+
+/// The longest delay of a command, in milliseconds: several round trips of a client.
+const LONGEST_DELAY_MS: u64 = 800;
+
+/// Delays some of the commands that conclude an exchange between two groups. Simulated tasks take no time, so otherwise a
+/// client could hardly ever overtake them.
+#[must_use]
+pub fn delay(command: &Command) -> Option<Duration> {
+    let one_in = match command.action.as_ref()? {
+        Action::Settle(note) if note.watchers.iter().any(|watcher| watcher.matched.is_some()) => 2,
+        Action::Settle(_) | Action::Watched(_) => 32,
+        _ => return None,
+    };
+    command
+        .draw
+        .is_multiple_of(one_in)
+        .then(|| Duration::from_millis(command.second_draw % LONGEST_DELAY_MS))
+}
 
 /// What is between two steps of the work for subscriptions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -15,9 +15,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
+use tokio::time::{Instant, sleep};
+
 use super::queue::append;
 use super::worker::Worker;
-use crate::history::Op;
+use crate::history::{MessageId, Op};
 
 /// The shortest lease that the server accepts.
 const LEASE: Duration = Duration::from_secs(1);
@@ -33,7 +35,9 @@ pub(super) struct Subscription {
 }
 
 /// All subscriptions. Each has a stream in common with another one.
-const SUBSCRIPTIONS: [Subscription; 5] = [
+const SUBSCRIPTIONS: [Subscription; 7] = [
+    Subscription::new("asleep", Some("again/*"), &[]).announced(),
+    Subscription::new("dozing", Some("again/**"), &[]),
     Subscription::new("polled", Some("subs/a/*"), &[]),
     Subscription::new("posted", Some("subs/b/*"), &[]).posted(),
     Subscription::new("announced", Some("subs/**"), &[]).announced(),
@@ -91,6 +95,9 @@ const STREAMS: usize = 6;
 /// tell whether the results are consistent.
 const MORTAL_MS: u128 = 1500;
 
+/// Streams that one writer re-creates at most. All of them are worked off at the end, which must not take long.
+const RECREATED: usize = 25;
+
 /// New streams that clients use.
 const NEWEST: usize = 3;
 
@@ -114,6 +121,8 @@ pub(super) struct Shared {
     writers: AtomicU32,
     /// Whether nothing is pending any more, after the end of the load.
     is_done: AtomicBool,
+    /// Held by the one worker that checks this. The others go on working.
+    checking: tokio::sync::Mutex<()>,
 }
 
 /// Creates some streams before the subscriptions, and leaves others to the writers.
@@ -122,19 +131,23 @@ pub(super) async fn prepare(worker: &mut Worker) {
         make(worker, name("a", number)).await;
         make(worker, name("b", number)).await;
     }
-    for subscription in subscriptions(worker).take(2) {
+    for subscription in subscriptions(worker).take(4) {
         subscription.create(worker).await;
     }
 }
 
-async fn make(worker: &mut Worker, stream: String) {
-    let op = Op::Create {
+fn create(stream: String, messages: Vec<MessageId>) -> Op {
+    Op::Create {
         stream,
-        messages: worker.messages(1),
+        messages,
         ttl_ms: None,
         expires_at_ms: None,
         close: false,
-    };
+    }
+}
+
+async fn make(worker: &mut Worker, stream: String) {
+    let op = create(stream, worker.messages(1));
     // The recorder has the outcome.
     let _ = worker.perform(op).await;
 }
@@ -151,6 +164,7 @@ pub(super) async fn work(worker: Worker, index: u32, shared: Arc<Shared>) {
 }
 
 async fn write(mut worker: Worker) {
+    let mut recreated = Vec::new();
     while worker.turn().await {
         let folder = if worker.rng.bool() { "a" } else { "b" };
         let stream = name(folder, worker.rng.usize(..STREAMS));
@@ -170,17 +184,25 @@ async fn write(mut worker: Worker) {
                 let stream = worker.shared(NEWEST).unwrap_or(stream);
                 append(&mut worker, &stream).await;
             }
-            15..19 => recreate(&mut worker, folder).await,
+            15..19 if recreated.len() < RECREATED => recreated.push(recreate(&mut worker).await),
             _ => append(&mut worker, &stream).await,
         }
     }
+    for stream in recreated {
+        append(&mut worker, &stream).await;
+    }
 }
 
-/// Creates, deletes and re-creates a new stream without a pause, so that the notification of the first incarnation is still
-/// in flight. The name is never used again: another create would restore a lost link before the checker sees it.
-async fn recreate(worker: &mut Worker, folder: &str) {
-    let stream = format!("subs/{folder}/again-{}-t", worker.number());
-    make(worker, stream.clone()).await;
-    drop(worker.perform(Op::Delete { stream: stream.clone() }).await);
-    make(worker, stream).await;
+/// Creates, deletes and re-creates a new stream while its first notification may be in flight. It stays empty and untouched
+/// until the load ends: a wake, or another create, would restore a lost link before the checker sees it.
+async fn recreate(worker: &mut Worker) -> String {
+    let stream = format!("again/{}-t", worker.number());
+    let create = || create(stream.clone(), Vec::new());
+    for op in [create(), Op::Delete { stream: stream.clone() }, create()] {
+        let began = Instant::now();
+        drop(worker.perform(op).await);
+        // The race lasts a few round trips, whatever these take.
+        sleep(began.elapsed().min(LEASE / 10).mul_f64(2.0 * worker.rng.f64())).await;
+    }
+    stream
 }

@@ -17,6 +17,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(40);
 /// Pause between two rounds of that.
 const DRAIN_PAUSE: Duration = Duration::from_millis(100);
 
+/// How long after the last write a new stream may still be unlinked: workers cannot wait for a link that they do not see.
+const LINK_GRACE: Duration = Duration::from_secs(2);
+
 /// One client.
 pub(super) async fn work(mut worker: Worker, shared: &Shared) {
     let all: Vec<&Subscription> = subscriptions(&worker).collect();
@@ -30,10 +33,14 @@ pub(super) async fn work(mut worker: Worker, shared: &Shared) {
         }
     }
     let end = Instant::now() + DRAIN_TIMEOUT;
+    let mut written_at = Instant::now();
     while !shared.is_done.load(Ordering::Relaxed) && Instant::now() < end {
         worker.turn_somewhere();
-        let writes = shared.writers.load(Ordering::Relaxed) > 0;
-        let mut is_done = !writes;
+        if shared.writers.load(Ordering::Relaxed) > 0 {
+            written_at = Instant::now();
+        }
+        let checking = shared.checking.try_lock();
+let mut is_done = checking.is_ok() && written_at.elapsed() >= LINK_GRACE;
         for subscription in &all {
             puller.serve(&mut worker, subscription, true).await;
             is_done = is_done && is_worked_off(&mut worker, subscription).await;
@@ -41,6 +48,7 @@ pub(super) async fn work(mut worker: Worker, shared: &Shared) {
         if is_done {
             shared.is_done.store(true, Ordering::Relaxed);
         }
+drop(checking);
         sleep(DRAIN_PAUSE).await;
     }
 }
