@@ -2,15 +2,14 @@
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use http::header::{CACHE_CONTROL, CONTENT_TYPE, HOST, IF_MATCH};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, IF_MATCH};
 use http::request::Parts;
-use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use serde_json::json;
 use weir_protocol::StreamName;
 use weir_protocol::name::STREAM_ROOT;
 use weir_subscription::{
-    Acknowledgement, Code, Config, Created, Owner, Refusal, Subscription, Subscriptions, claimed, described,
+    Acknowledgement, Code, Config, Created, Owner, Refusal, Subscription, Subscriptions, Update, claimed, described,
     parse_claim, parse_streams,
 };
 
@@ -22,6 +21,7 @@ use crate::conditions::{self, Demand};
 use crate::envelope::{ControlError, response};
 use crate::login::Caller;
 use crate::problem::Problem;
+use crate::public_url::absolute_url;
 use crate::route::Resource;
 use crate::{admission, reserved, subscription_list};
 
@@ -108,6 +108,12 @@ impl Call<'_> {
                 self.subscriptions.delete(&id).await?;
                 Ok(nothing())
             }
+            (Resource::Update(id), &Method::POST) => {
+                let id = self.authorize(id)?;
+                let (update, _memory) = self.receive(body, Update::parse).await?;
+                let subscription = self.subscriptions.update(&id, update).await?;
+                Ok(self.describe(StatusCode::OK, &subscription).await?)
+            }
             (Resource::Links(id), &Method::POST) => {
                 let id = self.authorize(id)?;
                 let (streams, _memory) = self.receive(body, parse_streams).await?;
@@ -159,7 +165,8 @@ impl Call<'_> {
                 found => return Err(found.err().unwrap_or_else(is_there)),
             }
         }
-        let created = match self.subscriptions.create(id, config, &self.base_url()).await {
+        let base_url = absolute_url(self.app, self.parts, STREAM_ROOT);
+        let created = match self.subscriptions.create(id, config, &base_url).await {
             // Somebody else was faster.
             Ok(Created { is_new: false, .. }) if demand == Demand::New => return Err(is_there()),
             Err(refusal) if demand == Demand::New && refusal.code == Code::Exists => return Err(is_there()),
@@ -211,20 +218,6 @@ impl Call<'_> {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/jwk-set+json"));
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("public, max-age=300"));
         Ok(response)
-    }
-
-    /// The root of all streams as the client knows it. What proxies add about themselves is not asked: anybody could send it,
-    /// and workers would be sent to them with their tokens.
-    fn base_url(&self) -> String {
-        if let Some(url) = &self.app.public_url {
-            return url.url_of(STREAM_ROOT);
-        }
-        let host = self.parts.headers.get(HOST).and_then(|value| value.to_str().ok());
-        let authority = host.and_then(|text| text.parse::<Authority>().ok());
-        match authority.as_ref().or_else(|| self.parts.uri.authority()) {
-            Some(authority) => format!("{}://{authority}{STREAM_ROOT}", self.app.settings.scheme()),
-            None => STREAM_ROOT.to_owned(),
-        }
     }
 }
 

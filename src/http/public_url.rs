@@ -1,10 +1,32 @@
-//! The URL by which clients know this server when a proxy serves it below a path.
+//! The URL by which clients know this server, also behind a proxy.
 
 use http::Uri;
-use http::uri::PathAndQuery;
+use http::request::Parts;
+use http::uri::{Authority, PathAndQuery};
+
+use crate::app::App;
 
 /// Where every path of this server begins.
 const ROOT: &str = "/v1/";
+
+/// The absolute URL of a path as the request's client sees it, or only the path if the host is unknown.
+pub(crate) fn absolute_url(app: &App, parts: &Parts, path: &str) -> String {
+    if let Some(url) = &app.public_url {
+        return url.url_of(path);
+    }
+    let header = |name| parts.headers.get(name).and_then(|value| value.to_str().ok());
+    // In a chain of proxies, the first one faces the client.
+    let scheme = match header("x-forwarded-proto").and_then(|list| list.split(',').next()) {
+        Some(scheme) if scheme.trim().eq_ignore_ascii_case("https") => "https",
+        Some(_) => "http",
+        None => app.settings.scheme(),
+    };
+    let host = header("host").and_then(|text| text.parse::<Authority>().ok());
+    match host.as_ref().or(parts.uri.authority()) {
+        Some(authority) => format!("{scheme}://{authority}{path}"),
+        None => path.to_owned(),
+    }
+}
 
 /// A public URL: scheme, host and path, without a trailing slash.
 #[derive(Debug, Clone, PartialEq, Eq)]

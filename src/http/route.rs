@@ -25,6 +25,8 @@ pub(crate) enum Resource {
     /// All subscriptions, page by page. The protocol has no such thing: it is for operators.
     List,
     Subscription(String),
+    /// Weir's own extension, too.
+    Update(String),
     Links(String),
     Link(String, String),
     Claim(String),
@@ -83,6 +85,7 @@ impl Resource {
             ["jwks.json"] => Self::Keys,
             ["subscriptions"] => Self::List,
             ["subscriptions", id] => Self::Subscription(id.into()),
+            ["subscriptions", id, "update"] => Self::Update(id.into()),
             ["subscriptions", id, "streams"] => Self::Links(id.into()),
             ["subscriptions", id, "streams", stream] => Self::Link(id.into(), stream.into()),
             ["subscriptions", id, "claim"] => Self::Claim(id.into()),
@@ -98,7 +101,9 @@ impl Resource {
         match self {
             Self::Keys | Self::List => "GET, HEAD, OPTIONS",
             Self::Subscription(_) => "GET, HEAD, PUT, DELETE, OPTIONS",
-            Self::Links(_) | Self::Claim(_) | Self::Ack(_) | Self::Callback(_) | Self::Release(_) => "POST, OPTIONS",
+            Self::Update(_) | Self::Links(_) | Self::Claim(_) | Self::Ack(_) | Self::Callback(_) | Self::Release(_) => {
+                "POST, OPTIONS"
+            }
             Self::Link(..) => "DELETE, OPTIONS",
             Self::Unknown => "OPTIONS",
         }

@@ -219,6 +219,7 @@ pub(crate) async fn serve(
     })?;
     let (trigger, shutdown) = ShutdownSignal::new();
     node.post_webhooks_by(Arc::new(poster));
+    node.set_client_scheme(if config.http().is_encrypted { "https" } else { "http" });
     if let Some(base_url) = config.http().base_url() {
         node.name_root(base_url);
     }

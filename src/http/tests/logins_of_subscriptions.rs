@@ -8,6 +8,7 @@ use weir_auth::Right;
 use weir_protocol::StreamName;
 use weir_subscription::{
     Acknowledgement, Claimed, Code, Config, Created, Owner, Page, Refusal, SeenStreams, Subscription, Subscriptions,
+    Update,
 };
 
 use crate::logins::{bearer, guarded};
@@ -19,16 +20,27 @@ pub(crate) struct Fake;
 fn subscription(id: &str) -> Subscription {
     Subscription {
         id: id.to_owned(),
+        config: Config {
+            pattern: Some("a/*".to_owned()),
+            ..Config::default()
+        },
         ..Subscription::default()
     }
 }
 
 #[async_trait]
 impl Subscriptions for Fake {
-    async fn create_for(&self, owner: Option<Owner>, id: &str, config: Config, _: &str) -> Result<Created, Refusal> {
+    async fn create_for(
+        &self,
+        owner: Option<Owner>,
+        id: &str,
+        config: Config,
+        base_url: &str,
+    ) -> Result<Created, Refusal> {
         let subscription = Subscription {
             config,
             owner,
+            base_url: base_url.to_owned(),
             ..subscription(id)
         };
         Ok(Created {
@@ -42,6 +54,10 @@ impl Subscriptions for Fake {
             "none" => Err(Refusal::new(Code::NotFound, "there is none")),
             id => Ok(subscription(id)),
         }
+    }
+
+    async fn update(&self, id: &str, _: Update) -> Result<Subscription, Refusal> {
+        Ok(subscription(id))
     }
 
     async fn delete(&self, _: &str) -> Result<(), Refusal> {
@@ -114,12 +130,13 @@ async fn send(front: &Front, method: &str, rest: &str, authorization: &str, body
         .await
 }
 
-const PATHS: [&str; 9] = [
+const PATHS: [&str; 10] = [
     "jwks.json",
     "subscriptions",
     "subscriptions/s",
     "subscriptions/s/streams",
     "subscriptions/s/streams/x",
+    "subscriptions/s/update",
     "subscriptions/s/claim",
     "subscriptions/s/ack",
     "subscriptions/s/callback",
@@ -140,7 +157,7 @@ fn needed(path: &str, method: &str) -> Option<(&'static [Right], bool)> {
     Some(match (own.unwrap_or(path), method) {
         ("jwks.json", "GET") | ("/ack" | "/callback" | "/release", "POST") => (&[], false),
         ("", "PUT") => (&[Right::Subscribe, Right::Read, Right::Append], true),
-        ("/streams", "POST") => (&[Right::Subscribe, Right::Read], true),
+        ("/streams" | "/update", "POST") => (&[Right::Subscribe, Right::Read], true),
         ("subscriptions", "GET") | ("", "GET" | "DELETE") | ("/streams/x", "DELETE") | ("/claim", "POST") => {
             (&[Right::Subscribe], true)
         }
@@ -172,11 +189,13 @@ async fn every_operation_on_subscriptions_needs_its_rights() {
         "type": "pull-wake", "pattern": "a/*", "wake_stream": "w", "streams": ["x"],
         "worker": "me", "wake_id": "1", "generation": 1,
     });
+    let update = json!({"pending_only": true});
     for path in PATHS {
+        let body = if path.ends_with("update") { &update } else { &body };
         for method in ["GET", "PUT", "POST", "DELETE", "PATCH"] {
             let needed = needed(path, method);
             for (number, rights) in logins.iter().enumerate() {
-                let status = send(&front, method, path, &bearer(number), &body).await.status;
+                let status = send(&front, method, path, &bearer(number), body).await.status;
                 let what = format!("{method} {path} with {rights:?}: {status}");
                 match needed {
                     None => assert_eq!(status, 405, "{what}"),
@@ -187,11 +206,11 @@ async fn every_operation_on_subscriptions_needs_its_rights() {
                 }
             }
             // A wake's token is no login.
-            let response = send(&front, method, path, "Bearer wake", &body).await;
+            let response = send(&front, method, path, "Bearer wake", body).await;
             match needed {
                 Some((_, false)) => assert!(response.status.is_success(), "{method} {path}"),
                 // The path itself needs no login.
-                None if matches!(PATHS.iter().position(|each| *each == path), Some(0 | 6..)) => {
+                None if matches!(PATHS.iter().position(|each| *each == path), Some(0 | 7..)) => {
                     assert_eq!(response.status, 405, "{method} {path}");
                 }
                 _ => {
@@ -278,4 +297,25 @@ async fn a_list_shows_the_subscriptions_of_a_login() {
         (refused.status.as_u16(), refused.header("allow")),
         (405, "GET, HEAD, OPTIONS")
     );
+}
+
+#[tokio::test]
+async fn receivers_get_the_scheme_that_the_client_used() {
+    let (front, authorization) = (front(&["all:/"]).await, bearer(0));
+    let body = r#"{"type":"webhook","pattern":"*","webhook":{"url":"https://hooks.example/"}}"#;
+    for (forwarded, scheme) in [("https", "https"), ("HTTPS, http", "https"), ("ftp", "http")] {
+        let headers = [
+            ("authorization", authorization.as_str()),
+            ("host", "weir.example"),
+            ("x-forwarded-proto", forwarded),
+        ];
+        let created = front
+            .send("PUT", "/v1/stream/__ds/subscriptions/s", &headers, body)
+            .await;
+        let created: Value = serde_json::from_slice(&created.body).unwrap();
+        assert_eq!(
+            created["webhook"]["signing"]["jwks_url"],
+            format!("{scheme}://weir.example/v1/stream/__ds/jwks.json")
+        );
+    }
 }
