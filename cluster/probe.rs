@@ -32,7 +32,7 @@ pub struct Probe {
 pub struct SubscriptionWork {
     /// Streams that have changed, and who is still to be told.
     pub notes: Vec<Note>,
-    /// The group's subscriptions.
+    /// The group's subscriptions that need upkeep, without their links: the simulation asks after every step.
     pub subscriptions: Vec<Subscription>,
     /// The steady clock, in milliseconds.
     pub now_ms: u64,
@@ -111,10 +111,14 @@ impl Probe {
     pub fn subscription_work(&self, group: u64) -> io::Result<SubscriptionWork> {
         let local = self.manager.group(group).and_then(|group| group.local());
         let store = local.ok_or(io::ErrorKind::NotFound)?.machine.store();
-        let page = subscriptions::list(&*store, "", None, MAX_WORK).map_err(io::Error::other)?;
+        let queued = subscriptions::queued(&*store, subscriptions::Queue::Upkeep, MAX_WORK, |_| true)
+            .map_err(io::Error::other)?;
+        let heads = queued
+            .iter()
+            .filter_map(|(_, id)| subscriptions::load(&*store, id, &subscriptions::Links::None).transpose());
         Ok(SubscriptionWork {
             notes: subscriptions::notes(&*store, MAX_WORK, MAX_WORK, |_| true).map_err(io::Error::other)?,
-            subscriptions: page.subscriptions,
+            subscriptions: heads.collect::<Result<_, _>>().map_err(io::Error::other)?,
             now_ms: self.time.known_steady().unwrap_or_default().as_millis(),
         })
     }

@@ -40,7 +40,7 @@ pub(super) async fn work(mut worker: Worker, shared: &Shared) {
             written_at = Instant::now();
         }
         let checking = shared.checking.try_lock();
-let mut is_done = checking.is_ok() && written_at.elapsed() >= LINK_GRACE;
+        let mut is_done = checking.is_ok() && written_at.elapsed() >= LINK_GRACE;
         for subscription in &all {
             puller.serve(&mut worker, subscription, true).await;
             is_done = is_done && is_worked_off(&mut worker, subscription).await;
@@ -48,7 +48,7 @@ let mut is_done = checking.is_ok() && written_at.elapsed() >= LINK_GRACE;
         if is_done {
             shared.is_done.store(true, Ordering::Relaxed);
         }
-drop(checking);
+        drop(checking);
         sleep(DRAIN_PAUSE).await;
     }
 }
