@@ -88,7 +88,7 @@ fn a_number_of_groups_that_cannot_take_effect_is_warned_of() {
     let home = tempfile::tempdir().unwrap();
     for (groups, is_warned) in [("2", false), ("32", true)] {
         let mut server = Server::serve(home.path(), &["--groups", groups]);
-        server.signal("TERM");
+        server.signal("-TERM");
         let (_, log) = server.wait(crate::support::LONG);
         assert_eq!(log.contains("the setting `groups` is ignored"), is_warned, "{log}");
     }
