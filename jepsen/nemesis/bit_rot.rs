@@ -29,7 +29,7 @@ pub(super) async fn strike(stage: &mut Stage) -> Result<(), Error> {
     if !operator::wait_at_rest(stage).await {
         return Ok(());
     }
-    let open = stage.begin("damage-rot", names(&[id]));
+    let open = stage.begin("bit-rot", names(&[id]));
     // A restart empties the node's cache, so that its next reads and writes meet the damage.
     let restarts = stage.rng.u8(..3) > 0;
     if restarts {
@@ -52,7 +52,9 @@ pub(super) async fn strike(stage: &mut Stage) -> Result<(), Error> {
         results.push(stage.cluster.node(id).operate(&["verify", &path]).await);
     }
     if stage.rng.bool() && operator::wait_at_rest(stage).await {
-        said.push(operator::replace(stage, id % stage.cluster.size() + 1).await?);
+        let other = id % stage.cluster.size() + 1;
+        stage.cluster.node(other).empty().await?;
+        said.push(operator::join(stage, other).await?);
     }
     results.push(insist(stage, id, &["scrub"]).await);
     for result in results {

@@ -151,10 +151,7 @@ impl Kind {
 
     /// Whether the fault needs a spare node.
     pub(crate) const fn needs_spare(self) -> bool {
-        matches!(
-            self,
-            Self::Damage | Self::BitRot | Self::OldCopy | Self::Wipe | Self::Member
-        )
+        matches!(self, Self::Damage | Self::OldCopy | Self::Wipe | Self::Member)
     }
 
     /// Whether each node needs a clock of its own.

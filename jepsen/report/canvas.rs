@@ -21,8 +21,9 @@ pub(super) const FAIL: &str = "#9a9a9a";
 pub(super) const INFO: &str = "#e08a1e";
 pub(super) const BAD: &str = "#c0152f";
 
-const FAULTS: [(&str, &str); 14] = [
+const FAULTS: [(&str, &str); 16] = [
     ("crash", BAD),
+    ("unrepaired", BAD),
     ("kill", "#cc6677"),
     ("pause", "#b8a227"),
     ("partition", "#4f9ecf"),
@@ -31,6 +32,7 @@ const FAULTS: [(&str, &str); 14] = [
     ("power", "#882255"),
     ("disk", "#8a8a2b"),
     ("damage", "#774411"),
+    ("bit-rot", "#774411"),
     ("old-copy", "#774411"),
     ("wipe", "#774411"),
     ("replace", "#117733"),
