@@ -5,14 +5,15 @@
 
 use std::fmt::{Display, Write as _};
 
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use weir_cluster::{JournalStats, RepairReport, ReplicaReport, Report, WRITE_TIME_BOUNDS_US};
 
 use super::Admin;
+use super::login::Administrator;
 
-pub(super) async fn render(State(admin): State<Admin>) -> Response {
+pub(super) async fn render(State(admin): State<Admin>, administrator: Option<Extension<Administrator>>) -> Response {
     let headers = [
         (CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8"),
         (CACHE_CONTROL, "no-store"),
@@ -25,7 +26,12 @@ pub(super) async fn render(State(admin): State<Admin>) -> Response {
     );
     if let Some(node) = admin.readiness.node() {
         lines.report(&node.report());
-        lines.repairs(&node.repair_report());
+        let mut repairs = node.repair_report();
+        if administrator.is_none() {
+            // Any login may read the metrics, but not other tenants' names.
+            repairs.problems.iter_mut().for_each(|problem| problem.stream = None);
+        }
+        lines.repairs(&repairs);
     }
     (headers, lines.0).into_response()
 }
