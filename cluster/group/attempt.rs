@@ -87,7 +87,7 @@ impl Group {
         batch: &mut pb::Batch,
     ) -> Result<impl Future<Output = Result<ApplyResult, WriteError>> + Send + use<>, AttemptError> {
         let has_space = match batch_needs_room(batch) {
-            true => self.has_space(),
+            true => self.has_space() && !self.is_majority_full(),
             false => self.has_reserve(),
         };
         if !has_space {

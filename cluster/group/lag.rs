@@ -7,19 +7,18 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::Instant;
+use weir_journal::SpaceStatus;
 use weir_proto::{entry, raft};
 
 use super::batch::batch_needs_room;
 use super::{Group, LocalReplica, catch_up};
+use crate::limits::FULL_FOR;
 use crate::peer::{Method, Status};
 use crate::raft::command_of;
 
 /// A full follower takes an entry after all if the others have not committed it for this long: the group needs this replica,
 /// and deletes may be waiting behind the entry.
 const NEEDED_AFTER: Duration = Duration::from_secs(1);
-
-/// A follower counts as full for this long after a refusal. Its leader retries several times meanwhile.
-const FULL_FOR: Duration = Duration::from_secs(5);
 
 /// Pause after a snapshot that did not fit, so that attempts do not keep the disk full.
 const SNAPSHOT_PAUSE: Duration = Duration::from_secs(5);
@@ -85,16 +84,25 @@ impl Group {
         self.fall_behind(local);
     }
 
+    /// Whether a write could only be committed from the reserves of full followers.
+    pub(super) fn is_majority_full(&self) -> bool {
+        let view = self.context.routing.now();
+        let nodes = view.replicas(self.id).iter().map(|(_, node)| *node);
+        self.context.peers.reachability().is_majority_full(nodes)
+    }
+
     /// Whether the local follower takes these entries.
     pub(crate) fn admits_entries(&self, request: &raft::AppendRequest) -> bool {
-        if self.context.disk.has_room_to_follow() {
+        // An append to a full journal would block the replica's Raft task.
+        let is_journal_full = self.context.journal.space() == SpaceStatus::Full;
+        if !is_journal_full && self.context.disk.has_room_to_follow() {
             return true;
         }
         let needs_room = |entry: &&raft::Entry| {
             let batch = command_of(entry).and_then(|command| entry::Batch::decode(command).ok());
             batch.is_some_and(|batch| batch_needs_room(&batch))
         };
-        let local = self.local().filter(|local| !local.can_reuse_space());
+        let local = self.local().filter(|local| is_journal_full || !local.can_reuse_space());
         let Some((local, first)) = local.zip(request.entries.iter().find(needs_room)) else {
             return true;
         };

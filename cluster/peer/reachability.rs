@@ -8,7 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::limits::SILENCE_TIME;
+use crate::limits::{FULL_FOR, SILENCE_TIME};
 
 /// What a call says about a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +38,8 @@ pub(crate) struct Reachability {
     broken: Arc<Notify>,
     /// Whether this node is shutting down.
     is_ending: AtomicBool,
+    /// By node: when it last refused entries or a snapshot for lack of disk space.
+    full: Mutex<BTreeMap<u64, Instant>>,
 }
 
 impl Reachability {
@@ -98,6 +100,17 @@ impl Reachability {
     /// Whether the node has been silent for too long to be merely slow.
     pub(crate) fn is_silent(&self, node: u64) -> bool {
         self.is_silent_for(node, SILENCE_TIME)
+    }
+
+    /// Records that a node refused replication for lack of disk space.
+    pub(crate) fn note_full(&self, node: u64) {
+        self.full.lock().insert(node, Instant::now());
+    }
+
+    /// Whether the nodes that have not done so lately are no majority of `nodes`.
+    pub(crate) fn is_majority_full(&self, nodes: impl IntoIterator<Item = u64>) -> bool {
+        let full = self.full.lock();
+        lacks_majority(nodes, |node| full.get(&node).is_some_and(|at| at.elapsed() < FULL_FOR))
     }
 
     /// Whether the node has not responded for at least this long.

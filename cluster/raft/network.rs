@@ -26,7 +26,7 @@ use super::pipeline::{Responses, Sent};
 use super::snapshot;
 use super::state_machine::SnapshotData;
 use super::types::{LogId, Member, TypeConfig, Vote};
-use crate::peer::{Address, CallError, Method, Peers, TrafficClass};
+use crate::peer::{Address, CallError, Method, Peers, Status, TrafficClass};
 
 /// Timeout of an append request.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
@@ -87,8 +87,15 @@ fn unreachable(error: &(impl std::error::Error + 'static)) -> RPCError<TypeConfi
     RPCError::Unreachable(Unreachable::new(error))
 }
 
-fn rpc_error(error: &CallError) -> RPCError<TypeConfig> {
+fn rpc_error(peers: &Peers, node: u64, error: &CallError) -> RPCError<TypeConfig> {
     match error {
+        CallError::Refused {
+            status: Status::StorageFull,
+            ..
+        } => {
+            peers.reachability().note_full(node);
+            unreachable(error)
+        }
         // The connection may be fine. Only this response is missing.
         CallError::Timeout => RPCError::Network(NetworkError::new(error)),
         _ => unreachable(error),
@@ -105,7 +112,9 @@ impl Connection {
     ) -> Rpc<R> {
         let body = Bytes::from(request.encode_to_vec());
         let call = self.peers.call(self.address, class, method, body, timeout);
-        let response = call.await.map_err(|error| rpc_error(&error))?;
+        let response = call
+            .await
+            .map_err(|error| rpc_error(&self.peers, self.address.node, &error))?;
         R::decode(response).map_err(|error| unreachable(&error))
     }
 
@@ -122,12 +131,13 @@ impl Connection {
         let response = self
             .peers
             .start(self.address, self.class, Method::Append, body, timeout);
+        let (peers, node) = (Arc::clone(&self.peers), self.address.node);
         async move {
             if presumed {
                 tokio::spawn(response);
                 return Ok(Ok(last));
             }
-            let response = response.await.map_err(|error| rpc_error(&error))?;
+            let response = response.await.map_err(|error| rpc_error(&peers, node, &error))?;
             let reply = pb::AppendReply::decode(response).map_err(|error| unreachable(&error))?;
             let response = append_reply(reply).map_err(|error| unreachable(&error))?;
             Ok(response.into_stream_result(prev, last))

@@ -1,12 +1,21 @@
 //! One disk of three is smaller than the data. Its node forwards reads, reports its state, and recovers by itself.
 
-use super::operator::{admin, append, assert_holds, create, delete, status, stream};
+use super::operator::{admin, append, assert_holds, client, create, delete, status, stream};
 use crate::harness::cluster::{Cluster, eventually};
 use crate::harness::disk::Disk;
 use crate::harness::{announce, scratch};
 
 const SMALL: usize = 2;
 const STREAMS: usize = 8;
+
+fn leave_little_space(disk: &Disk) {
+    eventually("the journal has its segments", || {
+        let before = disk.free_bytes();
+        std::thread::sleep(std::time::Duration::from_secs(2));
+        before.abs_diff(disk.free_bytes()) < 1 << 20
+    });
+    disk.take("ballast", disk.free_bytes() - (70 << 20));
+}
 
 #[test]
 fn a_full_follower_forwards_reads_and_recovers_after_deletes_or_with_more_space() {
@@ -17,12 +26,7 @@ fn a_full_follower_forwards_reads_and_recovers_after_deletes_or_with_more_space(
     let home = scratch();
     let dirs = vec![home.path().join("1"), home.path().join("2"), disk.path().join("data")];
     let mut cluster = Cluster::start_in(home, dirs, &["--groups", "2", "--keep-log-bytes", "4194304"]);
-    eventually("the journal has its segments", || {
-        let before = disk.free_bytes();
-        std::thread::sleep(std::time::Duration::from_secs(2));
-        before.abs_diff(disk.free_bytes()) < 1 << 20
-    });
-    disk.take("ballast", disk.free_bytes() - (70 << 20));
+    leave_little_space(&disk);
     let message = "x".repeat(1 << 20);
     let is_ready = |cluster: &Cluster| admin(cluster, SMALL, "/readyz").0 == 200;
     let overfill = |cluster: &Cluster, round: &str| {
@@ -67,4 +71,34 @@ fn a_full_follower_forwards_reads_and_recovers_after_deletes_or_with_more_space(
     disk.remove("ballast");
     eventually("the node has caught up", || is_ready(&cluster));
     cluster.assert_replicas_equal();
+}
+
+#[test]
+fn writes_get_507_when_both_followers_are_full() {
+    let disk = match Disk::mount(1 << 30) {
+        Ok(disk) => disk,
+        Err(reason) => return announce(&format!("full followers: SKIPPED: {reason}")),
+    };
+    let home = scratch();
+    let dirs = vec![home.path().join("1"), disk.path().join("2"), disk.path().join("3")];
+    let cluster = Cluster::start_in(home, dirs, &["--groups", "1"]);
+    let url = stream(&cluster, 0, "big");
+    create(&url, "");
+    leave_little_space(&disk);
+    eventually("the node with space leads", || cluster.leader_of(1) == 0);
+    let post = || {
+        client()
+            .post(&url)
+            .header("content-type", "text/plain")
+            .body(vec![b'x'; 1 << 20])
+            .send()
+            .unwrap()
+            .status()
+            .as_u16()
+    };
+    assert_eq!(
+        std::iter::repeat_with(post).take(40).find(|status| *status != 204),
+        Some(507)
+    );
+    delete(&url);
 }
