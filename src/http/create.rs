@@ -3,9 +3,7 @@
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use http::header::HOST;
 use http::request::Parts;
-use http::uri::Authority;
 use http::{HeaderMap, StatusCode};
 use weir_protocol::{
     Consistency, ContentType, Create, CreateError, CreateStreamResult, Created, ForkRequest, HeadError, Lifetime,
@@ -17,6 +15,7 @@ use crate::app::{App, State};
 use crate::body::Incoming;
 use crate::budget::Reservation;
 use crate::problem::{Code, Problem};
+use crate::public_url::absolute_url;
 use crate::{admission, conditions, framing, request, response};
 use weir_protocol::name::STREAM_ROOT;
 
@@ -218,32 +217,8 @@ fn respond(app: &App, parts: &Parts, name: &StreamName, created: &Created) -> Re
     response::set(headers, headers::STREAM_NEXT_OFFSET, &created.next_offset);
     response::set_true(headers, headers::STREAM_CLOSED, created.closed);
     if created.status == CreateStreamResult::Created {
-        response::set(headers, "location", &location(app, parts, name));
+        let path = format!("{STREAM_ROOT}/{}", name.to_url_path());
+        response::set(headers, "location", &absolute_url(app, parts, &path));
     }
     response
-}
-
-/// The stream's absolute URL as the client sees it, or only its path if the host is unknown.
-fn location(app: &App, parts: &Parts, name: &StreamName) -> String {
-    let path = format!("{STREAM_ROOT}/{}", name.to_url_path());
-    if let Some(url) = &app.public_url {
-        return url.url_of(&path);
-    }
-    let host = parts.headers.get(HOST).and_then(|value| value.to_str().ok());
-    let authority = host
-        .and_then(|text| text.parse::<Authority>().ok())
-        .or_else(|| parts.uri.authority().cloned());
-    let forwarded = parts
-        .headers
-        .get("x-forwarded-proto")
-        .and_then(|value| value.to_str().ok());
-    let scheme = match forwarded {
-        Some(scheme) if scheme.eq_ignore_ascii_case("https") => "https",
-        Some(_) => "http",
-        None => app.settings.scheme(),
-    };
-    match authority {
-        Some(authority) => format!("{scheme}://{authority}{path}"),
-        None => path,
-    }
 }
