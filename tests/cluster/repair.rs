@@ -4,7 +4,9 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
-use super::operator::{admin, append, assert_holds, command, create, delete, read_from, status, stores, stream};
+use super::operator::{
+    admin, append, assert_holds, client, command, create, delete, read_from, status, stores, stream,
+};
 use crate::harness::cluster::{Cluster, NODES, eventually};
 use crate::harness::{Storage, Weir, scratch};
 
@@ -178,6 +180,12 @@ fn without_an_intact_copy_only_that_range_fails_and_everything_says_so() {
     append(&url, "more");
     data += "more";
     assert_holds(&stream(&cluster, 1, "neighbour"), "intact");
+    // The first response meets the damage after its headers, and is aborted.
+    client()
+        .get(&url)
+        .send()
+        .and_then(|response| response.bytes())
+        .unwrap_err();
     let (before, error) = read_from(&url, "-1");
     let error: serde_json::Value = serde_json::from_str(&error.unwrap()).unwrap();
     assert!(error["type"].as_str().unwrap().ends_with("data-damaged"), "{error}");
