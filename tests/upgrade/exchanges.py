@@ -35,7 +35,7 @@ WAKES = "/v1/stream/wakes/"
 # Their responses are compared field by field.
 IN_JSON = (LIST, TOKENS, SUBSCRIPTIONS, WAKES)
 # Fields that are different each time, or say in words what others say as well.
-VARYING = ("failures", "last_failure", "message", "token", "ts", "wake_id")
+VARYING = ("at", "failure", "failures", "last_failure", "message", "token", "ts", "wake_id")
 # Longer bodies are recorded by their hash.
 SHORT_BYTES = 300
 # How long something may take that happens by itself.
