@@ -88,6 +88,7 @@ impl Store {
         self.go_on_in(Open { database, control });
         // It is nobody's any more, once those who read it have ended.
         open.control.abandon();
+        file.freed_at_copy = Some(self.freed_bytes());
         file.look = None;
         tracing::info!(
             from_bytes = open.control.file_bytes(),
@@ -105,6 +106,14 @@ impl Store {
             Ok::<_, StorageError>(gain_bytes >= MIN_GAIN_BYTES && self.space.free_bytes()? >= copy_bytes + SPARED_BYTES)
         };
         let freed_bytes = self.freed_bytes();
+        // A copy can be larger than estimated, and copying it again would gain nothing.
+        if self
+            .lock_file()?
+            .freed_at_copy
+            .is_some_and(|before| freed_bytes < before + MIN_GAIN_BYTES)
+        {
+            return Ok(false);
+        }
         let look = self.lock_file()?.look;
         if let Some(look) = look {
             let removed_bytes = freed_bytes.saturating_sub(look.freed_bytes);

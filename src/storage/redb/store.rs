@@ -89,6 +89,8 @@ pub(super) struct File {
     pub(super) is_dirty: bool,
     /// The last measurement of whether a smaller copy is worth it.
     pub(super) look: Option<Look>,
+    /// The count of freed bytes when the store was last copied.
+    pub(super) freed_at_copy: Option<u64>,
 }
 
 #[derive(Default)]

@@ -329,3 +329,19 @@ fn the_file_backend_is_scrubbed_too() {
     store.delete(&name("long"), Moment::default()).unwrap();
     assert_eq!((scrub(&store), store.damage()), (vec![], None));
 }
+
+#[test]
+fn a_copy_that_is_larger_than_estimated_is_not_shrunk_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(&dir.path().join("store"));
+    // Each row is just over a power of two, and takes twice its size.
+    let ops = (0..150).flat_map(|number| {
+        let stream = name(&number.to_string());
+        [
+            Op::Create(stream.clone(), text_stream()),
+            Op::Append(stream, text(&"x".repeat(65_536))),
+        ]
+    });
+    apply(&store, ops);
+    assert_eq!((store.shrink(), store.shrink()), (Ok(true), Ok(false)));
+}
