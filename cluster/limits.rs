@@ -233,7 +233,10 @@ pub(crate) const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A follower counts as full for this long after a refusal. Its leader retries several times meanwhile.
-pub(crate) const FULL_FOR: Duration = Duration::from_secs(5);
+pub(crate) const FULL_FOR: Duration = Duration::from_secs(12);
+
+/// Pause before a leader offers data to a full follower again. Each attempt sends several MiB, for each group.
+pub(crate) const FULL_RETRY_PAUSE: Duration = Duration::from_secs(4);
 
 /// A follower that needs longer than this to reach a read index forwards reads until it has caught up.
 pub(crate) const MAX_READ_LAG: Duration = Duration::from_secs(1);

@@ -54,12 +54,12 @@ impl Lag {
         (state.behind_since, state.refused_at) = (None, None);
     }
 
-    fn is_needed_for(&self, index: u64) -> bool {
+    fn is_needed_for(&self, index: u64, committed: u64) -> bool {
         let mut state = self.0.lock();
         // Pipelined requests offer later entries, too. The earliest one counts.
         let earlier = state
             .offered
-            .filter(|(offered, at)| *offered <= index && at.elapsed() < FULL_FOR);
+            .filter(|(offered, at)| (committed + 1..=index).contains(offered) && at.elapsed() < FULL_FOR);
         let (offered, at) = *state.offered.insert(earlier.unwrap_or((index, Instant::now())));
         let is_needed = offered == index && at.elapsed() >= NEEDED_AFTER;
         if is_needed {
@@ -108,7 +108,9 @@ impl Group {
         };
         let index = |id: Option<raft::LogId>| id.map_or(0, |id| id.index);
         if index(first.log_id) > index(request.leader_commit) {
-            return local.lag.is_needed_for(index(first.log_id));
+            return local
+                .lag
+                .is_needed_for(index(first.log_id), index(request.leader_commit));
         }
         self.refuse_for_space(&local);
         false

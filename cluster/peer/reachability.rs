@@ -109,8 +109,11 @@ impl Reachability {
 
     /// Whether the nodes that have not done so lately are no majority of `nodes`.
     pub(crate) fn is_majority_full(&self, nodes: impl IntoIterator<Item = u64>) -> bool {
-        let full = self.full.lock();
-        lacks_majority(nodes, |node| full.get(&node).is_some_and(|at| at.elapsed() < FULL_FOR))
+        lacks_majority(nodes, |node| self.is_full(node))
+    }
+
+    pub(crate) fn is_full(&self, node: u64) -> bool {
+        self.full.lock().get(&node).is_some_and(|at| at.elapsed() < FULL_FOR)
     }
 
     /// Whether the node has not responded for at least this long.

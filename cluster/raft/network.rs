@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, Either};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::RPCOption;
+use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -26,6 +26,7 @@ use super::pipeline::{Responses, Sent};
 use super::snapshot;
 use super::state_machine::SnapshotData;
 use super::types::{LogId, Member, TypeConfig, Vote};
+use crate::limits::FULL_RETRY_PAUSE;
 use crate::peer::{Address, CallError, Method, Peers, Status, TrafficClass};
 
 /// Timeout of an append request.
@@ -183,6 +184,18 @@ fn vote_reply(reply: &pb::VoteReply) -> Result<VoteResponse<TypeConfig>, Malform
 impl RaftNetworkV2<TypeConfig> for Connection {
     type SnapshotData = SnapshotData;
 
+    fn backoff(&self) -> Option<Backoff> {
+        let (peers, node) = (Arc::clone(&self.peers), self.address.node);
+        let pause = move |usual| {
+            if peers.reachability().is_full(node) {
+                FULL_RETRY_PAUSE
+            } else {
+                usual
+            }
+        };
+        Some(Backoff::new(openraft::Config::default().build_backoff().map(pause)))
+    }
+
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
@@ -312,6 +325,11 @@ impl Connection {
                 .call(Method::Snapshot, TrafficClass::Snapshot, chunk, SNAPSHOT_CHUNK_TIMEOUT)
                 .await;
             match sent {
+                // The receiver has dropped its part, and a later snapshot may be smaller.
+                Err(error) if self.peers.reachability().is_full(self.address.node) => {
+                    tokio::time::sleep(FULL_RETRY_PAUSE).await;
+                    return Err(error);
+                }
                 Err(RPCError::Unreachable(_) | RPCError::Network(_)) if began.elapsed() < SNAPSHOT_GIVE_UP => {
                     tokio::time::sleep(SNAPSHOT_RETRY_PAUSE).await;
                 }
