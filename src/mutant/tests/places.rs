@@ -8,7 +8,7 @@ use weir_mutant::MUTANTS;
 use crate::absent::workspace;
 
 /// Each bug's file, and how often the file names the bug.
-const PLACES: [(&str, &str, usize); 16] = [
+const PLACES: [(&str, &str, usize); 19] = [
     ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 2),
     ("AnswerBeforeQuorum", "cluster/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/group/read.rs", 1),
@@ -16,6 +16,9 @@ const PLACES: [(&str, &str, usize); 16] = [
     ("ReuseReplicaId", "cluster/meta/apply/nodes.rs", 1),
     ("DropLastOnTruncate", "cluster/raft/log_store.rs", 2),
     ("SkipRowInSnapshot", "src/storage/redb/export.rs", 1),
+    ("SkipRowInSnapshot", "src/storage/redb/chunk.rs", 1),
+    ("SkipVerification", "src/storage/redb/pages.rs", 1),
+    ("SkipVerification", "src/storage/redb/tables.rs", 1),
     ("ExpireByLocalClock", "src/storage/rules/expire.rs", 1),
     ("SkipAfterReconnect", "src/http/live/sse.rs", 1),
     ("ForkBeforeRetain", "cluster/fork/create.rs", 1),

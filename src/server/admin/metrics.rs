@@ -286,6 +286,9 @@ mod tests {
             "weir_tls_certificate_expiry_timestamp_seconds",
             "weir_tls_files_refused",
             "weir_auth_source_refused",
+            // tests/cluster/repair.rs checks these.
+            "weir_replica_problem",
+            "weir_repairs_total",
         ];
         let alerts = include_str!("../../../deploy/monitoring/alerts.yaml");
         let dashboard = include_str!("../../../deploy/monitoring/dashboard.json");
