@@ -96,14 +96,47 @@ fn flip_in_stores(groups: &Path, rng: &mut Rng) -> io::Result<usize> {
     Ok(flipped)
 }
 
-/// Picks pages rather than bytes, so that records, branches and redb's own tables are hit as well as payload.
+/// Which pages of a store are hit. A young store consists mostly of redb's own pages, so data must be aimed at.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Target {
+    Payload,
+    Records,
+    Anything,
+}
+
+impl Target {
+    fn includes(self, page: &[u8]) -> bool {
+        match (self, page) {
+            // A leaf whose keys, after their offsets, begin with a big-endian stream id.
+            (Self::Payload, [1, _, keys, 0, rest @ ..]) => rest
+                .get(4 * usize::from(*keys)..)
+                .is_some_and(|keys| keys.starts_with(&[0; 6])),
+            (Self::Payload, _) => false,
+            (Self::Records, _) => page.windows(12).any(|text| text == b"application/"),
+            (Self::Anything, _) => true,
+        }
+    }
+}
+
 fn flip_in_store(path: &Path, rng: &mut Rng) -> io::Result<usize> {
     let (bytes, file) = (fs::read(path)?, File::options().read(true).write(true).open(path)?);
-    let used = bytes.chunks(PAGE_BYTES).enumerate().filter_map(|(number, page)| {
+    let target = [Target::Payload, Target::Records, Target::Anything][rng.usize(..3)];
+    // Before its first checkpoint, a store has no data.
+    let has_target = bytes.chunks(PAGE_BYTES).any(|page| target.includes(page));
+    let target = if has_target { target } else { Target::Anything };
+    let pages = bytes
+        .chunks(PAGE_BYTES)
+        .enumerate()
+        .filter(|(_, page)| target.includes(page));
+    let used = pages.filter_map(|(number, page)| {
         let last = page.iter().rposition(|byte| !matches!(*byte, 0 | u8::MAX))?;
         Some(number * PAGE_BYTES..=number * PAGE_BYTES + last)
     });
-    let count = if rng.bool() { 1 } else { rng.usize(2..=MOST_BITS) };
+    let count = if target == Target::Anything && rng.bool() {
+        1
+    } else {
+        rng.usize(2..=MOST_BITS)
+    };
     let pages = rng.choose_multiple(used, count);
     for page in &pages {
         let (at, mut byte) = (rng.usize(page.clone()) as u64, [0]);
