@@ -51,7 +51,7 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         // A deposed leader's followers have entries that the new leader lacks, so they truncate.
         Mutant::DropLastOnTruncate => (Workload::Queue, &[Kind::Partition], 45),
         Mutant::SkipRowInSnapshot => (Workload::Queue, &[Kind::Kill, Kind::Partition], 40),
-        // Damaged bytes reach readers and new replicas, and the scrub finds nothing.
+        // Damaged bytes reach readers. With a short log, a snapshot would replace them after each restart.
         Mutant::SkipVerification => (Workload::Queue, &[Kind::BitRot], 45),
         // One replica removes streams that the others keep.
         Mutant::ExpireByLocalClock => (Workload::Ttl, &[Kind::Clock], 45),
@@ -72,10 +72,7 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         // A node with a lost disk must be able to join again while two of its group's three replicas are away.
         run.nodes = 5;
     }
-    let needs_snapshots = matches!(
-        mutant,
-        Mutant::ForgetProducers | Mutant::SkipRowInSnapshot | Mutant::SkipVerification
-    );
+    let needs_snapshots = matches!(mutant, Mutant::ForgetProducers | Mutant::SkipRowInSnapshot);
     Some(MutantPlan {
         mutant,
         run,
