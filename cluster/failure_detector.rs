@@ -12,11 +12,13 @@ use prost::Message as _;
 use tokio::time::Instant;
 use weir_meta::MetaState;
 use weir_proto::control as pb;
+use weir_protocol::Timestamp;
 
 use crate::control::{Commands, MetaGroupState, ReplicaManager, succeed};
 use crate::limits::{LOOK_INTERVAL, RECONNECT_PAUSE, SURVEY_TIMEOUT};
 use crate::peer::{CallError, Health, Method, Peers};
 use crate::raft::Replica;
+use crate::time::ClusterTime;
 
 /// The node that leads a replica's group. `None` if it does not respond, or a majority does not.
 pub(crate) fn leading_node(replica: &Replica, peers: &Peers) -> Option<u64> {
@@ -108,7 +110,7 @@ impl News {
 }
 
 /// Pings the other nodes. Returns those whose process has ended since the last ping, even if a new one is running.
-async fn look(peers: &Peers, node: u64, state: &MetaState) -> BTreeSet<u64> {
+async fn look(peers: &Peers, time: &ClusterTime, node: u64, state: &MetaState) -> BTreeSet<u64> {
     let others = state
         .nodes()
         .iter()
@@ -119,6 +121,10 @@ async fn look(peers: &Peers, node: u64, state: &MetaState) -> BTreeSet<u64> {
         let (response, has_ended) = match response.await.map(pb::HelloReply::decode) {
             // The address may belong to another node by now, so its identity must match.
             Ok(Ok(hello)) if hello.uuid == info.uuid.to_string() => {
+                // A restarted node's steady clock is behind. The later it steps forward, the more leases that cuts short.
+                if hello.steady != 0 {
+                    time.hear_steady(Timestamp::from_millis(hello.steady));
+                }
                 (Health::Up, peers.reachability().is_restarted(id.0, hello.process))
             }
             Err(CallError::Absent(_)) => (Health::Down, true),
@@ -137,6 +143,7 @@ pub(crate) struct FailureDetector {
     pub(crate) machine: Weak<MetaGroupState>,
     pub(crate) manager: Weak<ReplicaManager>,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) time: Arc<ClusterTime>,
     pub(crate) node: u64,
 }
 
@@ -162,7 +169,7 @@ impl FailureDetector {
             else {
                 return;
             };
-            let ended = look(&self.peers, self.node, &state).await;
+            let ended = look(&self.peers, &self.time, self.node, &state).await;
             let Some(replicas) = self.replicas() else {
                 return;
             };

@@ -107,6 +107,7 @@ impl Admin {
             machine: Arc::downgrade(&machine),
             manager: Arc::downgrade(&manager),
             peers: Arc::clone(&peers),
+            time: Arc::clone(&manager.context().time),
             node: node.0,
         };
         tokio::spawn(failure_detector.run());
