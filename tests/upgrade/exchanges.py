@@ -158,6 +158,9 @@ def _ask(address: str, request: Request, exchange: Recorded) -> Recorded:
     end = time.monotonic() + (PATIENCE_S if exchange.get("by_itself") else 0)
     while True:
         found = describe(send(address, request), request.target)
+        old_tag = exchange.get("etag_before_restore")
+        if old_tag and found["headers"].get("etag", old_tag) != old_tag:
+            del found["headers"]["etag"]
         if is_same(found, exchange["answer"]) or time.monotonic() > end:
             return found
         time.sleep(POLL_S)

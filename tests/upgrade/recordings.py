@@ -21,7 +21,7 @@ import probes
 import subscriptions
 import tokens
 from directories import DATA, RECORDINGS, Recording, held, pack, servers, unpack
-from exchanges import Probe, Recorded, compare, covers, record
+from exchanges import LIST, Probe, Recorded, compare, covers, lasting, record
 from filling import Claims, fill_one, fill_three
 from nodes import Failure, Node, compare_replicas, has_upgrade, run, running, upgrade
 
@@ -57,9 +57,18 @@ class Comparer:
         self.name = name
         self.told: dict[str, list[Recorded]] = json.loads((DATA / f"{name}.json").read_text())
         if RECORDINGS[name].is_backup:
+            # A restore begins new wakes, with random ids.
+            self.told["webhook"] = lasting(self.told["webhook"], ("wake_id", "callback_token"))
             # A restore changes all entity tags.
             for exchange in chain(self.told["stored"], self.told["writes"], self.told["stored still"]):
-                exchange["answer"].get("headers", {}).pop("etag", None)
+                if "etag" in exchange["answer"]["headers"]:
+                    exchange["etag_before_restore"] = exchange["answer"]["headers"].pop("etag")
+                # It also announces pending wakes again, at the time of the test.
+                listed = exchange["answer"]["json"]["streams"] if exchange["ask"].startswith(f"GET {LIST}") else []
+                for stream in listed:
+                    if stream["name"].startswith("wakes/"):
+                        stream.pop("updated_at", None)
+                        exchange["by_itself"] = True
 
     def ask(self, part: str, nodes: Sequence[Node]) -> None:
         differences = compare(nodes, self.told[part])
