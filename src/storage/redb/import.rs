@@ -65,34 +65,34 @@ impl Import for RedbImport {
 
 fn insert(transaction: &WriteTransaction, table: u8, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
     match table {
-        0 | 1 | 8 => {
+        chunk::META_TABLE | chunk::STREAMS_TABLE | chunk::ENTRIES_TABLE => {
             let mut table = transaction.open_table(by_text(table)).map_err(fault)?;
             let key = std::str::from_utf8(key).map_err(|_| malformed())?;
             table.insert(key, value).map_err(fault)?;
         }
-        2 => {
+        chunk::ROWS_TABLE => {
             let mut table = transaction.open_table(ROWS).map_err(fault)?;
             let key: &[u8; 16] = key.try_into().map_err(|_| malformed())?;
             table.insert(key, value).map_err(fault)?;
         }
-        3 => {
+        chunk::PRODUCERS_TABLE => {
             let mut table = transaction.open_table(PRODUCERS).map_err(fault)?;
             let (epoch, last_seq) = value.split_at_checked(8).ok_or_else(malformed)?;
             table
                 .insert(pair(key)?, (number(epoch)?, number(last_seq)?))
                 .map_err(fault)?;
         }
-        4 | 5 => {
+        chunk::FORKS_TABLE | chunk::EXPIRY_TABLE => {
             let mut table = transaction
-                .open_table(if table == 4 { FORKS } else { EXPIRY })
+                .open_table(if table == chunk::FORKS_TABLE { FORKS } else { EXPIRY })
                 .map_err(fault)?;
             table.insert(pair(key)?, ()).map_err(fault)?;
         }
-        6 => {
+        chunk::GARBAGE_TABLE => {
             let mut table = transaction.open_table(GARBAGE).map_err(fault)?;
             table.insert(number(key)?, ()).map_err(fault)?;
         }
-        7 => {
+        chunk::OUTBOX_TABLE => {
             let mut table = transaction.open_table(OUTBOX).map_err(fault)?;
             table.insert(number(key)?, value).map_err(fault)?;
         }
