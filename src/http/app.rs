@@ -18,6 +18,7 @@ use crate::body::Allowance;
 use crate::budget::Budget;
 use crate::catch_up::{DamagedStreams, ResponseLimit};
 use crate::compat::Compat;
+use crate::connection::shutdown::ShutdownSignal;
 use crate::cors::Cors;
 use crate::guard::{self, Guard};
 use crate::limits::JSON_SPLITS;
@@ -27,7 +28,6 @@ use crate::login::Session;
 use crate::public_url::PublicUrl;
 use crate::request_metrics::RequestMetrics;
 use crate::settings::Settings;
-use crate::shutdown::ShutdownSignal;
 use crate::subscription_guard::SubscriptionGuard;
 use crate::token_lease::TokenLease;
 

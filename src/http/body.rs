@@ -14,8 +14,8 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::budget::{Budget, OverBudget, Reservation};
+use crate::connection::shutdown::ShutdownSignal;
 use crate::limits::{CONTINUE_PATIENCE, LINGER_BYTES, LINGER_TIMEOUT, LONGEST_BODY, SLOW_BODY_BYTES, SLOW_BODY_SHARE};
-use crate::shutdown::ShutdownSignal;
 
 /// Why a body was not received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]

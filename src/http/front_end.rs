@@ -26,12 +26,12 @@ use crate::app::{App, Shared, State};
 use crate::body::Incoming;
 use crate::catch_up::ResponseLimit;
 use crate::compat::Compat;
+use crate::connection::shutdown::ShutdownSignal;
 use crate::envelope::ControlError;
 use crate::login::{self, Caller, Logins, Session};
 use crate::route::{Access, Route};
 use crate::router::routes;
 use crate::settings::Settings;
-use crate::shutdown::ShutdownSignal;
 use crate::token_lease::TokenLease;
 use crate::{alias, append, control, middleware, request_metrics};
 

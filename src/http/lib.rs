@@ -8,13 +8,7 @@
 //! | `route` | which credentials a path needs, and which handler serves it |
 //! | `alias` | the second root of all streams |
 //! | `router` | the routes of streams |
-//! | `serve` | HTTP/1.1 and HTTP/2 on one port, and graceful shutdown |
-//! | `socket` | a client's connection, with or without TLS |
-//! | `guarded_io` | its deadlines that hyper does not have: the first bytes, and a stalled reader |
-//! | `accept_queue`, `arrival` | graceful shutdown: connections not accepted yet, and requests on their way |
-//! | `half_close` | clients that have ended their side of the connection |
-//! | `fragment` | request targets with a `#`, which the parser cuts |
-//! | `shutdown` | the signal that ends live reads and the server |
+//! | `connection/` | accepts and serves connections, and shuts them down |
 //! | `settings` | what an operator may set |
 //! | `limits` | what nobody may set |
 //! | `app` | what every handler shares |
@@ -64,12 +58,10 @@
 //!   where a catch-up response ends.
 //! - A stream that no client waits for takes no memory here.
 
-mod accept_queue;
 mod admission;
 mod alias;
 mod app;
 mod append;
-mod arrival;
 mod backlog;
 mod bearer;
 mod body;
@@ -80,17 +72,15 @@ mod chunks;
 mod compat;
 mod compression;
 mod conditions;
+mod connection;
 mod control;
 mod cors;
 mod create;
 mod delete;
 mod envelope;
-mod fragment;
 mod framing;
 mod front_end;
 mod guard;
-mod guarded_io;
-mod half_close;
 mod head;
 mod limits;
 mod list;
@@ -108,10 +98,7 @@ mod reserved;
 mod response;
 mod route;
 mod router;
-mod serve;
 mod settings;
-mod shutdown;
-mod socket;
 mod subscription_guard;
 mod subscription_list;
 mod token_lease;
@@ -120,12 +107,12 @@ pub use bearer::{Challenge, bearer_token};
 pub use caching::CacheControl;
 pub use catch_up::ResponseLimit;
 pub use compat::Compat;
+pub use connection::serve::{ConnectionLimits, serve};
+pub use connection::shutdown::{ShutdownSignal, Trigger};
 pub use front_end::FrontEnd;
 pub use limits::STALL_TIMEOUT;
 pub use login::{Logins, Policies};
-pub use serve::{ConnectionLimits, serve};
 pub use settings::{Settings, SettingsError};
-pub use shutdown::{ShutdownSignal, Trigger};
 pub use subscription_list::page as subscription_page;
 pub use token_lease::TokenLease;
 pub use weir_protocol::name::STREAM_ROOT;

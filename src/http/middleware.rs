@@ -9,11 +9,11 @@ use tracing::Instrument as _;
 
 use crate::app::App;
 use crate::body::Incoming;
-use crate::fragment::Cut;
+use crate::connection::fragment::Cut;
+use crate::connection::serve::Excess;
 use crate::limits::MAX_TARGET_BYTES;
 use crate::problem::{Code, Problem};
 use crate::request_metrics::Operation;
-use crate::serve::Excess;
 use crate::{chunks, cors, response};
 
 /// The methods of a stream.

@@ -27,7 +27,7 @@ const NO_DATA: [&str; 5] = [LOCK_FILE, STORAGE_FILE, "RESERVE", "identity.json",
 
 /// Holds the lock until this is dropped or the process ends.
 #[derive(Debug)]
-pub(crate) struct DataDir {
+pub struct DataDir {
     dir: PathBuf,
     lock: File,
 }
@@ -46,7 +46,7 @@ impl Drop for DataDir {
 
 /// Why a data directory cannot be used.
 #[derive(Debug, Error)]
-pub(crate) enum DataDirError {
+pub enum DataDirError {
     /// Another process has it.
     #[error("the data directory {} is in use by another process{}", dir.display(), of(owner))]
     Held {
@@ -131,7 +131,7 @@ pub(crate) fn has_streams(dir: &Path) -> bool {
 }
 
 /// Makes the files and directories that this process creates from now on private to their owner: they hold streams and keys.
-pub(crate) fn create_files_private() {
+pub fn create_files_private() {
     let others = Mode::RWXG | Mode::RWXO;
     umask(umask(others) | others);
 }
@@ -149,7 +149,7 @@ fn is_of_several(dir: &Path) -> bool {
 }
 
 /// The directory of node `number`, where several nodes share a data directory.
-pub(crate) fn node_dir(dir: &Path, number: u16) -> PathBuf {
+pub fn node_dir(dir: &Path, number: u16) -> PathBuf {
     dir.join(format!("node-{number}"))
 }
 
@@ -165,7 +165,7 @@ fn is_empty(dir: &Path) -> bool {
 ///
 /// # Errors
 /// When it has the streams of a single node, and of no others.
-pub(crate) fn check_for_several(dir: &Path) -> Result<(), DataDirError> {
+pub fn check_for_several(dir: &Path) -> Result<(), DataDirError> {
     if is_of_one(dir) && !is_of_several(dir) {
         return Err(DataDirError::OfOne { dir: dir.to_owned() });
     }
@@ -235,7 +235,7 @@ fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
 ///
 /// # Errors
 /// See [`DataDirError`].
-pub(crate) fn take_new(dir: &Path) -> Result<DataDir, DataDirError> {
+pub fn take_new(dir: &Path) -> Result<DataDir, DataDirError> {
     if dir.exists() && !is_empty(dir) {
         return Err(DataDirError::NotEmpty { dir: dir.to_owned() });
     }
@@ -249,7 +249,7 @@ impl DataDir {
     ///
     /// # Errors
     /// See [`DataDirError`].
-    pub(crate) fn keep(self) -> Result<(), DataDirError> {
+    pub fn keep(self) -> Result<(), DataDirError> {
         self.name(Storage::Redb.name())
     }
 

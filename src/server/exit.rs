@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 /// An exit code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Exit {
+pub enum Exit {
     /// Success.
     Done = 0,
     /// A failure without a code of its own.
@@ -60,7 +60,7 @@ impl Exit {
     ];
 
     /// The meaning of a child process's exit code.
-    pub(crate) fn from_code(code: i32) -> Self {
+    pub fn from_code(code: i32) -> Self {
         let known = Self::ALL.into_iter().find(|exit| *exit as i32 == code);
         known.unwrap_or(Self::Failed)
     }

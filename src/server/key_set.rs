@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use weir_tls::{ClientFiles, TlsError};
 
-use crate::client::is_this_machine;
+use crate::loopback::is_this_machine;
 
 /// How often it is read again.
 const INTERVAL: Duration = Duration::from_secs(60);

@@ -30,7 +30,7 @@ const LONGEST_RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Why the configured logins cannot be used.
 #[derive(Debug, Error)]
-pub(crate) enum LoginsError {
+pub enum LoginsError {
     /// Nobody could log in, not even to create a token.
     #[error("auth is on, but nobody could log in: set auth_token_file, auth_jwt_secret_file or auth_jwks")]
     Nobody,

@@ -48,7 +48,7 @@ const METRICS_UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why a server process ended without being asked to, or not gracefully.
 #[derive(Debug, Error)]
-pub(crate) enum RunError {
+pub enum RunError {
     /// The signal handlers or the metrics could not be installed.
     #[error("the process could not be set up: {0}")]
     Setup(String),
@@ -107,7 +107,7 @@ fn listen_advice(cause: &io::Error) -> String {
 
 impl RunError {
     /// The code to exit with.
-    pub(crate) fn exit(&self) -> Exit {
+    pub fn exit(&self) -> Exit {
         match self {
             Self::Setup(_) | Self::Serve(_) => Exit::Failed,
             Self::DataDir(_) => Exit::DataDir,
@@ -139,12 +139,7 @@ impl From<OpenError> for RunError {
 ///
 /// # Errors
 /// See [`RunError`].
-pub(crate) async fn serve(
-    config: &Config,
-    mode: Mode,
-    parent: Parent,
-    started: impl FnOnce(&Bound),
-) -> Result<(), RunError> {
+pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl FnOnce(&Bound)) -> Result<(), RunError> {
     telemetry::start_logs(config);
     #[cfg(feature = "mutants")]
     tracing::warn!(active = ?weir_mutant::chosen(), "this build has planted bugs");
@@ -404,7 +399,7 @@ fn node_options(config: &Config, mode: Mode, peer_listener: PeerListener, advert
 ///
 /// # Errors
 /// When stdout cannot be written to.
-pub(crate) fn announce(out: &mut impl Write, config: &Config, bound: &Bound) -> io::Result<()> {
+pub fn announce(out: &mut impl Write, config: &Config, bound: &Bound) -> io::Result<()> {
     let scheme = config.scheme();
     writeln!(out, "weir: listening on {scheme}://{}", bound.client)?;
     writeln!(out, "weir: admin on {scheme}://{}", bound.admin)?;

@@ -12,7 +12,7 @@ use tokio::sync::oneshot::{self, Receiver};
 
 /// What may end the process besides signals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Parent {
+pub enum Parent {
     /// Only signals.
     Any,
     /// The parent process, which holds the other end of standard input. When that closes, the parent has ended, for
@@ -22,7 +22,7 @@ pub(crate) enum Parent {
 
 /// Handlers for all these events. While they exist, no signal ends the process by default.
 #[derive(Debug)]
-pub(crate) struct Signals {
+pub struct Signals {
     terminate: Signal,
     interrupt: Signal,
     hangup: Option<Signal>,
@@ -34,7 +34,7 @@ impl Signals {
     ///
     /// # Errors
     /// When the handlers cannot be installed.
-    pub(crate) fn install(parent: Parent) -> io::Result<Self> {
+    pub fn install(parent: Parent) -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
@@ -50,7 +50,7 @@ impl Signals {
     }
 
     /// Waits for the next event. Returns its name, and its number if it is a signal.
-    pub(crate) async fn next(&mut self) -> (&'static str, Option<i32>) {
+    pub async fn next(&mut self) -> (&'static str, Option<i32>) {
         let parent = async {
             match &mut self.parent {
                 // This also ends if the reading thread is gone, as nothing would report the parent's end then.
@@ -80,7 +80,7 @@ impl Signals {
 
     /// From now on, the next signal ends the process at once, with the exit code that a shell reports for an unhandled
     /// signal.
-    pub(crate) fn end_at_once_on_the_next(mut self) {
+    pub fn end_at_once_on_the_next(mut self) {
         self.parent = None;
         tokio::spawn(async move {
             if let (name, Some(number)) = self.next().await {

@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// Where a value was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
+pub enum Place {
     /// An environment variable. Some programs pass on the lines of an env file unchanged, with quotes and comments that a
     /// shell would remove.
     Environment,
@@ -18,7 +18,7 @@ pub(crate) enum Place {
 const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
 
 /// Removes white space and one pair of quotes around a value, and in a variable also ` # a comment` after it.
-pub(crate) fn value(written: &str, place: Place) -> &str {
+pub fn value(written: &str, place: Place) -> &str {
     let text = trim(written);
     let (inner, rest) = match quoted(text) {
         Some(parts) => parts,
@@ -51,7 +51,7 @@ fn before_comment(text: &str) -> &str {
 
 /// Escapes control characters. A carriage return, for example, would make a terminal overwrite the beginning of the
 /// message.
-pub(crate) fn shown(text: &str) -> Cow<'_, str> {
+pub fn shown(text: &str) -> Cow<'_, str> {
     if !text.contains(char::is_control) {
         return Cow::Borrowed(text);
     }
@@ -63,12 +63,12 @@ pub(crate) fn shown(text: &str) -> Cow<'_, str> {
 }
 
 /// Like [`shown`], but keeps line breaks.
-pub(crate) fn shown_lines(text: &str) -> String {
+pub fn shown_lines(text: &str) -> String {
     text.split('\n').map(shown).collect::<Vec<_>>().join("\n")
 }
 
 /// Reads a file with a token, a key or a certificate, as [`weir_tls::decode_text`] decodes it.
-pub(crate) fn read(path: &Path) -> io::Result<String> {
+pub fn read(path: &Path) -> io::Result<String> {
     let text = weir_tls::decode_text(&std::fs::read(path)?);
     text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is not text"))
 }
@@ -78,7 +78,7 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
 /// # Errors
 /// The name of another encoding, if the text has one. Without a mark, a zero byte reveals it, as neither JSON nor TOML
 /// contains any.
-pub(crate) fn mark_bytes(text: &[u8]) -> Result<usize, &'static str> {
+pub fn mark_bytes(text: &[u8]) -> Result<usize, &'static str> {
     match text {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] | [0, 0, 0, _, ..] => Err("UTF-32"),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..] => Err("UTF-16"),

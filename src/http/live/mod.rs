@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::half_close::HalfClose;
+use crate::connection::half_close::HalfClose;
 
 pub(crate) mod broadcast;
 pub(crate) mod long_poll;

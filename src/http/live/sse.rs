@@ -19,7 +19,7 @@ use weir_protocol::{Incarnation, Offset, ReadFrom, ReadResult, StreamName, TailE
 
 use crate::app::Shared;
 use crate::backlog::ResponsePermit;
-use crate::half_close::HalfClose;
+use crate::connection::half_close::HalfClose;
 use crate::limits::LIVE_READ_BYTES;
 use crate::live::broadcast::GroupMembership;
 use crate::live::read_cache::{Missing, SharedRead};

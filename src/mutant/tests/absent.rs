@@ -37,7 +37,12 @@ fn no_default_feature_plants_them() {
     let features = section("src/server/Cargo.toml", "[features]");
     let mutants = "mutants = [\"weir-mutant/planted\", \"weir-cluster/mutants\"]";
     assert!(features.iter().any(|line| line == mutants), "{features:?}");
-    for manifest in ["src/server/Cargo.toml", "cluster/Cargo.toml", "src/mutant/Cargo.toml"] {
+    for manifest in [
+        "src/cli/Cargo.toml",
+        "src/server/Cargo.toml",
+        "cluster/Cargo.toml",
+        "src/mutant/Cargo.toml",
+    ] {
         let features = section(manifest, "[features]");
         assert!(!features.is_empty(), "{manifest}");
         assert!(

@@ -28,7 +28,7 @@ const PLACES: [(&str, &str, usize); 19] = [
     ("ForgetNoteEarly", "cluster/subscription/relay.rs", 1),
     ("SettleAnyIncarnation", "src/storage/subscriptions/watch.rs", 1),
     // What `weir` says of itself names none of them.
-    ("", "src/server/main.rs", 0),
+    ("", "src/cli/main.rs", 0),
 ];
 
 /// All files below a folder, without build output.

@@ -8,10 +8,12 @@ use crate::config::{Config, Mode};
 
 /// The addresses that this node listens on. Where the configuration has port 0, they have the port that the system chose.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Bound {
+pub struct Bound {
     pub(crate) peer: SocketAddr,
-    pub(crate) client: SocketAddr,
-    pub(crate) admin: SocketAddr,
+    /// The client port.
+    pub client: SocketAddr,
+    /// The admin port.
+    pub admin: SocketAddr,
 }
 
 /// The advertised addresses, as `host:port`.
@@ -28,7 +30,7 @@ pub(crate) struct Advertised {
     "{key} is needed: this node listens on {bound}, which means every address of this machine and is none that others \
      could connect to. Set {key} to the host and port where they reach this node, such as node-1.example:{}", bound.port()
 )]
-pub(crate) struct Unreachable {
+pub struct Unreachable {
     key: &'static str,
     bound: SocketAddr,
 }

@@ -11,9 +11,11 @@ use crate::text::{self, Place};
 
 /// `--config` and one flag per key.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ConfigArgs {
-    pub(crate) file: Option<PathBuf>,
-    pub(crate) flags: Vec<(&'static str, String)>,
+pub struct ConfigArgs {
+    /// The configuration file.
+    pub file: Option<PathBuf>,
+    /// The keys that flags set, with their values.
+    pub flags: Vec<(&'static str, String)>,
 }
 
 const FILE: &str = "config";
@@ -23,7 +25,7 @@ impl ConfigArgs {
     ///
     /// # Errors
     /// See [`ConfigError`].
-    pub(crate) fn load(&self) -> Result<(Config, Settings), ConfigError> {
+    pub fn load(&self) -> Result<(Config, Settings), ConfigError> {
         let mut settings = layers::defaults();
         if let Some(path) = &self.file {
             layers::apply_file(&mut settings, path)?;
@@ -37,7 +39,7 @@ impl ConfigArgs {
 
 impl ConfigArgs {
     /// Adds `--config`, and the flags of all keys that are `wanted`.
-    pub(crate) fn augment(command: Command, wanted: impl Fn(&str) -> bool) -> Command {
+    pub fn augment(command: Command, wanted: impl Fn(&str) -> bool) -> Command {
         let file = Arg::new(FILE)
             .long("config")
             .env("WEIR_CONFIG")

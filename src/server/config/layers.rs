@@ -14,7 +14,7 @@ use crate::text::{self, Place};
 
 /// The layer that a value comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Source {
+pub enum Source {
     /// The default.
     Default,
     /// The configuration file.
@@ -38,7 +38,7 @@ impl fmt::Display for Source {
 
 /// Errors in the configuration.
 #[derive(Debug, Error)]
-pub(crate) enum ConfigError {
+pub enum ConfigError {
     /// The key does not exist.
     #[error("unknown key '{key}' in {source_of}; allowed keys: {}", names())]
     UnknownKey {
@@ -105,13 +105,13 @@ fn variables() -> String {
 
 /// A key's value, and the layer it comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Setting {
+pub struct Setting {
     pub(crate) text: String,
     pub(crate) source: Source,
 }
 
 /// The merged layers: every key has a value.
-pub(crate) type Settings = BTreeMap<&'static str, Setting>;
+pub type Settings = BTreeMap<&'static str, Setting>;
 
 /// The default of every key.
 pub(crate) fn defaults() -> Settings {

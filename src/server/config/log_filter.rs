@@ -6,10 +6,41 @@ use tracing_subscriber::EnvFilter;
 
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
-/// All packages of this program. No others write log lines.
-const PACKAGES: &str = include_str!("../../../Cargo.lock");
+/// Weir's crates, without the prefix `weir_`.
+const OWN_CRATES: [&str; 13] = [
+    "auth",
+    "cluster",
+    "http",
+    "journal",
+    "meta",
+    "mutant",
+    "proto",
+    "protocol",
+    "server",
+    "storage",
+    "subscription",
+    "tls",
+    "webhook",
+];
 
-/// Parses the directives and returns them in their canonical spelling; `None` if one has no effect. `tracing_subscriber`
+/// The libraries that a filter may name alone.
+const LIBRARIES: [&str; 13] = [
+    "axum",
+    "h2",
+    "hyper",
+    "hyper_util",
+    "openraft",
+    "redb",
+    "reqwest",
+    "rustls",
+    "tokio",
+    "tonic",
+    "tower",
+    "tower_http",
+    "tracing",
+];
+
+/// Parses the directives and returns them in their canonical spelling; `None` if they have a mistake. `tracing_subscriber`
 /// takes a mistyped level for a module's name, which silences all others, and a mistyped module matches no line.
 pub(super) fn read(text: &str) -> Option<String> {
     let directives: Option<Vec<String>> = text
@@ -18,8 +49,14 @@ pub(super) fn read(text: &str) -> Option<String> {
         .split(',')
         .map(directive)
         .collect();
-    let text = directives?.join(",");
-    EnvFilter::try_new(&text).is_ok().then_some(text)
+    let directives = directives?;
+    // Any library may be named, but unknown names alone, as in `level=debug`, would turn off the whole log.
+    let has_effect = directives.iter().any(|directive| {
+        let name = directive.split([':', '=', '[']).next().unwrap_or_default();
+        name.is_empty() || LEVELS.contains(&name) || LIBRARIES.contains(&name) || name.starts_with("weir")
+    });
+    let text = directives.join(",");
+    (has_effect && EnvFilter::try_new(&text).is_ok()).then_some(text)
 }
 
 fn directive(text: &str) -> Option<String> {
@@ -35,14 +72,21 @@ fn directive(text: &str) -> Option<String> {
     let (package, inside) = module.split_at(module.find("::").unwrap_or(module.len()));
     // As in Rust's paths, which log lines use.
     let package = package.trim_end().to_ascii_lowercase().replace('-', "_");
-    is_package(&package).then(|| format!("{package}{inside}{rest}"))
+    // `weir::run` is the earlier name of `weir_server::run`.
+    let package = if package == "weir" && !inside.is_empty() {
+        "weir_server"
+    } else {
+        &package
+    };
+    is_package(package).then(|| format!("{package}{inside}{rest}"))
 }
 
-fn is_package(module: &str) -> bool {
-    let names = PACKAGES
-        .lines()
-        .filter_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'));
-    names.map(|name| name.replace('-', "_")).any(|name| name == module)
+fn is_package(name: &str) -> bool {
+    match name.strip_prefix("weir_") {
+        Some(own) => OWN_CRATES.contains(&own),
+        None if name.starts_with("weir") => name == "weir",
+        None => !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_'),
+    }
 }
 
 /// The filter for this process. openraft logs its internal events at `info` and `warn`, several lines for every election.
@@ -71,6 +115,8 @@ mod tests {
             ("info, Weir_HTTP=DEBUG,", "info,weir_http=DEBUG"),
             ("warn,openraft::core=trace", "warn,openraft::core=trace"),
             ("weir_http[span{a=1}]=debug,off", "weir_http[span{a=1}]=debug,off"),
+            ("weir=debug,serde=off", "weir=debug,serde=off"),
+            ("weir::run=debug", "weir_server::run=debug"),
             ("[span]=trace", "[span]=trace"),
         ] {
             assert_eq!(read(text).as_deref(), Some(expected), "{text}");
@@ -78,6 +124,7 @@ mod tests {
         for text in [
             "",
             "verbose",
+            "level=debug",
             "weir_http",
             "weir_htp=debug",
             "info,weir_http=loud",

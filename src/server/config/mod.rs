@@ -33,21 +33,20 @@ use config::{Config as Layered, ConfigBuilder};
 use serde::{Deserialize, Deserializer, de};
 use weir_subscription::Networks;
 
-pub(crate) use advertise::{Advertised, Bound, Unreachable};
-pub(crate) use flags::ConfigArgs;
-pub(crate) use layers::{ConfigError, Settings};
+pub(crate) use advertise::Advertised;
+pub use advertise::{Bound, Unreachable};
+pub use flags::ConfigArgs;
+pub use layers::{ConfigError, Setting, Settings, Source};
 pub(crate) use log_filter::without_noise;
-pub(crate) use print::{to_json, to_toml};
-pub(crate) use units::{bytes, duration};
-
-use layers::Source;
+pub use print::{to_json, to_toml};
+pub use units::{bytes, duration};
 
 use crate::key_set::KeySet;
 
 /// The kind of storage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Storage {
+pub enum Storage {
     /// In memory only.
     Memory,
     /// A log per stream.
@@ -108,7 +107,7 @@ pub(crate) enum PeerTls {
 /// Whether something is on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Switch {
+pub enum Switch {
     /// Off.
     Off,
     /// On.
@@ -128,7 +127,7 @@ pub(crate) enum LogFormat {
 /// The effective configuration. `keys` describes each field.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Config {
+pub struct Config {
     pub(crate) listen: SocketAddr,
     pub(crate) admin_listen: SocketAddr,
     #[serde(deserialize_with = "optional")]
@@ -139,8 +138,9 @@ pub(crate) struct Config {
     client_advertise: Option<String>,
     #[serde(deserialize_with = "optional")]
     admin_advertise: Option<String>,
+    /// The certificate of the client port and the admin port.
     #[serde(deserialize_with = "optional")]
-    pub(crate) tls_cert: Option<PathBuf>,
+    pub tls_cert: Option<PathBuf>,
     #[serde(deserialize_with = "optional")]
     pub(crate) tls_key: Option<PathBuf>,
     #[serde(deserialize_with = "optional")]
@@ -171,8 +171,10 @@ pub(crate) struct Config {
     replace_after: Duration,
     #[serde(deserialize_with = "length_of_time")]
     pub(crate) upgrade_after: Duration,
-    pub(crate) data_dir: PathBuf,
-    pub(crate) storage: Storage,
+    /// Where streams are stored.
+    pub data_dir: PathBuf,
+    /// The storage backend.
+    pub storage: Storage,
     pub(crate) cache_bytes: u64,
     pub(crate) keep_log_bytes: u64,
     pub(crate) max_connections: u64,
@@ -191,11 +193,14 @@ pub(crate) struct Config {
     request_timeout: Duration,
     #[serde(deserialize_with = "length_of_time")]
     pub(crate) header_timeout: Duration,
+    /// How long requests in flight may take on shutdown.
     #[serde(deserialize_with = "length_of_time")]
-    pub(crate) drain_timeout: Duration,
-    pub(crate) auth: Switch,
+    pub drain_timeout: Duration,
+    /// Whether clients and operators must log in.
+    pub auth: Switch,
+    /// The file with the operator's token.
     #[serde(deserialize_with = "optional")]
-    pub(crate) auth_token_file: Option<PathBuf>,
+    pub auth_token_file: Option<PathBuf>,
     #[serde(deserialize_with = "list_as_written")]
     pub(crate) auth_anonymous: Vec<String>,
     #[serde(deserialize_with = "optional")]
@@ -231,7 +236,7 @@ pub(crate) struct Config {
 impl Config {
     /// The configuration of a server with this process's environment, for commands that run beside it. `None` if it cannot be
     /// loaded.
-    pub(crate) fn of_local_server() -> Option<Self> {
+    pub fn of_local_server() -> Option<Self> {
         let file = std::env::var_os("WEIR_CONFIG").filter(|path| !path.is_empty());
         let args = ConfigArgs {
             file: file.map(PathBuf::from),
@@ -364,12 +369,12 @@ impl Config {
     }
 
     /// How clients and operators connect.
-    pub(crate) fn scheme(&self) -> &'static str {
+    pub fn scheme(&self) -> &'static str {
         if self.tls_cert.is_some() { "https" } else { "http" }
     }
 
     /// Which networks webhooks may reach.
-    pub(crate) fn webhook_networks(&self, mode: Mode) -> Networks {
+    pub fn webhook_networks(&self, mode: Mode) -> Networks {
         match (self.webhook_networks, mode) {
             (WebhookNetworks::Auto, Mode::Serve) | (WebhookNetworks::Public, _) => Networks::Public,
             (WebhookNetworks::Auto, Mode::Dev) | (WebhookNetworks::Loopback, _) => Networks::Loopback,
@@ -395,7 +400,7 @@ impl Config {
     }
 
     /// How many groups a new cluster has.
-    pub(crate) fn groups(&self, mode: Mode) -> u64 {
+    pub fn groups(&self, mode: Mode) -> u64 {
         match (self.groups, mode) {
             (0, Mode::Serve) => SERVE_GROUPS,
             (0, Mode::Dev) => DEV_GROUPS,
@@ -406,7 +411,7 @@ impl Config {
 
 /// How the server was started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub enum Mode {
     /// `weir serve`: a cluster of several machines.
     Serve,
     /// `weir dev`: one machine.

@@ -7,7 +7,7 @@ use crate::config::keys::KEYS;
 use crate::config::layers::Source;
 
 /// Formats the configuration as a valid file. Values that are no defaults have a comment with their source.
-pub(crate) fn to_toml(settings: &Settings) -> String {
+pub fn to_toml(settings: &Settings) -> String {
     let mut out = String::from("# The effective configuration. What has no comment is a default.\n");
     for key in KEYS {
         let Some(setting) = settings.get(key.name) else {
@@ -25,7 +25,7 @@ pub(crate) fn to_toml(settings: &Settings) -> String {
 }
 
 /// Formats the configuration as a JSON object with each key's value and source.
-pub(crate) fn to_json(settings: &Settings) -> String {
+pub fn to_json(settings: &Settings) -> String {
     let entries: Map<String, Value> = KEYS
         .iter()
         .filter_map(|key| {

@@ -32,7 +32,7 @@ pub(super) fn whole(number: f64) -> Option<u64> {
 ///
 /// # Errors
 /// A text with the allowed formats.
-pub(crate) fn bytes(text: &str) -> Result<u64, String> {
+pub fn bytes(text: &str) -> Result<u64, String> {
     let text = text.trim();
     let with_unit = || text.parse().ok().map(|ByteSize(bytes)| bytes);
     let size = integer(text).or_else(|| text.starts_with(|first: char| first.is_ascii_digit()).then(with_unit)?);
@@ -43,7 +43,7 @@ pub(crate) fn bytes(text: &str) -> Result<u64, String> {
 ///
 /// # Errors
 /// A text that says what is wrong. `M` would mean months, but people who write it mean minutes.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+pub fn duration(text: &str) -> Result<Duration, String> {
     if text.split(|char: char| !char.is_alphabetic()).any(|unit| unit == "M") {
         return Err("M could mean months or minutes: write 30m or 30min for minutes, 1month for months".to_owned());
     }

@@ -1,0 +1,148 @@
+//! Parses the command line as it was written, by hand or in a script of another system.
+
+use std::ffi::{OsStr, OsString};
+use std::io::{self, Write as _};
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::process::ExitCode;
+
+use clap::{CommandFactory as _, Parser as _};
+use weir_server::exit::Exit;
+use weir_server::text;
+
+use crate::cli::Cli;
+
+/// Parses the arguments, of which the first is the program's name.
+///
+/// # Errors
+/// clap's error, which may also be a help text.
+pub(crate) fn parse(written: Vec<OsString>) -> Result<Cli, clap::Error> {
+    let meant = without_line_ends(&written);
+    Cli::try_parse_from(&meant).or_else(|error| with_lines_flag(&meant).ok_or(error))
+}
+
+/// Prints the error, or the help text that it is. Returns the exit code.
+pub(crate) fn report(error: &clap::Error) -> ExitCode {
+    let text = error.render().to_string();
+    let shown = text::shown_lines(&text);
+    // If stderr is closed, nobody can be told.
+    let _ = match shown == text {
+        true => error.print(),
+        false => io::stderr().write_all(shown.as_bytes()),
+    };
+    match error.use_stderr() {
+        true => Exit::Usage.into(),
+        false => Exit::Done.into(),
+    }
+}
+
+/// A script with Windows line ends leaves one at the end of each last argument, and variables that were read from such a
+/// file end with one as well. Only data to append may have it on purpose.
+fn without_line_ends(written: &[OsString]) -> Vec<OsString> {
+    let trimmed: Vec<OsString> = written.iter().map(|argument| trim(argument)).collect();
+    let meant = |(at, argument): (usize, &OsString)| {
+        let mut others = trimmed.clone();
+        others[at].clone_from(argument);
+        let is_meant = *argument == trimmed[at] || is_data(&others);
+        let meant = if is_meant { argument } else { &trimmed[at] };
+        // Blanks before such a line end make it an argument of its own.
+        (is_meant || !meant.is_empty()).then(|| meant.clone())
+    };
+    written.iter().enumerate().filter_map(meant).collect()
+}
+
+fn trim(argument: &OsStr) -> OsString {
+    let bytes = argument.as_bytes();
+    let end = bytes.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n'));
+    OsString::from_vec(bytes[..end.map_or(0, |last| last + 1)].to_vec())
+}
+
+/// Whether the line end in these arguments belongs to data.
+fn is_data(arguments: &[OsString]) -> bool {
+    let Ok(matches) = Cli::command().try_get_matches_from(arguments) else {
+        return false;
+    };
+    let mut operation = &matches;
+    while let Some((_, below)) = operation.subcommand() {
+        operation = below;
+    }
+    let data = operation.try_get_raw("data").ok().flatten();
+    data.into_iter().flatten().any(|data| trim(data) != *data)
+}
+
+/// `tail -5` means `tail -n 5`.
+fn with_lines_flag(arguments: &[OsString]) -> Option<Cli> {
+    let count = |argument: &OsString| {
+        let count = argument.to_str()?.strip_prefix('-')?;
+        count.parse::<usize>().is_ok().then(|| format!("-n{count}"))
+    };
+    let tail = arguments.iter().position(|argument| argument == "tail")?;
+    let (at, flag) = (tail + 1..arguments.len()).find_map(|at| Some((at, count(&arguments[at])?)))?;
+    let mut meant = arguments.to_vec();
+    meant[at] = flag.into();
+    Cli::try_parse_from(meant).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn meant(written: &[&str]) -> Vec<OsString> {
+        let written: Vec<OsString> = ["weir"].iter().chain(written).map(OsString::from).collect();
+        without_line_ends(&written).split_off(1)
+    }
+
+    #[test]
+    fn line_ends_belong_to_data_only() {
+        for (written, expected) in [
+            (
+                &["stream", "create", "x", "--closed\r"][..],
+                &["stream", "create", "x", "--closed"][..],
+            ),
+            (&["stream\r\n", "list", "\r"], &["stream", "list"]),
+            (&["stream", "list", ""], &["stream", "list", ""]),
+            (
+                &["stream", "append", "x\r", "x\r\n"],
+                &["stream", "append", "x", "x\r\n"],
+            ),
+            (
+                &[
+                    "stream",
+                    "create",
+                    "--data=a\n",
+                    "x\n",
+                    "--content-type",
+                    "text/plain\r",
+                ],
+                &["stream", "create", "--data=a\n", "x", "--content-type", "text/plain"],
+            ),
+            (
+                &["stream", "append", "x", "--file", "f\r"],
+                &["stream", "append", "x", "--file", "f"],
+            ),
+        ] {
+            assert_eq!(meant(written), expected, "{written:?}");
+        }
+    }
+
+    #[test]
+    fn only_tail_takes_a_number_for_a_flag() {
+        let parse =
+            |arguments: &[&str]| parse(["weir", "stream"].iter().chain(arguments).map(OsString::from).collect());
+        for arguments in [
+            &["tail", "-5", "x"][..],
+            &["tail", "x", "-5"],
+            &["tail", "-f", "-12", "x"],
+            &["tail", "-n", "-5", "x"],
+            &["tail", "x", "--offset", "-1"],
+        ] {
+            assert!(parse(arguments).is_ok(), "{arguments:?}");
+        }
+        for arguments in [
+            &["read", "-5", "x"][..],
+            &["tail", "-5", "-6", "x"],
+            &["tail", "-x", "x"],
+        ] {
+            assert!(parse(arguments).is_err(), "{arguments:?}");
+        }
+    }
+}

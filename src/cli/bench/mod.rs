@@ -1,0 +1,82 @@
+//! `weir bench`: a load generator for Weir and the servers it is compared with.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `options` | flags that all workloads share |
+//! | `target` | the paths and headers of each kind of server |
+//! | `connection` | a persistent HTTP/1.1 connection |
+//! | `stream` | its socket, with or without TLS |
+//! | `chunked` | decoding chunked bodies |
+//! | `gate` | the beginning and end of the measurement |
+//! | `pace` | closed loop, or a fixed rate |
+//! | `client` | one client, which performs one operation after the other |
+//! | `threads` | running all clients on a few threads; the progress bar |
+//! | `tally` | latencies, errors and counts |
+//! | `prepare` | creating and filling streams before the measurement |
+//! | `report`, `error` | printing the results, or why there are none |
+//! | `fan_out` | messages with timestamps: their writer, their receivers, and the run |
+//! | `append`, `catch_up`, `long_poll`, `sse`, `create` | one file per workload |
+//!
+//! Invariants:
+//! - Operations cost as little as possible, as the server runs on the same machine: requests are built before the
+//!   measurement, responses are parsed in place, and one thread serves many connections.
+//! - The report has every operation that began in the measured time, as a latency or as an error.
+//! - At a fixed rate, latency counts from the moment when the operation should have begun. So a server cannot hide a stall
+//!   by delaying the next operation.
+
+mod append;
+mod catch_up;
+mod chunked;
+mod client;
+mod connection;
+mod create;
+mod error;
+mod fan_out;
+mod gate;
+mod long_poll;
+mod options;
+mod pace;
+mod prepare;
+mod report;
+mod sse;
+mod stream;
+mod tally;
+mod target;
+mod threads;
+
+use clap::{Args, Subcommand};
+
+pub(crate) use error::BenchError;
+
+/// `weir bench ...`.
+#[derive(Debug, Args)]
+pub(crate) struct BenchArgs {
+    #[command(subcommand)]
+    work: Work,
+}
+
+#[derive(Debug, Subcommand)]
+enum Work {
+    Append(append::AppendArgs),
+    CatchUp(catch_up::CatchUpArgs),
+    LongPoll(long_poll::LongPollArgs),
+    Sse(sse::SseArgs),
+    Create(create::CreateArgs),
+}
+
+impl BenchArgs {
+    /// Runs the workload and prints the report.
+    ///
+    /// # Errors
+    /// See [`BenchError`].
+    pub(crate) fn run(&self) -> Result<(), BenchError> {
+        weir_server::open_files::raise_limit();
+        match &self.work {
+            Work::Append(args) => append::run(args),
+            Work::CatchUp(args) => catch_up::run(args),
+            Work::LongPoll(args) => long_poll::run(args),
+            Work::Sse(args) => sse::run(args),
+            Work::Create(args) => create::run(args),
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! `weir cert`: a CA, and certificates that it signs.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
+use std::net::IpAddr;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use clap::{Args, Subcommand};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+};
+use thiserror::Error;
+use weir_tls::Purpose;
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+const CA_DAYS: u32 = 3650;
+
+/// A node's certificate has these as well: by default the admin port is reached on this machine only.
+const THIS_MACHINE: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+
+/// Why a certificate was not made.
+#[derive(Debug, Error)]
+pub(crate) enum CertError {
+    /// A file cannot be read or written.
+    #[error("{path}: {cause}")]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The operating system's error.
+        cause: io::Error,
+    },
+    /// A name is not allowed, or the CA's files are damaged.
+    #[error("the certificate cannot be made: {0}")]
+    Make(#[from] rcgen::Error),
+}
+
+/// `weir cert ...`.
+#[derive(Debug, Args)]
+pub(crate) struct CertArgs {
+    /// Where ca.crt and ca.key are, and where the files are written
+    #[arg(long, global = true, value_name = "DIRECTORY", default_value = ".")]
+    dir: PathBuf,
+    #[command(subcommand)]
+    kind: Kind,
+}
+
+#[derive(Debug, Subcommand)]
+enum Kind {
+    /// Make a CA: ca.crt, which everyone may have, and ca.key, which stays secret and is needed for new certificates only
+    Ca,
+    /// Make a node's certificate and key for all its ports, named after the first host
+    Node {
+        /// The host names and IP addresses by which clients, operators and other nodes reach the node; this machine's own names
+        /// for itself, such as localhost, are added
+        #[arg(required = true, value_name = "HOST", value_parser = host)]
+        hosts: Vec<String>,
+        /// The name that all nodes of the cluster have in common, as in peer_tls_name
+        #[arg(long, value_name = "NAME", default_value = "weir-node")]
+        peer_name: String,
+        /// For how many days it is valid
+        #[arg(long, default_value = "365", value_parser = clap::value_parser!(u32).range(1..=CA_DAYS as i64))]
+        days: u32,
+    },
+    /// Make a client's certificate and key, for servers with tls_client_ca
+    Client {
+        /// Who the client is
+        name: String,
+        /// For how many days it is valid
+        #[arg(long, default_value = "365", value_parser = clap::value_parser!(u32).range(1..=CA_DAYS as i64))]
+        days: u32,
+    },
+}
+
+impl CertArgs {
+    /// Writes the files, and prints their paths.
+    ///
+    /// # Errors
+    /// See [`CertError`].
+    pub(crate) fn run(&self) -> Result<(), CertError> {
+        let key = KeyPair::generate()?;
+        let (name, certificate) = match &self.kind {
+            Kind::Ca => {
+                // Each has a name of its own, so that a certificate of another one is refused for that reason.
+                let mut params = params(&[], &format!("Weir CA {:08x}", fastrand::u32(..)), CA_DAYS)?;
+                params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+                params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+                // Without the old key, no certificate could be renewed.
+                let path = self.dir.join("ca.key");
+                if path.exists() {
+                    let cause =
+                        io::Error::new(io::ErrorKind::AlreadyExists, "there is a CA already; use another --dir");
+                    return Err(CertError::File { path, cause });
+                }
+                ("ca", params.self_signed(&key)?)
+            }
+            Kind::Node { hosts, peer_name, days } => {
+                let mut params = params(&node_names(hosts, peer_name), &hosts[0], *days)?;
+                params.extended_key_usages =
+                    vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+                (hosts[0].as_str(), params.signed_by(&key, &self.authority()?)?)
+            }
+            Kind::Client { name, days } => {
+                let mut params = params(&[], name, *days)?;
+                params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+                (name.as_str(), params.signed_by(&key, &self.authority()?)?)
+            }
+        };
+        // A name may have characters that no file name has.
+        let name = name.replace(['/', '\\', ':', '*'], "_");
+        self.check_purpose(&name)?;
+        fs::create_dir_all(&self.dir).map_err(|cause| CertError::File {
+            path: self.dir.clone(),
+            cause,
+        })?;
+        let files = [("key", 0o600, key.serialize_pem()), ("crt", 0o644, certificate.pem())];
+        for (extension, mode, content) in files {
+            let path = self.dir.join(format!("{name}.{extension}"));
+            write(&path, mode, &content).map_err(|cause| CertError::File {
+                path: path.clone(),
+                cause,
+            })?;
+            // The files are there even if stdout is closed.
+            let _ = writeln!(io::stdout(), "{}", path.display());
+        }
+        Ok(())
+    }
+
+    /// Refuses to replace a certificate of another kind, such as the CA's. One of the same kind is renewed.
+    fn check_purpose(&self, name: &str) -> Result<(), CertError> {
+        let (kind, own) = match self.kind {
+            Kind::Ca => return Ok(()),
+            Kind::Node { .. } => ("node", Purpose::Server),
+            Kind::Client { .. } => ("client", Purpose::Client),
+        };
+        let path = self.dir.join(format!("{name}.crt"));
+        match fs::read(&path).ok().and_then(|pem| weir_tls::purpose(&pem)) {
+            Some(purpose) if purpose != own => {
+                let text = format!("there is a certificate already that is not a {kind}'s; use another name or --dir");
+                let cause = io::Error::new(io::ErrorKind::AlreadyExists, text);
+                Err(CertError::File { path, cause })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn authority(&self) -> Result<Issuer<'static, KeyPair>, CertError> {
+        let read = |name| {
+            let path = self.dir.join(name);
+            weir_server::text::read(&path).map_err(|cause| CertError::File { path, cause })
+        };
+        let key = KeyPair::from_pem(&read("ca.key")?)?;
+        Ok(Issuer::from_ca_cert_pem(&read("ca.crt")?, key)?)
+    }
+}
+
+/// A name or an address as clients verify it.
+fn host(text: &str) -> Result<String, String> {
+    let name = text.strip_prefix("*.").unwrap_or(text);
+    match text.parse::<IpAddr>().is_ok() || weir_tls::is_dns_name(name) {
+        true => Ok(text.to_owned()),
+        false => Err("give a host without scheme and port, such as node-1.example or 10.0.0.1".to_owned()),
+    }
+}
+
+/// Each name once.
+fn node_names(hosts: &[String], peer_name: &str) -> Vec<String> {
+    let mut names = hosts.to_vec();
+    for name in THIS_MACHINE.into_iter().chain([peer_name]) {
+        if !names.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+            names.push(name.to_owned());
+        }
+    }
+    names
+}
+
+fn params(names: &[String], common_name: &str, days: u32) -> Result<CertificateParams, rcgen::Error> {
+    let mut params = CertificateParams::new(names)?;
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    params.use_authority_key_identifier_extension = true;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    // Clocks of other machines may be behind.
+    params.not_before = (SystemTime::now() - DAY).into();
+    params.not_after = (SystemTime::now() + DAY * days).into();
+    Ok(params)
+}
+
+/// Replaces a file at once, so that no server reads half of it.
+fn write(path: &Path, mode: u32, content: &str) -> io::Result<()> {
+    let new = path.with_extension("new");
+    let _ = fs::remove_file(&new);
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
+    file.write_all(content.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(new, path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_has_no_scheme_and_no_port() {
+        for text in [
+            "node-1.example",
+            "localhost",
+            "*.example.org",
+            "10.0.0.1",
+            "::1",
+            "2001:db8::1",
+            "a_b",
+        ] {
+            assert_eq!(host(text).as_deref(), Ok(text));
+        }
+        for text in [
+            "",
+            "a b",
+            "node-1.example:4437",
+            "https://node-1.example",
+            "node-1.example/",
+            "[::1]",
+            "10.0.0.1:4437",
+            "10.0.0.1/24",
+            "*",
+            "a.*.example",
+        ] {
+            assert!(host(text).is_err(), "{text}");
+        }
+    }
+}

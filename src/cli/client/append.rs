@@ -1,0 +1,246 @@
+//! `weir stream append`.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::io::{self, IsTerminal as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use indicatif::{ProgressBar, ProgressStyle};
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Method, RequestBuilder};
+use serde_json::json;
+use weir_protocol::headers;
+use weir_server::config;
+
+use crate::client::error::ClientError;
+use crate::client::http::Client;
+use crate::client::input::{self, Opened};
+use crate::client::json_input::Arrays;
+use crate::client::split::{Piece, Pieces, Split, SplitError};
+use crate::client::stream_name::{self, Named};
+use crate::client::{output, retry};
+
+/// Append an argument, a file or standard input.
+///
+/// An argument is appended without a line break at its end; echo and a pipe add one.
+///
+/// Input for a JSON stream is a sequence of JSON values, such as JSON Lines, and each is a message. But an array by itself
+/// is as many messages as it has elements, if it is an argument or has several lines.
+///
+/// Long input is sent in several appends. Each is sent under a producer id, so that trying again never appends twice.
+#[derive(Debug, Args)]
+pub(crate) struct AppendArgs {
+    /// The stream
+    #[arg(value_parser = stream_name::existing)]
+    pub(super) name: Named,
+    /// What to append; standard input when it is - or absent
+    #[arg(conflicts_with = "file", allow_negative_numbers = true)]
+    data: Option<String>,
+    /// Append this file; - is standard input
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Append every array in JSON input as its elements, one message each
+    #[arg(long)]
+    elements: bool,
+    /// The input's content type; the stream's own when absent
+    #[arg(long, value_name = "TYPE")]
+    content_type: Option<String>,
+    /// Close the stream with it
+    #[arg(long)]
+    close: bool,
+    /// About how much one append may have, in bytes or such as 64KiB
+    #[arg(long, value_name = "BYTES", default_value = "1048576", value_parser = append_bytes)]
+    append_bytes: u32,
+    /// How long a request is tried again for when no answer comes, or the server cannot do it now
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = config::duration)]
+    retry_for: Duration,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) async fn run(client: &Client, args: &AppendArgs) -> Result<(), ClientError> {
+    // Returns the stream's type, and fails before any input is read if the stream does not exist.
+    let head = retry::send(client, args.retry_for, || client.stream(Method::HEAD, &args.name)).await?;
+    let content_type = match &args.content_type {
+        Some(content_type) => content_type.clone(),
+        None => head.content_type().ok_or(ClientError::NoStreamServer("Content-Type"))?,
+    };
+    let Opened {
+        input,
+        name,
+        length,
+        is_argument,
+    } = input::open(args.data.as_deref(), args.file.as_deref())?;
+    if let Some(data) = args.data.as_deref().filter(|data| Path::new(data).is_file()) {
+        output::say(format!(
+            "weir: this appends the text '{data}'; --file {data} appends the file"
+        ));
+    }
+    let split = Split::of(&content_type);
+    let mut upload = Upload {
+        client,
+        args,
+        content_type,
+        producer_id: producer_id(),
+        appends: 0,
+        appended_bytes: 0,
+        next_offset: head.next_offset()?,
+        closed: false,
+    };
+    let bar = progress_bar(args, length);
+    let arrays = match is_argument {
+        _ if args.elements => Arrays::All,
+        true => Arrays::Alone,
+        false => Arrays::Documents,
+    };
+    let mut pieces = Pieces::new(input, split, args.append_bytes as usize, arrays);
+    loop {
+        let piece = pieces
+            .next()
+            .map_err(|cause| upload.partly(cannot_read(&name, cause)))?;
+        let Some(piece) = piece else { break };
+        let read_bytes = piece.read_bytes;
+        let sent = upload.send(piece).await;
+        sent.map_err(|cause| upload.partly(cause))?;
+        upload.appended_bytes = read_bytes;
+        bar.set_position(read_bytes);
+    }
+    bar.finish_and_clear();
+    match pieces.was_one_array().filter(|_| !args.elements && upload.appends > 0) {
+        Some(false) => output::say("weir: the line is one message; --elements appends each element of its array"),
+        Some(true) => output::say("weir: each element of the array is a message; [[...]] appends an array as one"),
+        None => {}
+    }
+    let names_encoding = upload.content_type.contains("charset") && !upload.content_type.contains("utf-8");
+    if let Some(odd) = pieces.odd_text().filter(|_| !names_encoding) {
+        output::say(format!(
+            "weir: the input {odd}, and is stored as it is; readers of {} expect plain UTF-8",
+            upload.content_type
+        ));
+    }
+    if split != Split::Json && args.data.as_deref().is_some_and(|data| data.ends_with('\r')) {
+        output::say("weir: the data ends with a carriage return, as in a script with Windows line ends; it is stored");
+    }
+    if args.close && !upload.closed {
+        upload.close().await.map_err(|cause| upload.partly(cause))?;
+    } else if upload.appends == 0 {
+        return Err(ClientError::BadInput("there is nothing to append".to_owned()));
+    }
+    upload.report()
+}
+
+fn append_bytes(text: &str) -> Result<u32, String> {
+    let bytes = u32::try_from(config::bytes(text)?).ok().filter(|bytes| *bytes > 0);
+    bytes.ok_or_else(|| format!("it can be from 1 to {} bytes", u32::MAX))
+}
+
+fn cannot_read(path: &Path, error: SplitError) -> ClientError {
+    match error {
+        SplitError::Read(cause) => ClientError::Input {
+            path: path.to_owned(),
+            cause,
+        },
+        error => ClientError::BadInput(format!("{}: {error}", path.display())),
+    }
+}
+
+/// The upload of one input.
+struct Upload<'a> {
+    client: &'a Client,
+    args: &'a AppendArgs,
+    content_type: String,
+    producer_id: String,
+    /// How many appends have succeeded; also the next one's sequence number.
+    appends: u64,
+    appended_bytes: u64,
+    next_offset: String,
+    closed: bool,
+}
+
+impl Upload<'_> {
+    async fn send(&mut self, piece: Piece) -> Result<(), ClientError> {
+        let body = bytes::Bytes::from(piece.body);
+        let content_type = self.content_type.clone();
+        self.append(piece.last && self.args.close, |request| {
+            request.header(CONTENT_TYPE, &content_type).body(body.clone())
+        })
+        .await
+    }
+
+    async fn close(&mut self) -> Result<(), ClientError> {
+        self.append(true, |request| request).await
+    }
+
+    async fn append(
+        &mut self,
+        close: bool,
+        with_body: impl Fn(RequestBuilder) -> RequestBuilder,
+    ) -> Result<(), ClientError> {
+        let request = || {
+            let request = self
+                .client
+                .stream(Method::POST, &self.args.name)
+                .header(headers::PRODUCER_ID, &self.producer_id)
+                .header(headers::PRODUCER_EPOCH, 0)
+                .header(headers::PRODUCER_SEQ, self.appends);
+            with_body(if close {
+                request.header(headers::STREAM_CLOSED, "true")
+            } else {
+                request
+            })
+        };
+        let response = retry::send(self.client, self.args.retry_for, request).await?;
+        self.next_offset = response.next_offset()?;
+        self.closed = response.closed();
+        self.appends += 1;
+        Ok(())
+    }
+
+    fn partly(&self, cause: ClientError) -> ClientError {
+        match self.appended_bytes {
+            0 => cause,
+            appended_bytes => ClientError::Partly {
+                appended_bytes,
+                cause: Box::new(cause),
+            },
+        }
+    }
+
+    fn report(&self) -> Result<(), ClientError> {
+        let Self {
+            appends,
+            appended_bytes,
+            next_offset,
+            closed,
+            ..
+        } = self;
+        let name = self.args.name.as_str();
+        let value = json!({
+            "stream": name, "input_bytes": appended_bytes, "appends": appends, "next_offset": next_offset,
+            "closed": closed,
+        });
+        let closing = if *closed { ", closed" } else { "" };
+        let text = format!("{name}: {appended_bytes} bytes appended, next offset {next_offset}{closing}");
+        output::report(self.args.json, &value, &text)
+    }
+}
+
+/// Unique for every run, as sequence numbers begin at 0.
+fn producer_id() -> String {
+    let random = || RandomState::new().hash_one(std::process::id());
+    format!("weir-cli-{:016x}{:016x}", random(), random())
+}
+
+/// A progress bar. It is hidden unless stderr is a terminal and the input needs several appends.
+fn progress_bar(args: &AppendArgs, length: Option<u64>) -> ProgressBar {
+    let bar = match length {
+        Some(length) if length > u64::from(args.append_bytes) && io::stderr().is_terminal() => ProgressBar::new(length),
+        _ => ProgressBar::hidden(),
+    };
+    match ProgressStyle::with_template("{bar:30} {bytes}/{total_bytes} {bytes_per_sec}, {eta} left") {
+        Ok(style) => bar.with_style(style),
+        Err(_) => bar,
+    }
+}

@@ -1,0 +1,150 @@
+//! `weir stream create`.
+
+use std::time::Duration;
+
+use clap::Args;
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Method, RequestBuilder, StatusCode};
+use serde_json::json;
+use weir_protocol::{StreamName, headers};
+use weir_server::config;
+
+use crate::client::error::ClientError;
+use crate::client::http::{Answer, Client};
+use crate::client::output;
+use crate::client::stream_name::{self, Named};
+
+/// Create a stream, or confirm that it exists as described.
+#[derive(Debug, Args)]
+pub(crate) struct CreateArgs {
+    /// The stream
+    #[arg(value_parser = stream_name::new)]
+    pub(super) name: Named,
+    /// Its content type; application/octet-stream when absent
+    #[arg(long, value_name = "TYPE")]
+    content_type: Option<String>,
+    #[command(flatten)]
+    lifetime: LifetimeArgs,
+    /// Its first content; not stored if the stream exists
+    #[arg(long, value_name = "TEXT")]
+    data: Option<String>,
+    /// Create it closed
+    #[arg(long)]
+    closed: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// The content type of a stream that is created without one.
+const DEFAULT_TYPE: &str = "application/octet-stream";
+
+/// How long a new stream lives.
+#[derive(Debug, Args)]
+pub(crate) struct LifetimeArgs {
+    /// Delete it after this long without a read or a write, in whole seconds: 3600 or 1h
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds, conflicts_with = "expires_at")]
+    ttl: Option<u64>,
+    /// Delete it at this time, such as 2030-01-01T00:00:00Z
+    #[arg(long, value_name = "TIME")]
+    expires_at: Option<String>,
+}
+
+impl LifetimeArgs {
+    /// Adds the lifetime to the request.
+    pub(crate) fn apply(&self, mut request: RequestBuilder) -> RequestBuilder {
+        if let Some(seconds) = self.ttl {
+            request = request.header(headers::STREAM_TTL, seconds);
+        }
+        if let Some(time) = &self.expires_at {
+            request = request.header(headers::STREAM_EXPIRES_AT, time);
+        }
+        request
+    }
+}
+
+fn whole_seconds(text: &str) -> Result<u64, String> {
+    let duration = match text.parse() {
+        Ok(seconds) => Duration::from_secs(seconds),
+        Err(_) => config::duration(text)?,
+    };
+    if duration.is_zero() {
+        return Err("the stream would be gone at once".to_owned());
+    }
+    if duration.subsec_nanos() == 0 {
+        Ok(duration.as_secs())
+    } else {
+        Err("the smallest unit is a second".to_owned())
+    }
+}
+
+pub(crate) async fn run(client: &Client, args: &CreateArgs) -> Result<(), ClientError> {
+    let mut request = args.lifetime.apply(client.stream(Method::PUT, &args.name));
+    if let Some(content_type) = &args.content_type {
+        request = request.header(CONTENT_TYPE, content_type);
+    }
+    if args.closed {
+        request = request.header(headers::STREAM_CLOSED, "true");
+    }
+    if let Some(data) = &args.data {
+        request = request.body(data.clone());
+    }
+    match client.send(request).await {
+        Ok(response) => {
+            if args.data.is_some() && response.status != StatusCode::CREATED {
+                output::say("weir: the stream was there already, so --data was not stored; append adds to it");
+            }
+            report(&args.name, &response, args.json)
+        }
+        Err(error) => Err(with_types(client, args, error).await),
+    }
+}
+
+/// Adds both content types if the existing stream has another one. The server's answer names neither.
+async fn with_types(client: &Client, args: &CreateArgs, error: ClientError) -> ClientError {
+    let ClientError::Answered { status, .. } = &error else {
+        return error;
+    };
+    let head = match *status {
+        StatusCode::CONFLICT => client.send(client.stream(Method::HEAD, &args.name)).await.ok(),
+        _ => None,
+    };
+    let asked = args.content_type.as_deref().unwrap_or(DEFAULT_TYPE);
+    match head.and_then(|head| head.content_type()) {
+        Some(own) if !own.eq_ignore_ascii_case(asked) => error.and(&format!("it has '{own}', not '{asked}'")),
+        _ => error,
+    }
+}
+
+/// Prints the result of a PUT.
+pub(crate) fn report(name: &StreamName, response: &Answer, json: bool) -> Result<(), ClientError> {
+    let created = response.status == StatusCode::CREATED;
+    let next_offset = response.next_offset()?;
+    let content_type = response.content_type().unwrap_or_default();
+    let value = json!({
+        "stream": name.as_str(), "created": created, "content_type": content_type, "next_offset": next_offset,
+        "closed": response.closed(),
+    });
+    let verb = if created { "created" } else { "exists" };
+    output::report(
+        json,
+        &value,
+        &format!("{name}: {verb}, {content_type}, next offset {next_offset}"),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ttl_is_a_number_or_a_duration_of_whole_seconds() {
+        assert_eq!(whole_seconds("3600"), Ok(3600));
+        assert_eq!(whole_seconds("1h 5s"), Ok(3605));
+        assert!(whole_seconds("1500ms").is_err());
+        assert!(whole_seconds("-1").is_err());
+        assert!(whole_seconds("0").is_err());
+        assert!(whole_seconds("30M").is_err());
+        assert!(whole_seconds("soon").is_err());
+    }
+}

@@ -1,0 +1,228 @@
+//! Errors of `weir stream`, `weir subscription` and `weir cluster`, and their exit codes.
+
+use std::error::Error as _;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use reqwest::StatusCode;
+use thiserror::Error;
+use tokio_rustls::rustls;
+use weir_cluster::BackupError;
+use weir_server::data_dir::DataDirError;
+use weir_server::exit::Exit;
+use weir_tls::TlsError;
+
+/// Why an operation failed.
+#[derive(Debug, Error)]
+pub(crate) enum ClientError {
+    /// `--url` is not a server's address.
+    #[error("'{0}' is not a server's address such as http://127.0.0.1:4437{1}")]
+    Url(String, &'static str),
+    /// Only `--url` is given, and the command needs the admin port.
+    #[error("give the admin port of the server at {0}, too, as --admin-url")]
+    NoAdminUrl(String),
+    /// The files of TLS cannot be used.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The server's certificate is refused.
+    #[error("{url} cannot be trusted: {cause}")]
+    Untrusted {
+        /// The server.
+        url: String,
+        /// Why.
+        cause: String,
+    },
+    /// Two streams of one command are on different servers.
+    #[error("the streams are on two servers: {0} and {1}")]
+    TwoServers(String, String),
+    /// The HTTP client could not be set up.
+    #[error("the HTTP client cannot be started: {0}")]
+    Setup(String),
+    /// The server did not respond.
+    #[error("no answer from {url}: {cause}")]
+    Unreachable {
+        /// The server's address.
+        url: String,
+        /// Why.
+        cause: String,
+    },
+    /// The server responded with an error.
+    #[error("{title}{}{detail}", if detail.is_empty() { "" } else { ": " })]
+    Answered {
+        /// The status.
+        status: StatusCode,
+        /// The protocol's code, where it has one: of the control paths.
+        code: Option<String>,
+        /// The kind of problem.
+        title: String,
+        /// The details in this case.
+        detail: String,
+        /// The server's `Retry-After`.
+        retry_after: Option<Duration>,
+    },
+    /// The response does not follow the Durable Streams protocol.
+    #[error("the server's answer has no {0}; is it a Durable Streams server?")]
+    NoStreamServer(&'static str),
+    /// The response does not come from the admin API.
+    #[error("the answer from {0} cannot be understood; is it the admin port of a Weir server?")]
+    NoAdminPort(String),
+    /// The server's program cannot do it yet.
+    #[error("the server at {0} cannot make a backup: its program is older than this one")]
+    OlderServer(String),
+    /// Replicas hold different things, or it cannot be said whether they do.
+    #[error("{0}")]
+    NotEqual(String),
+    /// A scrub left replicas damaged or unverified.
+    #[error("{0}")]
+    Unhealthy(String),
+    /// The input cannot be read.
+    #[error("{} cannot be read: {cause}", path.display())]
+    Input {
+        /// Which input.
+        path: PathBuf,
+        /// Why.
+        cause: io::Error,
+    },
+    /// A file or directory cannot be written.
+    #[error("{}: {cause}", path.display())]
+    File {
+        /// Which one.
+        path: PathBuf,
+        /// Why.
+        cause: io::Error,
+    },
+    /// See [`BackupError`].
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    /// See [`DataDirError`].
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// The input cannot be appended.
+    #[error("{0}")]
+    BadInput(String),
+    /// An argument cannot be right, whatever the server says.
+    #[error("{0}")]
+    Argument(String),
+    /// Stdout cannot be written to.
+    #[error("the output cannot be written: {0}")]
+    Output(#[from] io::Error),
+    /// Some of the input was appended before an error.
+    #[error("{cause} (the first {appended_bytes} bytes of the input were appended)")]
+    Partly {
+        /// How many bytes of the input are in the stream.
+        appended_bytes: u64,
+        /// The error.
+        cause: Box<ClientError>,
+    },
+}
+
+/// The error of TLS in an error of the socket, which may be in another one.
+fn tls_error<'a>(mut cause: &'a (dyn std::error::Error + 'static)) -> Option<&'a rustls::Error> {
+    loop {
+        if let Some(error) = cause.downcast_ref() {
+            return Some(error);
+        }
+        cause = cause.downcast_ref::<io::Error>()?.get_ref()?;
+    }
+}
+
+impl ClientError {
+    /// An error without a response. It shows only the innermost cause, as the outer ones repeat the address.
+    pub(crate) fn unreachable(url: &str, error: &reqwest::Error) -> Self {
+        let mut cause = error.source();
+        while let Some(inner) = cause.and_then(std::error::Error::source) {
+            cause = Some(inner);
+        }
+        let url = url.to_owned();
+        match cause.and_then(tls_error) {
+            Some(refused @ rustls::Error::InvalidCertificate(_)) => Self::Untrusted {
+                url,
+                cause: weir_tls::explain(refused),
+            },
+            Some(rustls::Error::InvalidMessage(_)) => Self::Unreachable {
+                url,
+                cause: "the server does not speak TLS there; its address may begin with http://".to_owned(),
+            },
+            _ => Self::Unreachable {
+                url,
+                cause: cause.map_or_else(|| error.to_string(), ToString::to_string),
+            },
+        }
+    }
+
+    /// Whether the same request may succeed later.
+    pub(crate) fn is_transient(&self) -> bool {
+        match self {
+            Self::Unreachable { .. } => true,
+            Self::Answered { status, .. } => matches!(
+                *status,
+                StatusCode::REQUEST_TIMEOUT
+                    | StatusCode::TOO_MANY_REQUESTS
+                    | StatusCode::INTERNAL_SERVER_ERROR
+                    | StatusCode::BAD_GATEWAY
+                    | StatusCode::SERVICE_UNAVAILABLE
+                    | StatusCode::GATEWAY_TIMEOUT
+                    | StatusCode::INSUFFICIENT_STORAGE
+            ),
+            _ => false,
+        }
+    }
+
+    /// Adds to the details of a response.
+    pub(crate) fn and(mut self, more: &str) -> Self {
+        if let Self::Answered { detail, .. } = &mut self {
+            let separator = if detail.is_empty() { "" } else { "; " };
+            detail.push_str(separator);
+            detail.push_str(more);
+        }
+        self
+    }
+
+    /// See `Answered`.
+    pub(crate) fn code(&self) -> Option<&str> {
+        match self {
+            Self::Answered { code, .. } => code.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// How long the server asks to wait before a retry.
+    pub(crate) fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Answered { retry_after, .. } => *retry_after,
+            _ => None,
+        }
+    }
+
+    /// The code to exit with.
+    pub(crate) fn exit(&self) -> Exit {
+        match self {
+            Self::Url(..) | Self::NoAdminUrl(_) | Self::TwoServers(..) | Self::Tls(_) | Self::Argument(_) => {
+                Exit::Usage
+            }
+            Self::Unreachable { .. } | Self::Untrusted { .. } => Exit::Unreachable,
+            Self::Answered { status, .. } => match *status {
+                StatusCode::NOT_FOUND | StatusCode::GONE => Exit::NotFound,
+                StatusCode::FORBIDDEN | StatusCode::CONFLICT => Exit::Conflict,
+                StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => Exit::ServerFailed,
+                status if status.is_client_error() => Exit::Refused,
+                _ => Exit::ServerFailed,
+            },
+            Self::Output(cause) if cause.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
+            Self::Partly { cause, .. } => cause.exit(),
+            Self::DataDir(_) => Exit::DataDir,
+            Self::Setup(_)
+            | Self::NoStreamServer(_)
+            | Self::NoAdminPort(_)
+            | Self::OlderServer(_)
+            | Self::NotEqual(_)
+            | Self::Unhealthy(_)
+            | Self::Input { .. }
+            | Self::File { .. }
+            | Self::Backup(_)
+            | Self::BadInput(_)
+            | Self::Output(_) => Exit::Failed,
+        }
+    }
+}

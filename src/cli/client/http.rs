@@ -1,0 +1,369 @@
+//! Sends one request and receives its response.
+
+use std::error::Error as _;
+use std::time::Duration;
+
+use bytes::Bytes;
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
+use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
+use weir_protocol::{StreamName, headers};
+use weir_server::is_this_machine;
+use weir_server::text::{self, Place};
+
+use crate::client::error::ClientError;
+use crate::client::problem::{self, Asked};
+use crate::client::token::{Found, TokenArgs};
+use crate::trust::TrustArgs;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a response may pause between bytes. Live reads have no such limit, as silence is normal there. For them, TCP
+/// keep-alive detects a lost server.
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_PROBES: u32 = 3;
+
+/// A client for one server.
+#[derive(Debug, Clone)]
+pub(crate) struct Client {
+    http: reqwest::Client,
+    live: reqwest::Client,
+    base: Url,
+    trust: TrustArgs,
+    /// The token to log in with, as a header's value that no log shows.
+    token: Option<HeaderValue>,
+    /// See [`Found::unreadable`].
+    unreadable: Option<String>,
+}
+
+/// A successful response.
+#[derive(Debug, Clone)]
+pub(crate) struct Answer {
+    pub(crate) status: StatusCode,
+    headers: HeaderMap,
+    pub(crate) body: Bytes,
+}
+
+impl Client {
+    /// Creates a client for the server at `url`.
+    ///
+    /// # Errors
+    /// When `url` is not a server's address, the files of `trust` cannot be used, or the token cannot be read.
+    pub(crate) fn new(url: &str, trust: &TrustArgs, login: &TokenArgs) -> Result<Self, ClientError> {
+        let base = server_address(url)?;
+        let Found { token, unreadable } = login.find(is_this_machine(&base))?;
+        let header = |token: String| {
+            let value = HeaderValue::try_from(format!("Bearer {token}"));
+            let mut value =
+                value.map_err(|_| ClientError::BadInput("the token has characters that no token has".to_owned()))?;
+            value.set_sensitive(true);
+            Ok::<_, ClientError>(value)
+        };
+        let client = Self::with_token(base, trust, token.map(header).transpose()?)?;
+        Ok(Self { unreadable, ..client })
+    }
+
+    fn with_token(base: Url, trust: &TrustArgs, token: Option<HeaderValue>) -> Result<Self, ClientError> {
+        let tls = match base.scheme() {
+            "https" => trust.config(&["h2", "http/1.1"])?,
+            // Reading the system's CAs takes a while.
+            _ => weir_tls::trust_nobody(),
+        };
+        let is_here = is_this_machine(&base);
+        let build = |builder: reqwest::ClientBuilder| {
+            // Proxies from the environment are for other machines: a proxy would take a loopback address for its own.
+            let builder = if is_here { builder.no_proxy() } else { builder };
+            let headers = token.iter().map(|token| (AUTHORIZATION, token.clone())).collect();
+            builder
+                .default_headers(headers)
+                .user_agent(concat!("weir/", env!("CARGO_PKG_VERSION")))
+                .tls_backend_preconfigured(tls.clone())
+                .connect_timeout(CONNECT_TIMEOUT)
+                .tcp_keepalive(KEEP_ALIVE_INTERVAL)
+                .tcp_keepalive_interval(KEEP_ALIVE_INTERVAL)
+                .tcp_keepalive_retries(KEEP_ALIVE_PROBES)
+                .build()
+                .map_err(|cause| ClientError::Setup(cause.to_string()))
+        };
+        Ok(Self {
+            http: build(reqwest::Client::builder().read_timeout(READ_TIMEOUT))?,
+            live: build(reqwest::Client::builder())?,
+            base,
+            trust: trust.clone(),
+            token,
+            unreadable: None,
+        })
+    }
+
+    /// A client with the same login for another port of the same cluster, given as `host:port`.
+    ///
+    /// # Errors
+    /// See [`Self::new`].
+    pub(crate) fn beside(&self, address: &str) -> Result<Self, ClientError> {
+        let base = server_address(&format!("{}://{address}", self.base.scheme()))?;
+        Self::with_token(base, &self.trust, self.token.clone())
+    }
+
+    /// The server's address, for messages.
+    pub(crate) fn url(&self) -> &str {
+        self.base.as_str().trim_end_matches('/')
+    }
+
+    fn resource(&self, path: &str) -> Url {
+        let mut url = self.base.clone();
+        url.set_path(&format!("{}{path}", self.base.path().trim_end_matches('/')));
+        url
+    }
+
+    /// A request for a stream.
+    pub(crate) fn stream(&self, method: Method, name: &StreamName) -> RequestBuilder {
+        self.http.request(method, self.stream_url(name))
+    }
+
+    /// A catch-up read.
+    pub(crate) fn read(&self, name: &StreamName, offset: &str, tail: Option<usize>) -> RequestBuilder {
+        let mut url = self.stream_url(name);
+        url.query_pairs_mut()
+            .append_pair("offset", offset)
+            .extend_pairs(tail.map(|count| ("tail", count.to_string())));
+        self.http.get(url)
+    }
+
+    /// A long-poll.
+    pub(crate) fn long_poll(&self, name: &StreamName, offset: &str, cursor: Option<&str>) -> RequestBuilder {
+        let mut url = self.stream_url(name);
+        url.query_pairs_mut()
+            .append_pair("offset", offset)
+            .append_pair("live", "long-poll")
+            .extend_pairs(cursor.map(|cursor| ("cursor", cursor)));
+        self.live.get(url)
+    }
+
+    /// A request to the admin API.
+    pub(crate) fn admin(&self, method: Method, path: &str) -> RequestBuilder {
+        self.http.request(method, self.resource(path))
+    }
+
+    /// A request for a subscription, or for something below it. Each part is one segment of the path.
+    pub(crate) fn subscription(&self, method: Method, parts: &[&str]) -> RequestBuilder {
+        let mut url = self.resource(&format!("{}/__ds/subscriptions", weir_http::STREAM_ROOT));
+        // An HTTP address always has segments.
+        if let Ok(mut segments) = url.path_segments_mut() {
+            segments.extend(parts);
+        }
+        self.http.request(method, url)
+    }
+
+    /// A request for a page of a list.
+    pub(crate) fn list(&self, path: &str, query: &[(&str, &str)]) -> RequestBuilder {
+        let mut url = self.resource(path);
+        url.query_pairs_mut().extend_pairs(query);
+        self.http.get(url)
+    }
+
+    fn stream_url(&self, name: &StreamName) -> Url {
+        self.resource(&format!("{}/{}", weir_http::STREAM_ROOT, name.to_url_path()))
+    }
+
+    /// The stream that a request is for, if any.
+    fn stream_of(&self, url: &Url) -> Option<StreamName> {
+        let (_, path) = url.path().split_once(weir_http::STREAM_ROOT)?;
+        StreamName::from_url_path(path.strip_prefix('/')?).ok()
+    }
+
+    /// Sends a request once and receives the whole response.
+    ///
+    /// # Errors
+    /// When there is no response, or one without a success status.
+    pub(crate) async fn send(&self, request: RequestBuilder) -> Result<Answer, ClientError> {
+        let mut response = self.begin(request).await?;
+        let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
+        let body = response.bytes().await.map_err(|error| self.broken(&error))?;
+        Ok(Answer { status, headers, body })
+    }
+
+    /// Sends a request once and gives the answer before its body has come.
+    ///
+    /// # Errors
+    /// As [`Client::send`].
+    pub(crate) async fn begin(&self, request: RequestBuilder) -> Result<Response, ClientError> {
+        let broken = |error: reqwest::Error| self.broken(&error);
+        let (http, request) = request.build_split();
+        let request = request.map_err(|error| unsendable(&error))?;
+        let offset = request.url().query_pairs().find(|(key, _)| key == "offset");
+        let asked = Asked {
+            stream: self.stream_of(request.url()),
+            offset: offset.map(|(_, value)| value.into_owned()),
+            headers: request.headers().clone(),
+        };
+        let head = (request.method() == Method::HEAD).then(|| request.url().clone());
+        let mut response = http.execute(request).await.map_err(broken)?;
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
+        let body = response.bytes().await.map_err(broken)?;
+        let refusal = problem::answered(status, &headers, &body, &asked);
+        let refusal = match &self.unreadable {
+            Some(unreadable) if status == StatusCode::UNAUTHORIZED => refusal.and(unreadable),
+            _ => refusal,
+        };
+        match head.filter(|_| !problem::is_clear(status) && !refusal.is_transient()) {
+            Some(url) => Err(self.reason(url).await.unwrap_or(refusal)),
+            None => Err(refusal),
+        }
+    }
+
+    /// Why a stream's HEAD was refused, which only the body of another refusal says.
+    async fn reason(&self, mut url: Url) -> Option<ClientError> {
+        url.query_pairs_mut().append_pair("offset", "now");
+        let refusal = Box::pin(self.begin(self.http.get(url))).await.err();
+        refusal.filter(|error| matches!(error, ClientError::Answered { .. }))
+    }
+
+    /// What it means that no answer came, or not all of it.
+    pub(crate) fn broken(&self, error: &reqwest::Error) -> ClientError {
+        ClientError::unreachable(self.url(), error)
+    }
+}
+
+impl Answer {
+    /// A header's value.
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+
+    /// Whether a header's value is `true`.
+    pub(crate) fn says(&self, name: &str) -> bool {
+        self.header(name)
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// The offset of the next read or write.
+    ///
+    /// # Errors
+    /// When the response has none, so it does not come from a Durable Streams server.
+    pub(crate) fn next_offset(&self) -> Result<String, ClientError> {
+        self.header(headers::STREAM_NEXT_OFFSET)
+            .map(ToOwned::to_owned)
+            .ok_or(ClientError::NoStreamServer("Stream-Next-Offset"))
+    }
+
+    /// Whether the stream is closed.
+    pub(crate) fn closed(&self) -> bool {
+        self.says(headers::STREAM_CLOSED)
+    }
+
+    /// Whether messages of this content type are JSON values.
+    pub(crate) fn is_json(&self) -> bool {
+        self.content_type().is_some_and(|kind| is_json(&kind))
+    }
+
+    /// The stream's content type.
+    pub(crate) fn content_type(&self) -> Option<String> {
+        self.header(CONTENT_TYPE.as_str()).map(str::to_ascii_lowercase)
+    }
+}
+
+/// An argument that no request can have, such as a content type with control characters.
+fn unsendable(error: &reqwest::Error) -> ClientError {
+    let cause = error.source().map_or_else(|| error.to_string(), ToString::to_string);
+    ClientError::Argument(format!("an argument has characters that cannot be sent: {cause}"))
+}
+
+/// Whether a content type is `application/json`, whatever its parameters.
+pub(crate) fn is_json(content_type: &str) -> bool {
+    essence(content_type) == "application/json"
+}
+
+/// Whether a content type is text.
+pub(crate) fn is_text(content_type: &str) -> bool {
+    essence(content_type).starts_with("text/")
+}
+
+fn essence(content_type: &str) -> &str {
+    content_type.split(';').next().unwrap_or_default().trim()
+}
+
+/// Parses a server's address. `http://` may be missing. The path may end with the stream root, as in the URLs that other
+/// clients need.
+///
+/// # Errors
+/// When it is something else.
+pub(crate) fn server_address(written: &str) -> Result<Url, ClientError> {
+    let refused = |why| ClientError::Url(text::shown(written).into_owned(), why);
+    let address = text::value(written, Place::Environment);
+    let with_scheme = if address.contains("://") {
+        address.to_owned()
+    } else {
+        format!("http://{address}")
+    };
+    let mut base = Url::parse(&with_scheme).map_err(|_| refused(""))?;
+    if !matches!(base.scheme(), "http" | "https") || !base.has_host() || base.query().is_some() {
+        return Err(refused(""));
+    }
+    let path = base.path().trim_end_matches('/').to_owned();
+    if let Some(above) = path.strip_suffix(weir_http::STREAM_ROOT) {
+        base.set_path(above);
+    } else if path.contains(&format!("{}/", weir_http::STREAM_ROOT)) {
+        return Err(refused(", but a stream's"));
+    }
+    Ok(base)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_is_addressed_in_many_ways() {
+        let trust = TrustArgs::default();
+        let login = TokenArgs::default();
+        for (written, url) in [
+            ("http://127.0.0.1:4437", "http://127.0.0.1:4437"),
+            ("localhost:4437", "http://localhost:4437"),
+            ("127.0.0.1:4437/", "http://127.0.0.1:4437"),
+            ("[::1]:4437", "http://[::1]:4437"),
+            ("node-1", "http://node-1"),
+            ("\"http://node-1:4437\"\r\n", "http://node-1:4437"),
+            ("http://127.0.0.1:4437/v1/stream", "http://127.0.0.1:4437"),
+            ("http://proxy/ds/v1/stream/", "http://proxy/ds"),
+        ] {
+            assert_eq!(Client::new(written, &trust, &login).unwrap().url(), url, "{written}");
+        }
+        for (written, why) in [
+            ("http://127.0.0.1:4437/v1/stream/x", "but a stream's"),
+            ("ftp://127.0.0.1", "is not a server's address"),
+            ("http://127.0.0.1:4437?a=b", "is not a server's address"),
+            ("a b", "is not a server's address"),
+        ] {
+            let refused = Client::new(written, &trust, &login).expect_err(written).to_string();
+            assert!(refused.contains(why), "{refused}");
+        }
+    }
+
+    #[test]
+    fn only_servers_on_this_machine_do_without_a_proxy() {
+        let here = [
+            "localhost:1",
+            "a.localhost",
+            "127.0.0.1:1",
+            "127.1.2.3",
+            "[::1]:1",
+            "[::ffff:127.0.0.1]",
+            "0.0.0.0:1",
+        ];
+        for (addresses, expected) in [
+            (&here[..], true),
+            (&["10.0.0.1", "node-1", "localhost.example.org"][..], false),
+        ] {
+            for address in addresses {
+                assert_eq!(
+                    is_this_machine(&server_address(address).unwrap()),
+                    expected,
+                    "{address}"
+                );
+            }
+        }
+    }
+}

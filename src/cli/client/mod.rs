@@ -1,0 +1,150 @@
+//! `weir stream`: a client for people and scripts.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `http` | sending one request |
+//! | `token` | the token to log in with |
+//! | `problem` | messages for error responses |
+//! | `stream_name` | parsing a stream's name or URL |
+//! | `error` | errors and their exit codes |
+//! | `retry` | retries with backoff |
+//! | `output` | printing messages and reports |
+//! | `input` | an argument, a file or standard input |
+//! | `split` | splitting input of any length into appends of limited size |
+//! | `json_input` | finding the messages in JSON input |
+//! | `pages` | reading a stream page by page |
+//! | `create`, `append`, `read`, `tail`, `close`, `fork`, `delete`, `list` | one file per operation |
+
+mod append;
+mod close;
+mod create;
+mod delete;
+mod error;
+mod fork;
+mod http;
+mod input;
+mod json_input;
+mod list;
+mod output;
+mod pages;
+mod problem;
+mod read;
+mod retry;
+mod split;
+mod stream_name;
+mod tail;
+mod token;
+
+use clap::{Args, Subcommand};
+use weir_server::text::{self, Place};
+
+use crate::trust::TrustArgs;
+
+pub(crate) use error::ClientError;
+pub(crate) use http::{Client, server_address};
+pub(crate) use list::{Listing, each_page};
+pub(crate) use output::{page as print_page, report, say};
+pub(crate) use pages::Pages;
+pub(crate) use retry::delays;
+pub(crate) use stream_name::{Named, existing as existing_stream};
+pub(crate) use token::TokenArgs;
+
+/// The heading of the flags that select a server, in `--help`.
+pub(crate) const SERVER_HEADING: &str = "Server";
+
+pub(crate) const DEFAULT_URL: &str = "http://127.0.0.1:4437";
+
+/// Which server a command is for.
+#[derive(Debug, Args)]
+pub(crate) struct ServerArgs {
+    /// The server's address; not needed where a stream is given by its URL
+    #[arg(
+        long,
+        global = true,
+        help_heading = SERVER_HEADING,
+        env = "WEIR_URL",
+        hide_env_values = true,
+        value_name = "URL",
+        default_value = DEFAULT_URL
+    )]
+    url: String,
+    #[command(flatten)]
+    pub(crate) trust: TrustArgs,
+    #[command(flatten)]
+    pub(crate) login: TokenArgs,
+}
+
+impl ServerArgs {
+    /// The server's address.
+    pub(crate) fn url(&self) -> &str {
+        // An empty variable counts as absent.
+        match text::value(&self.url, Place::Environment).is_empty() {
+            true => DEFAULT_URL,
+            false => &self.url,
+        }
+    }
+}
+
+/// `weir stream ...`.
+#[derive(Debug, Args)]
+pub(crate) struct StreamArgs {
+    #[command(flatten)]
+    server: ServerArgs,
+    #[command(subcommand)]
+    operation: Operation,
+}
+
+// Without comments here, the help of each is the whole comment of its arguments.
+#[derive(Debug, Subcommand)]
+enum Operation {
+    Create(create::CreateArgs),
+    Append(append::AppendArgs),
+    Read(read::ReadArgs),
+    Tail(tail::TailArgs),
+    Close(close::CloseArgs),
+    Fork(fork::ForkArgs),
+    Delete(delete::DeleteArgs),
+    List(list::ListArgs),
+}
+
+impl Operation {
+    /// The server named by the streams' URLs, if they have any.
+    fn server(&self) -> Result<Option<&str>, ClientError> {
+        let names = match self {
+            Self::Create(args) => vec![&args.name],
+            Self::Append(args) => vec![&args.name],
+            Self::Read(args) => vec![&args.name],
+            Self::Tail(args) => vec![&args.name],
+            Self::Close(args) => vec![&args.name],
+            Self::Fork(args) => vec![&args.source, &args.name],
+            Self::Delete(args) => vec![&args.name],
+            Self::List(_) => Vec::new(),
+        };
+        let servers: Vec<&str> = names.into_iter().filter_map(|name| name.server.as_deref()).collect();
+        match servers[..] {
+            [one, other] if one != other => Err(ClientError::TwoServers(one.to_owned(), other.to_owned())),
+            _ => Ok(servers.first().copied()),
+        }
+    }
+}
+
+impl StreamArgs {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub(crate) async fn run(&self) -> Result<(), ClientError> {
+        let url = self.operation.server()?.unwrap_or(self.server.url());
+        let client = Client::new(url, &self.server.trust, &self.server.login)?;
+        match &self.operation {
+            Operation::Create(args) => create::run(&client, args).await,
+            Operation::Append(args) => append::run(&client, args).await,
+            Operation::Read(args) => read::run(&client, args).await,
+            Operation::Tail(args) => tail::run(&client, args).await,
+            Operation::Close(args) => close::run(&client, args).await,
+            Operation::Fork(args) => fork::run(&client, args).await,
+            Operation::Delete(args) => delete::run(&client, args).await,
+            Operation::List(args) => list::run(&client, args).await,
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! `restore`: a new cluster from a backup.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::json;
+use weir_server::data_dir;
+
+use crate::client::{ClientError, report, say};
+
+/// Make the data directory of a new cluster from a backup.
+#[derive(Debug, Args)]
+pub(super) struct RestoreArgs {
+    /// The directory that `weir cluster backup` wrote
+    backup: PathBuf,
+    /// The data directory of the new cluster's first node; made, or empty
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+}
+
+/// How many names a message has at most.
+const NAMED: usize = 10;
+
+pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError> {
+    let taken = data_dir::take_new(&args.data_dir)?;
+    let restored = weir_cluster::restore(&args.backup, &args.data_dir)?;
+    taken.keep()?;
+    let left_out: Vec<&str> = restored.left_out.iter().map(|name| name.as_str()).collect();
+    if !left_out.is_empty() {
+        let names = left_out.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ");
+        let more = if left_out.len() > NAMED { ", ..." } else { "" };
+        say(format_args!(
+            "weir: left out are {} forks that were made or deleted while the backup was written: {names}{more}",
+            left_out.len()
+        ));
+    }
+    let text = format!(
+        "{0} is the data directory of a new cluster, {1}. Start its first node with weir serve --data-dir {0}, and others \
+         with --join",
+        args.data_dir.display(),
+        restored.cluster
+    );
+    report(
+        json,
+        &json!({ "cluster": restored.cluster, "left_out": left_out }),
+        &text,
+    )
+}

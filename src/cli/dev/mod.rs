@@ -1,0 +1,106 @@
+//! `weir dev`: one node on this machine, or several.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `one` | one node in this process |
+//! | `many` | several nodes as child processes, which this process supervises |
+//! | `plan` | their addresses, directories and command lines |
+//! | `child` | one child process |
+//! | `first_steps` | commands to try on a new server |
+//! | `turns` | the child processes' scheduling policy |
+
+mod child;
+mod first_steps;
+mod many;
+mod one;
+mod plan;
+mod turns;
+
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, value_parser};
+use weir_server::config::{Config, ConfigArgs};
+use weir_server::run::RunError;
+
+pub(crate) use many::ManyError;
+
+/// The configuration, and how many nodes.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct DevArgs {
+    pub(crate) config: ConfigArgs,
+    nodes: Option<u16>,
+    base_port: u16,
+}
+
+const NODES: &str = "node_count";
+const BASE_PORT: &str = "base_port";
+const DEFAULT_BASE_PORT: &str = "4437";
+
+impl Args for DevArgs {
+    fn augment_args(command: Command) -> Command {
+        // Here `--nodes` is a count. The addresses in the key of the same name follow from it.
+        ConfigArgs::augment(command, |key| key != "nodes")
+            .arg(
+                Arg::new(NODES)
+                    .long("nodes")
+                    .value_name("COUNT")
+                    .value_parser(value_parser!(u16).range(2..=plan::MAX_NODES))
+                    .help(
+                        "Start this many nodes, each a process with its own directory node-1, node-2, ... in data_dir",
+                    ),
+            )
+            .arg(
+                Arg::new(BASE_PORT)
+                    .long("base-port")
+                    .value_name("PORT")
+                    .requires(NODES)
+                    .default_value(DEFAULT_BASE_PORT)
+                    .value_parser(value_parser!(u16).range(2..=plan::MAX_BASE_PORT))
+                    .help(
+                        "With --nodes: the first node's port for clients; peers have the one before, operators the \
+                         second after, and the next node 10 more",
+                    ),
+            )
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for DevArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut args = Self::default();
+        args.update_from_arg_matches(matches)?;
+        Ok(args)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.config = ConfigArgs::from_arg_matches(matches)?;
+        self.nodes = matches.get_one(NODES).copied();
+        self.base_port = matches.get_one(BASE_PORT).copied().unwrap_or_default();
+        Ok(())
+    }
+}
+
+/// Why `weir dev` ended without being asked to, or not gracefully.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DevError {
+    /// The single node failed.
+    #[error(transparent)]
+    One(#[from] RunError),
+    /// One of several nodes, or this process, failed.
+    #[error(transparent)]
+    Many(#[from] ManyError),
+}
+
+impl DevArgs {
+    /// Runs until a signal arrives or no node is left.
+    ///
+    /// # Errors
+    /// See [`DevError`].
+    pub(crate) async fn run(&self, config: &Config) -> Result<(), DevError> {
+        match self.nodes {
+            None => Ok(one::run(config).await?),
+            Some(count) => Ok(many::run(config, &self.config, count, self.base_port).await?),
+        }
+    }
+}

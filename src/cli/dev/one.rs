@@ -1,0 +1,41 @@
+//! One node on this machine: a cluster with a single node, which can grow.
+
+use std::io::{self, Write};
+
+use weir_server::config::{Bound, Config, Mode, Storage};
+use weir_server::run::{self, RunError};
+use weir_server::signals::Parent;
+
+use super::first_steps::{self, Access};
+
+/// Serves until a signal comes or the storage fails.
+///
+/// # Errors
+/// See [`RunError`].
+pub(crate) async fn run(config: &Config) -> Result<(), RunError> {
+    run::serve(config, Mode::Dev, Parent::Any, |bound| {
+        // The node serves even if stdout is closed.
+        let _ = announce(&mut io::stdout().lock(), config, bound);
+    })
+    .await
+}
+
+/// Programs parse the first two lines; the rest is for people.
+fn announce(out: &mut impl Write, config: &Config, bound: &Bound) -> io::Result<()> {
+    run::announce(out, config, bound)?;
+    let url = format!("{}://{}", config.scheme(), bound.client);
+    match config.storage {
+        Storage::Memory => writeln!(out, "Streams are kept in memory and gone when this process ends.")?,
+        Storage::File | Storage::Redb => writeln!(out, "Streams are kept in {}.", config.data_dir.display())?,
+    }
+    let access = Access::new(config);
+    writeln!(
+        out,
+        "\nTry in another terminal:\n{}  {} {}://{}/metrics\n\nCtrl-C ends it.",
+        first_steps::lines(&url, &access),
+        access.curl(),
+        config.scheme(),
+        bound.admin
+    )?;
+    out.flush()
+}

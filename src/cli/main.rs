@@ -1,0 +1,58 @@
+//! The `weir` binary: the command line. The node that `weir serve` and `weir dev` start is in [`weir_server`].
+//!
+//! | file | contents |
+//! |---|---|
+//! | `cli` | the command line |
+//! | `arguments` | cleaning up the arguments before they are parsed |
+//! | `dev/` | `weir dev`: one node, or several as child processes |
+//! | `serve` | `weir serve` |
+//! | `cluster/` | `weir cluster`, a client of the admin API |
+//! | `grants` | grants that allow nothing because they are written like a pattern or a URL |
+//! | `trust` | TLS of the commands that connect to a server |
+//! | `token` | `weir token` |
+//! | `client/` | `weir stream`, one file per operation |
+//! | `subscription/` | `weir subscription`, the same |
+//! | `bench/` | `weir bench`, a load generator with one file per workload |
+//! | `cert` | `weir cert`: a CA and certificates for those who have none |
+//! | `tests/cli/` | tests that run the binary |
+//!
+//! Invariants:
+//! - stdout has only the results of a command; logs and errors go to stderr.
+//! - The process always ends with a documented exit code. If that is not 0, the last line on stderr says why.
+
+mod arguments;
+mod bench;
+mod cert;
+mod cli;
+mod client;
+mod cluster;
+mod dev;
+mod grants;
+mod serve;
+mod subscription;
+mod token;
+mod trust;
+
+use std::process::ExitCode;
+
+use weir_server::exit::Exit;
+
+/// jemalloc. Under load, the system's allocator took a seventh of the time, mostly to coalesce freed memory. mimalloc is as
+/// fast as jemalloc, but returns free memory to the system only on threads that used it, and these may be idle for hours.
+/// jemalloc has background threads, which return it after some seconds.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+fn main() -> ExitCode {
+    #[cfg(feature = "mutants")]
+    if let Err(name) = weir_mutant::chosen() {
+        eprintln!("weir: {}: there is no planted bug {name}", weir_mutant::VARIABLE);
+        return Exit::Usage.into();
+    }
+    weir_tls::install_provider();
+    match arguments::parse(std::env::args_os().collect()).map(cli::Cli::run) {
+        Ok(Ok(())) => Exit::Done.into(),
+        Ok(Err(failure)) => failure.report(),
+        Err(error) => arguments::report(&error),
+    }
+}

@@ -1,0 +1,110 @@
+//! `weir subscription create`.
+
+use std::time::Duration;
+
+use clap::Args;
+use reqwest::{Method, StatusCode};
+use serde_json::{Map, Value, json};
+use weir_server::config;
+use weir_server::exit::Exit;
+use weir_subscription::Headers;
+
+use super::api::{self, Subscription};
+use super::update::headers_file;
+use crate::client::{Client, ClientError, Named, existing_stream, report, say};
+
+/// Create a subscription, or confirm that it exists as described.
+///
+/// It wakes a worker when its streams have news: by a webhook, or by an event in a wake stream, for `claim` and `tail`. Streams
+/// that are there already are read from their tail on, later ones from their beginning.
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("source").args(["pattern", "streams"]).multiple(true).required(true))]
+#[command(group = clap::ArgGroup::new("target").args(["webhook", "wake_stream"]).required(true))]
+pub(super) struct CreateArgs {
+    /// Its id
+    id: String,
+    /// All streams with such a name, also later ones: * is one segment, ** any number of them
+    #[arg(long, value_name = "GLOB")]
+    pattern: Option<String>,
+    /// This stream, which need not exist yet; may be given several times
+    #[arg(long = "stream", value_name = "NAME", value_parser = existing_stream)]
+    streams: Vec<Named>,
+    /// Where the server posts wakes
+    #[arg(long, value_name = "URL")]
+    webhook: Option<String>,
+    /// Send the headers in this file with each webhook, one `Name: value` per line
+    #[arg(long, value_name = "PATH", conflicts_with = "wake_stream", value_parser = headers_file)]
+    headers_file: Option<Headers>,
+    /// Wakes name only the streams with pending data, instead of all linked ones
+    #[arg(long)]
+    pending_only: bool,
+    /// The stream in which the server announces wakes
+    #[arg(long, value_name = "NAME", value_parser = existing_stream)]
+    wake_stream: Option<Named>,
+    /// How long a worker may be silent before another one gets the wake; 30s when absent
+    #[arg(long, value_name = "DURATION", value_parser = config::duration)]
+    lease: Option<Duration>,
+    /// For people
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl CreateArgs {
+    fn body(&self) -> Value {
+        let mut fields = Map::new();
+        let mut put = |name: &str, value: Option<Value>| fields.extend(value.map(|value| (name.to_owned(), value)));
+        let kind = if self.webhook.is_some() { "webhook" } else { "pull-wake" };
+        put("type", Some(json!(kind)));
+        put("pattern", self.pattern.as_ref().map(|pattern| json!(pattern)));
+        let streams: Vec<String> = self.streams.iter().map(|stream| stream.to_url_path()).collect();
+        put("streams", (!streams.is_empty()).then(|| json!(streams)));
+        let headers = self
+            .headers_file
+            .as_ref()
+            .map(|headers| Value::from_iter(headers.iter()));
+        put(
+            "webhook",
+            self.webhook.as_ref().map(|url| json!({"url": url, "headers": headers})),
+        );
+        put("pending_only", self.pending_only.then_some(Value::Bool(true)));
+        let wake_stream = self.wake_stream.as_ref();
+        put("wake_stream", wake_stream.map(|stream| json!(stream.to_url_path())));
+        put(
+            "lease_ttl_ms",
+            self.lease
+                .map(|lease| json!(u64::try_from(lease.as_millis()).unwrap_or(u64::MAX))),
+        );
+        put("description", self.description.as_ref().map(|text| json!(text)));
+        Value::Object(fields)
+    }
+}
+
+pub(super) async fn run(client: &Client, args: &CreateArgs) -> Result<(), ClientError> {
+    let request = client.subscription(Method::PUT, &[&args.id]);
+    let response = client.send(request.body(args.body().to_string())).await?;
+    let (value, subscription): (_, Subscription) = api::parse(&response.body)?;
+    let verb = match response.status {
+        StatusCode::CREATED => "created",
+        _ => "exists",
+    };
+    let streams = subscription.streams.len();
+    let text = format!("{}: {verb}, {}, linked streams: {streams}", args.id, subscription.kind);
+    report(args.json, &value, &text)?;
+    for warning in &subscription.warnings {
+        say(format!("weir: {warning}"));
+    }
+    let Some(stream) = &args.wake_stream else {
+        return Ok(());
+    };
+    if let Err(error) = client.send(client.stream(Method::HEAD, stream)).await
+        && matches!(error.exit(), Exit::NotFound)
+    {
+        say(format!(
+            "weir: the wake stream does not exist yet: weir stream create {stream} --content-type application/json"
+        ));
+    }
+    Ok(())
+}

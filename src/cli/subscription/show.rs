@@ -1,0 +1,84 @@
+//! `weir subscription show`.
+
+use std::time::Duration;
+
+use weir_server::text;
+
+use super::api::{self, Link, Subscription, shown};
+use crate::client::{Client, ClientError, report};
+use crate::cluster::table;
+
+pub(super) async fn run(client: &Client, id: &str, json: bool) -> Result<(), ClientError> {
+    let (value, subscription) = api::get(client, id).await?;
+    report(json, &value, &text::shown_lines(&described(&subscription)))
+}
+
+fn described(subscription: &Subscription) -> String {
+    let told = match (&subscription.webhook, &subscription.wake_stream) {
+        (Some(webhook), _) => format!("posted to {}", webhook.url),
+        (None, Some(stream)) => format!("announced in {}", shown(stream)),
+        (None, None) => String::new(),
+    };
+    let wake = subscription.wake.as_ref().map(|wake| {
+        let holder = wake.holder.as_ref().map(|holder| format!(", held by {holder}"));
+        let (number, cause) = (wake.generation, shown(&wake.stream));
+        format!("{number}, caused by {cause}{}", holder.unwrap_or_default())
+    });
+    let pending = subscription.streams.iter().filter(|stream| stream.pending_bytes > 0);
+    let behind = format!(
+        "{} B in {} of {} streams",
+        subscription.pending_bytes(),
+        pending.count(),
+        subscription.streams.len()
+    );
+    let left_out = "some that match the pattern: there are too many";
+    let lease = Duration::from_millis(subscription.lease_ttl_ms);
+    let headers = subscription
+        .webhook
+        .as_ref()
+        .and_then(|webhook| webhook.header_names.as_ref());
+    let named = match subscription.wake_limit {
+        Some(limit) => Some(format!(
+            "up to {limit} pending streams, since the receiver answered 413"
+        )),
+        None => subscription.pending_only.then(|| "pending streams only".to_owned()),
+    };
+    let fields = [
+        ("id", Some(subscription.id.clone())),
+        ("description", subscription.description.clone()),
+        ("wakes are", Some(told)),
+        ("headers", headers.map(|names| names.join(", "))),
+        ("wakes name", named),
+        ("pattern", subscription.pattern.clone()),
+        ("lease", Some(humantime::format_duration(lease).to_string())),
+        ("created", Some(subscription.created_at.clone())),
+        ("created by", subscription.created_by()),
+        ("suspended", subscription.suspended.clone()),
+        ("condition", Some(subscription.condition().to_owned())),
+        ("delivery", subscription.trouble()),
+        ("last answer", subscription.last_answer()),
+        ("wake", wake),
+        ("behind", Some(behind)),
+        ("left out", subscription.streams_left_out.then(|| left_out.to_owned())),
+    ];
+    let lines = fields
+        .iter()
+        .filter_map(|(name, value)| Some(format!("{name:<13} {}", value.as_ref()?)));
+    let mut text = lines.collect::<Vec<_>>().join("\n");
+    if !subscription.streams.is_empty() {
+        let rows: Vec<_> = subscription.streams.iter().map(row).collect();
+        text += "\n\n";
+        text += &table(["STREAM", "LINK", "DONE UP TO", "TAIL", "BEHIND"], &rows);
+    }
+    text
+}
+
+fn row(link: &Link) -> [String; 5] {
+    [
+        shown(&link.path),
+        link.link_type.clone(),
+        link.acked_offset.clone(),
+        link.tail_offset.clone().unwrap_or_default(),
+        format!("{} B", link.pending_bytes),
+    ]
+}

@@ -1,0 +1,202 @@
+//! `weir subscription tail`: a worker that prints.
+
+use backon::ExponentialBackoff;
+use clap::Args;
+use reqwest::{Method, StatusCode};
+use serde_json::Value;
+use tokio::time::sleep;
+use weir_protocol::{StreamName, headers};
+use weir_server::exit::Exit;
+
+use super::api;
+use super::claim::{self, Held, WorkerArgs};
+use crate::client::{Client, ClientError, Pages, delays, print_page, say};
+
+/// Work on every wake until Ctrl-C: print what is new in the streams, and acknowledge it.
+///
+/// Messages are acknowledged after they were printed, so one may come again after a failure. Where they come from is said on
+/// stderr.
+#[derive(Debug, Args)]
+pub(super) struct TailArgs {
+    /// The subscription
+    id: String,
+    #[command(flatten)]
+    worker: WorkerArgs,
+}
+
+pub(super) async fn run(client: &Client, args: &TailArgs) -> Result<(), ClientError> {
+    let (_, subscription) = api::get(client, &args.id).await?;
+    let wakes = match subscription.wake_stream {
+        Some(stream) if subscription.webhook.is_none() => Wakes::new(client, api::name(&stream)?).await?,
+        _ => {
+            let text = format!("the wakes of '{}' are posted to its webhook", args.id);
+            return Err(ClientError::BadInput(text));
+        }
+    };
+    let mut worker = Worker {
+        client,
+        args,
+        wakes,
+        held: None,
+        printed: None,
+    };
+    let ended = tokio::select! {
+        ended = worker.run() => ended,
+        Ok(()) = tokio::signal::ctrl_c() => Ok(()),
+    };
+    // Nobody should have to wait for the lease's end. If this fails, they do.
+    if let Some(held) = worker.held.take() {
+        let _ = held.release(client, &args.id).await;
+    }
+    ended
+}
+
+/// The wake stream, from some offset on.
+struct Wakes {
+    name: StreamName,
+    offset: String,
+    cursor: Option<String>,
+}
+
+impl Wakes {
+    /// Begins at the tail: a wake that was announced before can be claimed at once.
+    async fn new(client: &Client, name: StreamName) -> Result<Self, ClientError> {
+        let head = client.send(client.stream(Method::HEAD, &name)).await?;
+        Ok(Self {
+            name,
+            offset: head.next_offset()?,
+            cursor: None,
+        })
+    }
+
+    /// Waits until a wake of the subscription is announced.
+    async fn next(&mut self, client: &Client, id: &str) -> Result<(), ClientError> {
+        loop {
+            let request = client.long_poll(&self.name, &self.offset, self.cursor.as_deref());
+            let response = client.send(request).await?;
+            self.offset = response.next_offset()?;
+            self.cursor = response.header(headers::STREAM_CURSOR).map(ToOwned::to_owned);
+            if response.status != StatusCode::NO_CONTENT && announces(&response.body, id) {
+                return Ok(());
+            }
+            if response.closed() {
+                let text = format!("the wake stream '{}' is closed: no wake can be announced", self.name);
+                return Err(ClientError::BadInput(text));
+            }
+        }
+    }
+}
+
+/// Whether events are about the subscription. Where they cannot be read, they may be.
+fn announces(events: &[u8], id: &str) -> bool {
+    match serde_json::from_slice(events) {
+        Ok(Value::Array(events)) => events.iter().any(|event| event["subscription_id"] == id),
+        _ => true,
+    }
+}
+
+struct Worker<'a> {
+    client: &'a Client,
+    args: &'a TailArgs,
+    wakes: Wakes,
+    held: Option<Held>,
+    /// The stream that was printed last.
+    printed: Option<String>,
+}
+
+impl Worker<'_> {
+    async fn run(&mut self) -> Result<(), ClientError> {
+        let mut outage: Option<ExponentialBackoff> = None;
+        loop {
+            match self.step().await {
+                Ok(()) => outage = None,
+                Err(error) if error.is_transient() => {
+                    if outage.is_none() {
+                        say(format!("weir: {error}; trying again until there is an answer"));
+                    }
+                    let delay = outage.get_or_insert_with(delays).next().unwrap_or_default();
+                    sleep(delay.max(error.retry_after().unwrap_or_default())).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Works on the wake that is held, or gets the next one.
+    async fn step(&mut self) -> Result<(), ClientError> {
+        if self.held.is_some() {
+            return match self.work().await {
+                Err(error) if error.code() == Some("FENCED") => {
+                    self.held = None;
+                    say("weir: the lease has ended; what was not acknowledged may come again");
+                    Ok(())
+                }
+                result => result,
+            };
+        }
+        match claim::claim(self.client, &self.args.id, &self.args.worker).await {
+            Ok((_, held)) => self.held = Some(held),
+            // Another worker's wake is followed by one more if it leaves anything.
+            Err(error) if matches!(error.code(), Some("NO_PENDING_WORK" | "ALREADY_CLAIMED")) => {
+                self.wakes.next(self.client, &self.args.id).await?;
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Prints what lies behind the cursors, and moves them page by page, so that the lease goes on.
+    async fn work(&mut self) -> Result<(), ClientError> {
+        let (client, id) = (self.client, &*self.args.id);
+        let Some(held) = &mut self.held else {
+            return Ok(());
+        };
+        for at in 0..held.streams.len() {
+            if !held.streams[at].has_pending {
+                continue;
+            }
+            let name = api::name(&held.streams[at].path)?;
+            let offset = held.streams[at].acked_offset.clone();
+            let mut pages = Pages::new(client, &name, &offset);
+            loop {
+                let page = match pages.next().await {
+                    Ok(Some(page)) => page,
+                    Ok(None) => break,
+                    // It was deleted.
+                    Err(error) if matches!(error.exit(), Exit::NotFound) => break,
+                    Err(error) => return Err(error),
+                };
+                if !page.body.is_empty() && self.printed.as_deref() != Some(name.as_str()) {
+                    say(format!("==> {name} <=="));
+                    self.printed = Some(name.to_string());
+                }
+                print_page(page.is_json, &page.body)?;
+                held.streams[at].acked_offset.clone_from(&pages.offset);
+                let work = &held.streams[at];
+                let ack = std::iter::once((&*work.path, &*work.acked_offset));
+                match held.acknowledge(client, id, ack, false).await {
+                    // It was re-created or unlinked. The wake goes on for the other streams.
+                    Err(error) if error.code() == Some("INVALID_OFFSET") => break,
+                    acknowledged => acknowledged?,
+                };
+            }
+            held.streams[at].has_pending = false;
+        }
+        held.acknowledge(client, id, std::iter::empty(), true).await?;
+        self.held = None;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::announces;
+
+    #[test]
+    fn events_of_others_are_passed_over() {
+        let events = br#"[{"type":"wake","subscription_id":"a"},{"type":"wake","subscription_id":"b/c"}]"#;
+        assert!(announces(events, "a") && announces(events, "b/c"));
+        assert!(!announces(events, "b") && !announces(b"[]", "a"));
+        assert!(announces(b"no JSON", "a"));
+    }
+}

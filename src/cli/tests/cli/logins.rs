@@ -1,0 +1,408 @@
+//! Logins: the operator's token, simple tokens, links and JWTs, on one node and on three.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use reqwest::StatusCode;
+use reqwest::blocking::Client;
+
+use crate::many::{Ports, kill, process, three};
+use crate::support::{ANY, Done, LONG, Server, eventually, run, weir};
+
+pub(crate) const OPERATOR: &str = "an operator's token of this test";
+
+fn token_file(dir: &Path) -> PathBuf {
+    let file = dir.join("operator");
+    std::fs::write(&file, format!("{OPERATOR}\n")).unwrap();
+    file
+}
+
+/// Runs a `weir` command with this token.
+fn with_token(token: &str, args: &[&str]) -> Done {
+    let mut command = weir(args);
+    Done::of(command.env("WEIR_TOKEN", token).output().unwrap())
+}
+
+fn create(admin: &str, name: &str, allow: &str) -> String {
+    let args = ["token", "create", name, "--allow", allow, "--admin-url", admin];
+    with_token(OPERATOR, &args).ok().trim().to_owned()
+}
+
+/// A client without TLS, whatever else this process has set up.
+pub(crate) fn client() -> Client {
+    let tls = weir_tls::trust_nobody();
+    Client::builder()
+        .no_proxy()
+        .tls_backend_preconfigured(tls)
+        .build()
+        .unwrap()
+}
+
+/// The status of a plain GET with this token, or without one. While there is no leader, it is sent again.
+pub(crate) fn get(url: &str, token: &str) -> StatusCode {
+    let mut status = StatusCode::SERVICE_UNAVAILABLE;
+    eventually("there is a leader", || {
+        let request = client().get(url);
+        let request = match token {
+            "" => request,
+            token => request.bearer_auth(token),
+        };
+        status = request.send().unwrap().status();
+        status != StatusCode::SERVICE_UNAVAILABLE
+    });
+    status
+}
+
+#[test]
+fn a_node_of_every_storage_has_tokens_and_keeps_them() {
+    for storage in ["memory", "file", "redb"] {
+        let home = tempfile::tempdir().unwrap();
+        let file = token_file(home.path());
+        let data = home.path().join("data");
+        let auth = [
+            "--auth",
+            "on",
+            "--auth-token-file",
+            file.to_str().unwrap(),
+            "--storage",
+            storage,
+        ];
+        let mut server = Server::start_with(&data, &[&auth[..], &["--auth-anonymous", "read:public"]].concat());
+        let (url, admin) = (server.url.clone(), server.admin.clone());
+        let chat = create(&admin, "chat", "create+append+read:chat");
+        let stream = |token: &str, args: &[&str]| with_token(token, &[&["stream", "--url", &url], args].concat());
+        stream(&chat, &["create", "chat/a", "--content-type", "text/plain"]).ok();
+        stream(&chat, &["append", "chat/a", "hello"]).ok();
+        assert_eq!(stream(&chat, &["read", "chat/a"]).ok(), "hello");
+        // 403 and 401.
+        assert!(
+            stream(&chat, &["delete", "chat/a"])
+                .refused(5)
+                .contains("right to delete")
+        );
+        assert!(
+            stream(&chat, &["create", "other"])
+                .refused(5)
+                .contains("right to create")
+        );
+        for args in [&["read", "chat/a"][..], &["tail", "chat/a"], &["append", "chat/a", "x"]] {
+            let refusal = stream("", args).refused(6);
+            assert!(refusal.contains("needs a valid login: "), "{args:?}: {refusal}");
+        }
+        for args in [&["tail", "other"][..], &["append", "other", "x"]] {
+            let refusal = stream(&chat, args).refused(5);
+            assert!(refusal.contains("does not allow it: "), "{args:?}: {refusal}");
+        }
+        stream(OPERATOR, &["create", "public/a"]).ok();
+        assert_eq!(stream("", &["read", "public/a"]).ok(), "");
+
+        // The admin port.
+        let with = |token: &str, args: &[&str]| with_token(token, &[&["token", "--admin-url", &admin], args].concat());
+        with(&chat, &["list"]).refused(5);
+        with("", &["list"]).refused(6);
+        let list = with(OPERATOR, &["list"]).ok();
+        assert!(list.contains("chat  never    read+append+create:chat"), "{list}");
+        assert!(
+            with(OPERATOR, &["create", "chat", "--allow", "read:/"])
+                .refused(5)
+                .contains("revoke it first")
+        );
+        with(OPERATOR, &["revoke", "none"]).refused(4);
+        for (path, open) in [
+            ("/livez", true),
+            ("/readyz", true),
+            ("/metrics", false),
+            ("/v1/cluster", false),
+        ] {
+            assert_eq!(get(&format!("{admin}{path}"), "") == StatusCode::OK, open, "{path}");
+        }
+        assert_eq!(get(&format!("{admin}/metrics"), &chat), StatusCode::OK);
+        assert_eq!(get(&format!("{admin}/v1/cluster"), &chat), StatusCode::FORBIDDEN);
+
+        let link = with(&chat, &["link", "chat/a", "--url", &url]).ok();
+        assert_eq!(get(link.trim(), ""), StatusCode::OK);
+        assert_eq!(
+            get(&link.trim().replace("chat/a", "chat/b"), ""),
+            StatusCode::UNAUTHORIZED
+        );
+
+        server.signal("-TERM");
+        let log = server.wait(LONG).1;
+        assert!(
+            !log.contains(OPERATOR) && !log.contains(&chat) && !log.contains("NO LOGIN"),
+            "{log}"
+        );
+        if storage != "memory" {
+            server = server.start_again(&auth);
+            assert_eq!(get(&format!("{url}/v1/stream/chat/a"), &chat), StatusCode::OK);
+            let admin = server.admin.clone();
+            with_token(OPERATOR, &["token", "revoke", "chat", "--admin-url", &admin]).ok();
+            eventually("the token is revoked", || {
+                get(&format!("{url}/v1/stream/chat/a"), &chat) == 401
+            });
+            assert_eq!(get(link.trim(), ""), StatusCode::UNAUTHORIZED);
+        }
+    }
+}
+
+/// The paths of all routes of the admin port, as its routers have them.
+fn admin_routes() -> Vec<String> {
+    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../server/admin")).unwrap();
+    let read = |file: std::io::Result<std::fs::DirEntry>| std::fs::read_to_string(file.unwrap().path()).unwrap();
+    let sources: Vec<String> = files.map(read).collect();
+    let routes = sources.iter().flat_map(|source| source.split(".route(").skip(1));
+    let paths = routes.map(|rest| rest.split('"').nth(1).unwrap());
+    let segment = |part: &str| if part.starts_with('{') { "999" } else { part }.to_owned();
+    paths
+        .map(|path| path.split('/').map(segment).collect::<Vec<_>>().join("/"))
+        .collect()
+}
+
+#[test]
+fn every_route_of_the_admin_port_needs_its_right() {
+    let home = tempfile::tempdir().unwrap();
+    let file = token_file(home.path());
+    let auth = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
+    let server = Server::start_with(home.path(), &[&auth[..], &["--storage", "memory"]].concat());
+    let others = create(&server.admin, "others", "all:/");
+    let administer = create(&server.admin, "administer", "administer:/");
+    let routes = admin_routes();
+    assert!(routes.len() >= 19, "{routes:?}");
+    for path in routes {
+        for method in ["GET", "POST"] {
+            let send = |token: &str| {
+                let url = format!("{}{path}", server.admin);
+                let request = client().request(method.parse().unwrap(), url);
+                let request = if token.is_empty() {
+                    request
+                } else {
+                    request.bearer_auth(token)
+                };
+                // No order has this field, so none is carried out.
+                let request = request
+                    .header("content-type", "application/json")
+                    .body(r#"{"none": 1}"#);
+                request.send().unwrap().status().as_u16()
+            };
+            let refused = ["", &others, &administer].map(|token| matches!(send(token), 401 | 403));
+            let expected = match path.as_str() {
+                "/livez" | "/readyz" => [false, false, false],
+                "/metrics" => [true, false, false],
+                _ => [true, true, false],
+            };
+            assert_eq!(
+                refused, expected,
+                "{method} {path}: without a login, with another right, with its right"
+            );
+        }
+    }
+}
+
+#[test]
+fn three_nodes_know_of_a_token_and_its_end_within_a_second() {
+    let home = tempfile::tempdir().unwrap();
+    let ports = Ports::choose();
+    let file = token_file(home.path());
+    let auth = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
+    let _nodes = three(&ports, &home.path().join("data"), &auth);
+    let until = |token: &str, expected: StatusCode| {
+        let since = Instant::now();
+        for node in 1..=3 {
+            let list = format!("{}/v1/streams", ports.client(node));
+            while get(&list, token) != expected {
+                assert!(since.elapsed() < LONG, "node {node} does not answer {expected}");
+                std::thread::sleep(Duration::from_millis(10));
+            }
+        }
+        since.elapsed()
+    };
+    let mut times = Vec::new();
+    let is_fast = |time: &&Duration| **time < Duration::from_secs(1);
+    // A busy machine may delay some of them, so there are more rounds until most are in time.
+    while times.len() < 3 || times.iter().filter(is_fast).count() * 2 <= times.len() {
+        assert!(times.len() < 30, "{times:?}");
+        let round = times.len() as u16 % 3 + 1;
+        let token = create(&ports.admin(round), "reader", "read:/");
+        let known = until(&token, StatusCode::OK);
+        let admin = ports.admin(round % 3 + 1);
+        with_token(OPERATOR, &["token", "revoke", "reader", "--admin-url", &admin]).ok();
+        let revoked = until(&token, StatusCode::UNAUTHORIZED);
+        times.push(known.max(revoked));
+    }
+}
+
+#[test]
+fn a_node_without_a_majority_stops_honouring_tokens() {
+    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
+    let (file, data) = (token_file(home.path()), home.path().join("data"));
+    let _nodes = three(
+        &ports,
+        &data,
+        &["--auth", "on", "--auth-token-file", file.to_str().unwrap()],
+    );
+    let token = create(&ports.admin(1), "reader", "read:/");
+    let list = format!("{}/v1/streams?consistency=eventual", ports.client(1));
+    let status = |url: &str, token: &str| client().get(url).bearer_auth(token).send().unwrap().status();
+    eventually("the token works", || status(&list, &token) == 200);
+    kill("-KILL", &process(&data, 3));
+    kill("-STOP", &process(&data, 2));
+    std::thread::sleep(Duration::from_secs(4));
+    let metrics = format!("{}/metrics", ports.admin(1));
+    let alone = [status(&list, &token), status(&list, OPERATOR), status(&metrics, &token)];
+    kill("-CONT", &process(&data, 2));
+    assert_eq!(alone, [503, 200, 200]);
+    eventually("two of three are enough", || status(&list, &token) == 200);
+}
+
+/// A JWT that allows to read everything until 9999, signed with this secret.
+fn jwt(secret: &str) -> String {
+    sign(secret.as_bytes(), r#"{"exp":253402300000,"weir":"read:/"}"#)
+}
+
+pub(crate) fn sign(secret: &[u8], claims: &str) -> String {
+    let key: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
+    let parts = [r#"{"alg":"HS256"}"#, claims];
+    let message = parts.map(|part| BASE64.encode(part)).join(".");
+    let mut sign = Command::new("openssl");
+    sign.args([
+        "dgst",
+        "-sha256",
+        "-binary",
+        "-mac",
+        "HMAC",
+        "-macopt",
+        &format!("hexkey:{key}"),
+    ]);
+    let mut sign = sign.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    sign.stdin.take().unwrap().write_all(message.as_bytes()).unwrap();
+    let signature = sign.wait_with_output().unwrap().stdout;
+    format!("{message}.{}", BASE64.encode(signature))
+}
+
+#[test]
+fn the_secrets_are_replaced_while_the_server_runs() {
+    let home = tempfile::tempdir().unwrap();
+    let (token, secret) = (token_file(home.path()), home.path().join("secret"));
+    let [old, new] = [
+        "the first secret that signs JWTs of this test",
+        "the second secret that signs JWTs of this test",
+    ];
+    std::fs::write(&secret, old).unwrap();
+    let files = [&token, &secret].map(|file| file.to_str().unwrap());
+    let auth = [
+        "--auth",
+        "on",
+        "--auth-token-file",
+        files[0],
+        "--auth-jwt-secret-file",
+        files[1],
+    ];
+    let server = Server::start_with(home.path(), &[&auth[..], &["--storage", "memory"]].concat());
+    let (list, nodes) = (
+        format!("{}/v1/streams", server.url),
+        format!("{}/v1/cluster", server.admin),
+    );
+    let answers = |operator: &str, secret: &str| [get(&nodes, operator), get(&list, &jwt(secret))];
+    let (ok, refused) = ([StatusCode::OK; 2], [StatusCode::UNAUTHORIZED; 2]);
+    let other = "another operator's token of this test";
+    assert_eq!((answers(OPERATOR, old), answers(other, new)), (ok, refused));
+
+    // One file that cannot be used leaves both as they are.
+    std::fs::write(&token, "short").unwrap();
+    std::fs::write(&secret, new).unwrap();
+    eventually("the alert is raised", || crate::secrets::is_refused(&server, "secrets"));
+    assert_eq!((answers(OPERATOR, old), answers(other, new)), (ok, refused));
+    std::fs::write(&token, other).unwrap();
+    eventually("the new ones are in force", || answers(other, new) == ok);
+    assert_eq!(answers(OPERATOR, old), refused);
+}
+
+#[test]
+fn logins_that_nobody_has_are_refused() {
+    let home = tempfile::tempdir().unwrap();
+    let short = home.path().join("short");
+    std::fs::write(&short, "secret").unwrap();
+    let data = home.path().join("data");
+    let start = |args: &[&str]| {
+        let common = [
+            "dev",
+            "--auth",
+            "on",
+            "--log-filter",
+            "off",
+            "--listen",
+            ANY,
+            "--admin-listen",
+            ANY,
+        ];
+        let data = ["--peer-listen", ANY, "--data-dir", data.to_str().unwrap()];
+        run(&[&common[..], &data, args].concat()).refused(2)
+    };
+    assert!(start(&[]).contains("nobody could log in"));
+    let short = short.to_str().unwrap();
+    assert!(start(&["--auth-token-file", short]).contains("at least 32 characters"));
+    assert!(start(&["--auth-jwt-secret-file", short]).contains("at least 32 bytes"));
+    let public = rcgen::KeyPair::generate().unwrap().public_key_pem();
+    for (flag, text, reason) in [
+        ("--auth-jwt-secret-file", public.clone(), "is no secret"),
+        ("--auth-jwt-secret-file", " ".repeat(40), "at least 32 bytes"),
+        ("--auth-token-file", public, "public key"),
+        (
+            "--auth-token-file",
+            format!("{OPERATOR}\n{OPERATOR}\n"),
+            "several lines",
+        ),
+        ("--auth-token-file", format!("“{OPERATOR}”"), "printable ASCII"),
+    ] {
+        std::fs::write(short, text).unwrap();
+        assert!(start(&[flag, short]).contains(reason), "{reason}");
+    }
+    assert!(start(&["--auth-token-file", "/none"]).contains("/none cannot be read"));
+}
+
+#[test]
+fn the_token_of_the_configuration_is_found_or_missed() {
+    let home = tempfile::tempdir().unwrap();
+    let file = token_file(home.path());
+    let flags = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
+    let server = Server::start_with(&home.path().join("data"), &flags);
+    std::fs::write(home.path().join("t.toml"), "auth_token_file = \"operator\"\n").unwrap();
+    let below = home.path().join("below");
+    std::fs::create_dir(&below).unwrap();
+    let list = |dir: &Path, config: &str| {
+        let mut command = weir(&["token", "list", "--admin-url", &server.admin]);
+        command.env("WEIR_CONFIG", config).current_dir(dir);
+        Done::of(command.output().unwrap())
+    };
+    list(home.path(), "t.toml").ok();
+    let refused = list(&below, "../t.toml").refused(6);
+    assert!(refused.contains("below/operator cannot be read"), "{refused}");
+}
+
+/// A new token is refused. A configuration never was, so the server starts and warns.
+#[test]
+fn a_grant_like_a_pattern_is_noticed() {
+    let home = tempfile::tempdir().unwrap();
+    let file = token_file(home.path());
+    let flags = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
+    let pattern = ["--auth-anonymous", "read:chat/*"];
+    let mut server = Server::start_with(&home.path().join("data"), &[&flags[..], &pattern].concat());
+    let args = [
+        "token",
+        "create",
+        "q",
+        "--allow",
+        "read:chat/*",
+        "--admin-url",
+        &server.admin,
+    ];
+    let refused = with_token(OPERATOR, &args).refused(2);
+    assert!(refused.contains("write read:chat"), "{refused}");
+    server.signal("-TERM");
+    let log = server.wait(LONG).1;
+    assert!(log.contains("write read:chat"), "{log}");
+}

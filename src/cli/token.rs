@@ -1,0 +1,173 @@
+//! `weir token`: creates, lists and revokes simple tokens, and signs links.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use clap::{Args, Subcommand};
+use serde::Deserialize;
+use serde_json::json;
+use weir_auth::token::{self, SecretHash};
+use weir_auth::{Grant, MAX_EXPIRY, link};
+use weir_server::config;
+
+use crate::client::{Client, ClientError, DEFAULT_URL, Named, TokenArgs, existing_stream, report, say};
+use crate::cluster::{AdminUrl, api, columns};
+use crate::grants;
+use crate::trust::TrustArgs;
+
+/// `weir token ...`.
+#[derive(Debug, Args)]
+pub(crate) struct TokensArgs {
+    #[command(flatten)]
+    admin_url: AdminUrl,
+    #[command(flatten)]
+    login: TokenArgs,
+    #[command(flatten)]
+    trust: TrustArgs,
+    /// Print JSON
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(subcommand)]
+    operation: Operation,
+}
+
+#[derive(Debug, Subcommand)]
+enum Operation {
+    /// Create a token and print it; nobody can see it again
+    Create(CreateArgs),
+    /// List the tokens and what they allow
+    List,
+    /// Revoke a token; all nodes refuse it within a second
+    Revoke {
+        /// Its name
+        name: String,
+    },
+    /// Print a URL by which anybody can read one stream for a while, signed with a token made by
+    /// `weir token create`, from --token-file or WEIR_TOKEN
+    Link(LinkArgs),
+}
+
+#[derive(Debug, Args)]
+struct CreateArgs {
+    /// Its name: letters, digits, '-' and '.'
+    name: String,
+    /// What it allows, such as read+append:chat/lobby, all:orders or administer:/; may be repeated
+    #[arg(long, value_name = "GRANT", required = true, value_delimiter = ',', value_parser = grants::new)]
+    allow: Vec<Grant>,
+    /// How long it is valid; by default until it is revoked
+    #[arg(long, value_name = "DURATION", value_parser = config::duration)]
+    expires_in: Option<Duration>,
+}
+
+#[derive(Debug, Args)]
+struct LinkArgs {
+    /// The stream, or its URL as its readers know it, such as https://example.org/v1/stream/chat/lobby
+    #[arg(value_parser = existing_stream)]
+    stream: Named,
+    /// The server's address as the stream's readers know it
+    #[arg(long, env = "WEIR_URL", hide_env_values = true, value_name = "URL", default_value = DEFAULT_URL)]
+    url: String,
+    /// How long the link is valid
+    #[arg(long = "for", value_name = "DURATION", default_value = "1h", value_parser = config::duration)]
+    duration: Duration,
+}
+
+/// `/v1/tokens`.
+#[derive(Debug, Deserialize)]
+struct Tokens {
+    tokens: Vec<Line>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Line {
+    name: String,
+    grants: Vec<String>,
+    expires_at: Option<u64>,
+}
+
+/// How the admin API calls a path that it does not have.
+const NOT_SERVED: &str = "Nothing is served under this path";
+
+fn after(duration: Duration) -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    now.saturating_add(duration).as_secs().min(MAX_EXPIRY)
+}
+
+impl TokensArgs {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub(crate) async fn run(&self) -> Result<(), ClientError> {
+        let client = || Client::new(self.admin_url.get(), &self.trust, &self.login);
+        let outcome = match &self.operation {
+            Operation::Create(args) => self.create(&client()?, args).await,
+            Operation::List => self.list(&client()?).await,
+            Operation::Revoke { name } => {
+                let response = api::post(&client()?, &format!("/v1/tokens/{name}/revoke"), &json!({})).await?;
+                report(self.json, &response, &format!("{name} is revoked"))
+            }
+            Operation::Link(args) => self.link(args),
+        };
+        outcome.map_err(|error| match &error {
+            ClientError::Answered { title, .. } if title == NOT_SERVED => {
+                error.and("the server has no tokens, as it runs without --auth on")
+            }
+            _ => error,
+        })
+    }
+
+    async fn create(&self, client: &Client, args: &CreateArgs) -> Result<(), ClientError> {
+        let invalid = |text: &str| ClientError::BadInput(text.to_owned());
+        if !token::is_name(&args.name) {
+            return Err(invalid("a token's name has up to 64 letters, digits, '-' and '.'"));
+        }
+        let token = token::create(&args.name).map_err(|_| invalid("this machine has no randomness"))?;
+        let hash: String = SecretHash::of(&token)
+            .as_bytes()
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
+        let order = json!({
+            "name": args.name,
+            "hash": hash,
+            "grants": args.allow.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            "expires_at": args.expires_in.map(after),
+        });
+        let mut response = api::post(client, "/v1/tokens", &order).await?;
+        if let Some(fields) = response.as_object_mut() {
+            fields.insert("token".to_owned(), json!(token));
+        }
+        report(self.json, &response, &token)?;
+        say("keep it: the server has only its hash");
+        Ok(())
+    }
+
+    async fn list(&self, client: &Client) -> Result<(), ClientError> {
+        let (value, tokens): (_, Tokens) = api::get(client, "/v1/tokens").await?;
+        let rows: Vec<[String; 3]> = tokens.tokens.iter().map(row).collect();
+        report(self.json, &value, &columns(["NAME", "EXPIRES", "ALLOWS"], &rows))
+    }
+
+    fn link(&self, args: &LinkArgs) -> Result<(), ClientError> {
+        let missing =
+            "a link is signed with a token of `weir token create`, not the operator's: name its file by --token-file";
+        let token = self.login.find(false)?.token.unwrap_or_default();
+        let name = token::name_of(&token).ok_or_else(|| ClientError::BadInput(missing.to_owned()))?;
+        let (stream, expires_at) = (&args.stream, after(args.duration));
+        let signed = link::sign(name, &SecretHash::of(&token), stream.as_str(), expires_at);
+        let server = args.stream.server.as_deref().unwrap_or(&args.url).trim_end_matches('/');
+        let path = format!("{server}{}/{}", weir_http::STREAM_ROOT, stream.to_url_path());
+        let url = format!("{path}?{}={signed}", link::PARAMETER);
+        report(self.json, &json!({ "url": url, "expires_at": expires_at }), &url)
+    }
+}
+
+fn row(token: &Line) -> [String; 3] {
+    let expires = match token.expires_at {
+        None => "never".to_owned(),
+        // The library writes no later years.
+        Some(at) if at >= MAX_EXPIRY => "after 9999".to_owned(),
+        Some(at) => humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at)).to_string(),
+    };
+    [token.name.clone(), expires, token.grants.join(",")]
+}

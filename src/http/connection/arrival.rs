@@ -1,0 +1,69 @@
+//! Lets requests that are still arriving finish during graceful shutdown.
+//!
+//! When hyper shuts a connection down between two requests, it closes the connection at once, even if a request waits in
+//! its socket, or if the client has only just connected. So hyper is told only when no request is arriving, or after a
+//! short time limit.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use hyper_util::server::graceful::GracefulConnection;
+use tokio::time::{Instant, timeout};
+
+use crate::connection::shutdown::ShutdownSignal;
+use crate::limits::{LAST_REQUEST_PAUSE, LAST_REQUEST_TIME};
+use crate::live::socket_writer::SocketWriter;
+
+/// Whether a request is arriving on a connection.
+#[derive(Debug)]
+pub(crate) struct Arrival {
+    /// The client has just connected, or has sent the beginning of a request.
+    is_begun: AtomicBool,
+    /// Absent with TLS, where unread bytes may be no request.
+    socket: Option<Arc<SocketWriter>>,
+}
+
+impl Arrival {
+    pub(crate) fn new(socket: Option<Arc<SocketWriter>>) -> Self {
+        Self {
+            is_begun: AtomicBool::new(true),
+            socket,
+        }
+    }
+
+    /// Records that bytes arrived after the previous response.
+    pub(crate) fn begin(&self) {
+        self.is_begun.store(true, Ordering::Relaxed);
+    }
+
+    /// Records that the request has arrived, or that the protocol has its own graceful shutdown.
+    pub(crate) fn end(&self) {
+        self.is_begun.store(false, Ordering::Relaxed);
+    }
+
+    fn is_expected(&self) -> bool {
+        self.is_begun.load(Ordering::Relaxed) || self.socket.as_ref().is_some_and(|socket| socket.has_unread())
+    }
+}
+
+/// Serves a connection until it ends. Once `shutdown` has fired, it ends after the next response.
+pub(crate) async fn drive<C: GracefulConnection>(
+    mut connection: Pin<Box<C>>,
+    shutdown: ShutdownSignal,
+    arrival: Arc<Arrival>,
+) -> Result<(), C::Error> {
+    tokio::select! {
+        biased;
+        ended = &mut connection => return ended,
+        () = shutdown.fired() => {}
+    }
+    let began = Instant::now();
+    while arrival.is_expected() && began.elapsed() < LAST_REQUEST_TIME {
+        if let Ok(ended) = timeout(LAST_REQUEST_PAUSE, &mut connection).await {
+            return ended;
+        }
+    }
+    connection.as_mut().graceful_shutdown();
+    connection.await
+}

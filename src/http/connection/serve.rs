@@ -1,0 +1,297 @@
+//! Serves HTTP/1.1 and HTTP/2 on one port, and shuts down gracefully.
+
+use std::convert::Infallible;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::response::Response;
+use http::{Method, Request, Version};
+use hyper::body::Incoming;
+use hyper::service::{Service as _, service_fn};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use hyper_util::service::TowerToHyperService;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::server::TlsStream;
+use tower::Service;
+use weir_tls::ClientsTls;
+
+use crate::connection::accept_queue::AcceptQueue;
+use crate::connection::arrival::drive;
+use crate::connection::guarded_io::GuardedIo;
+use crate::connection::shutdown::ShutdownSignal;
+use crate::connection::socket::Socket;
+use crate::limits::{
+    ACCEPT_RETRY_PAUSE, H2_CONNECTION_WINDOW_BYTES, H2_PING_INTERVAL, H2_PING_TIMEOUT, H2_STREAM_WINDOW_BYTES,
+    HANDSHAKE_TIMEOUT, LAST_REFUSALS_TIME, LAST_REQUEST_TIME, MAX_H2_HEADER_LIST_BYTES, MAX_H2_STREAMS, MAX_HEAD_BYTES,
+    MAX_HEADER_FIELDS, MAX_REFUSALS, REFUSAL_TIMEOUT,
+};
+use crate::login::ClientAddress;
+
+/// Limits of connections.
+#[derive(Debug, Clone, Copy)]
+pub struct ConnectionLimits {
+    /// The most open connections. A few dozen more may open for a moment, and the service refuses their requests. Any
+    /// others are closed at once.
+    pub max_connections: usize,
+    /// How long the head of an HTTP/1.1 request may take to arrive, and how long a connection may be idle. Then the
+    /// connection is closed without a response.
+    pub header_timeout: Duration,
+    /// How long a client may read nothing of its responses before its connection is cut. A client that reads next to
+    /// nothing may last twice as long.
+    pub stall_timeout: Duration,
+    /// How long requests in flight may take to finish during shutdown.
+    pub drain_timeout: Duration,
+    /// Whether requests tell the address that they come from. Only limits per address need that.
+    pub tells_address: bool,
+}
+
+/// Marks a request on a connection beyond the maximum.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Excess;
+
+/// Serves `service` until `shutdown` fires. Then it accepts no more connections, and responds to all requests that have
+/// arrived or are arriving. After the drain timeout it refuses requests whose bodies are still arriving, closes the
+/// remaining connections, and returns. With `tls`, every connection is encrypted.
+///
+/// # Errors
+/// Only if the listener itself is unusable. The failure of a connection is no error.
+pub async fn serve<S>(
+    listener: TcpListener,
+    tls: Option<ClientsTls>,
+    service: S,
+    shutdown: ShutdownSignal,
+    limits: ConnectionLimits,
+) -> io::Result<()>
+where
+    S: Service<Request<Incoming>, Response = Response, Error = Infallible> + Clone + Send + 'static,
+    S::Future: Send,
+{
+    listener.local_addr()?;
+    let mut connections = Connections {
+        http: Http {
+            builder: builder(limits.header_timeout),
+            service,
+            shutdown: shutdown.clone(),
+            limits,
+        },
+        tls,
+        room: Arc::new(Semaphore::new(limits.max_connections.min(Semaphore::MAX_PERMITS))),
+        refusals: Arc::new(Semaphore::new(MAX_REFUSALS)),
+        shutdown,
+        open: JoinSet::new(),
+    };
+    connections.accept_from(&listener).await;
+    AcceptQueue::of(listener)?.for_each(|stream| connections.serve(stream));
+    let open = connections.open.len();
+    if timeout(limits.drain_timeout, ended(&mut connections.open))
+        .await
+        .is_err()
+    {
+        let left = connections.open.len();
+        tracing::warn!(open, left, "requests still in flight were cut");
+        connections.shutdown.refuse_late_bodies();
+        let _ = timeout(LAST_REFUSALS_TIME, ended(&mut connections.open)).await;
+    }
+    connections.open.shutdown().await;
+    Ok(())
+}
+
+/// Waits until all connections have ended.
+async fn ended(open: &mut JoinSet<()>) {
+    while open.join_next().await.is_some() {}
+}
+
+/// The connections of one listener.
+struct Connections<S> {
+    http: Http<S>,
+    tls: Option<ClientsTls>,
+    room: Arc<Semaphore>,
+    refusals: Arc<Semaphore>,
+    shutdown: ShutdownSignal,
+    open: JoinSet<()>,
+}
+
+impl<S> Connections<S>
+where
+    S: Service<Request<Incoming>, Response = Response, Error = Infallible> + Clone + Send + 'static,
+    S::Future: Send,
+{
+    /// Accepts and serves connections until the signal fires.
+    async fn accept_from(&mut self, listener: &TcpListener) {
+        let shutdown = self.shutdown.clone();
+        let mut end = pin!(shutdown.fired());
+        loop {
+            tokio::select! {
+                accepted = listener.accept() => match accepted {
+                    Ok((stream, _)) => self.serve(stream),
+                    Err(error) => {
+                        tracing::warn!(%error, "a connection could not be accepted");
+                        sleep(ACCEPT_RETRY_PAUSE).await;
+                    }
+                },
+                // Removes tasks when they end, so that the set has only open connections.
+                Some(_) = self.open.join_next() => {}
+                () = &mut end => return,
+            }
+        }
+    }
+
+    fn serve(&mut self, stream: TcpStream) {
+        let (permit, is_excess) = match Arc::clone(&self.room).try_acquire_owned() {
+            Ok(permit) => (permit, false),
+            Err(_) => match Arc::clone(&self.refusals).try_acquire_owned() {
+                Ok(permit) => (permit, true),
+                Err(_) => return,
+            },
+        };
+        prepare(&stream);
+        let client = self.http.client_of(&stream);
+        let Some(tls) = self.tls.clone() else {
+            let connection = self.http.connection(stream.into(), client, is_excess);
+            self.open.spawn(async move {
+                let _permit = permit;
+                connection.await;
+            });
+            return;
+        };
+        let (http, shutdown) = (self.http.clone(), self.shutdown.clone());
+        self.open.spawn(async move {
+            let _permit = permit;
+            let late = async {
+                shutdown.fired().await;
+                sleep(LAST_REQUEST_TIME).await;
+            };
+            let stream = tokio::select! {
+                stream = encrypt(&tls, stream, is_excess) => stream,
+                () = late => None,
+            };
+            let Some(stream) = stream else { return };
+            tokio::select! {
+                biased;
+                reason = tls.distrusted(&stream) => tracing::debug!(reason, "a client's connection was closed"),
+                () = http.connection(stream.into(), client, is_excess) => {}
+            }
+        });
+    }
+}
+
+/// Does the handshake of a new connection, within its deadline.
+async fn encrypt(tls: &ClientsTls, stream: TcpStream, is_excess: bool) -> Option<TlsStream<TcpStream>> {
+    let deadline = if is_excess { REFUSAL_TIMEOUT } else { HANDSHAKE_TIMEOUT };
+    let accepted = timeout(deadline, tls.accept(stream)).await;
+    match accepted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+        Ok(stream) => Some(stream),
+        Err(error) => {
+            tracing::debug!(%error, "a TLS handshake failed");
+            None
+        }
+    }
+}
+
+/// Serves connections, after the handshake of those with TLS.
+#[derive(Clone)]
+struct Http<S> {
+    builder: auto::Builder<TokioExecutor>,
+    service: S,
+    shutdown: ShutdownSignal,
+    limits: ConnectionLimits,
+}
+
+impl<S> Http<S>
+where
+    S: Service<Request<Incoming>, Response = Response, Error = Infallible> + Clone + Send + 'static,
+    S::Future: Send,
+{
+    /// The address of a connection's client, where requests tell it.
+    fn client_of(&self, stream: &TcpStream) -> Option<ClientAddress> {
+        let address = self.limits.tells_address.then(|| stream.peer_addr().ok());
+        address.flatten().map(|address| ClientAddress(address.ip()))
+    }
+
+    /// Serves one connection until it ends.
+    fn connection(
+        &self,
+        socket: Socket,
+        address: Option<ClientAddress>,
+        is_excess: bool,
+    ) -> impl Future<Output = ()> + Send + use<S> {
+        let limits = self.limits;
+        let io = GuardedIo::new(socket, limits.header_timeout, limits.stall_timeout);
+        let (writer, backlog) = (io.writer(), io.backlog());
+        let (half_close, fragments, arrival) = (io.half_close(), io.fragments(), io.arrival());
+        let (client, service) = (Arc::clone(&backlog), TowerToHyperService::new(self.service.clone()));
+        let arrived = Arc::clone(&arrival);
+        // Handlers of reads may bypass hyper and write to the socket themselves, if theirs is the only response on the
+        // connection and it is sent in chunks. Appends do not need this, and avoid its cost.
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            arrived.end();
+            if request.method() == Method::GET {
+                request.extensions_mut().insert(Arc::clone(&client));
+                if request.version() == Version::HTTP_11 {
+                    if let Some(writer) = &writer {
+                        request.extensions_mut().insert(Arc::clone(writer));
+                    }
+                    request.extensions_mut().insert(Arc::clone(&half_close));
+                }
+            }
+            if let Some(address) = address {
+                request.extensions_mut().insert(address);
+            }
+            fragments.mark(&mut request);
+            if is_excess {
+                request.extensions_mut().insert(Excess);
+            }
+            service.call(request)
+        });
+        let connection = self.builder.serve_connection(TokioIo::new(io), service).into_owned();
+        let connection = drive(Box::pin(connection), self.shutdown.clone(), arrival);
+        async move {
+            let broke = if is_excess {
+                timeout(REFUSAL_TIMEOUT, connection).await.unwrap_or(Ok(())).err()
+            } else {
+                tokio::select! {
+                    ended = connection => ended.err(),
+                    () = backlog.stalled(limits.stall_timeout) => Some("its client takes nothing".into()),
+                }
+            };
+            if let Some(error) = broke {
+                tracing::debug!(%error, "a connection broke");
+            }
+        }
+    }
+}
+
+/// Disables Nagle's algorithm: a client waits for each of the small responses.
+fn prepare(stream: &TcpStream) {
+    if let Err(error) = stream.set_nodelay(true) {
+        tracing::debug!(%error, "TCP_NODELAY could not be set");
+    }
+}
+
+fn builder(header_timeout: Duration) -> auto::Builder<TokioExecutor> {
+    let mut builder = auto::Builder::new(TokioExecutor::new());
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        // A client that has closed its sending side may still wait for its response.
+        .half_close(true)
+        .header_read_timeout(header_timeout)
+        .max_headers(MAX_HEADER_FIELDS)
+        .max_buf_size(MAX_HEAD_BYTES);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .initial_stream_window_size(H2_STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(H2_CONNECTION_WINDOW_BYTES)
+        .max_concurrent_streams(MAX_H2_STREAMS)
+        .max_header_list_size(MAX_H2_HEADER_LIST_BYTES)
+        .keep_alive_interval(H2_PING_INTERVAL)
+        .keep_alive_timeout(H2_PING_TIMEOUT);
+    builder
+}

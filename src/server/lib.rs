@@ -1,0 +1,46 @@
+//! A Weir node as a process: configuration, logins, the admin port, startup and shutdown.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `config/` | the configuration and its layers |
+//! | `run` | a server process: ports, storage, front end, graceful shutdown |
+//! | `drain` | closing clients' connections before shutdown |
+//! | `admin/` | the admin port: health, metrics and the admin API |
+//! | `peer_tls` | encrypted connections between nodes |
+//! | `failure_log` | logging failures that repeat |
+//! | `exposure` | who reaches the ports: warnings of those that let anybody do everything |
+//! | `logins` | who may log in |
+//! | `secret_files` | the operator's token and the secret that signs JWTs |
+//! | `key_set` | the public keys that sign JWTs |
+//! | `telemetry` | logs and metrics |
+//! | `text` | cleaning up values that people and programs wrote |
+//! | `data_dir` | locking and checking the data directory |
+//! | `open_files` | limits of open files and connections |
+//! | `signals` | signals and other events that end the process |
+//! | `exit` | exit codes |
+//! | `loopback` | URLs of this machine |
+//!
+//! Invariants:
+//! - No process serves a data directory that another process has locked.
+//! - Logs go to stderr; stdout belongs to the command that started the node.
+
+mod admin;
+pub mod config;
+pub mod data_dir;
+mod drain;
+pub mod exit;
+mod exposure;
+mod failure_log;
+mod key_set;
+mod logins;
+mod loopback;
+pub mod open_files;
+mod peer_tls;
+pub mod run;
+mod secret_files;
+pub mod signals;
+mod telemetry;
+pub mod text;
+
+pub use logins::LoginsError;
+pub use loopback::is_this_machine;
