@@ -1,4 +1,4 @@
-//! Every error response (RFC 9457). `README.md` has the table for clients, and a test compares the two.
+//! Every error response (RFC 9457). `src/docs/reference/errors.md` has the table for clients, and a test compares the two.
 
 use std::borrow::Cow;
 
@@ -265,9 +265,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_readme_lists_exactly_these_codes_with_their_statuses() {
-        let readme = include_str!("README.md");
-        let errors = readme.split("## Errors").nth(1).unwrap();
+    fn the_reference_lists_exactly_these_codes_with_their_statuses() {
+        let reference = include_str!("../docs/reference/errors.md");
+        let errors = reference.split("## Streams").nth(1).unwrap();
         let table = errors.split("\n## ").next().unwrap();
         let documented: Vec<(String, u16)> = table
             .lines()

@@ -1,4 +1,4 @@
-//! Exit codes. `README.md` has a table of them, and a test checks that it is complete.
+//! Exit codes. `src/docs/reference/commands.md` has a table of them, and a test checks that it is complete.
 
 use std::process::ExitCode;
 
@@ -71,11 +71,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_readme_lists_every_code() {
-        let readme = include_str!("README.md");
+    fn the_reference_lists_every_code() {
+        let reference = include_str!("../docs/reference/commands.md");
         for exit in Exit::ALL {
             let row = format!("\n| {} | ", exit as u8);
-            assert!(readme.contains(&row), "README.md lacks {exit:?}: {row}");
+            assert!(reference.contains(&row), "commands.md lacks {exit:?}: {row}");
         }
     }
 }

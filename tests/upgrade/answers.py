@@ -275,12 +275,12 @@ def metrics(node: Node) -> Iterator[Item]:
 NOT_YET = "reserved"
 
 
-def documented(readme: Path) -> Iterator[Item]:
-    """Rows of a README's tables of codes: exit codes, and types of problem by their status."""
-    text = readme.read_text()
+def documented(*pages: Path) -> Iterator[Item]:
+    """Rows of the pages' tables of codes: exit codes, and types of problem by their status."""
+    text = "".join(page.read_text() for page in pages)
     codes = [("exit codes", code) for code in re.findall(r"^\| (\d+) \| ", text, re.MULTILINE)]
     problems = re.findall(r"^\| `([\w:-]+)` \| (\d{3}) \| ", text, re.MULTILINE)
     codes += [(f"status {status}", problem) for problem, status in problems if problem != NOT_YET]
     if not codes:
-        raise Failure(f"{readme} has no table of codes")
+        raise Failure(f"{pages} have no table of codes")
     yield from codes

@@ -20,7 +20,7 @@ import tokens
 from nodes import Failure, Node, running
 
 FILE = Path(__file__).parent / "interface.txt"
-SOURCES = Path(__file__).parents[2] / "src"
+REFERENCE = Path(__file__).parents[2] / "src" / "docs" / "reference"
 
 # A name, how it is found, and what it has.
 Section = tuple[str, str, Iterable[commands.Item]]
@@ -52,9 +52,9 @@ def sections(weir: Path, home: Path) -> Iterator[Section]:
     with running([node]):
         yield "printed JSON of tokens", "the fields of what --json prints", commands.printed_of_tokens(node)
         yield "logins", "requests to both ports of a server that needs them", answers.logins(node)
-    more = "the tables of its README, which the program's own tests compare with it: not all can be had at will"
-    yield "all codes of src/server", more, answers.documented(SOURCES / "server" / "README.md")
-    yield "all codes of src/http", more, answers.documented(SOURCES / "http" / "README.md")
+    more = "the tables of the reference, which the program's own tests compare with it: not all can be had at will"
+    yield "all codes of src/server", more, answers.documented(REFERENCE / "admin.md", REFERENCE / "commands.md")
+    yield "all codes of src/http", more, answers.documented(REFERENCE / "errors.md")
 
 
 def printed(node: Node) -> Iterator[commands.Item]:

@@ -1,6 +1,6 @@
 //! Addresses, directories and command lines of several nodes on one machine.
 
-use weir_server::config::{Config, ConfigArgs, ConfigError, Mode};
+use weir_server::config::{Config, ConfigArgs, Mode};
 use weir_server::data_dir;
 use weir_subscription::Networks;
 
@@ -102,13 +102,12 @@ pub(super) fn plan(
             file: given.file.clone(),
             flags: shared.chain(own.clone()).collect(),
         };
-        all.load()?;
+        all.load().map_err(Box::new)?;
         Ok(NodePlan {
             args: command_line(&all),
         })
     };
-    let plans: Result<_, ConfigError> = (0..count).map(node).collect();
-    Ok(plans.map_err(Box::new)?)
+    (0..count).map(node).collect()
 }
 
 fn command_line(config: &ConfigArgs) -> Vec<String> {

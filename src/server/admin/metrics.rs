@@ -257,12 +257,12 @@ mod tests {
             assert!(text.lines().any(|own| own == line), "{line} in\n{text}");
         }
         is_all_that_is_asked_for(&text);
-        let readme = include_str!("../README.md");
+        let reference = include_str!("../../docs/reference/metrics.md");
         for name in text
             .lines()
             .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next())
         {
-            assert!(readme.contains(&format!("`{name}")), "README.md lacks {name}");
+            assert!(reference.contains(&format!("`{name}")), "metrics.md lacks {name}");
         }
         assert!(!text.contains("weir_group_worst_lag{group=\"0\"}"), "it does not lead");
         assert!(!text.contains("weir_disk_free_bytes"), "it has no disk");

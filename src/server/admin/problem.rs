@@ -189,9 +189,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_readme_lists_exactly_these_kinds() {
-        let readme = include_str!("../README.md");
-        let listed: Vec<&str> = readme
+    fn the_reference_lists_exactly_these_kinds() {
+        let reference = include_str!("../../docs/reference/admin.md");
+        let listed: Vec<&str> = reference
             .lines()
             .filter(|line| line.starts_with("| `urn:weir:problem:"))
             .collect();
@@ -199,6 +199,6 @@ mod tests {
             .map(Code::row)
             .map(|(status, slug, title)| format!("| `urn:weir:problem:{slug}` | {} | {title} |", status.as_u16()))
             .into();
-        assert_eq!(listed, known, "README.md should have:\n{}", known.join("\n"));
+        assert_eq!(listed, known, "admin.md should have:\n{}", known.join("\n"));
     }
 }

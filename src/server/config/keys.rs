@@ -1,5 +1,5 @@
 //! The table of all keys: names, defaults and allowed values. Flags, environment variables, error messages and `weir
-//! config` are derived from it, and a test compares `README.md` with it.
+//! config` are derived from it, and a test compares `src/docs/reference/configuration.md` with it.
 
 use std::time::Duration;
 

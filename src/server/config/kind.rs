@@ -84,7 +84,7 @@ impl Kind {
             }
             Self::Zone => "up to 63 letters, digits, '-', '_' and '.'".to_owned(),
             Self::Directory => "a directory's path, such as /var/lib/weir or ~/weir".to_owned(),
-            Self::File => "a file's path, such as /etc/weir/server.crt or ~/weir/server.crt".to_owned(),
+            Self::File => "a file's path".to_owned(),
             Self::DnsName => "a DNS name, such as weir-node or nodes.weir.example".to_owned(),
             Self::FileOrUrl => "a file's path, or an address such as https://example.org/jwks.json".to_owned(),
             Self::Grants => {

@@ -675,27 +675,21 @@ fn a_line_break_in_a_path_does_not_leave_the_comment() {
 }
 
 #[test]
-fn the_readme_has_every_key_and_no_other() {
-    let readme = include_str!("../README.md");
-    let rows: Vec<&str> = readme
-        .lines()
-        .filter(|line| line.starts_with("| `") && line.contains("`WEIR_"))
-        .collect();
-    let expected: Vec<String> = KEYS
-        .iter()
-        .map(|key| {
-            format!(
-                "| `{}` | `{}` | {} | `{}` | `--{}` | {} |",
-                key.name,
-                key.kind.to_toml(key.default),
-                key.kind.allowed().replace('|', "\\|"),
-                key.env_name(),
-                key.flag(),
-                key.help
-            )
-        })
-        .collect();
-    assert_eq!(rows, expected, "README.md should have:\n{}", expected.join("\n"));
+fn the_reference_has_every_key_and_no_other() {
+    let page = include_str!("../../docs/reference/configuration.md");
+    let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| `")).collect();
+    for key in KEYS {
+        let allowed = key.kind.allowed().replace('|', "\\|");
+        let allowed = allowed.split(", such as").next().unwrap();
+        let row = format!(
+            "| `{}` | `{}` | {allowed} | {} |",
+            key.name,
+            key.kind.to_toml(key.default),
+            key.help
+        );
+        assert!(rows.contains(&row.as_str()), "configuration.md should have:\n{row}");
+    }
+    assert_eq!(rows.len(), KEYS.len(), "configuration.md has rows of unknown keys");
 }
 
 #[test]

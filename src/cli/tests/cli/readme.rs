@@ -19,7 +19,7 @@ fn its_first_commands_do_what_it_says() {
         panic!("README.md has other blocks: {:?}", blocks())
     };
     let home = tempfile::tempdir().unwrap();
-    let built = home.path().join("target/release");
+    let built = home.path().join("target/local");
     std::fs::create_dir_all(&built).unwrap();
     symlink(BINARY, built.join("weir")).unwrap();
     // An error response must end the script.
@@ -31,8 +31,9 @@ fn its_first_commands_do_what_it_says() {
         command
     };
 
-    let start = start.lines().find(|line| !line.starts_with("cargo build")).unwrap();
-    let mut command = shell(&format!("exec {start}"));
+    let start = start.lines().next().unwrap();
+    let start = start.strip_prefix("cargo run --profile local --").unwrap();
+    let mut command = shell(&format!("exec target/local/weir {start}"));
     command.env("WEIR_SSE_MAX_DURATION", "300ms");
     for variable in ["WEIR_LISTEN", "WEIR_ADMIN_LISTEN", "WEIR_PEER_LISTEN"] {
         command.env(variable, ANY);
