@@ -1,15 +1,12 @@
 //! Tests with a real browser: its cache, a caching proxy in front of the server, and pages without a client library.
 
-use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use super::converse;
 use crate::harness::nginx::Nginx;
+use crate::harness::packages::chromium;
 use crate::harness::program::Program;
 use crate::harness::{Storage, Weir, packages};
-
-/// Names of the program on different systems.
-const PROGRAMS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 
 #[test]
 fn a_browser_reads_what_is_there_whatever_caches_keep() {
@@ -42,20 +39,4 @@ fn the_ai_sdk_goes_on_after_a_reload() {
     command.arg("chat.mjs").arg(weir.url()).arg(chromium());
     let program = Program::start("chat.mjs", command.current_dir(&directory));
     converse(program, &mut weir, &steps);
-}
-
-pub(super) fn chromium() -> PathBuf {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut places = std::env::split_paths(&path).flat_map(|directory| PROGRAMS.map(|name| directory.join(name)));
-    let works = |program: &PathBuf| {
-        let tried = Command::new(program)
-            .arg("--version")
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .status();
-        tried.is_ok_and(|status| status.success())
-    };
-    places
-        .find(works)
-        .unwrap_or_else(|| panic!("no Chromium was found; this test needs it (on Debian: apt-get install chromium)"))
 }

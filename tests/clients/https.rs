@@ -4,10 +4,10 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use super::browser::chromium;
 use super::converse;
 use crate::harness::certificates::Authority;
 use crate::harness::cluster::eventually;
+use crate::harness::packages::chromium;
 use crate::harness::program::Program;
 use crate::harness::weir::program;
 use crate::harness::{Storage, Weir, packages};

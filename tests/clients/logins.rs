@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use super::browser::chromium;
 use super::converse;
+use crate::harness::packages::chromium;
 use crate::harness::program::Program;
 use crate::harness::weir::program;
 use crate::harness::{Storage, Weir, packages, scratch};

@@ -333,7 +333,7 @@ fn refusal(process: &mut Child, log: &Path, what: &str) -> String {
     };
     let text = text();
     let last = text.lines().last().unwrap_or_default().to_owned();
-    // Data directory, storage, storage while serving, cluster: see the exit codes in src/server/README.md.
+    // Data directory, storage, storage while serving, cluster: see the exit codes in src/docs/reference/commands.md.
     let is_told = matches!(status.code(), Some(11..=13 | 15)) && last.starts_with("error: ");
     assert!(is_told, "{what}: it ended with {status}, and said\n{text}");
     last

@@ -1,4 +1,4 @@
-//! Installs the pinned npm and PyPI packages, each set once per build directory.
+//! Installs the pinned npm and PyPI packages, each set once per build directory, and finds the programs that run them.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -11,6 +11,8 @@ use super::{build_dir, tests_dir};
 const MIN_NODE_MAJOR: u32 = 20;
 /// The oldest Python 3 version that is tested.
 const MIN_PYTHON_MINOR: u32 = 11;
+/// Names of Chromium on different systems.
+const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 
 /// A directory with the files of `tests/{set}` and their npm packages, as pinned by the lock file.
 pub(crate) fn npm(set: &str) -> PathBuf {
@@ -53,15 +55,18 @@ pub(crate) fn python(set: &str) -> (PathBuf, PathBuf) {
 
 /// Copies the set's files into the build directory and runs `fill`, unless this was already done for the same `lock`.
 fn install(set: &str, lock: &str, fill: impl FnOnce(&Path)) -> PathBuf {
-    let directory = build_dir().join(format!("{}-{set}", lock.split('.').next().unwrap_or(lock)));
+    let name = set.rsplit('/').next().unwrap_or(set);
+    let directory = build_dir().join(format!("{}-{name}", lock.split('.').next().unwrap_or(lock)));
     fs::create_dir_all(&directory).unwrap();
     // Tests run in parallel, and so may two cargo processes. Closing the file releases the lock.
     let guard = File::create(directory.join(".lock")).unwrap();
     guard.lock().unwrap();
     for entry in fs::read_dir(tests_dir().join(set)).unwrap().map(Result::unwrap) {
         let is_source = entry.path().extension().is_some_and(|extension| extension == "rs");
-        if entry.file_type().unwrap().is_file() && !is_source {
-            fs::copy(entry.path(), directory.join(entry.file_name())).unwrap();
+        let copy = directory.join(entry.file_name());
+        // Copying truncates a file that another test may be reading.
+        if entry.file_type().unwrap().is_file() && !is_source && fs::read(&copy).ok() != fs::read(entry.path()).ok() {
+            fs::copy(entry.path(), copy).unwrap();
         }
     }
     let wanted = fs::read(directory.join(lock)).unwrap();
@@ -108,6 +113,22 @@ pub(crate) fn require_python() -> &'static str {
         "python3 has no venv; {hint}"
     );
     "python3"
+}
+
+pub(crate) fn chromium() -> PathBuf {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let mut places = std::env::split_paths(&path).flat_map(|directory| BROWSERS.map(|name| directory.join(name)));
+    let works = |program: &PathBuf| {
+        let tried = Command::new(program)
+            .arg("--version")
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .status();
+        tried.is_ok_and(|status| status.success())
+    };
+    places
+        .find(works)
+        .unwrap_or_else(|| panic!("no Chromium was found; this test needs it (on Debian: apt-get install chromium)"))
 }
 
 /// The first line of `program --version`. `None` if there is no such program.
