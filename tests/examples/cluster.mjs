@@ -1,0 +1,173 @@
+// The examples on the three nodes of "Getting started". The tests build on each other.
+import assert from "node:assert/strict"
+import { once } from "node:events"
+import { writeFileSync } from "node:fs"
+import { createServer } from "node:http"
+import { join } from "node:path"
+import { text } from "node:stream/consumers"
+import { before, test } from "node:test"
+import { args, ask, basePort, blocks, home, openChat, run, start, until } from "./reader.mjs"
+
+const [, startNodes, startChat, killNode] = blocks("getting-started.md", "sh")
+const [, , , firstOrder, createTokens] = blocks("examples/README.md", "sh")
+const nodes = [0, 10, 20].map((step) => `https://127.0.0.1:${basePort + step}`)
+const trust = { WEIR_CA: "certs/ca.crt", NODE_EXTRA_CA_CERTS: "certs/ca.crt" }
+const hookPort = basePort + 25
+
+// Replaces the scripted model, so that the reply outlasts every step on a machine of any speed.
+const COUNTING_MODEL = `
+import { existsSync } from "node:fs"
+import { setTimeout as sleep } from "node:timers/promises"
+export async function* reply(question) {
+  let count = 0
+  for (; !existsSync("finish"); count++) yield await sleep(30, count + " ")
+  yield "total " + count
+  if (question === "fail") throw new Error("the model failed")
+}`
+
+/** Runs commands on the third node, which is never killed. */
+const operator = (script) =>
+  run(script, {
+    ...trust,
+    WEIR_URL: nodes[2],
+    WEIR_ADMIN_URL: `https://127.0.0.1:${basePort + 22}`,
+    WEIR_TOKEN_FILE: "operator.token",
+  })
+
+const webhookWorker = (variables) =>
+  start(`npm run webhook-worker ${nodes.join(" ")}`, {
+    ...trust,
+    WEIR_TOKEN_FILE: "audit.token",
+    PORT: hookPort,
+    ...variables,
+  })
+const pullWorker = () =>
+  start(`"$PYTHON" pull_worker.py ${nodes.join(" ")}`, {
+    ...trust,
+    WEIR_TOKEN_FILE: "billing.token",
+    PYTHON: args.python,
+  })
+
+let workers, page, signed
+
+const workersPrint = (pattern) => Promise.all(workers.map((worker) => worker.prints(pattern)))
+const post = async (signature, body) =>
+  (await fetch(`http://127.0.0.1:${hookPort}`, { method: "POST", headers: { "Webhook-Signature": signature }, body }))
+    .status
+
+async function acknowledged() {
+  for (const id of ["audit", "billing"]) {
+    await until(async () => {
+      const { condition, streams } = JSON.parse(await operator(`weir subscription show ${id} --json`))
+      return condition === "idle" && streams.every((stream) => stream.acked_offset === stream.tail_offset)
+    })
+  }
+}
+
+async function replyGrows() {
+  const length = async () => (await page.locator(".reply").textContent()).length
+  const earlier = await length()
+  await until(async () => (await length()) > earlier + 30)
+}
+
+before(async () => {
+  writeFileSync(join(home, "chat/model.ts"), COUNTING_MODEL)
+  await start(`${startNodes} --base-port ${basePort}`).prints(`weir: listening on ${nodes[2]}`)
+  await operator(createTokens)
+  workers = [webhookWorker(), pullWorker()]
+  page = await openChat(start(startChat, { PORT: 0 }))
+  await workersPrint(/Waiting for orders/)
+})
+
+test("the workers handle and acknowledge orders", async () => {
+  await operator(firstOrder)
+  await operator(firstOrder.replaceAll("orders/7", "'orders/café 100%'"))
+  await workersPrint(/^orders\/7 {"item": ?"tea"}$/m)
+  await workersPrint(/^orders\/café 100% {"item": ?"tea"}$/m)
+  await acknowledged()
+})
+
+test("the webhook worker refuses unsigned, altered and foreign wakes", async () => {
+  const receiver = createServer(async (request, response) => {
+    signed = { signature: request.headers["webhook-signature"], body: await text(request) }
+    response.setHeader("Connection", "close").end(`{"done":true}`)
+  })
+  await once(receiver.listen(0, "127.0.0.1").unref(), "listening")
+  const url = `http://127.0.0.1:${receiver.address().port}`
+  await operator(`weir subscription create other --pattern 'other/*' --webhook ${url}`)
+  await operator(firstOrder.replaceAll("orders/", "other/"))
+  const { signature, body } = await until(() => signed)
+
+  assert.equal(await post(signature, body), 403)
+  assert.equal(await post(signature, body.replace(`"other"`, `"audit"`)), 401)
+  assert.equal(await post(signature.replace("kid=", "kid=x"), body), 401)
+  assert.equal(await post("", body), 401)
+})
+
+test("the webhook worker refuses a signature after five minutes", async () => {
+  await workers[0].kill()
+  writeFileSync(join(home, "later.cjs"), "const now = Date.now; Date.now = () => now() + 301_000")
+  workers[0] = webhookWorker({ NODE_OPTIONS: "--require ./later.cjs" })
+  await workersPrint(/Waiting for orders/)
+  assert.equal(await post(signed.signature, signed.body), 401)
+})
+
+test("restarted workers get exactly what they missed", async () => {
+  await Promise.all(workers.map((worker) => worker.kill()))
+  await operator("weir stream append orders/7 2")
+  workers = [webhookWorker(), pullWorker()]
+  await workersPrint(/^orders\/7 2$/m)
+  await acknowledged()
+  for (const { output } of workers) assert.deepEqual(output.match(/^orders.*/gm), ["orders/7 2"])
+})
+
+test("a reply survives a reload, a hidden tab and a killed node", async () => {
+  await ask(page, "count")
+  await replyGrows()
+  await page.reload()
+  await replyGrows()
+  for (const hidden of [true, false, true, false, true, false]) {
+    await page.evaluate((value) => {
+      Object.defineProperty(document, "hidden", { value, configurable: true })
+      document.dispatchEvent(new Event("visibilitychange"))
+    }, hidden)
+    if (!hidden) await replyGrows()
+  }
+  await page.reload()
+  await page.getByText(`Connected to 127.0.0.1:${basePort}`).waitFor()
+  await run(killNode)
+  await page.getByText(new RegExp(`Connected to 127.0.0.1:(?!${basePort})`)).waitFor()
+  await replyGrows()
+
+  writeFileSync(join(home, "finish"), "")
+  const [words, total] = (await page.locator(".reply:not(.writing)").textContent()).split("total ")
+  assert.equal(words, Array.from({ length: Number(total) }, (_, n) => `${n} `).join(""))
+})
+
+test("the workers continue without that node, and past a stream that is not JSON", async () => {
+  await operator("weir stream create orders/0 --content-type text/plain && weir stream append orders/0 tea")
+  await workersPrint(/^orders\/0: /m)
+  await operator("weir stream append orders/7 3")
+  await workersPrint(/^orders\/7 3$/m)
+})
+
+test("the page and the manual's EventSource renew expired links", async () => {
+  const variables = { ...trust, WEIR_TOKEN_FILE: "chat.token", PORT: 0, LINK_SECONDS: 3 }
+  const page = await openChat(start(`npm run chat ${nodes[2]}`, variables))
+  await ask(page, "first")
+  await page.locator(".reply:not(.writing)").waitFor()
+  await page.addScriptTag({ content: blocks("application.md", "javascript")[0] })
+  await page.evaluate(`
+    var texts = [], renewed = false
+    follow(async () => {
+      renewed = texts.length > 0
+      return (await (await fetch(location + "/links", { method: "POST" })).json())[0]
+    }, (message) => texts.push(message.text))`)
+  await until(() => page.evaluate("renewed"))
+
+  await ask(page, "fail")
+  await page.getByText("[interrupted]").waitFor()
+  assert.deepEqual(await page.locator("p").allTextContents(), ["first", "total 0", "fail", "total 0 [interrupted]"])
+  await until(() => page.evaluate("texts.length >= 6"))
+  assert.deepEqual(await page.evaluate("texts"), ["first", "total 0", "", "fail", "total 0", " [interrupted]"])
+})

@@ -1,0 +1,34 @@
+//! Runs the manual's examples and snippets. The Node.js tests beside this file do the work.
+
+use std::process::Command;
+
+use crate::harness::program::run;
+use crate::harness::{packages, tests_dir};
+
+const EXAMPLES: &str = "../src/docs/examples";
+
+/// Runs `script`, which takes its Python packages from the set `python`.
+fn node_test(script: &str, python: &str) {
+    run(Command::new("node")
+        .arg(tests_dir().join("examples").join(script))
+        .arg("--weir")
+        .arg(env!("CARGO_BIN_EXE_weir"))
+        .arg("--packages")
+        .arg(packages::npm(EXAMPLES))
+        .arg("--playwright")
+        .arg(packages::npm("clients"))
+        .arg("--python")
+        .arg(packages::python(python).1)
+        .arg("--chromium")
+        .arg(packages::chromium()));
+}
+
+#[test]
+fn the_examples_run_on_three_nodes_with_tls_and_authentication() {
+    node_test("cluster.mjs", EXAMPLES);
+}
+
+#[test]
+fn the_snippets_and_the_chat_run_on_a_plain_server() {
+    node_test("single.mjs", "clients");
+}

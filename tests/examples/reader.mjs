@@ -1,0 +1,120 @@
+// What a reader of the manual has: a copy of the examples, terminals and a browser. mod.rs passes the options.
+import assert from "node:assert/strict"
+import { spawn } from "node:child_process"
+import { randomInt } from "node:crypto"
+import { once } from "node:events"
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs"
+import { createRequire } from "node:module"
+import { createServer } from "node:net"
+import { tmpdir } from "node:os"
+import { basename, join } from "node:path"
+import { after } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
+import { parseArgs } from "node:util"
+
+const TIMEOUT_MS = 120_000
+const PORT_SPAN = 30
+
+const names = ["weir", "packages", "playwright", "python", "chromium", "base-port"]
+export const args = parseArgs({ options: Object.fromEntries(names.map((name) => [name, { type: "string" }])) }).values
+
+const docs = new URL("../../src/docs/", import.meta.url)
+const root = mkdtempSync(join(tmpdir(), "weir-examples-"))
+export const home = join(root, "weir-chat")
+const ignored = ["node_modules", ".venv", "weir-data", "certs"]
+cpSync(new URL("examples", docs), home, { recursive: true, filter: (path) => !ignored.includes(basename(path)) })
+symlinkSync(join(args.packages, "node_modules"), join(home, "node_modules"))
+mkdirSync(join(root, "bin"))
+symlinkSync(args.weir, join(root, "bin/weir"))
+
+/** Reserves a span of ports by listening on its first. The range lies above the other tests' and below the system's. */
+async function reservePorts() {
+  for (let attempt = 0; attempt < 100; attempt++) {
+    const first = 32_100 + randomInt(20) * PORT_SPAN
+    try {
+      await once(createServer().listen(first, "127.0.0.1").unref(), "listening")
+      return first + 2
+    } catch (error) {
+      if (error.code !== "EADDRINUSE") throw error
+    }
+  }
+  throw new Error("no free ports")
+}
+
+/** Stands for the manual's port 4437. */
+export const basePort = Number(args["base-port"] ?? (await reservePorts()))
+
+/** A page's code blocks in one language, with this test's ports. */
+export function blocks(page, language) {
+  const text = readFileSync(new URL(page, docs), "utf8").replace(/\b44[345]\d\b/g, (port) => port - 4437 + basePort)
+  const [, ...parts] = text.split("```" + language + "\n")
+  assert.ok(parts.length > 0, `${page} has no ${language}`)
+  return parts.map((part) => part.split("```")[0].trim())
+}
+
+const terminals = []
+
+/** Runs a shell script in the background. */
+export function start(script, variables = {}) {
+  const PATH = `${root}/bin:${process.env.PATH}`
+  const env = { PATH, HOME: root, npm_config_update_notifier: "false", ...variables }
+  const child = spawn("bash", ["-euc", script], { cwd: home, env, detached: true, stdio: ["ignore", "pipe", "pipe"] })
+  let running = true
+  const terminal = {
+    output: "",
+    ended: once(child, "close").finally(() => (running = false)),
+    prints: (pattern) =>
+      until(() => terminal.output.match(pattern) ?? assert.ok(running, `${script} ended:\n${terminal.output}`)),
+    kill() {
+      if (running) process.kill(-child.pid, "SIGKILL")
+      running = false
+      return terminal.ended
+    },
+  }
+  for (const pipe of [child.stdout, child.stderr]) pipe.setEncoding("utf8").on("data", (s) => (terminal.output += s))
+  terminals.push(terminal)
+  return terminal
+}
+
+/** Runs a shell script that must succeed, and returns its output. */
+export async function run(script, variables) {
+  const terminal = start(script, variables)
+  const timer = setTimeout(terminal.kill, TIMEOUT_MS)
+  const [code] = await terminal.ended
+  clearTimeout(timer)
+  assert.equal(code, 0, `${script}\n${terminal.output}`)
+  return terminal.output
+}
+
+/** Waits for a truthy result of `condition`, and returns it. */
+export async function until(condition) {
+  for (const deadline = Date.now() + TIMEOUT_MS; Date.now() < deadline; await sleep(50)) {
+    const result = await condition()
+    if (result) return result
+  }
+  assert.fail(`timed out: ${condition}\n${terminals.map(({ output }) => output.slice(-2000)).join("\n")}`)
+}
+
+let browser
+
+/** Opens the address that a chat's backend prints. */
+export async function openChat(backend) {
+  const { chromium } = createRequire(join(args.playwright, "package.json"))("playwright-core")
+  browser ??= await chromium.launch({ executablePath: args.chromium, timeout: TIMEOUT_MS })
+  const page = await browser.newPage({ ignoreHTTPSErrors: true })
+  page.setDefaultTimeout(TIMEOUT_MS)
+  await page.goto((await backend.prints(/Chat on (\S+)\n/))[1])
+  return page
+}
+
+export async function ask(page, question) {
+  await page.getByLabel("Question").fill(question)
+  await page.getByRole("button").click()
+}
+
+after(() => Promise.all([browser?.close(), ...terminals.map((terminal) => terminal.kill())]))
+process.on("SIGINT", () => process.exit(130))
+process.on("exit", () => {
+  for (const terminal of terminals) terminal.kill()
+  rmSync(root, { recursive: true, force: true, maxRetries: 10 })
+})

@@ -1,0 +1,34 @@
+// The manual's snippets and the unmodified chat, on `weir dev` without TLS and authentication.
+import assert from "node:assert/strict"
+import { before, test } from "node:test"
+import { args, ask, basePort, blocks, openChat, run, start } from "./reader.mjs"
+
+const node = `http://127.0.0.1:${basePort}`
+
+before(() => start(`weir dev --listen 127.0.0.1:${basePort} --admin-listen 127.0.0.1:0`).prints(/listening on/))
+
+test("the JavaScript snippets write and read, and the fork inherits", async () => {
+  const CODE = blocks("application.md", "js").join("\n")
+  assert.equal(await run(`node --input-type=module -e "$CODE"`, { CODE }), "Hello\nworld\n")
+  await run(blocks("application.md", "sh")[0])
+  const fork = await fetch(`${node}/v1/stream/replies/1-edited`)
+  assert.deepEqual(await fork.json(), [{ text: "Hello" }, { text: "world" }])
+})
+
+test("the Python snippet writes and reads", async () => {
+  const [CODE] = blocks("application.md", "python")
+  assert.equal(await run(`"$PYTHON" -c "$CODE"`, { PYTHON: args.python, CODE }), "[{'text': 'Hello'}]\n")
+})
+
+test("the chat refuses bad input, and shows markup as text", async () => {
+  const page = await openChat(start(`npm run chat ${node}`, { PORT: 0 }))
+  const post = async (chat, body) => (await fetch(`${chat}/questions`, { method: "POST", body })).status
+  assert.equal(await post(page.url(), " "), 400)
+  assert.equal(await post(new URL("..%2Freplies%2F2", page.url()), "Hello"), 404)
+  assert.equal(await post(page.url(), "x".repeat(20_000)), 413)
+
+  const question = "<b>Grüße</b> &amp; 🌊"
+  await ask(page, question)
+  await page.getByText(`You asked: “${question}” This reply`).waitFor()
+  assert.deepEqual(await page.locator(".question").allTextContents(), [question])
+})
