@@ -121,19 +121,11 @@ test("restarted workers get exactly what they missed", async () => {
   for (const { output } of workers) assert.deepEqual(output.match(/^orders.*/gm), ["orders/7 2"])
 })
 
-test("a reply survives a reload, a hidden tab and a killed node", async () => {
+test("a reply survives a reload and a killed node", async () => {
   await ask(page, "count")
   await replyGrows()
   await page.reload()
   await replyGrows()
-  for (const hidden of [true, false, true, false, true, false]) {
-    await page.evaluate((value) => {
-      Object.defineProperty(document, "hidden", { value, configurable: true })
-      document.dispatchEvent(new Event("visibilitychange"))
-    }, hidden)
-    if (!hidden) await replyGrows()
-  }
-  await page.reload()
   await page.getByText(`Connected to 127.0.0.1:${basePort}`).waitFor()
   await run(killNode)
   await page.getByText(new RegExp(`Connected to 127.0.0.1:(?!${basePort})`)).waitFor()

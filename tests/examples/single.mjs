@@ -4,6 +4,7 @@ import { before, test } from "node:test"
 import { args, ask, basePort, blocks, openChat, run, start } from "./reader.mjs"
 
 const node = `http://127.0.0.1:${basePort}`
+let page
 
 before(() => start(`weir dev --listen 127.0.0.1:${basePort} --admin-listen 127.0.0.1:0`).prints(/listening on/))
 
@@ -21,7 +22,7 @@ test("the Python snippet writes and reads", async () => {
 })
 
 test("the chat refuses bad input, and shows markup as text", async () => {
-  const page = await openChat(start(`npm run chat ${node}`, { PORT: 0 }))
+  page = await openChat(start(`npm run chat ${node}`, { PORT: 0 }))
   const post = async (chat, body) => (await fetch(`${chat}/questions`, { method: "POST", body })).status
   assert.equal(await post(page.url(), " "), 400)
   assert.equal(await post(new URL("..%2Freplies%2F2", page.url()), "Hello"), 404)
@@ -31,4 +32,25 @@ test("the chat refuses bad input, and shows markup as text", async () => {
   await ask(page, question)
   await page.getByText(`You asked: “${question}” This reply`).waitFor()
   assert.deepEqual(await page.locator(".question").allTextContents(), [question])
+})
+
+test("the page starts over when its stream is deleted", async () => {
+  await run(`curl -fsS -X DELETE ${node}/v1/stream/chat/${page.url().split("/").pop()}`)
+  await page.locator(".question").waitFor({ state: "detached" })
+  await ask(page, "again")
+  await page.getByText("You asked: “again”").waitFor()
+})
+
+test("the page keeps reading after many tab switches", async () => {
+  await page.getByText("New chat").click()
+  await page.getByText("Connected to").waitFor()
+  for (let step = 1; step <= 16; step++) {
+    await page.evaluate((value) => {
+      Object.defineProperty(document, "hidden", { value, configurable: true })
+      document.dispatchEvent(new Event("visibilitychange"))
+    }, step % 2 === 1)
+    await page.waitForTimeout(300)
+  }
+  await ask(page, "back")
+  await page.getByText("You asked: “back”").waitFor()
 })

@@ -1,5 +1,5 @@
 // The chat's page. It stores nothing: after a reload it reads the stream from the beginning.
-import { BackoffDefaults, stream } from "@durable-streams/client"
+import { BackoffDefaults, FetchError, stream } from "@durable-streams/client"
 import type { ChatEvent } from "./server.ts"
 
 const log = document.querySelector("main")!
@@ -27,10 +27,11 @@ function render({ turn, type, text }: ChatEvent): void {
 /** Follows the stream. When a node fails or the link expires, resumes on the next node with a new link. */
 async function follow(): Promise<never> {
   let offset = "-1"
-  for (let attempt = 0; ; attempt++) {
+  let failures = 0
+  for (;;) {
     try {
       const links: string[] = await (await post("links")).json()
-      const url = new URL(links[attempt % links.length])
+      const url = new URL(links[failures % links.length])
       const backoffOptions = { ...BackoffDefaults, maxRetries: 0 }
       const response = await stream<ChatEvent>({ url, offset, live: "sse", backoffOptions })
       status.value = `Connected to ${url.host}`
@@ -39,9 +40,17 @@ async function follow(): Promise<never> {
         offset = batch.offset
         if (batch.items.length > 0) log.scrollTop = log.scrollHeight
       })
+      // The client pauses in a hidden tab and does not always resume, so reconnect when the tab returns.
+      document.onvisibilitychange = () => document.hidden || unsubscribe()
       await response.closed.finally(unsubscribe)
     } catch (error) {
       console.warn(error)
+      failures++
+      // The stream was re-created or trimmed, so the offset is no longer valid.
+      if (error instanceof FetchError && [400, 410].includes(error.status)) {
+        offset = "-1"
+        log.replaceChildren()
+      }
     }
     status.value = "Reconnecting…"
     await new Promise((resolve) => setTimeout(resolve, 500))
