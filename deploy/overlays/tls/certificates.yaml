@@ -17,6 +17,8 @@ spec:
   duration: 87600h
   privateKey:
     algorithm: ECDSA
+    # With a new key, nodes and clients would stop trusting each other when the CA is renewed.
+    rotationPolicy: Never
   issuerRef:
     name: weir-self-signed
 ---
