@@ -1,0 +1,116 @@
+{{/* Refuses values for which the schema cannot give a useful message. */}}
+{{- define "weir.checkValues" -}}
+{{- $name := include "weir.name" . }}
+{{- /* Kubernetes appends 11 characters for a label of at most 63, and otherwise creates no pods. */}}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) }}
+  {{- fail (printf "choose another release name: %q must start with a letter, have no dots, and have at most 52 characters" $name) }}
+{{- end }}
+{{- if not .Values.image.repository }}
+  {{- fail "image.repository is required: build deploy/Dockerfile and push the image to your registry" }}
+{{- end }}
+{{- if regexMatch ":[^/]*$" .Values.image.repository }}
+  {{- fail "image.repository ends with a tag or digest: move that to image.tag" }}
+{{- end }}
+{{- if eq (int .Values.replicas) 2 }}
+  {{- fail "replicas must not be 2: the loss of either node would stop the cluster. Use 1, or 3 and more" }}
+{{- end }}
+{{- range $label, $_ := include "weir.selector" . | fromYaml }}
+  {{- if hasKey ($.Values.podLabels | default dict) $label }}
+    {{- fail (printf "podLabels must not set %s, which selects the pods" $label) }}
+  {{- end }}
+{{- end }}
+{{- if and .Values.auth.enabled (not .Values.auth.secretName) }}
+  {{- fail "auth.enabled needs auth.secretName: a Secret with the operator's token under the key \"token\"" }}
+{{- end }}
+{{- if and .Values.auth.secretName (not .Values.auth.enabled) }}
+  {{- fail "auth.secretName has no effect without auth.enabled: everyone could read and write" }}
+{{- end }}
+{{- with .Values.tls }}
+  {{- if and (or .secretName .peerSecretName .dnsNames) (not .enabled) }}
+    {{- fail "certificates have no effect without tls.enabled: nothing would be encrypted" }}
+  {{- end }}
+  {{- if and .secretName .dnsNames }}
+    {{- fail "tls.dnsNames has no effect with tls.secretName: put the names into your certificate" }}
+  {{- end }}
+{{- end }}
+{{- if .Values.serviceMonitor.enabled }}
+  {{- if and .Values.networkPolicy.enabled (not .Values.networkPolicy.adminFrom) }}
+    {{- fail "serviceMonitor needs networkPolicy.adminFrom to select Prometheus, or the NetworkPolicy blocks every scrape" }}
+  {{- end }}
+  {{- if and .Values.auth.enabled (not .Values.serviceMonitor.tokenSecretName) }}
+    {{- fail "serviceMonitor.tokenSecretName is required with auth.enabled: /metrics needs a token" }}
+  {{- end }}
+  {{- if and .Values.tls.secretName (not .Values.serviceMonitor.tlsConfig) }}
+    {{- fail "serviceMonitor.tlsConfig is required with tls.secretName: set serverName to a name in your certificate, and ca unless the CA is public" }}
+  {{- end }}
+{{- end }}
+{{- include "weir.checkConfig" . }}
+{{- end }}
+
+{{/* Refuses settings that would contradict the probes, ports and volumes. Weir itself refuses unknown keys. */}}
+{{- define "weir.checkConfig" -}}
+{{- $reserved := dict
+  "^(tls_(cert|key)|peer_tls(_cert|_key|_ca)?)$" "use the values under tls"
+  "^auth(_token_file)?$" "use the values under auth"
+  "^drain_timeout$" "use drainSeconds"
+  "^tls_client_ca$" "the kubelet's probes have no client certificate"
+}}
+{{- range $key, $value := .Values.config }}
+  {{- if not (regexMatch "^[a-z][a-z0-9_]*$" $key) }}
+    {{- fail (printf "config.%s: write keys as in the configuration file, such as max_body_bytes" $key) }}
+  {{- end }}
+  {{- range $pattern, $advice := $reserved }}
+    {{- if regexMatch $pattern $key }}
+      {{- fail (printf "config.%s cannot be set: %s" $key $advice) }}
+    {{- end }}
+  {{- end }}
+  {{- if and $value (hasPrefix "auth_" $key) (not $.Values.auth.enabled) }}
+    {{- fail (printf "config.%s has no effect without auth.enabled: everyone could read and write" $key) }}
+  {{- end }}
+{{- end }}
+{{- $seen := list }}
+{{- range include "weir.environment" . | fromYamlArray }}
+  {{- if has .name $seen }}
+    {{- fail (printf "the chart already sets %s: remove it from config or extraEnv" .name) }}
+  {{- end }}
+  {{- $seen = append $seen .name }}
+{{- end }}
+{{- end }}
+
+{{/* Refuses an upgrade that would fail halfway or lose the quorum. `helm template` sees no live objects, and skips this. */}}
+{{- define "weir.checkUpgrade" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "weir.name" .) }}
+  {{- $claim := (first .spec.volumeClaimTemplates).spec }}
+  {{- $size := $claim.resources.requests.storage }}
+  {{- if ne (include "weir.bytes" $size) (include "weir.bytes" $.Values.storage.size) }}
+    {{- fail (printf "storage.size is %s in the StatefulSet, and immutable: see \"Expand the volumes\" in src/docs/kubernetes.md" $size) }}
+  {{- end }}
+  {{- $class := $claim.storageClassName | default "" }}
+  {{- if ne $class ($.Values.storage.className | default "") }}
+    {{- fail (printf "storage.className is %q in the StatefulSet, and immutable" $class) }}
+  {{- end }}
+
+  {{- $running := int .spec.replicas }}
+  {{- $wanted := int $.Values.replicas }}
+  {{- if and $wanted (gt (sub $running $wanted) 1) }}
+    {{- fail (printf "replicas cannot drop from %d to %d: decommission and remove one node at a time, down to 3" $running $wanted) }}
+  {{- end }}
+
+  {{- $from := "off" }}
+  {{- range (first .spec.template.spec.containers).env }}
+    {{- if eq .name "WEIR_PEER_TLS" }}{{ $from = .value }}{{ end }}
+  {{- end }}
+  {{- $to := $.Values.tls.enabled | ternary $.Values.tls.peers "off" }}
+  {{- $steps := dict "off" 0 "accept" 1 "use" 2 "require" 3 }}
+  {{- $distance := sub (get $steps $to) (get $steps $from) }}
+  {{- if and $wanted (gt $running 1) (or (gt $distance 1) (lt $distance -1)) }}
+    {{- fail (printf "tls.peers cannot go from %s to %s: old and new pods could not connect. Take one step per upgrade: off (tls.enabled=false), accept, use, require" $from $to) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* A storage size in bytes, because the API server rewrites 1024Gi as 1Ti. */}}
+{{- define "weir.bytes" -}}
+{{- $units := dict "M" 1e6 "G" 1e9 "T" 1e12 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- mul (regexFind "^[0-9]+" .) (get $units (regexFind "[A-Za-z]+$" .)) }}
+{{- end }}

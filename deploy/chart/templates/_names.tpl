@@ -1,0 +1,28 @@
+{{/* Claims are named after this, so it depends on no value: another name would start an empty cluster. */}}
+{{- define "weir.name" -}}
+{{ contains .Chart.Name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name .Chart.Name) }}
+{{- end }}
+
+{{/* Immutable in a StatefulSet: a change here breaks the upgrade of every release. */}}
+{{- define "weir.selector" -}}
+app.kubernetes.io/name: {{ .Chart.Name | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/* The namespace and labels of an object. Pods do not get these, or every chart version would restart them. */}}
+{{- define "weir.metadata" -}}
+namespace: {{ .Release.Namespace | quote }}
+labels:
+  {{- include "weir.selector" . | nindent 2 }}
+  app.kubernetes.io/part-of: weir
+  app.kubernetes.io/managed-by: {{ .Release.Service }}
+  helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63 | trimAll "-._" }}
+{{- end }}
+
+{{- define "weir.tlsSecret" -}}
+{{ .Values.tls.secretName | default (printf "%s-tls" (include "weir.name" .)) }}
+{{- end }}
+
+{{- define "weir.peerTlsSecret" -}}
+{{ .Values.tls.peerSecretName | default (printf "%s-peer-tls" (include "weir.name" .)) }}
+{{- end }}

@@ -1,0 +1,35 @@
+{{- $monitor := .Values.serviceMonitor }}
+{{- if $monitor.enabled -}}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ include "weir.name" . }}
+  {{- mergeOverwrite (include "weir.metadata" . | fromYaml) (dict "labels" ($monitor.labels | default dict)) | toYaml | nindent 2 }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "weir.selector" . | nindent 6 }}
+      app.kubernetes.io/component: peers
+  endpoints:
+    - port: admin
+      path: /metrics
+      interval: {{ $monitor.interval }}
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: {{ quote $monitor.job }}}
+      {{- if .Values.tls.enabled }}
+      scheme: https
+      tlsConfig:
+        {{- if $monitor.tlsConfig }}
+        {{- toYaml $monitor.tlsConfig | nindent 8 }}
+        {{- else }}
+        {{- /* Prometheus connects to the pod's IP address, which the certificate does not have. */}}
+        serverName: {{ include "weir.name" . }}.{{ .Release.Namespace }}.svc
+        ca:
+          secret: {name: {{ include "weir.tlsSecret" . }}, key: ca.crt}
+        {{- end }}
+      {{- end }}
+      {{- if .Values.auth.enabled }}
+      authorization:
+        credentials: {name: {{ quote $monitor.tokenSecretName }}, key: token}
+      {{- end }}
+{{- end }}

@@ -1,0 +1,111 @@
+# The manual is src/docs/kubernetes.md.
+
+image:
+  # Required: where you pushed the image built from deploy/Dockerfile.
+  repository: ""
+  # Defaults to the chart's appVersion. To pin a digest, write TAG@sha256:DIGEST.
+  tag: ""
+  pullPolicy: IfNotPresent
+# For example [{name: registry-login}].
+imagePullSecrets: []
+
+# 1, or 3 and more. 0 stops the cluster and keeps its volumes. Decommission a node before you lower this.
+replicas: 3
+
+# One volume per node. Kubernetes does not let an upgrade change these; see "Expand the volumes" in the manual.
+storage:
+  size: 50Gi
+  # Defaults to the cluster's default storage class.
+  className: ""
+
+# Weir's settings, by their keys in src/docs/reference/configuration.md. A change restarts the pods one at a time.
+config:
+  log_format: json
+  # Chosen to fit resources.limits.memory: change them together.
+  max_connections: 10000
+  max_inflight_body_bytes: 268435456
+  max_inflight_answer_bytes: 268435456
+
+# There is no CPU limit, because a throttled node misses heartbeats.
+resources:
+  requests:
+    cpu: "1"
+    memory: 1Gi
+  limits:
+    memory: 3Gi
+
+# How long requests may take to finish on shutdown. The pod's grace period follows from it.
+drainSeconds: 20
+# Set this if the pods' primary addresses are IPv6.
+ipv6: false
+
+# Whether pods must spread evenly ("required"), or do so where possible ("preferred").
+spread:
+  # "required" allows one pod per machine. Use "preferred" only to try three nodes on one machine.
+  machines: required
+  # With "required", pods run only on machines with the label topology.kubernetes.io/zone.
+  zones: preferred
+
+tls:
+  # Encrypts all three ports. cert-manager issues each certificate for which you name no Secret, from a CA of this release.
+  enabled: false
+  # Your Secret with tls.crt and tls.key, for the client and admin ports.
+  secretName: ""
+  # Your Secret with tls.crt, tls.key and ca.crt, by which nodes authenticate each other.
+  peerSecretName: ""
+  # More names for the certificate that cert-manager issues for clients.
+  dnsNames: []
+  # The setting peer_tls. To encrypt a running cluster, upgrade three times: accept, use, require.
+  peers: require
+# Used only for the names in that certificate.
+clusterDomain: cluster.local
+
+auth:
+  # Requires clients and operators to log in.
+  enabled: false
+  # Your Secret with the operator's token under the key "token".
+  secretName: ""
+
+# The Service for clients, on port 4437.
+service:
+  type: ClusterIP
+  annotations: {}
+
+networkPolicy:
+  # Closes the peer and admin ports to everything but this release's pods.
+  enabled: true
+  # Who else may reach the admin port, such as Prometheus: a list of NetworkPolicy peers.
+  adminFrom: []
+
+serviceMonitor:
+  # Needs the Prometheus Operator.
+  enabled: false
+  # The labels by which your Prometheus selects ServiceMonitors.
+  labels: {}
+  interval: 30s
+  # The job label, by which the alert rules and the dashboard tell clusters apart.
+  job: weir
+  # With auth: your Secret with any valid token under the key "token".
+  tokenSecretName: ""
+  # With tls.secretName: how Prometheus verifies your certificate, for example {serverName: streams.example.org}.
+  tlsConfig: {}
+
+# The rest is passed to the pods as written.
+podLabels: {}
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+# Where the platform assigns user ids, set the three ids to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+# For values from Secrets, and for files that settings name, such as auth_jwt_secret_file.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
