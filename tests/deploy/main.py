@@ -1,10 +1,11 @@
-"""Renders the Kubernetes overlays, validates them, applies the rules, and breaks them to see that it is noticed.
+"""Renders the overlays and the chart, validates them, applies the rules, and breaks them to see that it is noticed.
 
 Ends with 0 and a line that begins with "deploy: all passed", or with 1 and a line for each thing that is wrong.
 """
 
 import argparse
 import copy
+import functools
 import json
 import os
 import subprocess
@@ -13,6 +14,7 @@ from pathlib import Path
 
 import kubernetes_validate
 
+import chart
 import dockerfile
 import kubectl
 import manual
@@ -27,6 +29,9 @@ OVERLAYS = {"dev": 1, "cluster": 3, "tls": 3, "logins": 3}
 FOR_COMMANDS = {"WEIR_ADMIN_URL", "WEIR_CA"}
 # From the first with everything that the manifests use (preStop's sleep) to the newest that the validator knows.
 KUBERNETES = [f"1.{minor}" for minor in range(30, 38)]
+CUSTOM_RESOURCES = {"Certificate", "Issuer", "ServiceMonitor"}
+# The validator would parse a version's whole schema again for every object.
+kubernetes_validate.utils.schema_contents = functools.cache(kubernetes_validate.utils.schema_contents)
 
 
 def main():
@@ -57,25 +62,28 @@ def run(root, work, weir):
         text = kubectl.render(program, deploy / "overlays" / name)
         (work / f"{name}.yaml").write_text(text)
         worlds[name] = World(kubectl.parse(text), image, certified)
-        failures += [f"{name}: {sentence}" for sentence in validate(work / f"{name}.yaml")]
-        failures += [f"{name}: {rule}: {sentence}" for rule, sentence in broken(worlds[name])]
         if worlds[name].replicas != replicas:
             failures.append(f"{name}: it has {worlds[name].replicas} nodes instead of {replicas}")
+    worlds |= chart.worlds(deploy / "chart", image)
+    for name, world in worlds.items():
+        failures += [f"{name}: {sentence}" for sentence in validate(world)]
+        failures += [f"{name}: {rule}: {sentence}" for rule, sentence in broken(world)]
         if weir:
-            failures += [f"{name}: {sentence}" for sentence in refused(worlds[name], weir)]
-    readme, grace = (deploy / "README.md").read_text(), worlds["cluster"].pod["terminationGracePeriodSeconds"]
-    failures += manual.broken(readme, grace)
+            failures += [f"{name}: {sentence}" for sentence in refused(world, weir)]
+    failures += [f"chart: {sentence}" for sentence in chart.broken(deploy / "chart", worlds)]
+    page, grace = (root / "src/docs/kubernetes.md").read_text(), worlds["cluster"].pod["terminationGracePeriodSeconds"]
+    failures += manual.broken(page, grace)
     if failures:
         return failures
-    failures = [*manual.unnoticed(readme, grace), *unnoticed(worlds["cluster"])]
+    failures = [*manual.unnoticed(page, grace), *unnoticed(worlds["cluster"])]
     failures += unnoticed_in_the_image(root, docker_text, workspace, work)
     if not failures:
         lists = (mutations.MANIFESTS, mutations.SCHEMA, mutations.DOCKERFILE, mutations.CONTEXT)
         count = sum(map(len, lists)) + len(manual.MUTATIONS) + 1
         objects = sum(len(world.objects) for world in worlds.values())
         print(
-            f"deploy: all passed: {len(worlds)} overlays, {objects} objects valid for Kubernetes {KUBERNETES[0]} to "
-            f"{KUBERNETES[-1]}, {len(RULES)} rules, {count} of {count} mutations noticed, "
+            f"deploy: all passed: {len(worlds)} overlays and releases, {objects} objects valid for Kubernetes "
+            f"{KUBERNETES[0]} to {KUBERNETES[-1]}, {len(RULES)} rules, {count} of {count} mutations noticed, "
             f"{'accepted by the program' if weir else 'the program itself was not asked'}"
         )
     return failures
@@ -91,14 +99,16 @@ def check_dockerfile(root, text, workspace, work):
     return [f"Dockerfile: {sentence}" for sentence in said]
 
 
-def validate(path):
-    """What `kubernetes-validate --strict` says, for each version."""
-    for version in KUBERNETES:
-        program = Path(sys.prefix) / "bin" / "kubernetes-validate"
-        command = [program, "--strict", "--quiet", "--kubernetes-version", version, path]
-        done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=120)
-        if done.returncode or done.stdout or done.stderr:
-            yield f"kubernetes-validate --strict, {version}, ended with {done.returncode}: {done.stdout}{done.stderr}"
+def validate(world):
+    """What the strict schemas of each version say. Custom resources are validated by api_server.py."""
+    for item in world.objects:
+        if item["kind"] in CUSTOM_RESOURCES:
+            continue
+        for version in KUBERNETES:
+            try:
+                kubernetes_validate.validate(item, version, strict=True)
+            except kubernetes_validate.ValidationError as error:
+                yield f"{item['kind']} is not valid for Kubernetes {version}: {list(error.path)}: {error.message}"
 
 
 def refused(world, weir):
@@ -138,11 +148,8 @@ def unnoticed(world):
     for title, mutate in mutations.SCHEMA:
         mutant = copy.deepcopy(world)
         mutate(mutant)
-        try:
-            kubernetes_validate.validate(mutant.workload, KUBERNETES[-1], strict=True)
+        if not any(validate(mutant)):
             failures.append(f"'{title}' was not noticed by the schemas")
-        except kubernetes_validate.ValidationError:
-            pass
     return failures
 
 

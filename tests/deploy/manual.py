@@ -1,4 +1,4 @@
-"""Whether the commands in deploy/README.md wait for what they need."""
+"""Whether the commands in src/docs/kubernetes.md wait for what they need."""
 
 import re
 
@@ -15,19 +15,19 @@ def broken(text, grace):
     """A sentence for each thing that is wrong."""
     stops = [found.end() for found in re.finditer(re.escape(STOP), text)]
     if not stops:
-        yield f"README.md: no command has {STOP}, so nothing was checked"
+        yield f"kubernetes.md: no command has {STOP}, so nothing was checked"
     for end in stops:
         line = text.count("\n", 0, end) + 1
         wait = WAIT.match(text, end)
         if wait is None:
-            yield f"README.md:{line}: nothing waits until the pods are deleted"
+            yield f"kubernetes.md:{line}: nothing waits until the pods are deleted"
         elif seconds(wait[1]) <= grace:
-            yield f"README.md:{line}: the pods may take {grace} s to end, and the wait ends after {wait[1]}"
+            yield f"kubernetes.md:{line}: the pods may take {grace} s to end, and the wait ends after {wait[1]}"
 
 
 def unnoticed(text, grace):
     """Every mutation that goes unnoticed."""
     for old, changed in MUTATIONS:
-        assert old in text, f"{old} is not in README.md"
+        assert old in text, f"{old} is not in kubernetes.md"
         if not list(broken(text.replace(old, changed), grace)):
-            yield f"README.md: '{changed}' instead of '{old}' was not noticed"
+            yield f"kubernetes.md: '{changed}' instead of '{old}' was not noticed"

@@ -1,20 +1,33 @@
-//! Checks the Kubernetes manifests and the Dockerfile. `main.py` beside this file does the work.
+//! Checks the Helm chart, the overlays, the compose file and the Dockerfile. The Python beside this file does the work.
 
 use std::process::Command;
 
 use crate::harness::program::run;
-use crate::harness::{packages, tests_dir};
+use crate::harness::{announce, packages, tests_dir};
 
 #[test]
 fn the_manifests_hold_together() {
+    check("main.py");
+}
+
+#[test]
+fn the_chart_and_the_compose_file_start_working_clusters() {
+    let output = check("processes.py");
+    if output.contains("SKIPPED") {
+        announce(output.trim());
+    }
+}
+
+fn check(script: &str) -> String {
     let (directory, python) = packages::python("deploy");
     run(Command::new(python)
         .arg("-B")
-        .arg(directory.join("main.py"))
+        // Not the copy in `directory`, which the other test may be rewriting.
+        .arg(tests_dir().join("deploy").join(script))
         .arg("--root")
         .arg(tests_dir().join(".."))
         .arg("--work")
         .arg(directory.join("work"))
         .arg("--weir")
-        .arg(env!("CARGO_BIN_EXE_weir")));
+        .arg(env!("CARGO_BIN_EXE_weir")))
 }

@@ -145,7 +145,11 @@ WORKLOAD = [
     ),
     ("a budget of two of three", "a_majority_survives_a_disruption", lambda w: put(budget(w), "maxUnavailable", 2)),
     ("two nodes", "a_majority_survives_a_disruption", lambda w: put(w.workload["spec"], "replicas", 2)),
-    ("more nodes than are listed", "nodes_find_each_other_by_name", lambda w: put(w.workload["spec"], "replicas", 5)),
+    (
+        "one of the first three nodes is not listed",
+        "nodes_find_each_other_by_name",
+        lambda w: list_otherwise(w, ",weir-2.weir-peers:4436", ""),
+    ),
     (
         "a node listed under a name that is not in DNS",
         "nodes_find_each_other_by_name",

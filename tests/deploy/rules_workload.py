@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from rules_network import anti_affinity, is_subset, match_labels
 from world import World, rule
 
-# What the program needs after WEIR_DRAIN_TIMEOUT: to flush (src/server/README.md, "Signals"), and to hand over.
+# What the program needs after WEIR_DRAIN_TIMEOUT: to flush (src/docs/cluster.md, "Shut down"), and to hand over.
 FLUSH_SECONDS = 10
 HAND_OVER_SECONDS = 5
 MAX_GRACE_SECONDS = 300
@@ -49,7 +49,8 @@ def nodes_find_each_other_by_name(world):
                 yield f"{key} of {pod} is {address}, which is not its name in DNS with port {port}"
     advertised = [world.environment(ordinal)["WEIR_PEER_ADVERTISE"] for ordinal in range(world.replicas)]
     nodes = world.environment(0)["WEIR_NODES"].split(",")
-    if nodes != advertised:
+    # Nodes beyond the third join through the listed ones.
+    if nodes not in (advertised, advertised[:3]):
         yield f"WEIR_NODES is {nodes}, and the nodes advertise {advertised}"
 
 
@@ -86,7 +87,7 @@ def the_environment_exists(world):
             yield f"envFrom {reference.get('name')} should be neither optional nor prefixed"
     known = set()
     for entry in world.container.get("env", []):
-        for name in re.findall(r"\$\((\w+)\)", entry.get("value", "")):
+        for name in re.findall(r"\$\((\w+)\)", entry.get("value", "").replace("$$", "")):
             if name not in known:
                 yield f"{entry['name']} uses $({name}), which is not set before it"
         for kind, key in (("ConfigMap", "configMapKeyRef"), ("Secret", "secretKeyRef")):
@@ -227,7 +228,7 @@ def memory_is_bounded_and_cpu_is_not(world):
 @rule
 def the_memory_limit_holds_what_the_settings_allow(world):
     def setting(key, default):
-        return int(world.shared_environment.get(key, default))
+        return int(world.environment(0).get(key, default))
 
     mib = 1 << 20
     allowed = (

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks deploy/ as the test suite does: tests/deploy/run.sh [--weir PROGRAM]
+# Checks deploy/, as deploy/README.md describes: tests/deploy/run.sh [processes|api_server] [--weir PROGRAM]
 # Packages and what is rendered go to target/deploy.
 set -euo pipefail
 here="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
@@ -10,4 +10,6 @@ if ! cmp -s "$here/requirements.txt" "$work/requirements.txt"; then
     "$work/venv/bin/python" -m pip install --quiet --disable-pip-version-check --requirement "$here/requirements.txt"
     cp "$here/requirements.txt" "$work/requirements.txt"
 fi
-exec "$work/venv/bin/python" -B "$here/main.py" --root "$root" --work "$work" "$@"
+script=main
+case "${1:-}" in processes | api_server) script="$1" && shift ;; esac
+exec "$work/venv/bin/python" -B "$here/$script.py" --root "$root" --work "$work" "$@"

@@ -3,14 +3,18 @@
 import re
 from dataclasses import dataclass, field
 
+ZONE = "topology.kubernetes.io/zone"
+
 
 @dataclass
 class World:
-    """One rendered overlay beside the image that it runs, and the names in the certificate that clients see."""
+    """One rendered overlay or release beside the image that it runs, and the names in the certificate that clients see."""
 
     objects: list
     image: "Image"
     certified: list
+    # The NetworkPolicy peers that the user admits to the admin port.
+    admitted: list = field(default_factory=list)
 
     def all(self, kind):
         return [item for item in self.objects if item["kind"] == kind]
@@ -67,15 +71,25 @@ class World:
 
     def environment(self, ordinal):
         """The variables of one pod, as the kubelet would set them. A zone stands in for the machine's label."""
-        fields = {"metadata.name": f"{self.name}-{ordinal}", "metadata.namespace": self.namespace}
-        own = {}
-        for entry in self.container.get("env", []):
-            if "value" in entry:
-                own[entry["name"]] = re.sub(r"\$\((\w+)\)", lambda found: own.get(found[1], found[0]), entry["value"])
-            else:
-                path = entry.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath", "")
-                own[entry["name"]] = fields.get(path, f"zone-{ordinal}" if "topology" in path else "")
-        return self.shared_environment | own
+        pod = {"name": f"{self.name}-{ordinal}", "namespace": self.namespace, "labels": {ZONE: f"zone-{ordinal}"}}
+        return self.shared_environment | variables(self.container, pod)
+
+
+def variables(container, metadata):
+    """The `env` of a container, resolved for the pod with this metadata."""
+    fields = {f"metadata.{key}": metadata[key] for key in ("name", "namespace")}
+    fields |= {f"metadata.labels['{key}']": value for key, value in metadata["labels"].items()}
+    known = {}
+
+    def expand(found):
+        return known.get(found[1], found[0]) if found[1] else "$"
+
+    for entry in container.get("env", []):
+        if "value" in entry:
+            known[entry["name"]] = re.sub(r"\$\$|\$\((\w+)\)", expand, entry["value"])
+        else:
+            known[entry["name"]] = fields.get(entry.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath"), "")
+    return known
 
 
 @dataclass

@@ -1,6 +1,6 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-# One node: nothing survives the loss of its volume. It can grow, see README.md.
+# One node: nothing survives the loss of its volume. It can grow, see src/docs/kubernetes.md.
 namespace: weir-dev
 resources:
   - ../../base

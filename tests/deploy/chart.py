@@ -1,0 +1,189 @@
+"""The releases to which main.py applies the rules, and the checks that only a chart needs."""
+
+import shutil
+import tempfile
+from pathlib import Path
+
+import yaml
+
+import helm
+from helm import MONITORED, SECURE
+from rules_network import is_subset
+
+PASSED_TO_THE_POD = {
+    "imagePullSecrets": [{"name": "registry"}],
+    "nodeSelector": {"ssd": "true"},
+    "tolerations": [{"key": "storage", "operator": "Exists"}],
+    "priorityClassName": "system-cluster-critical",
+}
+ISSUER = 'a "b" $(POD_NAME) $$ {{ c }}: d, é\\'
+CUSTOM = {
+    **SECURE,
+    **PASSED_TO_THE_POD,
+    "image": {"repository": "registry.example:5000/weir"},
+    "replicas": 5,
+    "storage": {"size": "1024Gi", "className": "fast"},
+    "drainSeconds": 90,
+    "spread": {"zones": "required"},
+    "tls": {"enabled": True, "peerSecretName": "123", "dnsNames": ["*.example.org"]},
+    "service": {"type": "LoadBalancer", "annotations": {"internal": "true"}},
+    "serviceMonitor": SECURE["serviceMonitor"] | {"labels": {"release": "prometheus"}},
+    "podLabels": {"team": "1"},
+    "podAnnotations": {"note": "two\nlines"},
+    "config": {
+        "keep_log_bytes": 21_600_000_000,
+        "max_read_bytes": 0,
+        "compat": False,
+        "log_format": None,
+        "auth_anonymous": ["read:a", "read:b"],
+        "auth_jwt_issuer": ISSUER,
+        "auth_jwt_secret_file": "/etc/jwt/secret",
+    },
+    "extraEnv": [{"name": "RUST_BACKTRACE", "value": "1"}],
+    "extraVolumes": [{"name": "jwt", "secret": {"secretName": "jwt"}}],
+    "extraVolumeMounts": [{"name": "jwt", "mountPath": "/etc/jwt"}],
+}
+CUSTOM_VARIABLES = {
+    "WEIR_KEEP_LOG_BYTES": "21600000000",
+    "WEIR_MAX_READ_BYTES": "0",
+    "WEIR_COMPAT": "false",
+    "WEIR_LOG_FORMAT": None,
+    "WEIR_AUTH_ANONYMOUS": "read:a,read:b",
+    "WEIR_AUTH_JWT_ISSUER": ISSUER,
+    "WEIR_DRAIN_TIMEOUT": "90s",
+    "RUST_BACKTRACE": "1",
+}
+# Switches off what the rules demand.
+RELAXED = {
+    "ipv6": True,
+    "spread": {"machines": "preferred"},
+    "networkPolicy": {"enabled": False},
+    "podSecurityContext": {"runAsUser": None, "runAsGroup": None, "fsGroup": None},
+    "tls": {"enabled": True, "secretName": "public", "peerSecretName": "private"},
+    "serviceMonitor": {"enabled": True, "tlsConfig": {"serverName": "streams.example.org"}},
+}
+LONGEST_RELEASE = "r" * 47
+
+# Values, and a part of the message that must refuse them.
+BAD_VALUES = [
+    ({"replicaCount": 3}, "replicaCount"),
+    ({"replicas": 2}, "must not be 2"),
+    ({"image": {}}, "image.repository is required"),
+    ({"image": {"repository": "weir:1"}}, "move that to image.tag"),
+    ({"storage": {"size": "50GB"}}, "size"),
+    ({"tls": {"enabled": "false"}}, "boolean"),
+    ({"tls": {"secretName": "a"}}, "without tls.enabled"),
+    ({"tls": {"enabled": True, "secretName": "a", "dnsNames": ["b"]}}, "tls.dnsNames has no effect"),
+    ({"auth": {"enabled": True}}, "needs auth.secretName"),
+    ({"auth": {"secretName": "a"}}, "without auth.enabled"),
+    ({"config": {"auth_jwt_audience": "a"}}, "without auth.enabled"),
+    ({"config": {"maxBodyBytes": 1}}, "such as max_body_bytes"),
+    ({"config": {"tls_cert": "/a"}}, "use the values under tls"),
+    ({"config": {"data_dir": "/tmp"}}, "already sets WEIR_DATA_DIR"),
+    ({"podLabels": {"app.kubernetes.io/name": "a"}}, "selects the pods"),
+    ({"serviceMonitor": {"enabled": True}}, "networkPolicy.adminFrom"),
+    (SECURE | MONITORED, "tokenSecretName is required"),
+    (MONITORED | {"tls": {"enabled": True, "secretName": "a"}}, "tlsConfig is required"),
+]
+
+
+def worlds(chart, image):
+    return {
+        "chart-cluster": helm.render(chart, {}, image),
+        "chart-logins": helm.render(chart, SECURE, image),
+        "chart-single": helm.render(chart, MONITORED | {"replicas": 1}, image, release="true", namespace="123"),
+        "chart-custom": helm.render(chart, CUSTOM, image, release=LONGEST_RELEASE),
+    }
+
+
+def broken(chart, worlds):
+    """A sentence for each thing that is wrong."""
+    helm.run(["lint", "--strict", "--kube-version", "1.30.0", chart], helm.with_image(SECURE))
+    for overlay in ("cluster", "logins"):
+        yield from differences(
+            f"overlay {overlay}", essentials(worlds[f"chart-{overlay}"]), essentials(worlds[overlay])
+        )
+    yield from ignored_values(worlds["chart-custom"], helm.render(chart, RELAXED))
+    yield from unsafe_upgrades(chart, worlds["chart-cluster"])
+    yield from accepted_mistakes(chart)
+
+
+def differences(where, actual, expected):
+    if isinstance(actual, dict) and isinstance(expected, dict):
+        for key in actual | expected:
+            yield from differences(f"{where}: {key}", actual.get(key), expected.get(key))
+    elif actual != expected:
+        yield f"{where}: {actual!r} instead of {expected!r}"
+
+
+def essentials(world):
+    """What a release and an overlay must agree on: all but the release's label, and where variables are written."""
+
+    def normalize(node):
+        if isinstance(node, list) and all(isinstance(item, dict) for item in node):
+            node = {item.get("name", index): item for index, item in enumerate(node)}
+        if not isinstance(node, dict):
+            return node
+        ignored = ("app.kubernetes.io/instance", "env", "envFrom")
+        return {key: normalize(value) for key, value in node.items() if key not in ignored}
+
+    specs = {kind: normalize(world.all(kind)[0]["spec"]) for kind in ("StatefulSet", "PodDisruptionBudget")}
+    return specs | {key: value for key, value in world.environment(1).items() if key.startswith("WEIR_")}
+
+
+def ignored_values(custom, relaxed):
+    claim = custom.workload["spec"]["volumeClaimTemplates"][0]["spec"]
+    service, monitor = custom.named("Service", custom.name), custom.all("ServiceMonitor")[0]
+    selector = monitor["spec"]["selector"]["matchLabels"]
+    scraped = [item["metadata"] for item in custom.all("Service") if is_subset(selector, item["metadata"]["labels"])]
+    endpoint = relaxed.all("ServiceMonitor")[0]["spec"]["endpoints"][0]
+    for what, actual, expected in [
+        ("config", {key: custom.environment(0).get(key) for key in CUSTOM_VARIABLES}, CUSTOM_VARIABLES),
+        ("pod", {key: custom.pod.get(key) for key in PASSED_TO_THE_POD}, PASSED_TO_THE_POD),
+        ("podLabels", custom.labels["team"], "1"),
+        ("podAnnotations", custom.template["metadata"]["annotations"], CUSTOM["podAnnotations"]),
+        ("storage", (claim["storageClassName"], claim["resources"]["requests"]["storage"]), ("fast", "1024Gi")),
+        ("spread.zones", custom.pod["topologySpreadConstraints"][0]["whenUnsatisfiable"], "DoNotSchedule"),
+        ("service.type", service["spec"]["type"], "LoadBalancer"),
+        ("tls.dnsNames", custom.certified[-1], "*.example.org"),
+        ("adminFrom", custom.all("NetworkPolicy")[0]["spec"]["ingress"][-1]["from"], helm.PROMETHEUS),
+        ("scraped services", [item["name"] for item in scraped], [f"{custom.name}-peers"]),
+        ("serviceMonitor.labels", monitor["metadata"]["labels"]["release"], "prometheus"),
+        ("serviceMonitor.tlsConfig", endpoint["tlsConfig"], RELAXED["serviceMonitor"]["tlsConfig"]),
+        ("ipv6", relaxed.environment(0)["WEIR_PEER_LISTEN"], "[::]:4436"),
+        ("podSecurityContext", relaxed.pod["securityContext"].get("runAsUser"), None),
+        ("own secrets", [item["secret"]["secretName"] for item in relaxed.pod["volumes"][:2]], ["public", "private"]),
+        ("switched off", relaxed.all("Certificate") + relaxed.all("Issuer") + relaxed.all("NetworkPolicy"), []),
+    ]:
+        yield from differences(what, actual, expected)
+
+
+def copy_as(chart, target, **fields):
+    """A copy of the chart with other fields in Chart.yaml."""
+    shutil.copytree(chart, target)
+    (target / "Chart.yaml").write_text(yaml.safe_dump(yaml.safe_load((chart / "Chart.yaml").read_text()) | fields))
+    return target
+
+
+def unsafe_upgrades(chart, installed):
+    """A new chart version, more replicas, or a move into a parent chart must change no pod and no immutable field."""
+    with tempfile.TemporaryDirectory() as directory:
+        parent = Path(directory)
+        (parent / "Chart.yaml").write_text("apiVersion: v2\nname: parent\nversion: 1.0.0\n")
+        copy_as(chart, parent / "charts/weir", version="9.0.0+build")
+        upgraded = helm.render(parent, {"global": {"a": 1}, "weir": helm.with_image({"enabled": True, "replicas": 5})})
+    yield from differences("upgrade", upgraded.workload["spec"], installed.workload["spec"] | {"replicas": 5})
+    released = {"app.kubernetes.io/name": "weir", "app.kubernetes.io/instance": "weir"}
+    yield from differences("immutable selector", installed.workload["spec"]["selector"], {"matchLabels": released})
+
+
+def accepted_mistakes(chart):
+    cases = [("weir", values, message) for values, message in BAD_VALUES]
+    cases += [(release, {}, "another release name") for release in (f"{LONGEST_RELEASE}r", "a.b")]
+    for release, values, message in cases:
+        try:
+            helm.render(chart, values, release=release)
+            yield f"release {release} with {values} was accepted"
+        except helm.Refused as error:
+            if message not in str(error):
+                yield f"{values} was refused without '{message}': {error}"

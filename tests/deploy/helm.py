@@ -1,0 +1,46 @@
+"""Rendering the chart with the helm on PATH."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+
+import kubectl
+from world import World
+
+PROMETHEUS = [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}]
+MONITORED = {"serviceMonitor": {"enabled": True}, "networkPolicy": {"adminFrom": PROMETHEUS}}
+SECURE = MONITORED | {
+    "tls": {"enabled": True},
+    "auth": {"enabled": True, "secretName": "weir-logins"},
+    "serviceMonitor": {"enabled": True, "tokenSecretName": "weir-metrics"},
+}
+
+
+class Refused(Exception):
+    """helm failed, with this message."""
+
+
+def run(arguments, values, kubeconfig=os.devnull):
+    """Passes the values as a file, in which helm reads numbers as floats, unlike those of --set."""
+    program = shutil.which("helm") or sys.exit("deploy: FAILED: helm is not on PATH; tests/run fetches it")
+    command = [program, *arguments, "--kubeconfig", kubeconfig, "--values", "-"]
+    done = subprocess.run(command, input=json.dumps(values), check=False, capture_output=True, text=True, timeout=600)
+    if done.returncode:
+        raise Refused(done.stdout + done.stderr)
+    return done.stdout
+
+
+def with_image(values):
+    return {"image": {"repository": "weir"}} | values
+
+
+def render(chart, values, image=None, release="weir", namespace="weir"):
+    # The oldest supported version, spelled as vendors do.
+    arguments = ["template", release, chart, "--namespace", namespace, "--kube-version", "1.30.4-gke.1"]
+    objects = kubectl.parse(run(arguments, with_image(values)))
+    world = World(objects, image, [], values.get("networkPolicy", {}).get("adminFrom", []))
+    if certificate := world.named("Certificate", world.name):
+        world.certified = certificate["spec"]["dnsNames"]
+    return world
