@@ -88,6 +88,8 @@ def scrape(sandbox, world, node):
 
 def run_chart(sandbox, chart, secure):
     values, release = (helm.SECURE, "secure") if secure else (helm.MONITORED, "weir")
+    # Fewer groups start sooner. api_server.py runs the default number.
+    values = values | {"config": {"groups": 2}}
     world, access = helm.render(chart, values, release=release, namespace="streams"), {}
 
     def start(ordinal):
