@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use weir_meta::{MetaCommand, MetaState};
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, HeadError, Incarnation,
-    ListError, ListPage, ListRequest, Precondition, Read, ReadError, ReadResult, StreamMetadata, StreamName, Streams,
-    TailWatch, Unmet, WriteError, WriteResult,
+    ListError, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, ReadResult, Retention,
+    StreamMetadata, StreamName, Streams, TailWatch, TrimError, Unmet, Windowed, WriteError, WriteResult,
 };
 
 use crate::streams::ClusterStreams;
@@ -75,9 +75,14 @@ impl Streams for EpochStreams {
         &self,
         name: &StreamName,
         create: Create,
+        retention: Retention,
         precondition: Precondition,
     ) -> WriteResult<Created, CreateError> {
-        self.published(self.streams.create_if(name, create, self.stored(precondition)).await)
+        self.published(
+            self.streams
+                .create_if(name, create, retention, self.stored(precondition))
+                .await,
+        )
     }
 
     async fn append_if(
@@ -93,14 +98,35 @@ impl Streams for EpochStreams {
         self.published(self.streams.delete_if(name, self.stored(precondition)).await)
     }
 
+    async fn trim(
+        &self,
+        name: &StreamName,
+        before: ReadFrom,
+        precondition: Precondition,
+    ) -> WriteResult<Offset, TrimError> {
+        self.published(self.streams.trim(name, before, self.stored(precondition)).await)
+    }
+
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {
-        let mut metadata = self.streams.head(name, consistency).await?;
+        Ok(self.head_windowed(name, consistency).await?.value)
+    }
+
+    async fn head_windowed(
+        &self,
+        name: &StreamName,
+        consistency: Consistency,
+    ) -> Result<Windowed<StreamMetadata>, HeadError> {
+        let mut metadata = self.streams.head_windowed(name, consistency).await?;
         self.publish(&mut metadata.incarnation);
         Ok(metadata)
     }
 
     async fn read(&self, name: &StreamName, read: Read) -> Result<ReadResult, ReadError> {
-        let mut result = self.streams.read(name, read).await?;
+        Ok(self.read_windowed(name, read).await?.value)
+    }
+
+    async fn read_windowed(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
+        let mut result = self.streams.read_windowed(name, read).await?;
         self.publish(&mut result.incarnation);
         Ok(result)
     }

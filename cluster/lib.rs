@@ -34,6 +34,7 @@
 //! | `journal/` | a crate: the node's write-ahead log |
 //! | `fork/` | forks of streams in other groups |
 //! | `subscription/` | subscriptions: notes of appends, wakes, deliveries |
+//! | `retention/` | trims, sweeps, policies, quotas and usage |
 //! | `backup/` | backups of a running cluster, and restoring them |
 //! | `repair/` | scrubs, and rebuilding replicas that are damaged or out of space |
 //! | `codec/` | encoding of commands, outcomes and reads |
@@ -83,6 +84,7 @@ mod probe;
 mod raft;
 mod repair;
 mod report;
+mod retention;
 mod router;
 mod routing;
 mod streams;
@@ -111,3 +113,4 @@ pub use subscription::NextKey;
 pub use version::Versions;
 pub use weir_journal::{Stats as JournalStats, WRITE_TIME_BOUNDS_US};
 pub use weir_meta as meta;
+pub use weir_storage::retention::{Limits, Policy, PolicyState, StreamUsage, Totals, Usage};

@@ -295,3 +295,18 @@ pub(crate) const LOOK_ANYWAY_EVERY: u64 = 16;
 /// Budget of the journal's cache of recent entries, for all groups. It has the entries that are about to be applied or sent
 /// to followers. Followers that lag further read from the operating system's page cache.
 pub(crate) const JOURNAL_CACHE_BYTES: u64 = 16 * 1024 * 1024;
+
+/// The most policies in a cluster. With quotas, every node reads all of them from every group once a second.
+pub(crate) const MAX_POLICIES: usize = 1000;
+
+/// How long a round of reading quotas waits for a group, before it uses the group's last totals.
+pub(crate) const QUOTA_READ_TIMEOUT: Duration = Duration::from_millis(900);
+
+/// How many streams one command trims, and to how many it applies a changed policy.
+pub(crate) const SWEPT_PER_COMMAND: u32 = 256;
+
+/// How far before its target a sweep first looks for a message boundary.
+pub(crate) const SWEEP_LOOK_BACK_BYTES: u64 = 4096;
+
+/// How long a sweep looks for one stream's boundary. A fork's may be in a group that is unavailable.
+pub(crate) const SWEEP_READ_TIMEOUT: Duration = Duration::from_secs(2);

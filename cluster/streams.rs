@@ -8,8 +8,8 @@ use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError, ListError,
-    ListPage, ListRequest, Precondition, Read, ReadError, ReadResult, StreamMetadata, StreamName, Streams, TailWatch,
-    WriteResult,
+    ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, ReadResult, Retention, StreamMetadata,
+    StreamName, Streams, TailWatch, TrimError, Window, Windowed, WriteResult,
 };
 use weir_storage::Op;
 
@@ -17,6 +17,7 @@ use crate::codec::{Malformed, read_from_pb, read_response_to_pb};
 use crate::fork::Forks;
 use crate::group::{Group, read_reply};
 use crate::peer::{MemoryPermit, Status};
+use crate::retention::{self, Quotas};
 use crate::router::{NO_GROUP, Router};
 use crate::write;
 
@@ -24,6 +25,7 @@ use crate::write;
 pub(crate) struct ClusterStreams {
     pub(crate) router: Arc<Router>,
     pub(crate) forks: Arc<Forks>,
+    pub(crate) quotas: Quotas,
 }
 
 impl ClusterStreams {
@@ -31,6 +33,7 @@ impl ClusterStreams {
         let router = Arc::new(router);
         Self {
             forks: Arc::new(Forks::new(Arc::clone(&router))),
+            quotas: Quotas::new(),
             router,
         }
     }
@@ -42,7 +45,7 @@ impl ClusterStreams {
         name: &StreamName,
         mut read: Read,
         permit: &mut MemoryPermit,
-    ) -> Result<ReadResult, ReadError> {
+    ) -> Result<Windowed<ReadResult>, ReadError> {
         loop {
             let result = match group.read(name, read, permit).await {
                 // Only a local replica returns this. Other nodes resolve it themselves.
@@ -76,7 +79,9 @@ impl ClusterStreams {
 #[async_trait]
 impl Streams for ClusterStreams {
     async fn create(&self, name: &StreamName, create: Create) -> Result<Created, CreateError> {
-        let written = self.create_if(name, create, Precondition::default()).await;
+        let written = self
+            .create_if(name, create, Retention::default(), Precondition::default())
+            .await;
         written.map(|written| written.result).map_err(write::unconditional)
     }
 
@@ -94,15 +99,28 @@ impl Streams for ClusterStreams {
         &self,
         name: &StreamName,
         create: Create,
+        retention: Retention,
         precondition: Precondition,
     ) -> WriteResult<Created, CreateError> {
+        if retention.is_limited() {
+            self.router.require_retention().map_err(CreateError::from)?;
+        }
+        if precondition.incarnation.is_none()
+            && let Err(refusal) = self.quotas.admit_create(name)
+        {
+            return Box::pin(self.confirm_only(name, create, retention, refusal)).await;
+        }
+        let window = Window {
+            retention,
+            ..Window::default()
+        };
         // With a precondition, a create can only confirm an existing fork, which does not involve the source.
         if let Some(request) = create.fork.clone()
             && precondition == Precondition::default()
         {
-            return Ok(self.forks.create(name, create, &request).await?);
+            return Ok(self.forks.create(name, create, window, &request).await?);
         }
-        let op = Op::Create(name.clone(), create);
+        let op = Op::Create(name.clone(), create).with_window(window);
         self.router.write(name, op, precondition, write::created).await
     }
 
@@ -112,6 +130,11 @@ impl Streams for ClusterStreams {
         append: Append,
         precondition: Precondition,
     ) -> WriteResult<Appended, AppendError> {
+        if !append.payload.is_empty()
+            && let Err(refusal) = self.quotas.admit_append(name)
+        {
+            return Box::pin(self.deduplicate_only(name, append, precondition, refusal)).await;
+        }
         let op = Op::Append(name.clone(), append);
         self.router.write(name, op, precondition, write::appended).await
     }
@@ -121,11 +144,32 @@ impl Streams for ClusterStreams {
         self.router.write(name, op, precondition, write::deleted).await
     }
 
+    async fn trim(
+        &self,
+        name: &StreamName,
+        before: ReadFrom,
+        precondition: Precondition,
+    ) -> WriteResult<Offset, TrimError> {
+        retention::trim(self, name, before, precondition).await
+    }
+
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {
+        Ok(self.head_windowed(name, consistency).await?.value)
+    }
+
+    async fn head_windowed(
+        &self,
+        name: &StreamName,
+        consistency: Consistency,
+    ) -> Result<Windowed<StreamMetadata>, HeadError> {
         self.router.group(name)?.head(name, consistency).await
     }
 
     async fn read(&self, name: &StreamName, read: Read) -> Result<ReadResult, ReadError> {
+        Ok(self.read_windowed(name, read).await?.value)
+    }
+
+    async fn read_windowed(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
         let group = self.router.group(name)?;
         match self.read_from(&group, name, read, &mut MemoryPermit::default()).await {
             // A replica that lags may not know an offset that another replica returned. Only an up-to-date one can tell

@@ -1,17 +1,28 @@
 //! Proposes a client's write with its precondition, and unpacks the outcome.
 
 use weir_protocol::{
-    AppendError, Appended, CreateError, Created, DeleteError, Fault, Precondition, StreamName, Unmet, WriteError,
-    WriteResult, Written,
+    AppendError, Appended, CreateError, Created, DeleteError, Fault, Offset, Precondition, StreamName, TrimError,
+    Unmet, WriteError, WriteResult, Written,
 };
 use weir_storage::{Op, Outcome, RulesVersion};
 
 use crate::router::{Router, mixed_up};
 
 /// This node knows the new cluster version, and the group's leader does not yet.
-const SWITCHING: Fault = Fault::Unavailable("the stream's group is switching to a new cluster version");
+pub(crate) const SWITCHING: Fault = Fault::Unavailable("the stream's group is switching to a new cluster version");
 
 impl Router {
+    /// Refuses trims, limits and policies while any node may be unable to decode them.
+    pub(crate) fn require_retention(&self) -> Result<(), Fault> {
+        if RulesVersion::new(self.context().versions.running()).is_ok_and(RulesVersion::has_retention) {
+            Ok(())
+        } else {
+            Err(Fault::Unsupported(
+                "trims, retention, quotas and usage need cluster version 5: finish the upgrade",
+            ))
+        }
+    }
+
     /// Proposes `op` to the group of `name`. `unpack` selects the operation's kind of outcome.
     pub(crate) async fn write<T, E: From<Fault>>(
         &self,
@@ -58,6 +69,13 @@ pub(crate) fn created(outcome: Outcome) -> Result<Created, CreateError> {
 pub(crate) fn appended(outcome: Outcome) -> Result<Appended, AppendError> {
     match outcome {
         Outcome::Append(result) => result,
+        other => Err(mixed_up(&other).into()),
+    }
+}
+
+pub(crate) fn trimmed(outcome: Outcome) -> Result<Offset, TrimError> {
+    match outcome {
+        Outcome::Trim(result) => result,
         other => Err(mixed_up(&other).into()),
     }
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `status` | the status of the cluster, its nodes and its groups |
 //! | `health` | unhealthy replicas, warnings, scrubs |
+//! | `retention` | policies and usage |
 //! | `readiness` | whether this node is ready |
 //! | `freshness` | whether this node's copy of the control plane's state is up to date |
 //! | `shutdown` | transferring leadership before this node ends |
@@ -11,6 +12,7 @@
 mod freshness;
 mod health;
 mod readiness;
+mod retention;
 mod shutdown;
 mod status;
 

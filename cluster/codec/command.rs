@@ -5,14 +5,17 @@ use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_proto::entry::proposal::Op as PbOp;
 use weir_protocol::{Append, Create, Precondition, ProducerHeaders, StreamName, StreamSeq, Timestamp};
-use weir_storage::{Moment, Op, ResolvedOrigin, RulesVersion};
+use weir_storage::{Moment, Op, ResolvedOrigin, RulesVersion, retention};
 
 use super::failure::maybe_offset;
 use super::fork::{
     fork_from_pb, fork_to_pb, reference_from_pb, reference_to_pb, resolved_origin_from_pb, retain_from_pb, retain_to_pb,
 };
 use super::read::{incarnation_from_pb, incarnation_to_pb};
-use super::{Malformed, content_type, lifetime_from_pb, lifetime_to_pb, name, payload_from_pb, payload_to_pb};
+use super::{
+    Malformed, content_type, lifetime_from_pb, lifetime_to_pb, name, offset, payload_from_pb, payload_to_pb,
+    window_from_pb, window_to_pb,
+};
 
 pub(crate) fn op_to_pb(op: &Op) -> PbOp {
     match op {
@@ -31,6 +34,18 @@ pub(crate) fn op_to_pb(op: &Op) -> PbOp {
             }),
         }),
         Op::Delete(name) => PbOp::Delete(pb::Delete { name: name.to_string() }),
+        Op::Trim(name, before) => PbOp::Trim(pb::Trim {
+            name: name.to_string(),
+            before: before.position(),
+        }),
+        Op::Retention(command) => PbOp::Retention(command.encode_to_vec().into()),
+        Op::Windowed(window, op) => match op_to_pb(op) {
+            PbOp::Create(create) => PbOp::Create(pb::Create {
+                window: window_to_pb(*window),
+                ..create
+            }),
+            other => other,
+        },
         Op::If(precondition, op) => PbOp::Conditional(Box::new(pb::Conditional {
             incarnation: precondition.incarnation.map(incarnation_to_pb),
             tail: precondition.tail.map(|tail| tail.position()),
@@ -68,6 +83,7 @@ fn create_to_pb(name: &StreamName, create: &Create, given: Option<&ResolvedOrigi
         payload: Some(payload_to_pb(&create.payload)),
         closed: create.closed,
         fork: create.fork.as_ref().map(|fork| fork_to_pb(fork, given)),
+        window: None,
     }
 }
 
@@ -78,14 +94,18 @@ pub(crate) fn op_from_pb(op: PbOp) -> Result<Op, Malformed> {
         PbOp::Create(create) => {
             let given = create.fork.as_ref().map(resolved_origin_from_pb).transpose()?.flatten();
             let name = name(&create.name)?;
+            let window = window_from_pb(create.window)?;
             let create = create_from_pb(create)?;
-            match given {
+            let op = match given {
                 Some(given) => Op::Fork(name, create, given),
                 None => Op::Create(name, create),
-            }
+            };
+            op.with_window(window)
         }
         PbOp::Append(append) => Op::Append(name(&append.name)?, append_from_pb(append)?),
         PbOp::Delete(delete) => Op::Delete(name(&delete.name)?),
+        PbOp::Trim(trim) => Op::Trim(name(&trim.name)?, offset(trim.before)?),
+        PbOp::Retention(command) => Op::Retention(retention::Command::decode(command)?),
         PbOp::Conditional(conditional) => conditional_from_pb(*conditional)?,
         PbOp::Touch(touch) => Op::Touch(name(&touch.name)?),
         PbOp::Expire(expire) => {
@@ -126,7 +146,7 @@ fn conditional_from_pb(conditional: pb::Conditional) -> Result<Op, Malformed> {
         tail: maybe_offset(conditional.tail)?,
     };
     match conditional.write.and_then(|write| write.op) {
-        Some(op @ (PbOp::Create(_) | PbOp::Append(_) | PbOp::Delete(_))) => {
+        Some(op @ (PbOp::Create(_) | PbOp::Append(_) | PbOp::Trim(_) | PbOp::Delete(_))) => {
             Ok(Op::If(precondition, Box::new(op_from_pb(op)?)))
         }
         _ => Err(Malformed),

@@ -3,7 +3,7 @@
 use weir_proto::entry as pb;
 use weir_protocol::{
     AppendError, CreateError, DeleteError, Fault, HeadError, Incarnation, ListError, Offset, ReadError, Timestamp,
-    Unmet,
+    TrimError, Unmet,
 };
 
 use super::{Malformed, content_type, offset};
@@ -69,7 +69,11 @@ pub(crate) fn fault_to_pb(fault: &Fault) -> pb::Failure {
             ..with_text(104, cause)
         },
         // The front end decides these. They never reach a group.
-        Fault::LoginNeeded | Fault::Forbidden(_) | Fault::LimitReached { .. } => with_text(100, UNAVAILABLE[0]),
+        Fault::LoginNeeded
+        | Fault::Forbidden(_)
+        | Fault::LimitReached { .. }
+        | Fault::QuotaExceeded { .. }
+        | Fault::Unsupported(_) => with_text(100, UNAVAILABLE[0]),
     }
 }
 
@@ -91,7 +95,7 @@ pub(crate) fn fault_from_pb(failure: &pb::Failure) -> Result<Fault, Malformed> {
 }
 
 /// The settings that a mismatch can name. The text is part of the response, so it must be one of these.
-const MISMATCHES: [&str; 4] = ["content type", "lifetime", "closed state", "fork origin"];
+const MISMATCHES: [&str; 5] = ["content type", "lifetime", "closed state", "fork origin", "retention"];
 
 impl Failure for CreateError {
     fn to_pb(&self) -> pb::Failure {
@@ -107,6 +111,7 @@ impl Failure for CreateError {
             Self::TooLong => failure(9),
             Self::Elsewhere => failure(10),
             Self::ForkTooDeep => failure(11),
+            Self::ForkOffsetTrimmed(earliest) => with_numbers(12, earliest.position(), 0),
             Self::Fault(fault) => fault_to_pb(fault),
         }
     }
@@ -127,6 +132,7 @@ impl Failure for CreateError {
             9 => Self::TooLong,
             10 => Self::Elsewhere,
             11 => Self::ForkTooDeep,
+            12 => Self::ForkOffsetTrimmed(offset(failure.a)?),
             _ => Self::Fault(fault_from_pb(failure)?),
         })
     }
@@ -195,32 +201,30 @@ impl Failure for Unmet {
     }
 }
 
-/// Operations that fail only if the stream does not exist.
-macro_rules! lookup {
-    ($($error:ty),*) => {
-        $(
-            impl Failure for $error {
-                fn to_pb(&self) -> pb::Failure {
-                    match self {
-                        Self::NotFound => failure(1),
-                        Self::Gone => failure(2),
-                        Self::Fault(fault) => fault_to_pb(fault),
-                    }
-                }
-
-                fn from_pb(failure: &pb::Failure) -> Result<Self, Malformed> {
-                    Ok(match failure.code {
-                        1 => Self::NotFound,
-                        2 => Self::Gone,
-                        _ => Self::Fault(fault_from_pb(failure)?),
-                    })
+/// Errors whose own variants have no fields.
+macro_rules! plain {
+    ($error:ty: $($code:literal = $variant:ident),*) => {
+        impl Failure for $error {
+            fn to_pb(&self) -> pb::Failure {
+                match self {
+                    $(Self::$variant => failure($code),)*
+                    Self::Fault(fault) => fault_to_pb(fault),
                 }
             }
-        )*
+
+            fn from_pb(failure: &pb::Failure) -> Result<Self, Malformed> {
+                Ok(match failure.code {
+                    $($code => Self::$variant,)*
+                    _ => Self::Fault(fault_from_pb(failure)?),
+                })
+            }
+        }
     };
 }
 
-lookup!(DeleteError, HeadError);
+plain!(DeleteError: 1 = NotFound, 2 = Gone);
+plain!(HeadError: 1 = NotFound, 2 = Gone);
+plain!(TrimError: 1 = NotFound, 2 = Gone, 3 = OffsetBeyondTail, 4 = OffsetInvalid);
 
 impl Failure for ReadError {
     fn to_pb(&self) -> pb::Failure {
@@ -230,6 +234,7 @@ impl Failure for ReadError {
             Self::OffsetBeyondTail => failure(3),
             Self::OffsetInvalid => failure(4),
             Self::Elsewhere => failure(5),
+            Self::OffsetTrimmed(earliest) => with_numbers(6, earliest.position(), 0),
             Self::Fault(fault) => fault_to_pb(fault),
         }
     }
@@ -241,6 +246,7 @@ impl Failure for ReadError {
             3 => Self::OffsetBeyondTail,
             4 => Self::OffsetInvalid,
             5 => Self::Elsewhere,
+            6 => Self::OffsetTrimmed(offset(failure.a)?),
             _ => Self::Fault(fault_from_pb(failure)?),
         })
     }

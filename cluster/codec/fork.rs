@@ -109,6 +109,7 @@ pub(super) fn retained_to_pb(retained: &Retained) -> pb::Retained {
         lifetime: Some(lifetime_to_pb(retained.lifetime)),
         inherited_lifetime: retained.inherited_lifetime,
         depth: retained.depth,
+        earliest: 0,
     }
 }
 

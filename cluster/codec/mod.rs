@@ -25,7 +25,7 @@ pub(crate) use read::{
 };
 
 use weir_proto::entry as pb;
-use weir_protocol::{ContentType, Lengths, Lifetime, Offset, Payload, StreamName, Timestamp};
+use weir_protocol::{ContentType, Lengths, Lifetime, Offset, Payload, Retention, StreamName, Timestamp, Window};
 
 /// A message that no Weir node would send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -88,4 +88,23 @@ fn lifetime_from_pb(lifetime: Option<&pb::Lifetime>) -> Result<Lifetime, Malform
         Some((None, Some(at))) => Ok(Lifetime::ExpiresAt(Timestamp::from_millis(at))),
         Some((Some(_), Some(_))) => Err(Malformed),
     }
+}
+
+fn window_to_pb(window: Window) -> Option<pb::Window> {
+    (window != Window::default()).then_some(pb::Window {
+        earliest: window.earliest.position(),
+        retain_bytes: window.retention.bytes,
+        retain_seconds: window.retention.seconds,
+    })
+}
+
+fn window_from_pb(window: Option<pb::Window>) -> Result<Window, Malformed> {
+    let window = window.unwrap_or_default();
+    Ok(Window {
+        earliest: offset(window.earliest)?,
+        retention: Retention {
+            bytes: window.retain_bytes,
+            seconds: window.retain_seconds,
+        },
+    })
 }

@@ -4,7 +4,8 @@ use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_proto::entry::outcome::Outcome as PbOutcome;
 use weir_protocol::{
-    AppendError, Appended, CreateError, CreateStreamResult, Created, DeleteError, ProducerAck, Unmet, Written,
+    AppendError, Appended, CreateError, CreateStreamResult, Created, DeleteError, ProducerAck, TrimError, Unmet,
+    Written,
 };
 use weir_storage::{Expired, Outcome, Probed};
 use weir_subscription::Reply;
@@ -49,6 +50,13 @@ pub(crate) fn outcome_to_pb(outcome: Option<&Outcome>) -> pb::Outcome {
         }),
         Some(Outcome::Retain(Ok(retained))) => PbOutcome::Retained(retained_to_pb(retained)),
         Some(Outcome::Retain(Err(error))) => PbOutcome::RetainFailed(error.to_pb()),
+        Some(Outcome::RetainTrimmed(retained, earliest)) => PbOutcome::Retained(pb::Retained {
+            earliest: earliest.position(),
+            ..retained_to_pb(retained)
+        }),
+        Some(Outcome::Trim(Ok(earliest))) => PbOutcome::Trimmed(earliest.position()),
+        Some(Outcome::Trim(Err(error))) => PbOutcome::TrimFailed(error.to_pb()),
+        Some(Outcome::Retention { installed }) => PbOutcome::Retention(*installed),
         Some(Outcome::Release) => PbOutcome::Released(pb::Blank {}),
         Some(Outcome::Acknowledge) => PbOutcome::Acknowledged(pb::Blank {}),
         Some(Outcome::Probe(probed)) => PbOutcome::Probed(pb::Probed {
@@ -99,7 +107,13 @@ pub(crate) fn outcome_from_pb(outcome: pb::Outcome) -> Result<Option<Outcome>, M
             removed: usize::try_from(expired.removed).map_err(|_| Malformed)?,
             more: expired.more,
         }),
-        PbOutcome::Retained(retained) => Outcome::Retain(Ok(retained_from_pb(retained)?)),
+        PbOutcome::Retained(retained) => match retained.earliest {
+            0 => Outcome::Retain(Ok(retained_from_pb(retained)?)),
+            earliest => Outcome::RetainTrimmed(retained_from_pb(retained)?, offset(earliest)?),
+        },
+        PbOutcome::Trimmed(earliest) => Outcome::Trim(Ok(offset(earliest)?)),
+        PbOutcome::TrimFailed(failure) => Outcome::Trim(Err(TrimError::from_pb(&failure)?)),
+        PbOutcome::Retention(installed) => Outcome::Retention { installed },
         PbOutcome::RetainFailed(failure) => Outcome::Retain(Err(CreateError::from_pb(&failure)?)),
         PbOutcome::Released(_) => Outcome::Release,
         PbOutcome::Acknowledged(_) => Outcome::Acknowledge,

@@ -3,11 +3,14 @@
 use weir_proto::entry as pb;
 use weir_protocol::{
     Consistency, HeadError, Incarnation, Lengths, ListError, ListPage, Read, ReadError, ReadFrom, ReadResult, Run,
-    StreamMetadata, StreamName, StreamSummary, Timestamp,
+    StreamMetadata, StreamName, StreamSummary, Timestamp, Windowed,
 };
 
 use super::failure::{Failure as _, maybe_offset};
-use super::{Malformed, content_type, lifetime_from_pb, lifetime_to_pb, name, offset, payload_from_pb};
+use super::{
+    Malformed, content_type, lifetime_from_pb, lifetime_to_pb, name, offset, payload_from_pb, window_from_pb,
+    window_to_pb,
+};
 
 pub(crate) fn read_to_pb(name: &StreamName, read: &Read) -> pb::ReadRequest {
     pb::ReadRequest {
@@ -49,10 +52,11 @@ pub(crate) fn consistency(is_eventual: bool) -> Consistency {
     }
 }
 
-pub(crate) fn read_response_to_pb(response: Result<ReadResult, ReadError>) -> pb::ReadReply {
+pub(crate) fn read_response_to_pb(response: Result<Windowed<ReadResult>, ReadError>) -> pb::ReadReply {
     use pb::read_reply::Reply;
+    let window = response.as_ref().ok().and_then(|found| window_to_pb(found.window));
     let reply = match response {
-        Ok(result) => Reply::Result(pb::ReadResult {
+        Ok(Windowed { value: result, .. }) => Reply::Result(pb::ReadResult {
             incarnation: Some(incarnation_to_pb(result.incarnation)),
             content_type: result.content_type.to_string(),
             start: result.start.position(),
@@ -64,14 +68,20 @@ pub(crate) fn read_response_to_pb(response: Result<ReadResult, ReadError>) -> pb
         }),
         Err(error) => Reply::Failed(error.to_pb()),
     };
-    pb::ReadReply { reply: Some(reply) }
+    pb::ReadReply {
+        reply: Some(reply),
+        window,
+    }
 }
 
 /// # Errors
 /// [`Malformed`] if the response is invalid.
-pub(crate) fn read_response_from_pb(reply: pb::ReadReply) -> Result<Result<ReadResult, ReadError>, Malformed> {
+pub(crate) fn read_response_from_pb(
+    reply: pb::ReadReply,
+) -> Result<Result<Windowed<ReadResult>, ReadError>, Malformed> {
     use pb::read_reply::Reply;
-    Ok(match reply.reply.ok_or(Malformed)? {
+    let window = window_from_pb(reply.window)?;
+    let result = match reply.reply.ok_or(Malformed)? {
         Reply::Result(result) => Ok(ReadResult {
             incarnation: incarnation_from_pb(result.incarnation.ok_or(Malformed)?),
             content_type: content_type(&result.content_type)?,
@@ -83,7 +93,8 @@ pub(crate) fn read_response_from_pb(reply: pb::ReadReply) -> Result<Result<ReadR
             runs: result.runs.into_iter().map(run_from_pb).collect::<Result<_, _>>()?,
         }),
         Reply::Failed(failure) => Err(ReadError::from_pb(&failure)?),
-    })
+    };
+    Ok(result.map(|value| Windowed { value, window }))
 }
 
 pub(super) fn run_to_pb(run: Run) -> pb::Payload {
@@ -150,23 +161,31 @@ fn metadata_from_pb(metadata: &pb::Metadata) -> Result<StreamMetadata, Malformed
     })
 }
 
-pub(crate) fn head_response_to_pb(response: &Result<StreamMetadata, HeadError>) -> pb::HeadReply {
+pub(crate) fn head_response_to_pb(response: &Result<Windowed<StreamMetadata>, HeadError>) -> pb::HeadReply {
     use pb::head_reply::Reply;
+    let window = response.as_ref().ok().and_then(|found| window_to_pb(found.window));
     let reply = match response {
         Ok(metadata) => Reply::Metadata(metadata_to_pb(metadata)),
         Err(error) => Reply::Failed(error.to_pb()),
     };
-    pb::HeadReply { reply: Some(reply) }
+    pb::HeadReply {
+        reply: Some(reply),
+        window,
+    }
 }
 
 /// # Errors
 /// [`Malformed`] if the response is invalid.
-pub(crate) fn head_response_from_pb(reply: pb::HeadReply) -> Result<Result<StreamMetadata, HeadError>, Malformed> {
+pub(crate) fn head_response_from_pb(
+    reply: pb::HeadReply,
+) -> Result<Result<Windowed<StreamMetadata>, HeadError>, Malformed> {
     use pb::head_reply::Reply;
-    Ok(match reply.reply.ok_or(Malformed)? {
+    let window = window_from_pb(reply.window)?;
+    let result = match reply.reply.ok_or(Malformed)? {
         Reply::Metadata(metadata) => Ok(metadata_from_pb(&metadata)?),
         Reply::Failed(failure) => Err(HeadError::from_pb(&failure)?),
-    })
+    };
+    Ok(result.map(|value| Windowed { value, window }))
 }
 
 pub(crate) fn list_response_to_pb(response: Result<ListPage, ListError>) -> pb::ListReply {

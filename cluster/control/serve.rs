@@ -223,6 +223,8 @@ impl Dispatcher {
             | Method::Wait
             | Method::List
             | Method::Fetch
+            | Method::Policies
+            | Method::Usage
             | Method::Subscription => self.roomy_request(method, frame, permit).await,
         }
     }

@@ -67,11 +67,13 @@ impl Forks {
             consistency: Consistency::Linearizable,
             renews: false,
         };
-        self.read(&request.source, read).await.map_err(|error| match error {
+        let page = self.read(&request.source, read).await;
+        page.map(|page| page.value).map_err(|error| match error {
             ReadError::NotFound => CreateError::SourceNotFound,
             ReadError::Gone => CreateError::SourceGone,
             ReadError::OffsetBeyondTail => CreateError::ForkOffsetBeyondTail,
             ReadError::OffsetInvalid => CreateError::ForkOffsetInvalid,
+            ReadError::OffsetTrimmed(earliest) => CreateError::ForkOffsetTrimmed(earliest),
             ReadError::Elsewhere => CHANGED.into(),
             ReadError::Fault(fault) => fault.into(),
         })

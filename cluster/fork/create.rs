@@ -1,8 +1,8 @@
 //! Creates forks whose source, or whose source's data, is in another group.
 
 use weir_protocol::{
-    Consistency, Create, CreateError, CreateStreamResult, Created, Fault, ForkRequest, HeadError, Precondition,
-    StreamName, Written,
+    Consistency, Create, CreateError, CreateStreamResult, Created, Fault, ForkRequest, HeadError, Offset, Precondition,
+    StreamName, Window, Written,
 };
 use weir_storage::{Op, Outcome, Reference, ResolvedOrigin, Retain, Retained};
 
@@ -19,13 +19,17 @@ impl Forks {
         &self,
         name: &StreamName,
         create: Create,
+        window: Window,
         request: &ForkRequest,
     ) -> Result<Written<Created>, CreateError> {
         if self.router.group(name)?.id() == self.router.group(&request.source)?.id() {
-            return self.create_beside(name, create, request).await;
+            return self.create_beside(name, create, window, request).await;
         }
         if self.is_taken(name).await? {
-            match self.create_given(name, create.clone(), ResolvedOrigin::Existing).await {
+            match self
+                .create_given(name, create.clone(), window, ResolvedOrigin::Existing)
+                .await
+            {
                 // The stream was deleted meanwhile.
                 Err(CreateError::Elsewhere) => {}
                 response => return response,
@@ -33,14 +37,19 @@ impl Forks {
         }
         #[cfg(feature = "mutants")]
         if weir_mutant::is(weir_mutant::Mutant::ForkBeforeRetain) {
-            return self.create_before_retain(name, create, request).await;
+            return self.create_before_retain(name, create, window, request).await;
         }
-        let retained = self
+        let (retained, earliest) = self
             .retain(name, &create, request, uuid::Uuid::new_v4().as_u64_pair().0)
             .await?;
         let reference = retained.reference.clone();
         let result = self
-            .create_given(name, create, ResolvedOrigin::Retained(retained))
+            .create_given(
+                name,
+                create,
+                Window { earliest, ..window },
+                ResolvedOrigin::Retained(retained),
+            )
             .await;
         if made_nothing(&result) {
             // The client need not wait any longer. The background task releases what is left.
@@ -54,18 +63,22 @@ impl Forks {
         &self,
         name: &StreamName,
         create: Create,
+        window: Window,
         request: &ForkRequest,
     ) -> Result<Written<Created>, CreateError> {
         // An existing fork is recognized by its request alone, without a boundary.
         if !is_far(request) || self.is_taken(name).await? {
-            match self.create_here(Op::Create(name.clone(), create.clone()), name).await {
+            match self
+                .create_here(Op::Create(name.clone(), create.clone()).with_window(window), name)
+                .await
+            {
                 Err(CreateError::Elsewhere) => {}
                 response => return response,
             }
         }
         let boundary = self.boundary(request).await?;
         match self
-            .create_given(name, create, ResolvedOrigin::Boundary(boundary))
+            .create_given(name, create, window, ResolvedOrigin::Boundary(boundary))
             .await
         {
             Err(CreateError::Elsewhere) => Err(NOT_FOUND_OUT.into()),
@@ -81,14 +94,14 @@ impl Forks {
         }
     }
 
-    /// First step: retains the source for the fork.
+    /// First step: retains the source for the fork. Also returns the earliest offset that the fork inherits.
     pub(super) async fn retain(
         &self,
         name: &StreamName,
         create: &Create,
         request: &ForkRequest,
         fork_id: u64,
-    ) -> Result<Retained, CreateError> {
+    ) -> Result<(Retained, Offset), CreateError> {
         let mut retain = Retain {
             request: request.clone(),
             content_type: create.content_type.clone(),
@@ -110,10 +123,11 @@ impl Forks {
         }
     }
 
-    async fn retain_given(&self, retain: Retain) -> Result<Retained, CreateError> {
+    async fn retain_given(&self, retain: Retain) -> Result<(Retained, Offset), CreateError> {
         let group = self.router.group(&retain.request.source)?;
         match group.propose(Op::Retain(retain)).await {
-            Ok(Outcome::Retain(result)) => result,
+            Ok(Outcome::Retain(result)) => Ok((result?, Offset::ZERO)),
+            Ok(Outcome::RetainTrimmed(retained, earliest)) => Ok((retained, earliest)),
             Ok(other) => Err(mixed_up(&other).into()),
             // Whether or not the source is retained, the fork was certainly not created.
             Err(Fault::OutcomeUnknown) => Err(Fault::Unavailable("the fork's source does not answer now").into()),
@@ -126,9 +140,11 @@ impl Forks {
         &self,
         name: &StreamName,
         create: Create,
+        window: Window,
         given: ResolvedOrigin,
     ) -> Result<Written<Created>, CreateError> {
-        self.create_here(Op::Fork(name.clone(), create, given), name).await
+        self.create_here(Op::Fork(name.clone(), create, given).with_window(window), name)
+            .await
     }
 
     async fn create_here(&self, op: Op, name: &StreamName) -> Result<Written<Created>, CreateError> {

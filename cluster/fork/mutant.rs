@@ -1,6 +1,8 @@
 //! A planted bug: the two steps in the wrong order. Between them, nothing retains the source for the fork.
 
-use weir_protocol::{Consistency, Create, CreateError, Created, ForkRequest, HeadError, Lifetime, StreamName, Written};
+use weir_protocol::{
+    Consistency, Create, CreateError, Created, ForkRequest, HeadError, Lifetime, StreamName, Window, Written,
+};
 use weir_storage::{Boundary, Reference, ResolvedOrigin, Retained};
 
 use super::Forks;
@@ -11,6 +13,7 @@ impl Forks {
         &self,
         name: &StreamName,
         create: Create,
+        window: Window,
         request: &ForkRequest,
     ) -> Result<Written<Created>, CreateError> {
         let source = self.router.group(&request.source)?;
@@ -35,13 +38,21 @@ impl Forks {
                 fork: name.clone(),
             },
             base,
-            content_type: head.content_type,
+            content_type: head.content_type.clone(),
             lifetime: head.lifetime.inherited_by_fork(create.lifetime),
             inherited_lifetime: create.lifetime == Lifetime::Forever,
             depth: 0,
         };
         let created = self
-            .create_given(name, create.clone(), ResolvedOrigin::Retained(retained))
+            .create_given(
+                name,
+                create.clone(),
+                Window {
+                    earliest: head.window.earliest,
+                    ..window
+                },
+                ResolvedOrigin::Retained(retained),
+            )
             .await?;
         // The fork exists, whatever happened to its source.
         let _ = self.retain(name, &create, &request, fork_id).await;

@@ -1,6 +1,6 @@
 //! Reads forks whose inherited data is in another group.
 
-use weir_protocol::{Consistency, Fault, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName};
+use weir_protocol::{Consistency, Fault, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName, Windowed};
 use weir_storage::{Fetched, RemoteRange};
 
 use super::Forks;
@@ -36,7 +36,7 @@ impl Gathered {
 
 impl Forks {
     /// Reads the source of a fork, including data that the source inherited itself.
-    pub(super) async fn read(&self, name: &StreamName, read: Read) -> Result<ReadResult, ReadError> {
+    pub(super) async fn read(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
         let (group, mut permit) = (self.router.group(name)?, MemoryPermit::default());
         match group.read(name, read, &mut permit).await {
             Err(ReadError::Elsewhere) => self.read_inherited(&group, name, read, &mut permit).await,
@@ -51,15 +51,17 @@ impl Forks {
         name: &StreamName,
         read: Read,
         permit: &mut MemoryPermit,
-    ) -> Result<ReadResult, ReadError> {
+    ) -> Result<Windowed<ReadResult>, ReadError> {
         permit.acquire_for_fork(read.max_bytes).await?;
-        let inherited = group.inherited(name, read).await?;
-        let start = match read.from {
-            ReadFrom::Start => Offset::ZERO,
-            ReadFrom::Now => inherited.tail,
-            ReadFrom::At(offset) if offset > inherited.tail => return Err(ReadError::OffsetBeyondTail),
-            ReadFrom::At(offset) => offset,
-        };
+        let Windowed {
+            value: inherited,
+            window,
+        } = group.inherited(name, read).await?;
+        let start = read.from.resolve(window.earliest, inherited.tail)?;
+        if start >= inherited.place.until {
+            // A trim has passed the inherited part meanwhile.
+            return group.read(name, read, &mut MemoryPermit::default()).await;
+        }
         let mut gathered = Gathered {
             runs: Vec::new(),
             at: start,
@@ -90,18 +92,22 @@ impl Forks {
                 renews: false,
             };
             // The memory permit taken above covers this read as well.
-            let rest = group.read(name, rest, &mut MemoryPermit::default()).await?;
-            if rest.incarnation != result.incarnation {
-                return Err(CHANGED.into());
-            }
-            result.closed = rest.closed;
-            if gathered.take(rest.runs, rest.next_offset) {
-                result.at_tail = rest.at_tail;
+            match group.read(name, rest, &mut MemoryPermit::default()).await {
+                Ok(rest) if rest.incarnation != result.incarnation => return Err(CHANGED.into()),
+                Ok(Windowed { value: rest, .. }) => {
+                    result.closed = rest.closed;
+                    if gathered.take(rest.runs, rest.next_offset) {
+                        result.at_tail = rest.at_tail;
+                    }
+                }
+                // The result so far is valid. The next read reports the trim.
+                Err(ReadError::OffsetTrimmed(_)) => {}
+                Err(error) => return Err(error),
             }
         }
         result.runs = gathered.runs;
         result.next_offset = gathered.at;
-        Ok(result)
+        Ok(Windowed { value: result, window })
     }
 
     /// Fetches data from `from` on. `chain` begins with the range that the fork inherited. Each further range is one that

@@ -148,10 +148,10 @@ pub(super) fn gather(
 /// without renewals, streams would expire although they are read, and without deletes, the disk would stay full.
 fn needs_room(op: &Op) -> bool {
     match op {
-        Op::If(_, op) => needs_room(op),
+        Op::If(_, op) | Op::Windowed(_, op) => needs_room(op),
         Op::Create(..) | Op::Fork(..) | Op::Append(..) | Op::Retain(_) => true,
         Op::Subscription(_) => true,
-        Op::Delete(_) | Op::Touch(_) | Op::Expire { .. } => false,
+        Op::Delete(_) | Op::Touch(_) | Op::Trim(..) | Op::Retention(_) | Op::Expire { .. } => false,
         Op::Release(_) | Op::Acknowledge { .. } | Op::Probe(_) | Op::Upgrade(_) => false,
     }
 }
@@ -169,7 +169,7 @@ fn proposal_needs_room(proposal: &pb::Proposal) -> bool {
         Some(Op::Delete(_) | Op::Touch(_) | Op::Expire(_) | Op::Release(_) | Op::Acknowledge(_) | Op::Probe(_)) => {
             false
         }
-        Some(Op::Upgrade(_)) | None => false,
+        Some(Op::Trim(_) | Op::Retention(_) | Op::Upgrade(_)) | None => false,
     }
 }
 
@@ -177,10 +177,11 @@ fn proposal_needs_room(proposal: &pb::Proposal) -> bool {
 pub(super) fn encoded_bytes(op: &Op) -> u64 {
     match op {
         Op::Create(_, create) | Op::Fork(_, create, _) => payload_bytes(&create.payload),
-        Op::If(_, op) => encoded_bytes(op),
+        Op::If(_, op) | Op::Windowed(_, op) => encoded_bytes(op),
         Op::Append(_, append) => payload_bytes(&append.payload),
         Op::Subscription(command) => command.encoded_len() as u64,
-        Op::Delete(_) | Op::Touch(_) | Op::Expire { .. } => 0,
+        Op::Retention(command) => command.encoded_len() as u64,
+        Op::Trim(..) | Op::Delete(_) | Op::Touch(_) | Op::Expire { .. } => 0,
         Op::Retain(_) | Op::Release(_) | Op::Acknowledge { .. } | Op::Probe(_) | Op::Upgrade(_) => 0,
     }
 }

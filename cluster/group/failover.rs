@@ -53,6 +53,14 @@ pub(crate) fn read_reply<T, E: AsFault, M: prost::Message>(
     }
 }
 
+/// As [`read_reply`], for a message that has no field for a fault.
+pub(super) fn plain_reply<M: prost::Message + Default>(result: Result<M, Fault>) -> (Status, Bytes) {
+    match result {
+        Err(fault) if !matches!(fault, NOT_SERVING | Fault::Damaged { .. }) => (Status::Unavailable, Bytes::new()),
+        result => read_reply(result, Result::unwrap_or_default),
+    }
+}
+
 impl Group {
     /// Returns the local replica's `result`, or that of `remote` if the local replica could not serve the read.
     pub(super) async fn with_failover<T, E: AsFault, F: Future<Output = Result<T, E>>>(

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use weir_proto::entry as pb;
-use weir_protocol::{Consistency, Fault, Offset, Read, ReadError, StreamName};
+use weir_protocol::{Consistency, Fault, Offset, Read, ReadError, StreamName, Windowed};
 use weir_storage::{Fetched, Inherited, Moment, Reference, ReferenceCursor, ReferencePage, RemoteRange};
 
 use super::failover::{NOT_SERVING, read_reply};
@@ -31,11 +31,11 @@ impl Group {
 
     /// Looks up a fork whose data begins in another group. Returns where that data is, and the fork's metadata. Renews
     /// the fork's TTL if `read` does.
-    pub(crate) async fn inherited(&self, name: &StreamName, read: Read) -> Result<Inherited, ReadError> {
+    pub(crate) async fn inherited(&self, name: &StreamName, read: Read) -> Result<Windowed<Inherited>, ReadError> {
         let local = self.local().ok_or(NOT_SERVING)?;
         let now = self.now();
         let wanted = name.clone();
-        let inherited = self.with_storage(&local, move |storage| storage.inherited(&wanted, now));
+        let inherited = self.with_storage(&local, move |storage| storage.inherited_windowed(&wanted, now));
         let inherited = inherited.await??;
         renew::renew(self, name, read, (now, inherited.ttl_deadline)).await?;
         Ok(inherited)

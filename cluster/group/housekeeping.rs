@@ -110,7 +110,9 @@ async fn expire(group: &Group, local: &LocalReplica) {
         wall,
         settled: wall,
     };
-    if group.context.time.unlogged() >= STEADY_NOTE_INTERVAL && has_ttl(local) {
+    if group.context.time.unlogged() >= STEADY_NOTE_INTERVAL
+        && (has_ttl(local) || !group.due_sweeps(Timestamp::MAX, 1).is_empty())
+    {
         group.log_steady().await;
     }
     let limit = EXPIRED_PER_COMMAND;

@@ -14,10 +14,12 @@
 //! | `copy` | copies of the store for replicas that are being repaired |
 //! | `serve` | requests from other nodes |
 //! | `subscription` | commands and reads of subscriptions |
+//! | `retention` | commands and reads of policies and usage |
 //! | `fork` | forks across groups: inherited data, references, releases |
 //! | `streams_state`, `dedup_table` | the replicated state machine: the streams, and recent results for retries |
 //! | `snapshot`, `staging` | sending and receiving snapshots; the files of those being received |
 //! | `housekeeping`, `upgrade` | checkpoints, expiry, store maintenance; switching to a new version |
+//! | `mutant` | a planted bug, in builds for fault tests only |
 //! | `tests/` | groups with a simulated leader or a stalled disk |
 
 mod attempt;
@@ -31,11 +33,14 @@ mod health;
 mod housekeeping;
 mod lag;
 mod leader_hint;
+#[cfg(feature = "mutants")]
+mod mutant;
 mod propose;
 mod read;
 mod read_barrier;
 mod remote;
 mod renew;
+mod retention;
 mod serve;
 mod snapshot;
 mod staging;

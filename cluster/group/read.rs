@@ -5,9 +5,9 @@ use std::sync::Arc;
 use weir_mutant::Mutant;
 use weir_protocol::{
     Consistency, Fault, HeadError, ListError, ListPage, ListRequest, Read, ReadError, ReadResult, StreamMetadata,
-    StreamName,
+    StreamName, Windowed,
 };
-use weir_storage::{Export, Moment, Storage};
+use weir_storage::{Export, Moment, Storage, StorageError};
 
 use super::failover::NOT_SERVING;
 use super::{Group, LocalReplica, renew};
@@ -30,7 +30,7 @@ impl Group {
         name: &StreamName,
         read: Read,
         permit: &mut MemoryPermit,
-    ) -> Result<ReadResult, ReadError> {
+    ) -> Result<Windowed<ReadResult>, ReadError> {
         let result = self.read_local(name, read, permit).await;
         let remote = |consistency| self.read_remote(name, Read { consistency, ..read });
         self.with_failover(result, read.consistency, remote).await
@@ -41,14 +41,14 @@ impl Group {
         name: &StreamName,
         read: Read,
         permit: &mut MemoryPermit,
-    ) -> Result<ReadResult, ReadError> {
+    ) -> Result<Windowed<ReadResult>, ReadError> {
         let local = self.readable(read.consistency).await?.ok_or(NOT_SERVING)?;
         permit.acquire(read.max_bytes).await?;
         let now = local.now(&self.context.time);
         let wanted = name.clone();
         let result = self
             .with_storage(&local, move |storage| {
-                storage.read(&wanted, read.from, read.max_bytes, now)
+                storage.read_windowed(&wanted, read.from, read.max_bytes, now)
             })
             .await??;
         // Renewing may take a while, so excess memory is returned first.
@@ -57,7 +57,11 @@ impl Group {
         Ok(result)
     }
 
-    pub(crate) async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {
+    pub(crate) async fn head(
+        &self,
+        name: &StreamName,
+        consistency: Consistency,
+    ) -> Result<Windowed<StreamMetadata>, HeadError> {
         let result = self.head_local(name, consistency).await;
         let remote = |consistency| self.head_remote(name, consistency);
         self.with_failover(result, consistency, remote).await
@@ -67,11 +71,11 @@ impl Group {
         &self,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<StreamMetadata, HeadError> {
+    ) -> Result<Windowed<StreamMetadata>, HeadError> {
         let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
         let now = local.now(&self.context.time);
         let name = name.clone();
-        self.with_storage(&local, move |storage| storage.head(&name, now))
+        self.with_storage(&local, move |storage| storage.head_windowed(&name, now))
             .await?
     }
 
@@ -132,6 +136,15 @@ impl Group {
             Err(NOT_SERVING) => Ok(None),
             result => result.map(Some),
         }
+    }
+
+    /// Reads the local store linearizably.
+    pub(super) async fn read_after_barrier<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn Storage) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let local = self.readable(Consistency::Linearizable).await?.ok_or(NOT_SERVING)?;
+        Ok(self.with_storage(&local, read).await??)
     }
 
     /// Runs `read` where it may block.

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use weir_proto::entry as pb;
 use weir_protocol::{
     Consistency, Fault, HeadError, ListError, ListPage, ListRequest, Offset, Read, ReadError, ReadResult,
-    StreamMetadata, StreamName, TailEvent, TailWatch,
+    StreamMetadata, StreamName, TailEvent, TailWatch, Windowed,
 };
 
 use super::Group;
@@ -21,7 +21,7 @@ use crate::peer::{Address, CallError, Method, Status, TrafficClass};
 pub(super) const NOBODY: Fault = Fault::Unavailable("no node that has this stream answers now");
 
 impl Group {
-    pub(super) async fn read_remote(&self, name: &StreamName, read: Read) -> Result<ReadResult, ReadError> {
+    pub(super) async fn read_remote(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
         let reply: pb::ReadReply = self.ask(Method::Read, &read_to_pb(name, &read), READ_TIMEOUT).await?;
         read_response_from_pb(reply).map_err(|_| NOBODY)?
     }
@@ -30,7 +30,7 @@ impl Group {
         &self,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<StreamMetadata, HeadError> {
+    ) -> Result<Windowed<StreamMetadata>, HeadError> {
         let request = pb::HeadRequest {
             name: name.to_string(),
             eventual: consistency == Consistency::Eventual,

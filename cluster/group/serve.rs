@@ -47,6 +47,8 @@ impl Group {
             Method::List => self.serve_list(body, permit).await,
             Method::Fetch => self.serve_fetch(body, permit).await,
             Method::Subscription => self.serve_subscription(body).await,
+            Method::Policies => Ok(self.serve_policies().await),
+            Method::Usage => self.serve_usage(body).await,
             _ => Err(Malformed),
         };
         response.unwrap_or_else(|Malformed| (Status::Malformed, Bytes::new()))

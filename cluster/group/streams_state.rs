@@ -10,7 +10,6 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use prost::Message as _;
 use tokio::sync::Notify;
-use weir_mutant::Mutant;
 use weir_proto::entry::{self as pb, proposal};
 use weir_proto::raft;
 use weir_protocol::Timestamp;
@@ -403,7 +402,10 @@ impl ReplicatedState for StreamsState {
     }
 
     fn apply(&self, entries: Vec<LogEntry>, position: Position) -> io::Result<Vec<ApplyResult>> {
-        let entries = weir_mutant::instead_of(Mutant::SwitchLate, entries, |entries| switch_late(entries, &self.kind));
+        #[cfg(feature = "mutants")]
+        let entries = weir_mutant::instead_of(weir_mutant::Mutant::SwitchLate, entries, |entries| {
+            super::mutant::switch_late(entries, &self.kind)
+        });
         let mut replicated = self.replicated();
         let mut chunk = PendingCommands::default();
         let mut is_ours = Vec::with_capacity(entries.len());
@@ -523,43 +525,6 @@ impl ReplicatedState for StreamsState {
         self.watchers.tell_all_gone();
         Ok(())
     }
-}
-
-/// Planted bug: every other replica applies the entry after a switch by the old rules. No replica may do that.
-fn switch_late(mut entries: Vec<LogEntry>, kind: &StoreKind) -> Vec<LogEntry> {
-    let StoreKind::Redb(options, _) = kind else {
-        return entries;
-    };
-    // The directory is named after the replica.
-    let folder = options.path.parent().unwrap_or(&options.path).to_string_lossy();
-    let key = folder
-        .bytes()
-        .fold(0, |key: u64, byte| key.wrapping_mul(31).wrapping_add(byte.into()));
-    for entry in entries.iter_mut().filter(|_| key % 2 == 0) {
-        let Some(mut batch) = entry
-            .command
-            .clone()
-            .and_then(|command| pb::Batch::decode(command).ok())
-        else {
-            continue;
-        };
-        let is_late = weir_mutant::take(Mutant::SwitchLate, key);
-        for proposal in &mut batch.proposals {
-            if let Some(proposal::Op::Upgrade(upgrade)) = &mut proposal.op {
-                upgrade.version = RulesVersion::FIRST.number();
-                weir_mutant::mark(Mutant::SwitchLate, key);
-            }
-        }
-        if is_late {
-            let version = RulesVersion::NEWEST.number();
-            batch.proposals.push(pb::Proposal {
-                op: Some(proposal::Op::Upgrade(pb::Upgrade { version })),
-                ..pb::Proposal::default()
-            });
-        }
-        entry.command = Some(batch.encode_to_vec().into());
-    }
-    entries
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use weir_storage::subscriptions::{self, Links, Queue, QueueEntry};
 use weir_storage::{Op, Outcome, Storage, StorageError};
 use weir_subscription::{Action, Command, Notification, Notifications, Page, Refusal, Response, Secrets, Subscription};
 
-use super::failover::{NOT_SERVING, read_reply};
+use super::failover::plain_reply;
 use super::{Group, mixed_up};
 use crate::codec::Malformed;
 use crate::limits::{COUNTED_AT_A_TIME, READ_TIMEOUT, SUBSCRIPTION_COUNT_INTERVAL, SUBSCRIPTION_COUNT_PAUSES};
@@ -185,30 +185,12 @@ impl Group {
         self.with_failover(result, Consistency::Linearizable, remote).await
     }
 
-    async fn read_after_barrier<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(&dyn Storage) -> Result<T, StorageError> + Send + 'static,
-    ) -> Result<T, Fault> {
-        let local = self.readable(Consistency::Linearizable).await?.ok_or(NOT_SERVING)?;
-        Ok(self.with_storage(&local, read).await??)
-    }
-
     pub(super) async fn serve_subscription(&self, body: Bytes) -> Result<(Status, Bytes), Malformed> {
         let request = pb::SubscriptionRequest::decode(body)?;
-        Ok(
-            match self
-                .read_after_barrier(move |storage| read_for_peer(storage, request))
-                .await
-            {
-                // The reply has no field for a fault.
-                Err(fault) if !matches!(fault, NOT_SERVING | Fault::Damaged { .. }) => {
-                    (Status::Unavailable, Bytes::new())
-                }
-                found => read_reply(found, |found| pb::SubscriptionReply {
-                    found: found.unwrap_or_default(),
-                }),
-            },
-        )
+        let found = self
+            .read_after_barrier(move |storage| read_for_peer(storage, request))
+            .await;
+        Ok(plain_reply(found.map(|found| pb::SubscriptionReply { found })))
     }
 
     async fn count_conditions(&self) -> Result<Conditions, Fault> {

@@ -18,6 +18,7 @@ use crate::fork;
 use crate::peer::{Addresses, Peers};
 use crate::raft::Replica;
 use crate::repair::Repairs;
+use crate::retention;
 use crate::routing::Routing;
 use crate::streams::ClusterStreams;
 use crate::subscription::{self, Service};
@@ -109,6 +110,8 @@ impl Tasks {
         }
         spawn_until(stopped, fork::run(Arc::clone(&self.streams.forks)));
         spawn_until(stopped, subscription::run(Arc::clone(&self.subscriptions)));
+        spawn_until(stopped, retention::sweep_groups(Arc::clone(&self.streams)));
+        spawn_until(stopped, retention::follow_policies(Arc::clone(&self.streams)));
         let admin = Admin::new(
             self.commands,
             self.machine,

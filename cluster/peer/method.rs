@@ -49,6 +49,10 @@ pub(crate) enum Method {
     Copy = 20,
     /// Start a scrub, or get its progress.
     Scrub = 21,
+    /// Read a group's policies. This and the next method need cluster version 5.
+    Policies = 22,
+    /// Add up a page of a group's streams.
+    Usage = 23,
 }
 
 impl Method {
@@ -75,6 +79,8 @@ impl Method {
             19 => Self::Subscription,
             20 => Self::Copy,
             21 => Self::Scrub,
+            22 => Self::Policies,
+            23 => Self::Usage,
             _ => return None,
         })
     }
@@ -83,7 +89,7 @@ impl Method {
     pub(crate) fn is_read(self) -> bool {
         matches!(
             self,
-            Self::Read | Self::Head | Self::List | Self::Fetch | Self::Subscription
+            Self::Read | Self::Head | Self::List | Self::Fetch | Self::Subscription | Self::Policies | Self::Usage
         )
     }
 

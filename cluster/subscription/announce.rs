@@ -1,11 +1,13 @@
 //! Delivers the wake of a pull subscription, as an event in its wake stream.
 
 use bytes::Bytes;
-use weir_protocol::{Append, AppendError, ContentType, Payload, ProducerHeaders, Streams as _, json};
+use weir_protocol::{Append, AppendError, ContentType, Payload, Precondition, ProducerHeaders, json};
+use weir_storage::Op;
 use weir_subscription::{Action, Deliver, Delivery, Refusal, Subscription, Wake, event};
 
 use super::positions::name_of;
 use super::{Service, counters};
+use crate::write;
 
 impl Service {
     /// Appends the event to the wake stream. The producer's numbers make a repetition no second event.
@@ -60,7 +62,10 @@ impl Service {
                     seq,
                 }),
             };
-            match self.streams().append(&name, append).await {
+            // Quotas do not apply, as workers may be what frees the space.
+            let op = Op::Append(name.clone(), append);
+            let written = self.router().write(&name, op, Precondition::default(), write::appended);
+            match written.await.map_err(write::unconditional) {
                 Ok(_) | Err(AppendError::EpochFenced { .. }) => return Ok(()),
                 // An attempt before did not come through, or the wake stream is a new one.
                 Err(AppendError::SequenceGap { expected, .. }) if expected < seq => seq = expected,

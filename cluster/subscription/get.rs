@@ -55,8 +55,9 @@ impl Service {
             .iter_mut()
             .flat_map(|subscription| &mut subscription.links)
         {
-            let same_life = now.get(stream).filter(|now| now.incarnation == link.seen.incarnation);
-            link.seen.tail = same_life.map_or(0, |now| now.tail).max(link.seen.tail);
+            if let Some(now) = now.get(stream).filter(|now| now.incarnation == link.seen.incarnation) {
+                link.advance(now);
+            }
         }
     }
 }

@@ -15,7 +15,7 @@ pub(crate) fn seen(metadata: &StreamMetadata) -> StreamPosition {
         incarnation: metadata.incarnation.id,
         tail: metadata.next_offset.position(),
         gone: false,
-        base: metadata.fork.as_ref().map_or(0, |(_, offset)| offset.position()),
+        base: metadata.next_offset.position().saturating_sub(metadata.total_bytes),
     }
 }
 

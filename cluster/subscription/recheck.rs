@@ -8,7 +8,7 @@ use super::positions::{Policy, unwatched};
 /// The step that needs current positions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Before {
-    /// A retry must not name a stream that was deleted or re-created.
+    /// A retry must not name a stream that was deleted or re-created, nor a trimmed offset.
     Delivery,
     /// The wake ends without an ack, and the next one names the current tails.
     WakeEnds,
@@ -25,8 +25,10 @@ impl Service {
         let positions = self.positions(streams, Some(subscription), Policy::Background).await;
         let StreamPositions { streams, seen, .. } = positions.unwrap_or_default();
         let matters = |(stream, now): &(String, StreamPosition)| {
-            let known = subscription.links[stream].seen;
+            let link = &subscription.links[stream];
+            let known = link.seen;
             match before {
+                _ if link.is_overtaken(now) => true,
                 Before::Delivery => now.gone || known.incarnation < now.incarnation,
                 Before::WakeEnds => known.differs(now),
             }

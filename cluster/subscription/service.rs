@@ -89,7 +89,7 @@ impl Service {
         &self.streams
     }
 
-    pub(super) fn router(&self) -> &Router {
+    pub(crate) fn router(&self) -> &Router {
         &self.streams.router
     }
 

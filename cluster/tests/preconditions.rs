@@ -1,6 +1,6 @@
 //! Conditional writes through other nodes, and across an upgrade.
 
-use weir_protocol::{Consistency, Offset, Precondition, Unmet, WriteError};
+use weir_protocol::{Consistency, Fault, Offset, Precondition, ReadFrom, Retention, TrimError, Unmet, WriteError};
 
 use crate::support::{Place, append_text, create_text, name, scattered, until_led};
 
@@ -9,7 +9,7 @@ async fn every_node_reports_the_outcome_of_a_conditional_write() {
     let (_places, nodes) = scattered().await;
     let stream = name("s");
     for streams in nodes.iter().map(weir_cluster::Node::streams) {
-        let create = |precondition| streams.create_if(&stream, create_text(), precondition);
+        let create = |precondition| streams.create_if(&stream, create_text(), Retention::default(), precondition);
         let incarnation = create(Precondition::default()).await.unwrap().incarnation;
         let at = |position| Precondition {
             incarnation,
@@ -38,6 +38,22 @@ async fn an_upgrade_enables_preconditions_and_keeps_incarnations() {
     };
     let refused = node.streams().append_if(&stream, append_text("a"), precondition).await;
     assert_eq!(refused, Err(WriteError::Unmet(Unmet::Unsupported)));
+    let refused = node
+        .streams()
+        .trim(&stream, ReadFrom::Now, Precondition::default())
+        .await;
+    assert!(matches!(
+        refused,
+        Err(WriteError::Failed(TrimError::Fault(Fault::Unsupported(_))))
+    ));
+    assert!(
+        node.admin()
+            .delete_policy("s")
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("cluster version 5")
+    );
     node.close().await.unwrap();
     drop(node);
 

@@ -187,6 +187,12 @@ impl App {
         session.map_or(Ok(()), |session| guard::check_append(session, name))
     }
 
+    /// As [`App::check_create`], for a trim.
+    pub(crate) fn check_delete(&self, name: &StreamName) -> Result<(), Fault> {
+        let session = self.session.as_ref();
+        session.map_or(Ok(()), |session| guard::check_delete(session, name))
+    }
+
     /// As [`App::check_create`], for an operation on a subscription.
     pub(crate) fn check_subscribe(&self, id: &str) -> Result<(), Fault> {
         self.session()

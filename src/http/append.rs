@@ -13,7 +13,7 @@ use crate::app::{App, State};
 use crate::body::Incoming;
 use crate::budget::Reservation;
 use crate::problem::{Code, Problem};
-use crate::{admission, conditions, framing, request, response};
+use crate::{admission, conditions, framing, request, response, trim};
 
 pub(crate) async fn handle(State(app): State, request: Request) -> Response {
     let (parts, body) = request.into_parts();
@@ -57,6 +57,10 @@ fn ending_producer(problem: Problem, headers: &HeaderMap) -> Problem {
 }
 
 async fn append_to(app: &App, name: &StreamName, parts: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
+    if let Some(before) = request::header(&parts.headers, headers::WEIR_TRIM_BEFORE)? {
+        // Boxed, so that it does not enlarge the future of every append.
+        return Box::pin(trim::handle(app, name, before, &parts.headers, body)).await;
+    }
     let precondition = conditions::of_change(&parts.headers)?;
     let mut append = parse(&parts.headers)?;
     app.check_append(name)?;

@@ -8,7 +8,7 @@ use http::header::CACHE_CONTROL;
 use http::{HeaderMap, HeaderValue};
 use serde::Deserialize;
 use weir_protocol::headers::STREAM_INCARNATION;
-use weir_protocol::{Consistency, Offset, ReadResult, StreamName, Timestamp};
+use weir_protocol::{Consistency, Offset, ReadFrom, ReadResult, StreamName, Timestamp};
 
 use crate::app::App;
 use crate::limits::{KEPT_SECONDS, STALE_SECONDS};
@@ -44,7 +44,8 @@ impl Caching {
         // Caches may share a poll among clients that wait with one cursor. A client that comes back after a while has none.
         let may_end_at_tail = request.cursor.is_some();
         // A name that was used again after all is read from its beginning, and to its end.
-        let is_within = (may_end_at_tail || !result.at_tail) && result.start > Offset::ZERO;
+        let is_within =
+            (may_end_at_tail || !result.at_tail) && result.start > Offset::ZERO && request.from != ReadFrom::Start;
         match request.range {
             Range::Moving | Range::Whole => Self::Never,
             Range::Fixed if is_within && app.settings.cache_control == CacheControl::MaxAge => {

@@ -6,10 +6,11 @@ use http::StatusCode;
 
 use crate::app::State;
 use crate::problem::Problem;
-use crate::{conditions, request, response};
+use crate::{conditions, request, response, trim};
 
 pub(crate) async fn handle(State(app): State, request: Request) -> Result<Response, Problem> {
     let name = request::stream_name(request.uri())?;
+    trim::refuse(request.headers())?;
     let precondition = conditions::of_change(request.headers())?;
     let deleted = app
         .streams

@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use weir_auth::{LiveRead, Range, Right, Use};
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError, ListError,
-    ListPage, ListRequest, Precondition, Read, ReadError, ReadResult, StreamMetadata, StreamName, Streams, TailEvent,
-    TailWatch, WriteResult,
+    ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, ReadResult, Retention, StreamMetadata,
+    StreamName, Streams, TailEvent, TailWatch, TrimError, Windowed, WriteResult,
 };
 
 use crate::login::Session;
@@ -36,6 +36,11 @@ pub(crate) fn check_append(session: &Session, name: &StreamName) -> Result<(), F
     session.require(Right::Append, name.as_str())
 }
 
+/// Whether a session may delete or trim this stream.
+pub(crate) fn check_delete(session: &Session, name: &StreamName) -> Result<(), Fault> {
+    session.require(Right::Delete, name.as_str())
+}
+
 impl Guard {
     fn admit_create(&self, name: &StreamName, create: &Create) -> Result<(), CreateError> {
         check_create(&self.session, name, create)?;
@@ -49,7 +54,7 @@ impl Guard {
     }
 
     fn admit_delete(&self, name: &StreamName) -> Result<(), DeleteError> {
-        Ok(self.session.require(Right::Delete, name.as_str())?)
+        Ok(check_delete(&self.session, name)?)
     }
 }
 
@@ -74,10 +79,11 @@ impl Streams for Guard {
         &self,
         name: &StreamName,
         create: Create,
+        retention: Retention,
         precondition: Precondition,
     ) -> WriteResult<Created, CreateError> {
         self.admit_create(name, &create)?;
-        self.streams.create_if(name, create, precondition).await
+        self.streams.create_if(name, create, retention, precondition).await
     }
 
     async fn append_if(
@@ -95,15 +101,37 @@ impl Streams for Guard {
         self.streams.delete_if(name, precondition).await
     }
 
+    async fn trim(
+        &self,
+        name: &StreamName,
+        before: ReadFrom,
+        precondition: Precondition,
+    ) -> WriteResult<Offset, TrimError> {
+        check_delete(&self.session, name).map_err(TrimError::from)?;
+        self.streams.trim(name, before, precondition).await
+    }
+
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {
+        Ok(self.head_windowed(name, consistency).await?.value)
+    }
+
+    async fn head_windowed(
+        &self,
+        name: &StreamName,
+        consistency: Consistency,
+    ) -> Result<Windowed<StreamMetadata>, HeadError> {
         self.session.require_any(&METADATA, name.as_str())?;
-        self.streams.head(name, consistency).await
+        self.streams.head_windowed(name, consistency).await
     }
 
     async fn read(&self, name: &StreamName, read: Read) -> Result<ReadResult, ReadError> {
+        Ok(self.read_windowed(name, read).await?.value)
+    }
+
+    async fn read_windowed(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
         self.session.require(Right::Read, name.as_str())?;
         // Handlers count what they send: one response may take several reads.
-        self.streams.read(name, read).await
+        self.streams.read_windowed(name, read).await
     }
 
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {

@@ -3,7 +3,7 @@
 use axum::extract::Request;
 use axum::response::Response;
 use http::StatusCode;
-use weir_protocol::{Consistency, Lifetime, StreamMetadata, headers};
+use weir_protocol::{Consistency, Lifetime, StreamMetadata, Windowed, headers};
 
 use crate::app::State;
 use crate::problem::Problem;
@@ -14,17 +14,17 @@ pub(crate) async fn handle(State(app): State, request: Request) -> Result<Respon
     let name = request::stream_name(request.uri())?;
     let consistency = request::consistency(request.headers(), &Query::of(request.uri()))?;
     let expected = conditions::incarnation(request.headers())?;
-    let mut metadata = app.streams.head(&name, consistency).await?;
+    let mut metadata = app.streams.head_windowed(&name, consistency).await?;
     // A lagging replica may still have the previous incarnation.
     if consistency == Consistency::Eventual && conditions::check_incarnation(expected, metadata.incarnation).is_err() {
-        metadata = app.streams.head(&name, Consistency::Linearizable).await?;
+        metadata = app.streams.head_windowed(&name, Consistency::Linearizable).await?;
     }
     conditions::check_incarnation(expected, metadata.incarnation)?;
     Ok(respond(&metadata))
 }
 
 /// A fork looks like any other stream here.
-fn respond(metadata: &StreamMetadata) -> Response {
+fn respond(metadata: &Windowed<StreamMetadata>) -> Response {
     let mut response = response::empty(StatusCode::OK);
     let headers = response.headers_mut();
     response::no_store(headers);
@@ -32,6 +32,13 @@ fn respond(metadata: &StreamMetadata) -> Response {
     response::set_content_type(headers, &metadata.content_type);
     response::set(headers, headers::STREAM_NEXT_OFFSET, &metadata.next_offset);
     response::set_true(headers, headers::STREAM_CLOSED, metadata.closed);
+    response::set_earliest(headers, metadata.window);
+    if let Some(bytes) = metadata.window.retention.bytes {
+        response::set(headers, headers::WEIR_RETAIN_BYTES, &bytes);
+    }
+    if let Some(seconds) = metadata.window.retention.seconds {
+        response::set(headers, headers::WEIR_RETAIN_SECONDS, &seconds);
+    }
     match metadata.lifetime {
         Lifetime::Forever => {}
         Lifetime::Ttl(seconds) => response::set(headers, headers::STREAM_TTL, &seconds),

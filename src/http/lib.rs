@@ -17,7 +17,7 @@
 //! | `token_lease` | bounds how stale the simple tokens may be |
 //! | `admission` | counts bodies and JSON responses against limits and budgets |
 //! | `guard`, `subscription_guard` | check the rights of every operation, below all handlers |
-//! | `create`, `append`, `delete`, `head`, `read`, `list` | one file per operation |
+//! | `create`, `append`, `trim`, `delete`, `head`, `read`, `list` | one file per operation |
 //! | `catch_up/` | streams stored messages to a reader |
 //! | `compat` | what `--compat reference` changes in readers' bytes |
 //! | `message_boundary` | reads from inside a message |
@@ -102,6 +102,7 @@ mod settings;
 mod subscription_guard;
 mod subscription_list;
 mod token_lease;
+mod trim;
 
 pub use bearer::{Challenge, bearer_token};
 pub use caching::CacheControl;

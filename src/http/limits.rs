@@ -136,3 +136,6 @@ pub(crate) const MAX_LIST_LIMIT: usize = 1000;
 
 /// `Retry-After` of 429 and 503, in seconds.
 pub(crate) const RETRY_AFTER_SECONDS: u16 = 1;
+
+/// How often a read of the last messages starts again when a trim overtakes it.
+pub(crate) const TAIL_ATTEMPTS: usize = 4;

@@ -8,7 +8,7 @@
 //!   writer has split a character.
 //! - JSON: an error.
 
-use weir_protocol::{ContentType, Fault, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName};
+use weir_protocol::{ContentType, Fault, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, Windowed};
 
 use crate::app::App;
 use crate::catch_up::History;
@@ -19,8 +19,8 @@ fn is_binary(content_type: &ContentType) -> bool {
 }
 
 /// Executes a request's first read, from a message boundary if the stream is binary.
-pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<ReadResult, ReadError> {
-    let result = app.streams.read(name, read).await;
+pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
+    let result = app.streams.read_windowed(name, read).await;
     let ReadFrom::At(offset) = read.from else {
         return result;
     };
@@ -28,9 +28,9 @@ pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<Rea
         Ok(found) if !found.is_empty() && is_binary(&found.content_type) => {
             let incarnation = found.incarnation;
             let history = History { app, name, incarnation };
-            match history.round_down(offset).await {
-                // The client resumes after a damaged range.
-                Err(ReadError::Fault(Fault::Damaged { .. })) => offset,
+            match history.round_down(offset, found.window.earliest).await {
+                // The client resumes after a damaged range, or at the offset of a concurrent trim.
+                Err(ReadError::Fault(Fault::Damaged { .. }) | ReadError::OffsetTrimmed(_)) => offset,
                 boundary => boundary?,
             }
         }
@@ -45,7 +45,7 @@ pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<Rea
         return result;
     }
     let from = ReadFrom::At(from);
-    match app.streams.read(name, Read { from, ..read }).await {
+    match app.streams.read_windowed(name, Read { from, ..read }).await {
         Ok(found) if is_binary(&found.content_type) => Ok(found),
         Ok(_) => result,
         Err(error) => Err(error),

@@ -52,11 +52,13 @@ codes! {
     InvalidOffset = BAD_REQUEST "invalid-offset" "The offset is not valid";
     OffsetRequired = BAD_REQUEST "offset-required" "Live reads need an offset";
     OffsetBeyondTail = BAD_REQUEST "offset-beyond-tail" "The offset lies past the stream's tail";
+    OffsetTrimmed = GONE "offset-trimmed" "The messages at this offset were trimmed";
     InvalidContentType = BAD_REQUEST "invalid-content-type" "The Content-Type is not a media type";
     MissingContentType = BAD_REQUEST "missing-content-type" "A body needs a Content-Type";
     UnsupportedTransferEncoding = NOT_IMPLEMENTED "unsupported-transfer-encoding" "The transfer coding is not supported";
     UnsupportedContentEncoding = UNSUPPORTED_MEDIA_TYPE "unsupported-content-encoding" "Encoded bodies are not supported";
     UnsupportedCondition = BAD_REQUEST "unsupported-condition" "The condition is not supported";
+    UnsupportedFeature = BAD_REQUEST "unsupported-feature" "The server does not support this yet";
     PreconditionFailed = PRECONDITION_FAILED "precondition-failed" "The condition does not hold";
     IncarnationMismatch = PRECONDITION_FAILED "incarnation-mismatch" "The stream is another incarnation";
     OffsetMismatch = CONFLICT "offset-mismatch" "The stream does not end at the expected offset";
@@ -94,6 +96,7 @@ codes! {
     Overloaded = TOO_MANY_REQUESTS "overloaded" "Too many requests are waiting";
     Unavailable = SERVICE_UNAVAILABLE "unavailable" "The service cannot take this request now";
     OutcomeUnknown = SERVICE_UNAVAILABLE "outcome-unknown" "It is unknown whether this write was done";
+    QuotaExceeded = PAYLOAD_TOO_LARGE "quota-exceeded" "A quota is used up";
     StorageFull = INSUFFICIENT_STORAGE "storage-full" "The storage is full";
     DataDamaged = INTERNAL_SERVER_ERROR "data-damaged" "The stored data is damaged";
     Internal = INTERNAL_SERVER_ERROR "internal" "The server failed";

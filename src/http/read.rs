@@ -5,12 +5,13 @@ use axum::response::Response;
 use http::HeaderMap;
 use http::request::Parts;
 use weir_protocol::{
-    Consistency, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, cursor,
+    Consistency, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, Windowed, cursor,
 };
 
 use crate::app::{App, State};
 use crate::caching::Range;
 use crate::catch_up::{self, History};
+use crate::limits::TAIL_ATTEMPTS;
 use crate::live::{long_poll, sse};
 use crate::problem::{Code, Problem};
 use crate::request::Query;
@@ -43,10 +44,20 @@ pub(crate) struct ReadRequest {
 
 impl ReadRequest {
     /// Executes the request's first read, which renews the stream's TTL, and checks the precondition.
-    pub(crate) async fn first_read(&self, app: &App, max_bytes: u64) -> Result<ReadResult, Problem> {
+    pub(crate) async fn first_read(&self, app: &App, max_bytes: u64) -> Result<Windowed<ReadResult>, Problem> {
         let Some(messages) = self.tail else {
             return self.checked_read(app, self.from, max_bytes).await;
         };
+        for _ in 0..TAIL_ATTEMPTS {
+            match self.read_last(app, messages, max_bytes).await {
+                Err(problem) if problem.is(Code::OffsetTrimmed) => {}
+                result => return result,
+            }
+        }
+        Err(Fault::Unavailable("the stream is trimmed faster than its last messages can be counted").into())
+    }
+
+    async fn read_last(&self, app: &App, messages: u64, max_bytes: u64) -> Result<Windowed<ReadResult>, Problem> {
         let end = self.checked_read(app, ReadFrom::Now, max_bytes).await?;
         let history = History {
             app,
@@ -55,10 +66,10 @@ impl ReadRequest {
         };
         // A message has at least one byte.
         let start = if messages >= end.next_offset.position() {
-            Offset::ZERO
+            end.window.earliest
         } else {
             history
-                .rewind(end.next_offset, messages)
+                .rewind(end.next_offset, messages, end.window.earliest)
                 .await
                 .map_err(|error| match error {
                     ReadError::OffsetInvalid => {
@@ -74,10 +85,10 @@ impl ReadRequest {
         let mut first = history.read(start.position(), max_bytes.min(bytes)).await?;
         // Report the stream as it was when the messages were counted: later appends would make them more than requested.
         (first.at_tail, first.closed) = (first.next_offset == end.next_offset, end.closed);
-        Ok(first)
+        Ok(Windowed { value: first, ..end })
     }
 
-    async fn checked_read(&self, app: &App, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, Problem> {
+    async fn checked_read(&self, app: &App, from: ReadFrom, max_bytes: u64) -> Result<Windowed<ReadResult>, Problem> {
         let mut read = Read {
             from,
             max_bytes,
@@ -94,7 +105,9 @@ impl ReadRequest {
                     Err(unmet) => return Err(unmet.into()),
                 },
                 // An offset of another incarnation need not exist in this one.
-                Err(error @ (ReadError::OffsetBeyondTail | ReadError::OffsetInvalid)) if self.incarnation.is_some() => {
+                Err(error @ (ReadError::OffsetBeyondTail | ReadError::OffsetInvalid | ReadError::OffsetTrimmed(_)))
+                    if self.incarnation.is_some() =>
+                {
                     check(
                         app.streams
                             .head(&self.name, Consistency::Linearizable)

@@ -3,7 +3,8 @@
 use weir_protocol::json::JsonError;
 use weir_protocol::name::NameError;
 use weir_protocol::{
-    AppendError, CreateError, DeleteError, Fault, HeadError, ListError, ReadError, Unmet, WriteError, headers,
+    AppendError, CreateError, DeleteError, Fault, HeadError, ListError, Offset, ReadError, TrimError, Unmet,
+    WriteError, headers,
 };
 
 use crate::bearer::Challenge;
@@ -18,6 +19,11 @@ const AS_LONG_AS_CAN_BE: &str = "has no room for so much more";
 /// A problem whose detail is about the request's own stream.
 fn stream(code: Code, detail: impl Into<std::borrow::Cow<'static, str>>) -> Problem {
     Problem::new(code, detail).of_subject(Subject::Stream)
+}
+
+fn trimmed(earliest: Offset) -> Problem {
+    stream(Code::OffsetTrimmed, format!("now begins at {earliest}"))
+        .with_text(headers::STREAM_EARLIEST_OFFSET, &earliest)
 }
 
 impl From<NameError> for Problem {
@@ -85,6 +91,12 @@ impl From<Fault> for Problem {
                 "it is larger than can be replicated in one piece: send it in several",
             ),
             Fault::StorageFull => Self::new(Code::StorageFull, "nothing was done"),
+            // Official clients retry a 507 or 429 for ever, and producers take a 403 for a newer epoch.
+            Fault::QuotaExceeded { prefix, limit, unit } => Self::new(
+                Code::QuotaExceeded,
+                format!("'{prefix}' may have {limit} {unit}; nothing was done. Free some, or have the quota raised"),
+            ),
+            Fault::Unsupported(reason) => Self::new(Code::UnsupportedFeature, reason),
             Fault::LoginNeeded => Self::challenge(Challenge::Missing, &"send a token as Authorization: Bearer"),
             Fault::Forbidden(right) => Self::new(Code::Forbidden, format!("it lacks the right to {right} here")),
             Fault::LimitReached { retry_after_seconds } => {
@@ -123,6 +135,7 @@ impl From<CreateError> for Problem {
                 Self::new(Code::ForkContentTypeMismatch, format!("has '{own}'")).of_subject(Subject::Source)
             }
             CreateError::ForkOffsetBeyondTail => source(Code::ForkOffsetBeyondTail, "ends before it"),
+            CreateError::ForkOffsetTrimmed(earliest) => trimmed(earliest).of_subject(Subject::Source),
             CreateError::ForkOffsetInvalid => source(Code::ForkOffsetInvalid, "has no message that begins there"),
             CreateError::ForkSubOffsetOvershoot => source(Code::ForkSubOffsetOvershoot, "has less behind the offset"),
             CreateError::ForkTooDeep => source(Code::ForkTooDeep, "is the last that can have no more"),
@@ -203,6 +216,18 @@ impl From<DeleteError> for Problem {
     }
 }
 
+impl From<TrimError> for Problem {
+    fn from(error: TrimError) -> Self {
+        Self::from(match error {
+            TrimError::NotFound => ReadError::NotFound,
+            TrimError::Gone => ReadError::Gone,
+            TrimError::OffsetBeyondTail => ReadError::OffsetBeyondTail,
+            TrimError::OffsetInvalid => ReadError::OffsetInvalid,
+            TrimError::Fault(fault) => fault.into(),
+        })
+    }
+}
+
 impl From<HeadError> for Problem {
     fn from(error: HeadError) -> Self {
         match error {
@@ -220,6 +245,7 @@ impl From<ReadError> for Problem {
             ReadError::Gone => stream(Code::StreamGone, KEPT_FOR_FORKS),
             ReadError::OffsetBeyondTail => stream(Code::OffsetBeyondTail, "ends before it"),
             ReadError::OffsetInvalid => stream(Code::InvalidOffset, "has no message that begins there"),
+            ReadError::OffsetTrimmed(earliest) => trimmed(earliest),
             ReadError::Elsewhere => UNROUTED.into(),
             ReadError::Fault(fault) => fault.into(),
         }

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::response::Response;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, IF_NONE_MATCH, VARY};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use weir_protocol::{ContentType, ETag, Incarnation, Offset, ReadResult, headers};
+use weir_protocol::{ContentType, ETag, Incarnation, Offset, ReadResult, Window, headers};
 
 use crate::app::App;
 use crate::caching::{Caching, Range};
@@ -51,6 +51,13 @@ pub(crate) fn set_content_type(headers: &mut HeaderMap, content_type: &ContentTy
 pub(crate) fn set_incarnation(headers: &mut HeaderMap, incarnation: Option<Incarnation>) {
     if let Some(incarnation) = incarnation {
         set(headers, headers::STREAM_INCARNATION, &incarnation);
+    }
+}
+
+/// Sets `Stream-Earliest-Offset` if the stream is trimmed.
+pub(crate) fn set_earliest(headers: &mut HeaderMap, window: Window) {
+    if window.earliest > Offset::ZERO {
+        set(headers, headers::STREAM_EARLIEST_OFFSET, &window.earliest);
     }
 }
 

@@ -59,10 +59,12 @@ pub enum Mutant {
     ForgetNoteEarly,
     /// The notification of a stream's first incarnation settles the watch of the next one.
     SettleAnyIncarnation,
+    /// A trim frees bytes that a fork has inherited.
+    FreeForkPrefix,
 }
 
 /// All bugs with their names.
-pub const MUTANTS: [(Mutant, &str); 16] = [
+pub const MUTANTS: [(Mutant, &str); 17] = [
     (Mutant::AnswerBeforeFsync, "answer-before-fsync"),
     (Mutant::AnswerBeforeQuorum, "answer-before-quorum"),
     (Mutant::ReadWithoutBarrier, "read-without-barrier"),
@@ -79,6 +81,7 @@ pub const MUTANTS: [(Mutant, &str); 16] = [
     (Mutant::KeepGeneration, "keep-generation"),
     (Mutant::ForgetNoteEarly, "forget-note-early"),
     (Mutant::SettleAnyIncarnation, "settle-any-incarnation"),
+    (Mutant::FreeForkPrefix, "free-fork-prefix"),
 ];
 
 impl Mutant {

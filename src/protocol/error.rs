@@ -48,6 +48,19 @@ pub enum Fault {
         /// Where the next intact message begins, if that is known.
         resume: Option<Offset>,
     },
+    /// A quota that covers the stream is used up. Nothing was done.
+    #[error("the quota of {limit} {unit} for '{prefix}' is used up")]
+    QuotaExceeded {
+        /// The prefix that has the quota.
+        prefix: String,
+        /// The quota.
+        limit: u64,
+        /// What it counts: `bytes` or `streams`.
+        unit: &'static str,
+    },
+    /// The implementation, or the cluster version in force, lacks a feature. Nothing was done.
+    #[error("{0}")]
+    Unsupported(&'static str),
 }
 
 /// Why a stream was not created.
@@ -71,6 +84,9 @@ pub enum CreateError {
     /// `Stream-Fork-Offset` lies past the source's tail.
     #[error("the fork offset lies past the source's tail")]
     ForkOffsetBeyondTail,
+    /// `Stream-Fork-Offset` lies before the source's earliest offset, which is this one.
+    #[error("the source was trimmed before {0}")]
+    ForkOffsetTrimmed(Offset),
     /// `Stream-Fork-Offset` lies inside a JSON message.
     #[error("the fork offset is not one that the source returned")]
     ForkOffsetInvalid,
@@ -152,6 +168,26 @@ pub enum DeleteError {
     Fault(#[from] Fault),
 }
 
+/// Why a trim failed.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum TrimError {
+    /// No such stream.
+    #[error("the stream does not exist")]
+    NotFound,
+    /// The stream is deleted and kept only for its forks.
+    #[error("the stream is deleted")]
+    Gone,
+    /// The offset lies past the tail.
+    #[error("the offset lies past the stream's tail")]
+    OffsetBeyondTail,
+    /// The offset lies inside a JSON message.
+    #[error("the offset is not one that this stream returned")]
+    OffsetInvalid,
+    /// See [`Fault`].
+    #[error(transparent)]
+    Fault(#[from] Fault),
+}
+
 /// Why a head failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum HeadError {
@@ -178,6 +214,9 @@ pub enum ReadError {
     /// The offset lies past the tail.
     #[error("the offset lies past the stream's tail")]
     OffsetBeyondTail,
+    /// The offset lies before the earliest one, which is this.
+    #[error("the stream was trimmed before {0}")]
+    OffsetTrimmed(Offset),
     /// The offset lies inside a JSON message.
     #[error("the offset is not one that this stream returned")]
     OffsetInvalid,

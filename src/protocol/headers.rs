@@ -38,3 +38,11 @@ pub const WEIR_CONSISTENCY: &str = "weir-consistency";
 pub const STREAM_INCARNATION: &str = "stream-incarnation";
 /// An extension: the offset at which the stream must end for a write to take effect.
 pub const STREAM_EXPECTED_OFFSET: &str = "stream-expected-offset";
+/// An extension: the first offset that can be read from a trimmed stream.
+pub const STREAM_EARLIEST_OFFSET: &str = "stream-earliest-offset";
+/// Weir's own: makes an empty POST drop the messages before this offset.
+pub const WEIR_TRIM_BEFORE: &str = "weir-trim-before";
+/// Weir's own: retention by size.
+pub const WEIR_RETAIN_BYTES: &str = "weir-retain-bytes";
+/// Weir's own: retention by age.
+pub const WEIR_RETAIN_SECONDS: &str = "weir-retain-seconds";

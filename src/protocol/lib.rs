@@ -5,6 +5,7 @@
 //! | `streams` | the trait [`Streams`], between the front end and whatever stores the streams |
 //! | `operation`, `error` | its requests, results and errors |
 //! | `precondition` | conditional writes |
+//! | `retention` | the readable part of a trimmed stream, and its limits |
 //! | `name` | stream names: what a path may be |
 //! | `offset` | offsets and the `-1` / `now` sentinels (protocol section 8) |
 //! | `content_type` | media types and how they compare (section 9) |
@@ -41,13 +42,14 @@ pub mod operation;
 pub mod payload;
 pub mod precondition;
 pub mod producer;
+pub mod retention;
 pub mod sse;
 pub mod stream_seq;
 pub mod streams;
 pub mod time;
 
 pub use content_type::ContentType;
-pub use error::{AppendError, AsFault, CreateError, DeleteError, Fault, HeadError, ListError, ReadError};
+pub use error::{AppendError, AsFault, CreateError, DeleteError, Fault, HeadError, ListError, ReadError, TrimError};
 pub use etag::{ETag, Incarnation, Reach};
 pub use lengths::Lengths;
 pub use lifetime::Lifetime;
@@ -60,6 +62,7 @@ pub use operation::{
 pub use payload::Payload;
 pub use precondition::{Precondition, Unmet, WriteError, WriteResult, Written};
 pub use producer::{ProducerAck, ProducerHeaders};
+pub use retention::{Retention, Window, Windowed};
 pub use stream_seq::StreamSeq;
 pub use streams::{Streams, TailEvent, TailWatch};
 pub use time::{Clock, Timestamp};

@@ -4,6 +4,8 @@ use std::fmt;
 
 use thiserror::Error;
 
+use crate::error::ReadError;
+
 /// A position in a stream: the number of stored bytes before it.
 ///
 /// A JSON message counts its own bytes and its framing comma.
@@ -76,7 +78,7 @@ impl fmt::Display for Offset {
 /// Where a read starts: an offset or a sentinel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadFrom {
-    /// `-1` or no offset: the beginning of the stream.
+    /// `-1` or no offset: the beginning of the stream, or of what a trim has left.
     Start,
     /// `now`: the tail when the read is served.
     Now,
@@ -85,6 +87,20 @@ pub enum ReadFrom {
 }
 
 impl ReadFrom {
+    /// The offset in a stream that can be read from `earliest` to `tail`.
+    ///
+    /// # Errors
+    /// [`ReadError::OffsetTrimmed`] and [`ReadError::OffsetBeyondTail`].
+    pub fn resolve(self, earliest: Offset, tail: Offset) -> Result<Offset, ReadError> {
+        match self {
+            Self::Start => Ok(earliest),
+            Self::Now => Ok(tail),
+            Self::At(offset) if offset < earliest => Err(ReadError::OffsetTrimmed(earliest)),
+            Self::At(offset) if offset > tail => Err(ReadError::OffsetBeyondTail),
+            Self::At(offset) => Ok(offset),
+        }
+    }
+
     /// Parses the `offset` query parameter.
     ///
     /// # Errors

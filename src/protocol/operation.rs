@@ -228,9 +228,9 @@ pub struct StreamMetadata {
     pub next_offset: Offset,
     /// Whether the stream is closed.
     pub closed: bool,
-    /// Stored bytes, without inherited ones. Each JSON message counts one more byte, for its comma.
+    /// Stored bytes, without inherited and trimmed ones. Each JSON message counts one more byte, for its comma.
     pub total_bytes: u64,
-    /// Number of messages, without inherited ones.
+    /// Number of messages, with trimmed ones and without inherited ones.
     pub message_count: u64,
     /// The time of the last write.
     pub updated_at: Timestamp,

@@ -194,3 +194,10 @@ impl Parser {
         }
     }
 }
+
+/// Weir's own event for a reader that a trim has overtaken. A browser's `EventSource` cannot see the 410 of its reconnect.
+/// The event has no id, so that the reconnect skips nothing.
+#[must_use]
+pub fn trimmed_event(earliest: Offset) -> String {
+    format!("event: trimmed\ndata:{{\"streamEarliestOffset\":\"{earliest}\"}}\n\n")
+}

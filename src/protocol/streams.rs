@@ -2,13 +2,16 @@
 
 use async_trait::async_trait;
 
-use crate::error::{AppendError, CreateError, DeleteError, HeadError, ListError, ReadError};
+use crate::error::{AppendError, CreateError, DeleteError, Fault, HeadError, ListError, ReadError, TrimError};
 use crate::name::StreamName;
-use crate::offset::Offset;
+use crate::offset::{Offset, ReadFrom};
 use crate::operation::{
     Append, Appended, Consistency, Create, Created, ListPage, ListRequest, Read, ReadResult, StreamMetadata,
 };
 use crate::precondition::{Precondition, WriteError, WriteResult, Written};
+use crate::retention::{Retention, Windowed};
+
+const NO_RETENTION: Fault = Fault::Unsupported("this server does not trim streams");
 
 /// All operations on streams. A write is durable when its call returns.
 #[async_trait]
@@ -22,13 +25,17 @@ pub trait Streams: Send + Sync + 'static {
     /// Deletes a stream. A stream with forks is kept for them, and operations on it fail with `Gone` from then on.
     async fn delete(&self, name: &StreamName) -> Result<(), DeleteError>;
 
-    /// As [`Streams::create`], if `precondition` holds. The default implementation supports no preconditions.
+    /// As [`Streams::create`], with limits, and if `precondition` holds. The default implementation supports neither.
     async fn create_if(
         &self,
         name: &StreamName,
         create: Create,
+        retention: Retention,
         precondition: Precondition,
     ) -> WriteResult<Created, CreateError> {
+        if retention.is_limited() {
+            return Err(CreateError::Fault(NO_RETENTION).into());
+        }
         precondition.require_none().map_err(WriteError::Unmet)?;
         Ok(Written::unidentified(self.create(name, create).await?))
     }
@@ -50,11 +57,36 @@ pub trait Streams: Send + Sync + 'static {
         Ok(Written::unidentified(self.delete(name).await?))
     }
 
+    /// Drops the messages before an offset, if the precondition holds. Returns the earliest offset, which never goes back.
+    /// The default implementation supports no trims.
+    async fn trim(
+        &self,
+        _name: &StreamName,
+        _before: ReadFrom,
+        _precondition: Precondition,
+    ) -> WriteResult<Offset, TrimError> {
+        Err(TrimError::Fault(NO_RETENTION).into())
+    }
+
     /// Returns a stream's metadata. Does not renew its TTL.
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError>;
 
     /// Reads stored messages without waiting for new ones.
     async fn read(&self, name: &StreamName, read: Read) -> Result<ReadResult, ReadError>;
+
+    /// As [`Streams::head`], with the stream's window.
+    async fn head_windowed(
+        &self,
+        name: &StreamName,
+        consistency: Consistency,
+    ) -> Result<Windowed<StreamMetadata>, HeadError> {
+        self.head(name, consistency).await.map(Windowed::whole)
+    }
+
+    /// As [`Streams::read`], with the stream's window.
+    async fn read_windowed(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
+        self.read(name, read).await.map(Windowed::whole)
+    }
 
     /// Watches a stream's tail, starting with this call. To miss no append, watch first and then read.
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError>;

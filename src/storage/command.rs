@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use weir_protocol::{
     Append, AppendError, Appended, ContentType, Create, CreateError, Created, DeleteError, ForkRequest, Lifetime,
-    Precondition, StreamName, TailEvent, Unmet, Written,
+    Offset, Precondition, StreamName, TailEvent, TrimError, Unmet, Window, Written,
 };
 
 use crate::moment::Moment;
@@ -71,8 +71,36 @@ pub enum Op {
     Subscription(weir_subscription::Command),
     /// Apply what follows by the rules of this version. Never goes back to an earlier one.
     Upgrade(RulesVersion),
-    /// Apply a create, fork, append or delete if the precondition holds, and report the stream's incarnation.
+    /// Apply a create, fork, append, trim or delete if the precondition holds, and report the stream's incarnation.
     If(Precondition, Box<Op>),
+    /// Drop the messages before an offset. In a JSON stream, the caller must have verified that a message begins there.
+    Trim(StreamName, Offset),
+    /// Apply a create or fork, and give the stream these limits. The earliest offset counts only for a fork whose source is in
+    /// another group: see [`Outcome::RetainTrimmed`].
+    Windowed(Window, Box<Op>),
+    /// Install or enforce policies and limits.
+    Retention(crate::retention::Command),
+}
+
+impl Op {
+    /// Whether it needs [`RulesVersion::has_retention`]. Earlier rules refuse it with [`Unmet::Unsupported`].
+    #[must_use]
+    pub fn needs_retention(&self) -> bool {
+        match self {
+            Self::If(_, op) => op.needs_retention(),
+            op => matches!(op, Self::Trim(..) | Self::Windowed(..) | Self::Retention(_)),
+        }
+    }
+
+    /// This create or fork with a window. The default one leaves it valid under all rules.
+    #[must_use]
+    pub fn with_window(self, window: Window) -> Self {
+        if window == Window::default() {
+            self
+        } else {
+            Self::Windowed(window, Box::new(self))
+        }
+    }
 }
 
 /// The argument of [`Op::Retain`].
@@ -119,6 +147,15 @@ pub enum Outcome {
     Upgrade,
     /// Of [`Op::If`].
     If(Result<Written<Box<Outcome>>, Unmet>),
+    /// Of [`Op::Retain`], if the source is trimmed: also the earliest offset that the fork inherits.
+    RetainTrimmed(Retained, Offset),
+    /// Of [`Op::Trim`]: the earliest offset.
+    Trim(Result<Offset, TrimError>),
+    /// Of [`Op::Retention`].
+    Retention {
+        /// Whether the command's policies replaced the store's.
+        installed: bool,
+    },
 }
 
 /// The outcome of [`Op::Expire`].

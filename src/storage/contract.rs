@@ -7,7 +7,7 @@ use weir_protocol::producer::ProducerState;
 use weir_protocol::{
     Append, AppendError, Appended, ContentType, Create, CreateError, Created, DeleteError, Fault, HeadError,
     Incarnation, ListError, ListPage, ListRequest, Offset, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName,
-    Timestamp,
+    Timestamp, Windowed,
 };
 
 use crate::command::{Applied, Batch, Command, Op, Outcome};
@@ -16,6 +16,7 @@ use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
 use crate::moment::Moment;
 use crate::reference::{Fetched, ForkOf, Reference, ReferenceCursor, ReferencePage, RemoteRange};
+use crate::retention::{Usage, UsageQuery};
 use crate::version::RulesVersion;
 
 /// Persistent streams.
@@ -105,6 +106,44 @@ pub trait Storage: Send + Sync + 'static {
     /// [`HeadError`].
     fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError>;
 
+    /// As [`Storage::read`], with the stream's window.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    fn read_windowed(
+        &self,
+        name: &StreamName,
+        from: ReadFrom,
+        max_bytes: u64,
+        now: Moment,
+    ) -> Result<Windowed<ReadResult>, ReadError> {
+        self.read(name, from, max_bytes, now).map(Windowed::whole)
+    }
+
+    /// As [`Storage::inherited`], with the stream's window.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    fn inherited_windowed(&self, name: &StreamName, now: Moment) -> Result<Windowed<Inherited>, ReadError> {
+        self.inherited(name, now).map(Windowed::whole)
+    }
+
+    /// As [`Storage::head`], with the stream's window.
+    ///
+    /// # Errors
+    /// [`HeadError`].
+    fn head_windowed(&self, name: &StreamName, now: Moment) -> Result<Windowed<StreamMetadata>, HeadError> {
+        self.head(name, now).map(Windowed::whole)
+    }
+
+    /// Adds up one page of the streams below a prefix.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    fn usage(&self, _query: &UsageQuery, _now: Moment) -> Result<Usage, StorageError> {
+        Err(StorageError::Io("this backend does not report usage".to_owned()))
+    }
+
     /// One page of the streams that exist at `now`, ordered by name.
     ///
     /// # Errors
@@ -162,7 +201,7 @@ pub trait Storage: Send + Sync + 'static {
         0
     }
 
-    /// Does a bounded amount of housekeeping: frees what deleted streams held, and joins small rows. Returns whether more
+    /// Does a bounded amount of housekeeping: frees deleted and trimmed payload, and joins small rows. Returns whether more
     /// is left to do. Never changes what a read returns.
     ///
     /// # Errors

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use weir_protocol::StreamName;
 
 use crate::error::StorageError;
-use crate::record::StreamRecord;
 use crate::redb::PageCursor;
 use crate::rows::Rows;
 
@@ -117,31 +116,34 @@ impl StreamCursor {
         let has_more = streams.len() == STREAMS_PER_STEP;
         for (name, record) in streams {
             if self.within.0 != record.id {
-                self.within = (record.id, record.base.position());
+                self.within = (record.id, 0);
             }
-            while self.within.1 < record.tail.position() {
-                if step.bytes >= max_bytes {
-                    return Ok(Some(self));
+            for stored in record.stored() {
+                self.within.1 = self.within.1.max(stored.start);
+                while self.within.1 < stored.end {
+                    if step.bytes >= max_bytes {
+                        return Ok(Some(self));
+                    }
+                    let damage = self.scrub_rows(view, stored.end, max_bytes, &mut step.bytes)?;
+                    step.damage.extend(damage.map(|damage| damage.of(Some(name.clone()))));
                 }
-                let damage = self.scrub_rows(view, &record, max_bytes, &mut step.bytes)?;
-                step.damage.extend(damage.map(|damage| damage.of(Some(name.clone()))));
             }
             self.after = Some(name);
         }
         Ok(has_more.then_some(self))
     }
 
-    /// Advances within a stream, up to the limit or past the next damage.
+    /// Advances within a stored range that ends at `tail`, up to the limit or past the next damage.
     fn scrub_rows(
         &mut self,
         view: &impl Rows,
-        record: &StreamRecord,
+        tail: u64,
         max_bytes: u64,
         bytes: &mut u64,
     ) -> Result<Option<Damage>, StorageError> {
-        let (at, tail) = (&mut self.within.1, record.tail.position());
+        let (id, at) = (self.within.0, &mut self.within.1);
         let mut next_intact = tail;
-        let visited = view.rows(record.id, *at, &mut |row| {
+        let visited = view.rows(id, *at, &mut |row| {
             if row.start > *at {
                 next_intact = row.start;
                 return ControlFlow::Break(());
@@ -158,12 +160,13 @@ impl StreamCursor {
             }
             Err(error) => return Err(error),
         }
+        let next_intact = next_intact.min(tail);
         let positions = std::mem::replace(at, next_intact)..next_intact;
         Ok(Some(Damage {
             cause: format!("the payload from byte {} to byte {}", positions.start, positions.end),
             stream: None,
             rows: Some(RowRange {
-                stream_id: record.id,
+                stream_id: id,
                 positions,
             }),
         }))

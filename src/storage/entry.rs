@@ -1,5 +1,5 @@
-//! Entries: what a store keeps for subscriptions, by text keys in one ordered table.
-//! `subscriptions/key.rs` defines the keys.
+//! Entries: what a store keeps for subscriptions and retention, by text keys in one ordered table.
+//! `subscriptions/key.rs` and `retention/key.rs` define the keys.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +23,12 @@ pub(crate) fn successor(key: &str) -> String {
     format!("{key}\0")
 }
 
+/// The range that has only this key.
+pub(crate) fn only(key: String) -> KeyRange {
+    let until = successor(&key);
+    (key, until)
+}
+
 /// See [`crate::Storage::entries_of`].
 pub(crate) fn entries_of(
     view: &impl Rows,
@@ -39,7 +45,12 @@ pub(crate) fn entries_of(
 /// # Errors
 /// [`StorageError::Damaged`] unless the value is such a message.
 pub(crate) fn decode<M: Message + Default>(value: &Bytes) -> Result<M, StorageError> {
-    M::decode(value.clone()).map_err(|error| StorageError::Damaged(format!("an entry of a subscription: {error}")))
+    M::decode(value.clone()).map_err(|error| StorageError::Damaged(format!("an entry: {error}")))
+}
+
+/// Decodes the values of entries.
+pub(crate) fn decode_all<M: Message + Default>(entries: &[Entry]) -> Result<Vec<M>, StorageError> {
+    entries.iter().map(|(_, value)| decode(value)).collect()
 }
 
 pub(crate) fn encode(message: &impl Message) -> Option<Bytes> {

@@ -13,7 +13,9 @@
 //! | `rows` | the interface between rules and backend: a coherent view, and a set of changes to commit |
 //! | `record` | a stream's record |
 //! | `reference` | forks whose source is in another group |
-//! | `subscriptions/`, `entry` | what a store keeps for subscriptions |
+//! | `subscriptions/` | what a store keeps for subscriptions |
+//! | `retention/` | limits, policies and quotas; what forks need of a trimmed stream |
+//! | `entry` | the ordered table in which those two keep their state |
 //! | `row` | payload, cut into rows of consecutive bytes |
 //! | `meta` | records, producers, forks and deadlines in maps, for the memory and the file backend |
 //! | `memory` | backend: maps in memory |
@@ -48,6 +50,7 @@ mod read_buffers;
 mod record;
 mod redb;
 mod reference;
+pub mod retention;
 mod row;
 mod rows;
 mod rules;

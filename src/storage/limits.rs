@@ -36,3 +36,27 @@ pub(crate) const WATCHERS_PER_READ: usize = 1024;
 pub(crate) const REPAIRED_SUBSCRIPTIONS: usize = 16;
 /// See [`REPAIRED_SUBSCRIPTIONS`].
 pub(crate) const REPAIRED_LINKS: usize = 256;
+
+/// How many marks date the writes within a stream's age limit. This and the next five are part of the rules.
+pub(crate) const MARKS_PER_PERIOD: u64 = 32;
+
+/// The most marks in a record: those of one period, and a few that wait for a sweep.
+pub(crate) const MAX_MARKS: usize = 36;
+
+/// The shortest interval that gets a mark of its own.
+pub(crate) const MIN_MARK_SPACING_MS: u64 = 1000;
+
+/// How long a small excess over a size limit waits for its sweep.
+pub(crate) const LAZY_SWEEP_MS: u64 = 15_000;
+
+/// An excess of this size is due at once.
+pub(crate) const URGENT_EXCESS_BYTES: u64 = 1 << 20;
+
+/// How many pins of a source one trim reads. It treats all others as one range.
+pub(crate) const EXAMINED_PINS: usize = 256;
+
+/// How many streams one page of usage covers.
+pub(crate) const USAGE_PAGE_STREAMS: usize = 1024;
+
+/// How many prefixes one result of usage adds up.
+pub(crate) const MAX_USAGE_PREFIXES: usize = 100_000;

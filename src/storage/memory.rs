@@ -7,7 +7,8 @@ use std::sync::{RwLock, RwLockReadGuard};
 use bytes::Bytes;
 use weir_protocol::producer::ProducerState;
 use weir_protocol::{
-    HeadError, ListError, ListPage, ListRequest, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName, Timestamp,
+    HeadError, ListError, ListPage, ListRequest, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName,
+    Timestamp, Windowed,
 };
 
 use crate::command::{Applied, Batch};
@@ -17,6 +18,7 @@ use crate::error::StorageError;
 use crate::meta::Meta;
 use crate::moment::Moment;
 use crate::record::StreamRecord;
+use crate::retention::{Usage, UsageQuery, usage};
 use crate::row::Row;
 use crate::rows::{Lookup, Mutations, Rows, VisitFork, VisitProducer, VisitRow, VisitStream};
 use crate::rules;
@@ -56,13 +58,31 @@ impl Storage for MemoryStorage {
     }
 
     fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64, now: Moment) -> Result<ReadResult, ReadError> {
+        Ok(self.read_windowed(name, from, max_bytes, now)?.value)
+    }
+
+    fn read_windowed(
+        &self,
+        name: &StreamName,
+        from: ReadFrom,
+        max_bytes: u64,
+        now: Moment,
+    ) -> Result<Windowed<ReadResult>, ReadError> {
         let tables = self.tables().map_err(weir_protocol::Fault::from)?;
         rules::read(&*tables, name, from, max_bytes, now)
     }
 
     fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
+        Ok(self.head_windowed(name, now)?.value)
+    }
+
+    fn head_windowed(&self, name: &StreamName, now: Moment) -> Result<Windowed<StreamMetadata>, HeadError> {
         let tables = self.tables().map_err(weir_protocol::Fault::from)?;
         rules::head(&*tables, name, now)
+    }
+
+    fn usage(&self, query: &UsageQuery, now: Moment) -> Result<Usage, StorageError> {
+        usage::usage(&*self.tables()?, query, now)
     }
 
     fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
@@ -104,6 +124,19 @@ impl Tables {
         for (id, rows) in std::mem::take(&mut mutations.rows) {
             let of_stream = self.rows.entry(id).or_default();
             of_stream.extend(rows.into_iter().map(|row| (row.start, row)));
+        }
+        for (id, range) in &mutations.freed {
+            let rows = self.rows.entry(*id).or_default();
+            let hit = rows
+                .range(..range.end)
+                .rev()
+                .take_while(|(_, row)| row.end() > range.start);
+            let hit: Vec<Row> = hit.map(|(_, row)| row.clone()).collect();
+            for row in hit {
+                rows.remove(&row.start);
+                let kept = row.as_ref().without(std::slice::from_ref(range));
+                rows.extend(kept.into_iter().map(|part| (part.start, part)));
+            }
         }
         for id in &mutations.discarded {
             self.rows.remove(id);

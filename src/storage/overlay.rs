@@ -1,7 +1,7 @@
 //! The uncommitted changes of one batch, over the view that it began with.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Bound, ControlFlow};
+use std::ops::{Bound, ControlFlow, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use weir_protocol::producer::ProducerState;
 use weir_protocol::{Payload, StreamName, TailEvent, Timestamp};
 
 use crate::command::Change;
+use crate::damage::continue_if;
 use crate::entry::{self, ChangedEntries, Entry};
 use crate::error::StorageError;
 use crate::limits::MAX_CASCADE;
@@ -33,6 +34,7 @@ pub(crate) struct Overlay<'a, R: Rows> {
     deadlines: BTreeMap<(Timestamp, StreamName), bool>,
     entries: ChangedEntries,
     discarded: BTreeSet<u64>,
+    freed: Vec<(u64, Range<u64>)>,
     next_id: Option<u64>,
     rules: RulesVersion,
     /// Whether the batch raised the version of the rules.
@@ -59,6 +61,7 @@ impl<'a, R: Rows> Overlay<'a, R> {
             deadlines: BTreeMap::new(),
             entries: BTreeMap::new(),
             discarded: BTreeSet::new(),
+            freed: Vec::new(),
             next_id: None,
             rules,
             is_upgraded: false,
@@ -131,6 +134,11 @@ impl<'a, R: Rows> Overlay<'a, R> {
         }
     }
 
+    /// Lets the backend remove these positions of a stream.
+    pub(crate) fn free(&mut self, id: u64, ranges: Vec<Range<u64>>) {
+        self.freed.extend(ranges.into_iter().map(|range| (id, range)));
+    }
+
     /// Stores a producer's state; `None` forgets the producer.
     pub(crate) fn set_producer(&mut self, id: u64, producer: &Arc<str>, state: Option<ProducerState>) {
         self.producers.insert((id, Arc::clone(producer)), state);
@@ -164,7 +172,7 @@ impl<'a, R: Rows> Overlay<'a, R> {
         }
     }
 
-    /// Changes an entry of a subscription.
+    /// Changes an entry; `None` removes it.
     pub(crate) fn put_entry(&mut self, key: String, value: Option<Bytes>) {
         self.entries.insert(key, value);
     }
@@ -203,6 +211,7 @@ impl<'a, R: Rows> Overlay<'a, R> {
             deadlines: self.deadlines,
             entries: self.entries,
             discarded: self.discarded.into_iter().collect(),
+            freed: self.freed,
             next_id: self.next_id,
             rules: self.is_upgraded.then_some(self.rules),
             applied: None,
@@ -268,7 +277,38 @@ impl<R: Rows> Overlay<'_, R> {
         Ok(found)
     }
 
-    /// Entries of subscriptions, as [`Rows::entries`] shows them.
+    /// Up to `limit` streams, as [`Rows::streams`] shows them.
+    pub(crate) fn streams(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<(StreamName, StreamRecord)>, StorageError> {
+        let changes = self
+            .streams
+            .iter()
+            .filter(|(name, _)| name.as_str().starts_with(prefix) && Some(name.as_str()) > after);
+        let mut streams = Vec::new();
+        visit_merged(
+            changes.map(|(name, cached)| (name.clone(), cached.record.clone())),
+            |visit| self.view.streams(prefix, after, visit),
+            &mut |name, record| {
+                streams.push((name, record));
+                continue_if(streams.len() < limit)
+            },
+        )?;
+        Ok(streams)
+    }
+
+    /// The decoded value of one entry.
+    pub(crate) fn entry<M: prost::Message + Default>(&self, key: &str) -> Result<Option<M>, StorageError> {
+        match self.entries.get(key) {
+            Some(changed) => changed.as_ref().map(entry::decode).transpose(),
+            None => Ok(entry::decode_all(&self.view.entries(key, &entry::successor(key), 1)?)?.pop()),
+        }
+    }
+
+    /// Entries, as [`Rows::entries`] shows them.
     pub(crate) fn entries(&self, from: &str, until: &str, limit: usize) -> Result<Vec<Entry>, StorageError> {
         let more = limit.saturating_add(self.entries.len());
         let under = self.view.entries(from, until, more)?;

@@ -1,11 +1,15 @@
 //! A stream's record: everything but its payload, producers and forks.
 
+use std::ops::Range;
+
 use weir_protocol::{ContentType, Incarnation, Lifetime, Offset, StreamName, Timestamp};
 
 use crate::error::StorageError;
 use crate::limits::MAX_LIFE_ERROR_MS;
 use crate::moment::Moment;
 use crate::reference::Reference;
+use crate::retention::history::History;
+use crate::retention::ranges;
 use crate::version::RulesVersion;
 
 /// Marks steady-clock deadlines in the expiry index. They sort after all wall-clock deadlines.
@@ -41,6 +45,7 @@ pub(crate) struct StreamRecord {
     pub(crate) producers: u32,
     /// The last producer that was looked at, to forget one. Empty before the first.
     pub(crate) producer_cursor: String,
+    pub(crate) history: History,
 }
 
 /// Whether clients see the stream. One that is deleted or expired but has forks is a tombstone.
@@ -112,6 +117,21 @@ impl StreamRecord {
             source_id: fork.source_id,
             fork: name.clone(),
         })
+    }
+
+    /// The first offset that clients can read.
+    pub(crate) fn earliest(&self) -> Offset {
+        self.history.window().earliest
+    }
+
+    /// The positions of its own bytes that the store must have: the readable ones, and those that forks need.
+    pub(crate) fn stored(&self) -> Vec<Range<u64>> {
+        ranges::without(self.base.position()..self.tail.position(), &self.history.freed())
+    }
+
+    /// The size of [`Self::stored`].
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.tail.position() - self.base.position() - self.history.freed_bytes
     }
 
     /// When it expires, on the wall clock.
@@ -233,6 +253,8 @@ struct Encoded {
     producers: u32,
     #[prost(string, tag = "19")]
     producer_cursor: String,
+    #[prost(message, optional, tag = "20")]
+    history: Option<History>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -292,6 +314,7 @@ impl From<&StreamRecord> for Encoded {
             is_watched: record.is_watched,
             producers: record.producers,
             producer_cursor: record.producer_cursor.clone(),
+            history: (record.history != History::default()).then(|| record.history.clone()),
         }
     }
 }
@@ -305,7 +328,8 @@ impl Encoded {
             (Some(_), Some(_)) => return None,
         };
         let (base, tail) = (Offset::new(self.base)?, Offset::new(self.tail)?);
-        if base > tail {
+        let history = self.history.unwrap_or_default();
+        if base > tail || history.earliest > self.tail || history.freed_bytes > self.tail - self.base {
             return None;
         }
         Some(StreamRecord {
@@ -332,6 +356,7 @@ impl Encoded {
             is_watched: self.is_watched,
             producers: self.producers,
             producer_cursor: self.producer_cursor,
+            history,
         })
     }
 }
@@ -444,6 +469,7 @@ mod tests {
                 is_watched,
                 producers,
                 producer_cursor,
+                history: History::default(),
             },
         )
     }

@@ -9,6 +9,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::encoding::{decode_varint, encode_varint};
 
 use crate::limits::MAX_ROW_BYTES;
+use crate::retention::ranges;
 
 /// Flag of a stored row that begins inside a message.
 const CONTINUES: u8 = 1;
@@ -102,6 +103,42 @@ impl PayloadRef<'_> {
 }
 
 impl RowRef<'_> {
+    /// The part at `positions`, with the same message boundaries.
+    pub(crate) fn slice(&self, positions: Range<u64>) -> Row {
+        let (from, until) = (
+            (positions.start - self.start) as u32,
+            (positions.end - self.start) as u32,
+        );
+        let (mut lengths, mut continues) = (Vec::new(), self.continues || from > 0);
+        let mut end = 0;
+        for length in &self.lengths {
+            end += length;
+            continues &= end != from;
+            if end > from && end <= until {
+                lengths.push((end - from).min(*length));
+            }
+        }
+        Row {
+            start: positions.start,
+            continues,
+            lengths,
+            payload: self.payload.take(from as usize..until as usize),
+        }
+    }
+
+    /// Whether any of its bytes are in one of `ranges`.
+    pub(crate) fn overlaps(&self, ranges: &[Range<u64>]) -> bool {
+        ranges
+            .iter()
+            .any(|range| range.start < self.end() && self.start < range.end)
+    }
+
+    /// The parts outside of the sorted `holes`.
+    pub(crate) fn without(&self, holes: &[Range<u64>]) -> Vec<Row> {
+        let parts = ranges::without(self.start..self.end(), holes);
+        parts.into_iter().map(|part| self.slice(part)).collect()
+    }
+
     pub(crate) fn end(&self) -> u64 {
         self.start + self.payload.len() as u64
     }

@@ -1,7 +1,7 @@
 //! The interface between the rules and a backend: a coherent view, and a set of changes to commit.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -86,10 +86,12 @@ pub(crate) struct Mutations {
     pub(crate) outbox: BTreeMap<u64, Option<Reference>>,
     /// The expiry index; `true` adds an entry, `false` removes it.
     pub(crate) deadlines: BTreeMap<(Timestamp, StreamName), bool>,
-    /// What is kept for subscriptions.
+    /// What is kept for subscriptions and retention.
     pub(crate) entries: ChangedEntries,
     /// Stream ids whose rows and producers nobody will ask for again.
     pub(crate) discarded: Vec<u64>,
+    /// Trimmed positions that nobody will read again, with their stream ids. They may lie in `rows`.
+    pub(crate) freed: Vec<(u64, Range<u64>)>,
     /// The next free stream id, if the batch used any.
     pub(crate) next_id: Option<u64>,
     /// The new version of the rules, if the batch raised it.
@@ -109,6 +111,7 @@ impl Mutations {
             && self.deadlines.is_empty()
             && self.entries.is_empty()
             && self.discarded.is_empty()
+            && self.freed.is_empty()
             && self.next_id.is_none()
             && self.rules.is_none()
             && self.applied.is_none()

@@ -27,6 +27,13 @@ fn link_type(link: &Linked) -> &'static str {
     if link.explicit { "explicit" } else { "glob" }
 }
 
+fn with_trimmed_bytes(mut fields: Value, link: &Linked) -> Value {
+    if link.trimmed_bytes > 0 {
+        fields["trimmed_bytes"] = json!(link.trimmed_bytes);
+    }
+    fields
+}
+
 /// The subscription, as it is described to clients. `key_id` names the key that signs its webhooks.
 #[must_use]
 pub fn described(subscription: &Subscription, key_id: &str) -> Value {
@@ -43,7 +50,7 @@ pub fn described(subscription: &Subscription, key_id: &str) -> Value {
         if link.seen.exists() {
             fields["tail_offset"] = json!(offset(link.seen.tail));
         }
-        fields
+        with_trimmed_bytes(fields, link)
     });
     let mut fields = Map::new();
     let mut put = |name: &str, value: Value| drop(fields.insert(name.to_owned(), value));
@@ -149,13 +156,14 @@ fn streams(subscription: &Subscription, mut tail: impl FnMut(&Linked) -> Option<
         is_told
     };
     let line = |(stream, link, tail): (&String, &Linked, u64)| {
-        json!({
+        let fields = json!({
             "path": linked_path(subscription, stream),
             "link_type": link_type(link),
             "acked_offset": link.acked_offset(),
             "tail_offset": offset(tail),
             "has_pending": tail > link.position(),
-        })
+        });
+        with_trimmed_bytes(fields, link)
     };
     links.into_iter().filter(is_told).map(line).collect()
 }

@@ -100,6 +100,11 @@ impl Rules {
         self >= Self::V5
     }
 
+    /// Whether a cursor moves with a trim that overtakes it.
+    pub(crate) fn follows_trims(self) -> bool {
+        self >= Self::V5
+    }
+
     /// Whether deliveries can be updated, follow the latest address of the cluster, and shrink after a 413.
     #[must_use]
     pub fn adapts_deliveries(self) -> bool {

@@ -168,6 +168,9 @@ pub struct Linked {
     /// The generation whose worker was given an earlier incarnation of the stream. From cluster version 5 on.
     #[prost(uint64, optional, tag = "8")]
     pub recreated_in: Option<u64>,
+    /// How much of this incarnation was trimmed before it was acknowledged. From cluster version 5 on.
+    #[prost(uint64, tag = "9")]
+    pub trimmed_bytes: u64,
 }
 
 /// The condition of a subscription, for operators.
@@ -248,6 +251,21 @@ impl Wake {
 }
 
 impl Linked {
+    /// Takes note of a later position of the same incarnation. A cursor that a trim has overtaken moves to what remains.
+    pub fn advance(&mut self, now: &StreamPosition) {
+        self.seen.tail = self.seen.tail.max(now.tail);
+        if self.is_overtaken(now) {
+            self.trimmed_bytes += now.base - self.position();
+            (self.seen.base, self.cursor) = (now.base, Some(now.base));
+        }
+    }
+
+    /// Whether the stream was trimmed past the cursor. Only a trim moves the base of an incarnation.
+    #[must_use]
+    pub fn is_overtaken(&self, now: &StreamPosition) -> bool {
+        now.incarnation == self.seen.incarnation && now.base > self.seen.base.max(self.position())
+    }
+
     /// How much data lies behind the cursor.
     #[must_use]
     pub fn pending_bytes(&self) -> u64 {

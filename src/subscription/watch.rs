@@ -17,7 +17,7 @@ pub struct StreamPosition {
     /// Whether the stream is gone, and its life over.
     #[prost(bool, tag = "3")]
     pub gone: bool,
-    /// Where its own data begins: a fork's boundary.
+    /// Where its own data begins: a fork's boundary, or the earliest offset after a trim.
     #[prost(uint64, tag = "4")]
     pub base: u64,
 }

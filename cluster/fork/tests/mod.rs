@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use weir_protocol::{
     Append, Clock, Consistency, ContentType, Create, CreateError, CreateStreamResult, Created, ForkRequest, HeadError,
-    Lifetime, Offset, Payload, Read, ReadError, ReadFrom, ReadResult, StreamName, Streams as _, Timestamp,
+    Lifetime, Offset, Payload, Read, ReadError, ReadFrom, ReadResult, StreamName, Streams as _, Timestamp, Window,
 };
 use weir_storage::{Reference, ResolvedOrigin, Retained};
 
@@ -210,12 +210,16 @@ impl World {
     async fn retain(&self, name: &StreamName, create: &Create) -> Result<Retained, CreateError> {
         let fork_id = self.last_fork_id.fetch_add(1, Ordering::SeqCst) + 1;
         let request = create.fork.clone().unwrap();
-        self.streams().forks.retain(name, create, &request, fork_id).await
+        Ok(self.streams().forks.retain(name, create, &request, fork_id).await?.0)
     }
 
     async fn adopt(&self, name: &StreamName, create: &Create, retained: &Retained) -> Result<Created, CreateError> {
         let given = ResolvedOrigin::Retained(retained.clone());
-        let written = self.streams().forks.create_given(name, create.clone(), given).await;
+        let written = self
+            .streams()
+            .forks
+            .create_given(name, create.clone(), Window::default(), given)
+            .await;
         written.map(|written| written.result)
     }
 

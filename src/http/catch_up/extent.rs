@@ -61,11 +61,12 @@ pub(super) async fn of(
     } else if limit == tail || limit == read {
         limit
     } else {
-        match history.round_down(offset(limit)).await {
+        match history.round_down(offset(limit), first.next_offset).await {
             // During a rolling upgrade, an older node cannot find boundaries in JSON.
             Err(ReadError::OffsetInvalid | ReadError::Fault(Fault::Damaged { .. })) => {
                 scan_intact(&history, read, tail, fits).await?
             }
+            Err(ReadError::OffsetTrimmed(_)) => read,
             boundary => boundary?.position(),
         }
     };
@@ -95,6 +96,8 @@ async fn scan_intact(
     };
     match history.scan(from, tail, passes).await {
         Ok(_) | Err(ReadError::Fault(Fault::Damaged { .. })) => Ok(reached),
+        // The response ends with what was read already, and the next request reports the trim.
+        Err(ReadError::OffsetTrimmed(_)) => Ok(from),
         Err(error) => Err(error),
     }
 }

@@ -68,26 +68,26 @@ impl History<'_> {
         Ok((count, position))
     }
 
-    /// The first message boundary at or after `position`.
-    async fn round_up(&self, position: u64) -> Result<u64, ReadError> {
-        match position.checked_sub(1) {
-            Some(before) => Ok(self.read(before, Read::TO_BOUNDARY).await?.next_offset.position()),
-            None => Ok(0),
+    /// The first message boundary at or after `position`. The boundary `floor` is the lowest that counts.
+    async fn round_up(&self, position: u64, floor: Offset) -> Result<u64, ReadError> {
+        if position <= floor.position() {
+            return Ok(floor.position());
         }
+        Ok(self.read(position - 1, Read::TO_BOUNDARY).await?.next_offset.position())
     }
 
-    /// The last message boundary at or before `position`.
-    pub(crate) async fn round_down(&self, position: Offset) -> Result<Offset, ReadError> {
-        let after = offset(self.round_up(position.position()).await?);
-        self.rewind(after, u64::from(after > position)).await
+    /// The last message boundary at or before `position`. Reads nothing before the boundary `floor`.
+    pub(crate) async fn round_down(&self, position: Offset, floor: Offset) -> Result<Offset, ReadError> {
+        let after = offset(self.round_up(position.position(), floor).await?);
+        self.rewind(after, u64::from(after > position), floor).await
     }
 
-    /// The boundary that lies `messages` before the boundary `end`, or the stream's beginning. Looks back in growing
-    /// windows, so the cost is proportional to the size of these messages.
-    pub(crate) async fn rewind(&self, end: Offset, mut messages: u64) -> Result<Offset, ReadError> {
+    /// The boundary that lies `messages` before the boundary `end`, or else `floor`. Looks back in growing windows, so the
+    /// cost is proportional to the size of these messages.
+    pub(crate) async fn rewind(&self, end: Offset, mut messages: u64, floor: Offset) -> Result<Offset, ReadError> {
         let (mut end, mut window) = (end.position(), MIN_CHUNK_BYTES);
-        while messages > 0 && end > 0 {
-            let start = self.round_up(end.saturating_sub(window)).await?;
+        while messages > 0 && end > floor.position() {
+            let start = self.round_up(end.saturating_sub(window), floor).await?;
             let (found, _) = self.scan(start, end, |_, _| true).await?;
             if found > messages {
                 let (_, position) = self.scan(start, end, |number, _| number <= found - messages).await?;

@@ -18,7 +18,7 @@ mod history;
 use axum::response::Response;
 use http::Version;
 use http::request::Parts;
-use weir_protocol::ReadResult;
+use weir_protocol::{ReadResult, Windowed};
 
 use crate::app::Shared;
 use crate::backlog::ResponsePermit;
@@ -53,42 +53,31 @@ pub(crate) async fn respond(
     app: &Shared,
     request: &ReadRequest,
     parts: &Parts,
-    first: ReadResult,
+    first: Windowed<ReadResult>,
     mut permit: ResponsePermit,
 ) -> Result<Response, Problem> {
     app.spend(first.stored_bytes())?;
     let chunk_bytes = permit.bytes();
     permit.resize(first.stored_bytes())?;
-    if first.at_tail {
-        let caching = Caching::of(app, request, &first).await;
-        let body = || whole(app.compat(), &first, permit);
-        return Ok(response::data(
-            app,
-            &first,
-            request.range,
-            caching,
-            &parts.headers,
-            body,
-        ));
-    }
-    let extent = extent::of(app, request, &first, chunk_bytes).await?;
-    let caching = Caching::of(app, request, &extent).await;
-    let body = || {
-        body::streamed(
+    let extent = if first.at_tail {
+        None
+    } else {
+        Some(extent::of(app, request, &first, chunk_bytes).await?)
+    };
+    let described = extent.as_ref().unwrap_or(&first);
+    let caching = Caching::of(app, request, described).await;
+    let body = || match &extent {
+        Some(extent) => body::streamed(
             app,
             &request.name,
             &parts.extensions,
             &first,
             permit,
             extent.next_offset,
-        )
+        ),
+        None => whole(app.compat(), &first, permit),
     };
-    Ok(response::data(
-        app,
-        &extent,
-        request.range,
-        caching,
-        &parts.headers,
-        body,
-    ))
+    let mut response = response::data(app, described, request.range, caching, &parts.headers, body);
+    response::set_earliest(response.headers_mut(), first.window);
+    Ok(response)
 }

@@ -7,7 +7,7 @@ use http::request::Parts;
 use tokio::time::{Instant, timeout_at};
 use weir_protocol::{
     Consistency, HeadError, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, TailEvent,
-    TailWatch, headers,
+    TailWatch, Window, Windowed, headers,
 };
 
 use crate::app::{App, Shared};
@@ -26,14 +26,16 @@ struct Place<'a> {
     name: &'a StreamName,
     incarnation: Incarnation,
     position: Offset,
+    window: Window,
 }
 
 impl<'a> Place<'a> {
-    fn after(name: &'a StreamName, result: &ReadResult) -> Self {
+    fn after(name: &'a StreamName, result: &Windowed<ReadResult>) -> Self {
         Self {
             name,
             incarnation: result.incarnation,
             position: result.next_offset,
+            window: result.window,
         }
     }
 }
@@ -78,7 +80,7 @@ pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -
     match outcome {
         // The official client stops at a 401. After a 204 it polls again, with a new login.
         _ if app.login_has_expired() => Ok(nothing(app, request, &place, false)),
-        Outcome::Data(batch) => shared_data(app, request, parts, batch).await,
+        Outcome::Data(batch) => shared_data(app, request, parts, batch, place.window).await,
         Outcome::NoRoom => Err(OverBudget.into()),
         Outcome::Closed => Ok(nothing(app, request, &place, true)),
         Outcome::Nothing => Ok(nothing(app, request, &place, false)),
@@ -139,7 +141,7 @@ async fn look_again(
         consistency: request.consistency,
         renews: false,
     };
-    let result = match app.streams.read(&request.name, read).await {
+    let result = match app.streams.read_windowed(&request.name, read).await {
         Ok(result) if result.incarnation == place.incarnation => result,
         Ok(_) | Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid) => {
             request.first_read(app, permit.bytes()).await?
@@ -163,7 +165,7 @@ async fn data(
     app: &Shared,
     request: &ReadRequest,
     parts: &Parts,
-    first: ReadResult,
+    first: Windowed<ReadResult>,
     permit: ResponsePermit,
 ) -> Result<Response, Problem> {
     let response = catch_up::respond(app, request, parts, first, permit).await?;
@@ -176,6 +178,7 @@ async fn shared_data(
     request: &ReadRequest,
     parts: &Parts,
     batch: Arc<SharedRead>,
+    window: Window,
 ) -> Result<Response, Problem> {
     app.spend(batch.result.stored_bytes())?;
     let mut result = batch.result.clone();
@@ -185,7 +188,8 @@ async fn shared_data(
     let caching = Caching::of(app, request, &result).await;
     let permit = ResponsePermit::forced(&app.response_budget, &parts.extensions, 0);
     let body = || catch_up::whole(app.compat(), &result, permit);
-    let response = response::data(app, &result, request.range, caching, &parts.headers, body);
+    let mut response = response::data(app, &result, request.range, caching, &parts.headers, body);
+    response::set_earliest(response.headers_mut(), window);
     Ok(with_cursor(app, request, response))
 }
 
@@ -200,7 +204,8 @@ fn with_cursor(app: &App, request: &ReadRequest, mut response: Response) -> Resp
 
 /// 204: no data, for now or for ever. After the end of a stream no client polls again, so no cursor is needed.
 fn nothing(app: &App, request: &ReadRequest, place: &Place<'_>, closed: bool) -> Response {
-    let response = response::nothing(place.incarnation, place.position, closed);
+    let mut response = response::nothing(place.incarnation, place.position, closed);
+    response::set_earliest(response.headers_mut(), place.window);
     if closed {
         response
     } else {

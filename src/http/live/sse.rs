@@ -14,8 +14,10 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{Extensions, HeaderName, HeaderValue};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use weir_mutant::Mutant;
-use weir_protocol::sse::Control;
-use weir_protocol::{Incarnation, Offset, ReadFrom, ReadResult, StreamName, TailEvent, TailWatch, cursor, headers};
+use weir_protocol::sse::{Control, trimmed_event};
+use weir_protocol::{
+    Incarnation, Offset, ReadError, ReadFrom, ReadResult, StreamName, TailEvent, TailWatch, Windowed, cursor, headers,
+};
 
 use crate::app::Shared;
 use crate::backlog::ResponsePermit;
@@ -37,11 +39,13 @@ pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extens
     let watch = app.streams.watch(&request.name).await?;
     let most = LIVE_READ_BYTES.min(app.settings.max_read_bytes);
     let permit = ResponsePermit::for_read(&app.response_budget, &extensions, most);
-    let first = request.first_read(&app, permit.bytes()).await?;
+    let Windowed { value: first, window } = request.first_read(&app, permit.bytes()).await?;
     let room = permit.share(first.stored_bytes())?;
     if request.resumes && first.is_empty() && first.at_end() {
         // A browser's `EventSource` reconnects until it gets this (HTML standard, section 9.2.3).
-        return Ok(response::nothing(first.incarnation, first.next_offset, true));
+        let mut response = response::nothing(first.incarnation, first.next_offset, true);
+        response::set_earliest(response.headers_mut(), window);
+        return Ok(response);
     }
     let incarnation = first.incarnation;
     let is_text = first.content_type.is_sse_text();
@@ -53,6 +57,7 @@ pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extens
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     response::set_incarnation(headers, Some(incarnation));
+    response::set_earliest(headers, window);
     // Buffering proxies would delay events.
     headers.insert(
         HeaderName::from_static("x-accel-buffering"),
@@ -225,6 +230,10 @@ impl Subscriber {
             Ok(batch) => self.deliver(&batch),
             Err(Missing::Nothing { closed: false }) => self.next = Next::Wait,
             Err(Missing::Nothing { closed: true }) => self.finish(),
+            Err(Missing::Failed(ReadError::OffsetTrimmed(earliest))) => {
+                self.outbox.push_back(trimmed_event(earliest).into());
+                self.next = Next::End;
+            }
             // The headers are sent already, so ending the response is the only way to report this. The client learns
             // the reason when it reconnects.
             Err(Missing::NoRoom | Missing::Replaced | Missing::Failed(_)) => self.next = Next::End,

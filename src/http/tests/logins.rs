@@ -109,6 +109,17 @@ fn needed(route: &str, method: &str, headers: &[(&str, &str)]) -> &'static [Righ
 }
 
 #[tokio::test]
+async fn a_trim_needs_the_right_to_delete() {
+    let (front, _policy) = guarded(&["read+append+create:/", "delete:other", "delete:s"], &["s"]).await;
+    // The fake refuses the trim that reaches it.
+    for (number, status) in [403, 403, 400].into_iter().enumerate() {
+        let authorization = bearer(number);
+        let headers = [("authorization", authorization.as_str()), ("weir-trim-before", "now")];
+        assert_eq!(front.start("POST", "/v1/stream/s", &headers, "").await.status(), status);
+    }
+}
+
+#[tokio::test]
 async fn every_operation_needs_its_right() {
     let grants = Right::ALL.map(|right| format!("{}:/", right.word()));
     let grants: Vec<&str> = grants.iter().map(String::as_str).collect();

@@ -8,7 +8,7 @@ use weir_mutant::MUTANTS;
 use crate::absent::workspace;
 
 /// Each bug's file, and how often the file names the bug.
-const PLACES: [(&str, &str, usize); 19] = [
+const PLACES: [(&str, &str, usize); 21] = [
     ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 2),
     ("AnswerBeforeQuorum", "cluster/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/group/read.rs", 1),
@@ -22,11 +22,13 @@ const PLACES: [(&str, &str, usize); 19] = [
     ("ExpireByLocalClock", "src/storage/rules/expire.rs", 1),
     ("SkipAfterReconnect", "src/http/live/sse.rs", 1),
     ("ForkBeforeRetain", "cluster/fork/create.rs", 1),
-    ("SwitchLate", "cluster/group/streams_state.rs", 3),
+    ("SwitchLate", "cluster/group/streams_state.rs", 1),
+    ("SwitchLate", "cluster/group/mutant.rs", 2),
     ("TrustOwnClock", "cluster/time.rs", 1),
     ("KeepGeneration", "src/subscription/apply/wake.rs", 1),
     ("ForgetNoteEarly", "cluster/subscription/relay.rs", 1),
     ("SettleAnyIncarnation", "src/storage/subscriptions/watch.rs", 1),
+    ("FreeForkPrefix", "src/storage/retention/pins.rs", 1),
     // What `weir` says of itself names none of them.
     ("", "src/cli/main.rs", 0),
 ];

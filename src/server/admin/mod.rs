@@ -6,6 +6,7 @@
 //! | `orders` | changing the cluster |
 //! | `tokens` | tokens of clients and operators |
 //! | `subscriptions` | the list of subscriptions |
+//! | `policies`, `usage` | retention and quotas; bytes and streams by prefix |
 //! | `keys` | the key that signs webhooks |
 //! | `login` | logins on this port |
 //! | `metrics` | `/metrics` |
@@ -16,9 +17,11 @@ mod keys;
 mod login;
 mod metrics;
 mod orders;
+mod policies;
 mod problem;
 mod subscriptions;
 mod tokens;
+mod usage;
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -122,6 +125,8 @@ pub(crate) fn router(readiness: Readiness, metrics: Metrics, logins: Option<Arc<
         .merge(orders::routes())
         .merge(subscriptions::routes())
         .merge(keys::routes())
+        .merge(policies::routes())
+        .merge(usage::routes())
         .merge(tokens)
         .method_not_allowed_fallback(async || {
             Problem::new(

@@ -74,6 +74,7 @@ impl FileStorage {
                 return Ok(std::fs::remove_file(self.files.copy_path(id))?);
             };
             copier.rows(log, until, old.end)?;
+            copier.log.dead = record.history.freed_bytes - copier.head.history.freed_bytes;
             for (producer, state) in tables.meta.producers(id) {
                 copier.write(|writer| writer.producer(producer, Some(state)))?;
             }
@@ -95,6 +96,8 @@ struct Copier {
     file: File,
     /// The copy's state in memory.
     log: Log,
+    /// The record in its head. The copy has exactly the bytes that this has not freed.
+    head: StreamRecord,
 }
 
 impl Copier {
@@ -105,6 +108,7 @@ impl Copier {
             id,
             file,
             log: Log::default(),
+            head: record.clone(),
         };
         copier.write(|writer| writer.head(name, 0, record))?;
         Ok(copier)
@@ -124,12 +128,15 @@ impl Copier {
         let mut frames = Frames::new(log, self.id, from, until);
         let mut packer = Packer::default();
         let mut packed = 0;
+        let freed = self.head.history.freed();
         while let Some((at, frame)) = frames.next()? {
             if frame.kind != Kind::Row {
                 continue;
             }
             let row = frame.row().ok_or_else(|| damaged(self.id, at))?;
-            packer.add(row.start, row.continues(), row.lengths().iter().copied(), row.payload());
+            for part in row.as_ref().without(&freed) {
+                packer.add(part.start, part.continues, part.lengths, &part.payload);
+            }
             packed += frame.bytes();
             if packed >= COPIED_PER_WRITE {
                 self.packed(std::mem::take(&mut packer))?;

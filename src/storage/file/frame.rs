@@ -109,18 +109,6 @@ impl StoredRow {
         self.start + self.payload.len() as u64
     }
 
-    pub(super) fn continues(&self) -> bool {
-        self.head.continues
-    }
-
-    pub(super) fn lengths(&self) -> &[u32] {
-        &self.head.lengths
-    }
-
-    pub(super) fn payload(&self) -> &Bytes {
-        &self.payload
-    }
-
     pub(super) fn as_ref(&self) -> RowRef<'_> {
         RowRef {
             start: self.start,

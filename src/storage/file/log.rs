@@ -29,7 +29,7 @@ pub(super) struct Log {
     pub(super) waiting: VecDeque<Bytes>,
     /// Their size in bytes.
     pub(super) waiting_bytes: u64,
-    /// Size of obsolete frames, which later ones replaced.
+    /// Size of obsolete frames, which later ones replaced, and of trimmed payload.
     pub(super) dead: u64,
     /// Size of the current record's frame; 0 while the head has the record.
     pub(super) record_bytes: u64,

@@ -36,6 +36,7 @@ use std::sync::{Mutex, RwLock, RwLockReadGuard};
 use bytes::Bytes;
 use weir_protocol::{
     Fault, HeadError, ListError, ListPage, ListRequest, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName,
+    Windowed,
 };
 
 use self::files::Files;
@@ -47,6 +48,7 @@ use crate::damage::{Damage, Phase, ScrubCursor, Scrubbed, StreamCursor};
 use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
 use crate::moment::Moment;
+use crate::retention::{Usage, UsageQuery, usage};
 use crate::rows::{Lookup as _, Rows as _};
 use crate::rules;
 use crate::version::RulesVersion;
@@ -168,13 +170,31 @@ impl Storage for FileStorage {
     }
 
     fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64, now: Moment) -> Result<ReadResult, ReadError> {
+        Ok(self.read_windowed(name, from, max_bytes, now)?.value)
+    }
+
+    fn read_windowed(
+        &self,
+        name: &StreamName,
+        from: ReadFrom,
+        max_bytes: u64,
+        now: Moment,
+    ) -> Result<Windowed<ReadResult>, ReadError> {
         let tables = self.tables()?;
         rules::read(&self.view(&tables), name, from, max_bytes, now)
     }
 
     fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
+        Ok(self.head_windowed(name, now)?.value)
+    }
+
+    fn head_windowed(&self, name: &StreamName, now: Moment) -> Result<Windowed<StreamMetadata>, HeadError> {
         let tables = self.tables()?;
         rules::head(&self.view(&tables), name, now)
+    }
+
+    fn usage(&self, query: &UsageQuery, now: Moment) -> Result<Usage, StorageError> {
+        usage::usage(&self.view(&*writer::read(&self.tables)?), query, now)
     }
 
     fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {

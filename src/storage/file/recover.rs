@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::fs::File;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use super::tables::Tables;
 use crate::error::StorageError;
 use crate::meta::Meta;
 use crate::record::StreamRecord;
+use crate::retention::ranges;
 
 /// Opens the store in `dir`. Everything in it is durable on return, and the redo log is empty.
 pub(super) fn recover(dir: &Path, files: &Files) -> Result<(Tables, Redo), StorageError> {
@@ -103,9 +105,11 @@ fn read_log(files: &Files, id: u64, last_seq: u64, tables: &mut Tables) -> Resul
     let head = frames.next()?.and_then(|(_, frame)| frame.head());
     let head = head.filter(|(_, _, record)| record.id == id);
     let (name, seq, record) = head.ok_or_else(|| damaged(id, 0))?;
+    let (holes, missing_bytes) = (record.history.freed(), record.history.freed_bytes);
     let mut reader = Reader {
         id,
-        rows_end: record.base.position(),
+        rows_end: ranges::skip(record.base.position(), &holes),
+        holes,
         last_record: None,
         log: Log::ending_at(end),
     };
@@ -126,6 +130,7 @@ fn read_log(files: &Files, id: u64, last_seq: u64, tables: &mut Tables) -> Resul
             "redo.log ends with batch {last_seq}, streams/{id}.log has batch {seq}"
         )));
     }
+    reader.log.dead += record.history.freed_bytes.saturating_sub(missing_bytes);
     reader.finish(name, record, tables)
 }
 
@@ -133,8 +138,10 @@ struct Reader {
     id: u64,
     /// Frame and position of the last record. Earlier ones are not decoded, as there may be one per append.
     last_record: Option<(u64, Frame)>,
-    /// Position in the stream after the last row.
+    /// Position in the stream where the next row must begin.
     rows_end: u64,
+    /// The ranges that were freed before the log was begun or copied.
+    holes: Vec<Range<u64>>,
     log: Log,
 }
 
@@ -152,7 +159,7 @@ impl Reader {
                 if row.start != self.rows_end {
                     return None;
                 }
-                self.rows_end = row.end();
+                self.rows_end = ranges::skip(row.end(), &self.holes);
                 self.log.note_row(row.start, at);
             }
             Kind::Producer => {

@@ -1,5 +1,6 @@
 //! The state in memory, and a coherent view of it together with the logs.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
@@ -91,7 +92,13 @@ impl Tables {
             writer.head(name, seq, record);
         }
         let mut rows = Vec::new();
-        for row in mutations.rows.get(&id).into_iter().flatten() {
+        let mut added = Cow::Borrowed(mutations.rows.get(&id).map_or(&[][..], Vec::as_slice));
+        if log.is_none() && record.history.freed_bytes > 0 {
+            // A log never has the bytes that its head's record has freed.
+            let freed = record.history.freed();
+            added = added.iter().flat_map(|row| row.as_ref().without(&freed)).collect();
+        }
+        for row in added.iter() {
             rows.push((row.start, writer.position()));
             writer.row(row);
         }
@@ -104,6 +111,12 @@ impl Tables {
         let record_bytes = match log {
             Some(log) => {
                 dead += log.record_bytes;
+                let before = self
+                    .meta
+                    .streams
+                    .get(name)
+                    .map_or(0, |before| before.history.freed_bytes);
+                dead += record.history.freed_bytes - before;
                 writer.record(seq, record)
             }
             None => 0,

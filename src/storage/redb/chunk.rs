@@ -17,6 +17,8 @@ use weir_mutant::Mutant;
 
 use super::tables::{FORMAT_KEY, decode_entry, decode_format, decode_record, decode_reference, decode_row, row_stream};
 use crate::error::StorageError;
+use crate::retention::ranges;
+use crate::row::Row;
 
 pub(super) const META_TABLE: u8 = 0;
 pub(super) const STREAMS_TABLE: u8 = 1;
@@ -93,8 +95,8 @@ pub(super) fn verify(table: u8, key: &[u8], value: &[u8]) -> Result<(), StorageE
 /// Verifies the chunks of an export, in order: each record, and that every stream has all its bytes.
 #[derive(Debug, Default)]
 pub struct ExportVerifier {
-    /// By stream id: the name, and the positions whose rows are still to come.
-    incomplete: BTreeMap<u64, (Box<str>, Range<u64>)>,
+    /// By stream id.
+    incomplete: BTreeMap<u64, Incomplete>,
 }
 
 impl ExportVerifier {
@@ -109,31 +111,52 @@ impl ExportVerifier {
         Ok(())
     }
 
-    /// Returns whether the record is needed. Exports of older releases include the rows of removed streams.
-    pub(super) fn admit(&mut self, Record { table, key, value }: &Record) -> Result<bool, StorageError> {
+    /// Returns what is needed of the record. Exports can include rows of removed streams, and trimmed bytes.
+    pub(super) fn admit(&mut self, Record { table, key, value }: &Record) -> Result<Needed, StorageError> {
         match *table {
             _ if weir_mutant::is(Mutant::SkipRowInSnapshot) => {}
             STREAMS_TABLE => {
                 let (name, record) = (text(key)?, decode_record(text(key)?, value)?);
-                let positions = record.base.position()..record.tail.position();
-                if !positions.is_empty() {
-                    self.incomplete.insert(record.id, (name.into(), positions));
+                if record.stored_bytes() > 0 {
+                    let freed = record.history.freed();
+                    let positions = ranges::skip(record.base.position(), &freed)..record.tail.position();
+                    self.incomplete.insert(
+                        record.id,
+                        Incomplete {
+                            name: name.into(),
+                            positions,
+                            freed,
+                        },
+                    );
                 }
             }
-            ROWS_TABLE => {
-                let key = key[..].try_into().map_err(|_| malformed())?;
-                let Some((name, positions)) = self.incomplete.get_mut(&row_stream(key)) else {
-                    return Ok(false);
-                };
-                let row = decode_row(key, value).ok().filter(|row| row.start == positions.start);
-                positions.start = row.ok_or_else(|| lacks(name, positions))?.end();
-                if positions.start == positions.end {
-                    self.incomplete.remove(&row_stream(key));
-                }
-            }
+            ROWS_TABLE => return self.admit_row(key[..].try_into().map_err(|_| malformed())?, value),
             table => verify(table, key, value)?,
         }
-        Ok(true)
+        Ok(Needed::All)
+    }
+
+    fn admit_row(&mut self, key: &[u8; 16], value: &[u8]) -> Result<Needed, StorageError> {
+        let id = row_stream(key);
+        let Some(stream) = self.incomplete.get_mut(&id) else {
+            return Ok(Needed::Rows(id, Vec::new()));
+        };
+        let row = decode_row(key, value).map_err(|_| stream.error())?;
+        for part in ranges::without(row.start..row.end(), &stream.freed) {
+            if part.start != stream.positions.start {
+                return Err(stream.error());
+            }
+            stream.positions.start = ranges::skip(part.end, &stream.freed);
+        }
+        let needed = if row.overlaps(&stream.freed) {
+            Needed::Rows(id, row.without(&stream.freed))
+        } else {
+            Needed::All
+        };
+        if stream.positions.start == stream.positions.end {
+            self.incomplete.remove(&id);
+        }
+        Ok(needed)
     }
 
     /// Verifies that nothing is missing after the last chunk.
@@ -141,11 +164,33 @@ impl ExportVerifier {
     /// # Errors
     /// [`StorageError::Damaged`].
     pub fn finish(&self) -> Result<(), StorageError> {
-        let first = self.incomplete.values().next();
-        first.map_or(Ok(()), |(name, positions)| Err(lacks(name, positions)))
+        self.incomplete
+            .values()
+            .next()
+            .map_or(Ok(()), |stream| Err(stream.error()))
     }
 }
 
-fn lacks(name: &str, positions: &Range<u64>) -> StorageError {
-    StorageError::Damaged(format!("the payload of stream {name:?} from byte {}", positions.start))
+/// What an import stores of a record.
+pub(super) enum Needed {
+    All,
+    /// Only these parts of a row, of the stream with this id.
+    Rows(u64, Vec<Row>),
+}
+
+/// A stream whose rows at `positions` are still to come, except for the `freed` ranges.
+#[derive(Debug)]
+struct Incomplete {
+    name: Box<str>,
+    positions: Range<u64>,
+    freed: Vec<Range<u64>>,
+}
+
+impl Incomplete {
+    fn error(&self) -> StorageError {
+        StorageError::Damaged(format!(
+            "the payload of stream {:?} from byte {}",
+            self.name, self.positions.start
+        ))
+    }
 }

@@ -5,8 +5,8 @@ use ::redb::{Database, Durability, Table, WriteTransaction};
 use super::fault;
 use super::memtable::Memtable;
 use super::tables::{
-    APPLIED_KEY, ENTRIES, EXPIRY, FORKS, FORMAT_KEY, GARBAGE, META, NEXT_ID_KEY, OUTBOX, PRODUCERS, ROWS, STREAMS,
-    encode_entry, encode_format, encode_record, encode_reference, row_head, row_key,
+    APPLIED_KEY, ENTRIES, EXPIRY, FORKS, FORMAT_KEY, FREED, GARBAGE, META, NEXT_ID_KEY, OUTBOX, PRODUCERS, ROWS,
+    STREAMS, encode_entry, encode_format, encode_record, encode_reference, row_head, row_key,
 };
 use crate::error::StorageError;
 use crate::row::{Packer, Row};
@@ -137,6 +137,12 @@ fn write_index(transaction: &WriteTransaction, memtable: &Memtable) -> Result<()
             };
         }
     }
+    if !memtable.freed.is_empty() {
+        let mut freed = transaction.open_table(FREED).map_err(fault)?;
+        for (key, start) in &memtable.freed {
+            freed.insert(key, start).map_err(fault)?;
+        }
+    }
     if !memtable.discarded.is_empty() {
         let mut garbage = transaction.open_table(GARBAGE).map_err(fault)?;
         for id in &memtable.discarded {
@@ -166,7 +172,7 @@ pub(super) fn write_rows(transaction: &WriteTransaction, id: u64, rows: &[Row]) 
     insert_rows(&mut table, id, rows)
 }
 
-fn insert_rows(table: &mut Table<'_, &[u8; 16], &[u8]>, id: u64, rows: &[Row]) -> Result<(), StorageError> {
+pub(super) fn insert_rows(table: &mut Table<'_, &[u8; 16], &[u8]>, id: u64, rows: &[Row]) -> Result<(), StorageError> {
     for row in rows {
         let key = row_key(id, row.start);
         let head = row_head(&key, row);

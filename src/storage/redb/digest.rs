@@ -1,10 +1,10 @@
 //! A hash of the state that replicas share.
 //!
 //! It excludes what each store does at its own pace: how the bytes of a stream are cut into rows, and which garbage is left
-//! of deleted streams. It also excludes [`crate::Batch::applied`], which may differ between replicas.
+//! by deletes and trims. It also excludes [`crate::Batch::applied`], which may differ between replicas.
 
-use std::collections::BTreeSet;
-use std::ops::ControlFlow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{ControlFlow, Range};
 
 use ::redb::ReadTransaction;
 use xxhash_rust::xxh3::Xxh3;
@@ -14,7 +14,7 @@ use super::chunk::{
 };
 use super::export::visit;
 use super::fault;
-use super::tables::{FORMAT_KEY, GARBAGE, NEXT_ID_KEY, ROWS, decode_row, encode_format};
+use super::tables::{FORMAT_KEY, GARBAGE, NEXT_ID_KEY, ROWS, STREAMS, decode_record, decode_row, encode_format};
 use crate::error::StorageError;
 use crate::row::RowRef;
 use crate::subscriptions::key::Kind;
@@ -61,6 +61,20 @@ fn garbage(transaction: &ReadTransaction) -> Result<BTreeSet<u64>, StorageError>
     ids.map(|entry| Ok(entry.map_err(fault)?.0.value())).collect()
 }
 
+/// The freed ranges of the streams that have any, by id.
+fn freed(transaction: &ReadTransaction) -> Result<BTreeMap<u64, Vec<Range<u64>>>, StorageError> {
+    let table = transaction.open_table(STREAMS).map_err(fault)?;
+    let mut freed = BTreeMap::new();
+    for entry in table.range::<&str>(..).map_err(fault)? {
+        let (name, value) = entry.map_err(fault)?;
+        let record = decode_record(name.value(), value.value())?;
+        if record.history.freed_bytes > 0 {
+            freed.insert(record.id, record.history.freed());
+        }
+    }
+    Ok(freed)
+}
+
 /// The stream id at the beginning of a key.
 fn stream_id(key: &[u8]) -> u64 {
     key.first_chunk().map_or(0, |id| u64::from_be_bytes(*id))
@@ -76,6 +90,7 @@ fn put(hash: &mut Xxh3, table: u8, key: &[u8], value: &[u8]) {
 
 fn rows(transaction: &ReadTransaction, garbage: &BTreeSet<u64>, hash: &mut Xxh3) -> Result<(), StorageError> {
     let table = transaction.open_table(ROWS).map_err(fault)?;
+    let freed = freed(transaction)?;
     let mut stream: Option<Stream> = None;
     for entry in table.range::<&[u8; 16]>(..).map_err(fault)? {
         let (key, value) = entry.map_err(fault)?;
@@ -89,7 +104,11 @@ fn rows(transaction: &ReadTransaction, garbage: &BTreeSet<u64>, hash: &mut Xxh3)
             ended.end(hash);
         }
         if let Some(stream) = &mut stream {
-            stream.add(&decode_row(key.value(), value.value())?);
+            let row = decode_row(key.value(), value.value())?;
+            match freed.get(&id).filter(|holes| row.overlaps(holes)) {
+                Some(holes) => row.without(holes).iter().for_each(|part| stream.add(&part.as_ref())),
+                None => stream.add(&row),
+            }
         }
     }
     if let Some(last) = stream {
@@ -136,6 +155,9 @@ impl Stream {
     }
 
     fn end(self, hash: &mut Xxh3) {
+        if self.next.is_none() {
+            return;
+        }
         let mut value = [0; 32];
         value[..16].copy_from_slice(&self.bytes.digest128().to_le_bytes());
         value[16..].copy_from_slice(&self.marks.digest128().to_le_bytes());

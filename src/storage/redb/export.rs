@@ -12,6 +12,7 @@ use weir_protocol::producer::ProducerState;
 
 use super::chunk::{self, ROWS_TABLE, number, pair, put};
 use super::fault;
+use super::freed::Freed;
 use super::scrub::stream_name;
 use super::store::Open;
 use super::tables::{
@@ -255,7 +256,7 @@ pub(super) fn visit(
     Ok(())
 }
 
-/// Visits the rows after a key, without those of removed streams.
+/// Visits the rows after a key, without those of removed streams and most trimmed ones.
 fn visit_rows(
     transaction: &ReadTransaction,
     mut after: Option<[u8; 16]>,
@@ -263,6 +264,7 @@ fn visit_rows(
 ) -> Result<(), StorageError> {
     let rows = transaction.open_table(ROWS).map_err(fault)?;
     let garbage = transaction.open_table(GARBAGE).map_err(fault)?;
+    let freed = Freed::open(transaction)?;
     'seek: loop {
         let from = after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         for entry in rows.range::<&[u8; 16]>((from, Bound::Unbounded)).map_err(fault)? {
@@ -271,6 +273,11 @@ fn visit_rows(
             // A damaged key can be out of order, and must not move the cursor back.
             if Some(row_key(id, u64::MAX)) > after && garbage.get(id).map_err(fault)?.is_some() {
                 after = Some(row_key(id, u64::MAX));
+                continue 'seek;
+            }
+            let dead_until = freed.dead_until(&rows, key.value())?;
+            if dead_until > after {
+                after = dead_until;
                 continue 'seek;
             }
             if visit(key.value(), value.value()).is_break() {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ::redb::{Database, WriteTransaction};
 use bytes::Bytes;
 
-use super::chunk::{self, ExportVerifier, malformed, number, pair};
+use super::chunk::{self, ExportVerifier, Needed, malformed, number, pair};
 use super::commit::{self, End};
 use super::export::by_text;
 use super::files::{self, StoreFiles};
@@ -42,8 +42,9 @@ impl Import for RedbImport {
     fn put(&mut self, mut piece: Bytes) -> Result<(), StorageError> {
         let transaction = commit::begin(&self.database, End::Lazy)?;
         while let Some(record) = chunk::take(&mut piece)? {
-            if self.verifier.admit(&record)? {
-                insert(&transaction, record.table, &record.key, &record.value)?;
+            match self.verifier.admit(&record)? {
+                Needed::All => insert(&transaction, record.table, &record.key, &record.value)?,
+                Needed::Rows(id, rows) => commit::write_rows(&transaction, id, &rows)?,
             }
         }
         transaction.commit().map_err(fault)

@@ -1,4 +1,4 @@
-//! Housekeeping in bounded steps: removes what deleted streams held, and joins small rows into large ones.
+//! Housekeeping in bounded steps: removes deleted and trimmed payload, and joins small rows into large ones.
 
 use ::redb::{
     Database, ReadableDatabase as _, ReadableTable as _, ReadableTableMetadata as _, Table, WriteTransaction,
@@ -6,6 +6,7 @@ use ::redb::{
 
 use super::commit::{self, End};
 use super::fault;
+use super::freed::{self, Freed};
 use super::space::Headroom;
 use super::store::File;
 use super::tables::{GARBAGE, PRODUCERS, ROWS, decode_row, row_key};
@@ -27,13 +28,14 @@ pub(super) const COMPACTED_BYTES: usize = 16 << 20;
 
 /// Runs one step. Its commit is mostly not durable, and need not be, as nothing acknowledged depends on it.
 ///
-/// Returns whether there is more to do, and how many bytes of deleted streams it removed.
+/// Returns whether there is more to do, and how many bytes it removed.
 pub(super) fn maintain(database: &Database, file: &mut File, room: Headroom) -> Result<(bool, u64), StorageError> {
     let File {
         candidates, is_dirty, ..
     } = file;
     let compacts = room == Headroom::Plenty && !candidates.is_empty();
-    if room == Headroom::None || !(compacts || has_garbage(database)?) {
+    let has_freed = !Freed::open(&database.begin_read().map_err(fault)?)?.is_empty();
+    if room == Headroom::None || !(compacts || has_freed || has_garbage(database)?) {
         return Ok((false, 0));
     }
     // redb can reuse freed pages only after the next durable commit.
@@ -47,7 +49,12 @@ pub(super) fn maintain(database: &Database, file: &mut File, room: Headroom) -> 
         return Ok((false, 0));
     }
     let transaction = commit::begin(database, end)?;
-    let (more_garbage, freed_bytes) = collect(&transaction)?;
+    let (mut more_garbage, mut freed_bytes) = collect(&transaction)?;
+    if has_freed {
+        let (more, bytes) = freed::collect(&transaction, REMOVED_PER_PIECE)?;
+        more_garbage |= more;
+        freed_bytes += bytes;
+    }
     let mut compacted_bytes = 0;
     for _ in 0..COMPACTED_STREAMS_PER_PIECE {
         if !compacts || compacted_bytes >= COMPACTED_BYTES / 2 {

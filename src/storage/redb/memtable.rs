@@ -31,6 +31,8 @@ pub(super) struct Memtable {
     pub(super) deadlines: OrdMap<(Timestamp, StreamName), bool>,
     pub(super) entries: OrdMap<String, Option<Bytes>>,
     pub(super) discarded: OrdSet<u64>,
+    /// As in the table: the start of each range, by stream id and end.
+    pub(super) freed: OrdMap<(u64, u64), u64>,
     pub(super) next_id: Option<u64>,
     pub(super) rules: Option<RulesVersion>,
     pub(super) applied: Option<Bytes>,
@@ -80,6 +82,10 @@ impl Memtable {
         for (key, value) in mutations.entries {
             self.bytes += OVERHEAD_BYTES + value.as_ref().map_or(0, |value| value.len() as u64);
             self.entries.insert(key, value);
+        }
+        for (id, range) in mutations.freed {
+            self.bytes += OVERHEAD_BYTES;
+            self.freed.insert((id, range.end), range.start);
         }
         for id in mutations.discarded {
             // Nobody reads them any more, so they need not reach the file.

@@ -10,6 +10,7 @@
 //! | `commit` | writing a memtable as one transaction |
 //! | `tables`, `view` | the file's tables and values; reading them |
 //! | `maintain`, `compaction_candidates` | removing garbage, joining small rows |
+//! | `freed` | trimmed ranges whose rows are still in the file |
 //! | `shrink` | copying the store into a smaller file |
 //! | `space` | checking the disk's free space before writes |
 //! | `export`, `import`, `chunk` | copying a whole store in chunks; their format and verification |
@@ -28,6 +29,7 @@ mod containment;
 mod digest;
 mod export;
 mod files;
+mod freed;
 mod import;
 mod maintain;
 mod memtable;
@@ -52,7 +54,7 @@ use ::redb::{Builder, Database, ReadableTable as _, TableHandle as _};
 use bytes::Bytes;
 use weir_protocol::{
     AsFault, Fault, HeadError, ListError, ListPage, ListRequest, Offset, ReadError, ReadFrom, ReadResult,
-    StreamMetadata, StreamName,
+    StreamMetadata, StreamName, Windowed,
 };
 
 pub use self::chunk::ExportVerifier;
@@ -72,6 +74,7 @@ use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
 use crate::moment::Moment;
 use crate::reference::{Fetched, Reference, ReferenceCursor, ReferencePage, RemoteRange};
+use crate::retention::{Usage, UsageQuery, usage};
 use crate::rows::{Mutations, Rows as _};
 use crate::rules;
 use crate::version::RulesVersion;
@@ -269,14 +272,32 @@ impl Storage for RedbStorage {
     }
 
     fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64, now: Moment) -> Result<ReadResult, ReadError> {
+        Ok(self.read_windowed(name, from, max_bytes, now)?.value)
+    }
+
+    fn read_windowed(
+        &self,
+        name: &StreamName,
+        from: ReadFrom,
+        max_bytes: u64,
+        now: Moment,
+    ) -> Result<Windowed<ReadResult>, ReadError> {
         self.serve(Some(name), |view| rules::read(view, name, from, max_bytes, now))
     }
 
     fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
+        Ok(self.head_windowed(name, now)?.value)
+    }
+
+    fn head_windowed(&self, name: &StreamName, now: Moment) -> Result<Windowed<StreamMetadata>, HeadError> {
         self.serve(Some(name), |view| rules::head(view, name, now))
     }
 
     fn inherited(&self, name: &StreamName, now: Moment) -> Result<Inherited, ReadError> {
+        Ok(self.inherited_windowed(name, now)?.value)
+    }
+
+    fn inherited_windowed(&self, name: &StreamName, now: Moment) -> Result<Windowed<Inherited>, ReadError> {
         self.serve(Some(name), |view| rules::inherited(view, name, now))
     }
 
@@ -293,6 +314,10 @@ impl Storage for RedbStorage {
             self.store.write(|_| self.store.flush())?;
         }
         self.with_view(|view| view.lower.lower.references(after, limit))
+    }
+
+    fn usage(&self, query: &UsageQuery, now: Moment) -> Result<Usage, StorageError> {
+        self.with_view(|view| usage::usage(view, query, now))
     }
 
     fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
@@ -383,7 +408,7 @@ impl Storage for RedbStorage {
         let mut bytes = 0;
         self.with_view(|view| {
             view.streams("", None, &mut |name, record| {
-                bytes += RECORD_BYTES + name.as_str().len() as u64 + record.tail.position() - record.base.position();
+                bytes += RECORD_BYTES + name.as_str().len() as u64 + record.stored_bytes();
                 ControlFlow::Continue(())
             })
         })?;

@@ -1,6 +1,6 @@
 //! Replaces damaged rows with the same payload from another replica, whose rows may be cut differently.
 
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
 
 use bytes::{Bytes, BytesMut};
 
@@ -12,7 +12,7 @@ use super::store::Store;
 use super::tables::{ROWS, decode_row, row_head, row_key};
 use crate::damage::{RowRange, continue_if};
 use crate::error::StorageError;
-use crate::row::{Row, RowRef};
+
 use crate::rows::Lookup;
 
 /// See [`crate::Storage::export_rows`].
@@ -23,7 +23,7 @@ pub(super) fn export_rows(view: &impl Lookup, range: &RowRange) -> Result<Option
         if row.start > at || at >= until {
             return ControlFlow::Break(());
         }
-        let row = slice(&row, at..row.end().min(until));
+        let row = row.slice(at..row.end().min(until));
         let key = row_key(range.stream_id, at);
         chunk::put(
             &mut chunk,
@@ -35,26 +35,6 @@ pub(super) fn export_rows(view: &impl Lookup, range: &RowRange) -> Result<Option
         continue_if(at < until)
     })?;
     Ok((at == until).then(|| chunk.freeze()))
-}
-
-/// The part of a row at `positions`, with the same message boundaries.
-fn slice(row: &RowRef<'_>, positions: Range<u64>) -> Row {
-    let (from, until) = ((positions.start - row.start) as u32, (positions.end - row.start) as u32);
-    let (mut lengths, mut continues) = (Vec::new(), row.continues || from > 0);
-    let mut end = 0;
-    for length in &row.lengths {
-        end += length;
-        continues &= end != from;
-        if end > from && end <= until {
-            lengths.push((end - from).min(*length));
-        }
-    }
-    Row {
-        start: positions.start,
-        continues,
-        lengths,
-        payload: row.payload.take(from as usize..until as usize),
-    }
 }
 
 impl Store {

@@ -8,8 +8,9 @@
 //! | `forks` | stream id of the source, text of the fork (see `reference`) | |
 //! | `outbox` | fork id | checksum, reference |
 //! | `expiry` | deadline (ms), name | |
-//! | `entries` | text, see `entry` | checksum, what is kept for subscriptions |
+//! | `entries` | text, see `entry` | checksum, what is kept for subscriptions and retention |
 //! | `garbage` | id of a removed stream whose rows and producers are still there | |
+//! | `freed` | stream id, end of a trimmed range whose rows are still there | start of the range |
 //! | `meta` | `format`, `next_id`, `applied` | |
 //!
 //! A row's value is
@@ -40,6 +41,8 @@ pub(super) const OUTBOX: TableDefinition<'_, u64, &[u8]> = TableDefinition::new(
 pub(super) const EXPIRY: TableDefinition<'_, (u64, &str), ()> = TableDefinition::new("expiry");
 pub(super) const ENTRIES: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("entries");
 pub(super) const GARBAGE: TableDefinition<'_, u64, ()> = TableDefinition::new("garbage");
+/// Created by the first trim, and never exported.
+pub(super) const FREED: TableDefinition<'_, (u64, u64), u64> = TableDefinition::new("freed");
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 
 /// Prefix of the value under [`FORMAT_KEY`]. The version of the rules follows, which is also that of the layout.
@@ -153,7 +156,7 @@ pub(super) fn decode_reference(fork_id: u64, value: &[u8]) -> Result<Reference, 
     Reference::decode(body.ok_or_else(|| StorageError::Damaged("an entry of the outbox".to_owned()))?)
 }
 
-/// A subscription's entry with its checksum.
+/// An entry with its checksum.
 pub(super) fn encode_entry(key: &str, body: &[u8]) -> Vec<u8> {
     let mut value = Vec::with_capacity(4 + body.len());
     value.put_u32_le(crc32c::crc32c_append(crc32c::crc32c(key.as_bytes()), body));
@@ -165,7 +168,7 @@ pub(super) fn encode_entry(key: &str, body: &[u8]) -> Vec<u8> {
 /// [`StorageError::Damaged`] unless the value is one that was written under this key.
 pub(super) fn decode_entry(key: &str, value: &[u8]) -> Result<Bytes, StorageError> {
     let body = checked(key.as_bytes(), value);
-    let body = body.ok_or_else(|| StorageError::Damaged("an entry of a subscription".to_owned()))?;
+    let body = body.ok_or_else(|| StorageError::Damaged("an entry".to_owned()))?;
     Ok(Bytes::copy_from_slice(body))
 }
 

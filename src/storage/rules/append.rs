@@ -7,6 +7,7 @@ use crate::error::StorageError;
 use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::{ClosedBy, State, StreamRecord};
+use crate::retention;
 use crate::rows::Rows;
 use crate::rules::{Stop, producers, unmarked, watch};
 
@@ -79,6 +80,7 @@ pub(crate) fn append<R: Rows>(
     }
     if record.tail > start {
         watch::appended(overlay, name, &mut record);
+        retention::appended(overlay, name, &mut record, start.position(), at)?;
     }
     overlay.append(record.id, start.position(), append.payload);
     overlay.tell(

@@ -2,6 +2,7 @@
 
 use weir_protocol::{
     ContentType, Create, CreateError, CreateStreamResult, Created, Fault, Lifetime, Offset, StreamName, TailEvent,
+    Window,
 };
 
 use crate::limits::UNSETTLED_END;
@@ -9,6 +10,8 @@ use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::{State, StreamRecord};
 use crate::reference::{ForkKey, ResolvedOrigin};
+use crate::retention;
+use crate::retention::history::History;
 use crate::rows::Rows;
 use crate::rules::fork::{self, Origin};
 use crate::rules::{Stop, delete, remote, watch};
@@ -18,6 +21,7 @@ pub(crate) fn create<R: Rows>(
     name: &StreamName,
     create: Create,
     given: Option<ResolvedOrigin>,
+    window: Window,
     at: Moment,
 ) -> Result<Created, Stop<CreateError>> {
     if let Some(mut record) = overlay.load(name)? {
@@ -25,14 +29,14 @@ pub(crate) fn create<R: Rows>(
             return Ok(response(CreateStreamResult::Created, &record));
         }
         if !record.is_expired(at) {
-            let confirmed = confirm(&record, &create).map_err(Stop::Refused)?;
+            let confirmed = confirm(&record, &create, window).map_err(Stop::Refused)?;
             if overlay.rules().renews_on_confirming_create() && record.touch(at) {
                 overlay.put_stream(name, record);
             }
             return Ok(confirmed);
         }
         if overlay.rules().doubts_the_wall_clock()
-            && let Some(kept) = keep_doubtful(&record, &create, at)
+            && let Some(kept) = keep_doubtful(&record, &create, window, at)
         {
             return kept.map_err(Stop::Refused);
         }
@@ -45,7 +49,9 @@ pub(crate) fn create<R: Rows>(
     let (content_type, lifetime) = (create.content_type.as_ref(), create.lifetime);
     let origin = match (&create.fork, given) {
         (Some(_), Some(ResolvedOrigin::Existing)) => return Err(Stop::Refused(CreateError::Elsewhere)),
-        (Some(request), Some(ResolvedOrigin::Retained(retained))) => remote::adopt(retained, request, at)?,
+        (Some(request), Some(ResolvedOrigin::Retained(retained))) => {
+            remote::adopt(retained, window.earliest, request, at)?
+        }
         (Some(request), Some(ResolvedOrigin::Boundary(boundary))) => {
             fork::resolve(overlay, request, content_type, lifetime, Some(boundary), at)?
         }
@@ -54,6 +60,7 @@ pub(crate) fn create<R: Rows>(
             content_type: create.content_type.clone().unwrap_or_else(ContentType::octet_stream),
             lifetime: create.lifetime,
             base: Offset::ZERO,
+            earliest: Offset::ZERO,
             fork: None,
         },
     };
@@ -78,7 +85,10 @@ pub(crate) fn create<R: Rows>(
         is_watched: false,
         producers: 0,
         producer_cursor: String::new(),
+        history: History::default(),
     };
+    let earliest = origin.earliest;
+    retention::created(overlay, name, &mut record, Window { earliest, ..window }, at)?;
     record.indexed_deadline = record.deadline(overlay.rules());
     overlay.set_deadline(name, None, record.indexed_deadline);
     if let Some(fork) = record.fork.as_ref().filter(|fork| fork.remote.is_none()) {
@@ -112,17 +122,22 @@ fn is_made_by(record: &StreamRecord, name: &StreamName, given: Option<&ResolvedO
 /// A request for the same instant gets the response that it would get before that: a new stream would have expired already,
 /// so replacing this one helps nobody. Any other request has to wait if the stream may not have expired. After an ordinary
 /// expiry there is no doubt, and it replaces the stream at once.
-fn keep_doubtful(record: &StreamRecord, create: &Create, at: Moment) -> Option<Result<Created, CreateError>> {
+fn keep_doubtful(
+    record: &StreamRecord,
+    create: &Create,
+    window: Window,
+    at: Moment,
+) -> Option<Result<Created, CreateError>> {
     let is_instant = matches!(record.lifetime, Lifetime::ExpiresAt(_));
     if record.state == State::Live && is_instant && create.lifetime == record.lifetime {
-        return Some(confirm(record, create));
+        return Some(confirm(record, create, window));
     }
     let unsettled = || Err(CreateError::Fault(Fault::Unavailable(UNSETTLED_END)));
     (!record.is_surely_over(at)).then(unsettled)
 }
 
 /// The name is taken: a matching request succeeds, any other is a conflict.
-fn confirm(record: &StreamRecord, create: &Create) -> Result<Created, CreateError> {
+fn confirm(record: &StreamRecord, create: &Create, window: Window) -> Result<Created, CreateError> {
     if record.state != State::Live {
         return Err(CreateError::NameHeld);
     }
@@ -134,6 +149,9 @@ fn confirm(record: &StreamRecord, create: &Create) -> Result<Created, CreateErro
         Some("closed state")
     } else if !same_fork(record, create) {
         Some("fork origin")
+    } else if window.retention.is_limited() && record.history.own_limits != Some(window.retention.into()) {
+        // A request without limits matches any: frameworks repeat the create without knowing them.
+        Some("retention")
     } else {
         None
     };

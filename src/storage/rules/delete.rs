@@ -7,6 +7,7 @@ use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::{State, StreamRecord};
 use crate::reference::ForkKey;
+use crate::retention;
 use crate::rows::Rows;
 use crate::rules::{Stop, watch};
 
@@ -48,6 +49,7 @@ pub(crate) fn remove<R: Rows>(
     let (mut name, mut record) = (name.clone(), record);
     watch::gone(overlay, &name, &mut record);
     loop {
+        retention::removed(overlay, &name, &mut record)?;
         overlay.remove_stream(&name, &record);
         if let Some(reference) = record.reference(&name) {
             overlay.post(reference);

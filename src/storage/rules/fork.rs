@@ -20,6 +20,8 @@ pub(crate) struct Origin {
     pub(crate) lifetime: Lifetime,
     /// Where its own bytes begin.
     pub(crate) base: Offset,
+    /// Where its inherited bytes begin.
+    pub(crate) earliest: Offset,
     pub(crate) fork: Option<ForkRecord>,
 }
 
@@ -48,6 +50,10 @@ pub(crate) fn resolve<R: Rows>(
     if anchor > source.tail {
         return refused(CreateError::ForkOffsetBeyondTail);
     }
+    let earliest = source.earliest();
+    if anchor < earliest {
+        return refused(CreateError::ForkOffsetTrimmed(earliest));
+    }
     let known = known.filter(|known| known.source_id == source.id && known.base <= source.tail);
     let base = match known {
         Some(known) => known.base,
@@ -55,6 +61,7 @@ pub(crate) fn resolve<R: Rows>(
     };
     Ok(Origin {
         base,
+        earliest,
         lifetime: source.lifetime.inherited_by_fork(lifetime),
         fork: Some(ForkRecord {
             source: request.source.clone(),

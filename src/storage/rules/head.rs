@@ -1,18 +1,25 @@
 //! Describes a stream (protocol section 5.5).
 
-use weir_protocol::{Fault, HeadError, StreamMetadata, StreamName};
+use weir_protocol::{Fault, HeadError, StreamMetadata, StreamName, Windowed};
 
 use crate::moment::Moment;
 use crate::record::{State, StreamRecord};
 use crate::rows::Lookup;
 
-pub(crate) fn head<L: Lookup>(lookup: &L, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
+pub(crate) fn head<L: Lookup>(
+    lookup: &L,
+    name: &StreamName,
+    now: Moment,
+) -> Result<Windowed<StreamMetadata>, HeadError> {
     let record = lookup.stream(name).map_err(Fault::from)?;
     let record = record
         .filter(|record| !record.is_expired(now))
         .ok_or(HeadError::NotFound)?;
     match record.state {
-        State::Live => Ok(describe(record, now)),
+        State::Live => Ok(Windowed {
+            window: record.history.window(),
+            value: describe(record, now),
+        }),
         State::Deleted | State::Expired => Err(HeadError::Gone),
     }
 }
@@ -24,7 +31,7 @@ pub(crate) fn describe(record: StreamRecord, now: Moment) -> StreamMetadata {
         lifetime: record.lifetime,
         next_offset: record.tail,
         closed: record.closed,
-        total_bytes: record.tail.position() - record.base.position(),
+        total_bytes: record.tail.position() - record.base.max(record.earliest()).position(),
         message_count: record.message_count,
         updated_at: record.updated_at,
         expires_at: record.expires_at(now),

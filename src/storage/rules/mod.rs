@@ -2,7 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `create`, `append`, `delete`, `touch`, `expire` | writes |
+//! | `create`, `append`, `trim`, `delete`, `touch`, `expire` | writes |
 //! | `precondition` | conditional writes |
 //! | `producers` | which producers a stream remembers |
 //! | `read`, `head`, `list` | reads |
@@ -10,7 +10,7 @@
 //! | `chain` | a fork's bytes together with those that it inherited |
 //! | `remote` | forks whose source is in another group |
 //!
-//! The rules of subscriptions are in `crate::subscriptions`.
+//! The rules of subscriptions are in `crate::subscriptions`, and those of limits and policies in `crate::retention`.
 
 mod append;
 mod chain;
@@ -25,10 +25,14 @@ mod producers;
 mod read;
 mod remote;
 mod touch;
+mod trim;
+
+use weir_protocol::{Offset, Unmet, Window};
 
 use crate::command::{Applied, Batch, Change, Command, Op, Outcome};
 use crate::error::StorageError;
 use crate::overlay::Overlay;
+use crate::retention;
 use crate::rows::{Mutations, Rows};
 use crate::subscriptions::key::is_work;
 use crate::subscriptions::{self, watch};
@@ -81,20 +85,37 @@ pub(crate) fn run<R: Rows>(view: &R, rules: RulesVersion, batch: Batch) -> Resul
 fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outcome, StorageError> {
     overlay.begin_command();
     let at = command.at;
-    Ok(match command.op {
-        Op::Create(name, create) => Outcome::Create(settle(create::create(overlay, &name, create, None, at))?),
+    if command.op.needs_retention() && !overlay.rules().has_retention() {
+        return Ok(Outcome::If(Err(Unmet::Unsupported)));
+    }
+    let (window, op) = match command.op {
+        Op::Windowed(window, op) => (window, *op),
+        op => (Window::default(), op),
+    };
+    Ok(match op {
+        // Windows do not nest.
+        Op::Windowed(..) => Outcome::If(Err(Unmet::Unsupported)),
+        Op::Create(name, create) => Outcome::Create(settle(create::create(overlay, &name, create, None, window, at))?),
         Op::Fork(name, create, given) => {
-            Outcome::Create(settle(create::create(overlay, &name, create, Some(given), at))?)
+            Outcome::Create(settle(create::create(overlay, &name, create, Some(given), window, at))?)
         }
         Op::Append(name, append) => Outcome::Append(settle(append::append(overlay, &name, append, at))?),
         Op::Delete(name) => Outcome::Delete(settle(delete::delete(overlay, &name, at))?),
+        Op::Trim(name, before) => Outcome::Trim(settle(trim::trim(overlay, &name, before, at))?),
+        Op::Retention(command) => Outcome::Retention {
+            installed: retention::apply(overlay, command, at)?,
+        },
         Op::If(condition, op) => Outcome::If(settle(precondition::apply_if(overlay, condition, *op, at))?),
         Op::Touch(name) => {
             touch::touch(overlay, &name, at)?;
             Outcome::Touch
         }
         Op::Expire { cutoff, limit } => Outcome::Expire(expire::expire(overlay, cutoff, limit)?),
-        Op::Retain(retain) => Outcome::Retain(settle(remote::retain(overlay, retain, at))?),
+        Op::Retain(retain) => match settle(remote::retain(overlay, retain, at))? {
+            Ok((retained, Offset::ZERO)) => Outcome::Retain(Ok(retained)),
+            Ok((retained, earliest)) => Outcome::RetainTrimmed(retained, earliest),
+            Err(error) => Outcome::Retain(Err(error)),
+        },
         Op::Release(reference) => {
             remote::release(overlay, reference)?;
             Outcome::Release

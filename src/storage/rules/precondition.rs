@@ -23,7 +23,9 @@ pub(crate) fn apply_if<R: Rows>(
     let mut record = visible(overlay, &name, at)?;
     match &record {
         Some(record) => check(overlay, precondition, record, &op)?,
-        None if matches!(op, Op::Create(..) | Op::Fork(..)) && precondition != Precondition::default() => {
+        None if matches!(op, Op::Create(..) | Op::Fork(..) | Op::Windowed(..))
+            && precondition != Precondition::default() =>
+        {
             return Err(Stop::Refused(Unmet::Incarnation(None)));
         }
         // An append or delete reports the missing stream itself (RFC 9110 section 13.2.1).
@@ -41,7 +43,10 @@ pub(crate) fn apply_if<R: Rows>(
 
 fn target(op: &Op) -> Option<&StreamName> {
     match op {
-        Op::Create(name, _) | Op::Fork(name, ..) | Op::Append(name, _) | Op::Delete(name) => Some(name),
+        Op::Create(name, _) | Op::Fork(name, ..) | Op::Append(name, _) | Op::Trim(name, _) | Op::Delete(name) => {
+            Some(name)
+        }
+        Op::Windowed(_, op) => target(op),
         _ => None,
     }
 }

@@ -3,7 +3,9 @@
 use std::ops::ControlFlow;
 
 use bytes::BytesMut;
-use weir_protocol::{Fault, Lifetime, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName, Timestamp};
+use weir_protocol::{
+    Fault, Lifetime, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName, Timestamp, Windowed,
+};
 
 use crate::contract::Inherited;
 use crate::error::StorageError;
@@ -25,7 +27,7 @@ pub(crate) fn read<L: Lookup>(
     from: ReadFrom,
     max_bytes: u64,
     now: Moment,
-) -> Result<ReadResult, ReadError> {
+) -> Result<Windowed<ReadResult>, ReadError> {
     let record = lookup.stream(name).map_err(Fault::from)?;
     let record = record
         .filter(|record| !record.is_expired(now))
@@ -33,12 +35,8 @@ pub(crate) fn read<L: Lookup>(
     if record.state == State::Deleted {
         return Err(ReadError::Gone);
     }
-    let start = match from {
-        ReadFrom::Start => Offset::ZERO,
-        ReadFrom::Now => record.tail,
-        ReadFrom::At(offset) if offset > record.tail => return Err(ReadError::OffsetBeyondTail),
-        ReadFrom::At(offset) => offset,
-    };
+    let window = record.history.window();
+    let start = from.resolve(window.earliest, record.tail)?;
     let position = start.position();
     if chain::remote_range(lookup, &record, position)
         .map_err(Fault::from)?
@@ -48,7 +46,7 @@ pub(crate) fn read<L: Lookup>(
     }
     let Collected { runs, taken } = collect(lookup, &record, start, max_bytes)?;
     let next_offset = start.checked_add(taken).ok_or(ReadError::OffsetBeyondTail)?;
-    Ok(ReadResult {
+    let value = ReadResult {
         incarnation: record.incarnation(),
         ttl_deadline: ttl_deadline(&record, now),
         content_type: record.content_type,
@@ -57,11 +55,16 @@ pub(crate) fn read<L: Lookup>(
         next_offset,
         at_tail: next_offset == record.tail,
         closed: record.closed,
-    })
+    };
+    Ok(Windowed { value, window })
 }
 
 /// Describes a stream whose inherited beginning is stored in another group.
-pub(crate) fn inherited<L: Lookup>(lookup: &L, name: &StreamName, now: Moment) -> Result<Inherited, ReadError> {
+pub(crate) fn inherited<L: Lookup>(
+    lookup: &L,
+    name: &StreamName,
+    now: Moment,
+) -> Result<Windowed<Inherited>, ReadError> {
     let record = lookup.stream(name).map_err(Fault::from)?;
     let record = record
         .filter(|record| !record.is_expired(now))
@@ -71,14 +74,16 @@ pub(crate) fn inherited<L: Lookup>(lookup: &L, name: &StreamName, now: Moment) -
     }
     let place = chain::remote_range(lookup, &record, 0).map_err(Fault::from)?;
     let place = place.ok_or(Fault::Unavailable("the stream was recreated during the request"))?;
-    Ok(Inherited {
+    let window = record.history.window();
+    let value = Inherited {
         incarnation: record.incarnation(),
         ttl_deadline: ttl_deadline(&record, now),
         content_type: record.content_type,
         tail: record.tail,
         closed: record.closed,
         place,
-    })
+    };
+    Ok(Windowed { value, window })
 }
 
 /// Reads what a fork in another group inherited from a stream of this store, which may be a tombstone.
@@ -93,6 +98,14 @@ pub(crate) fn fetch<L: Lookup>(
     let Some(mut record) = record.filter(|record| !is_behind(record)) else {
         return Ok(Fetched::Behind);
     };
+    // A reader can outlive its fork, and with it the pin. The gap is no damage then.
+    let freed = record.history.freed();
+    if freed
+        .iter()
+        .any(|range| range.start < place.until.position() && from.position() < range.end)
+    {
+        return Err(ReadError::NotFound);
+    }
     // For the fork the stream ends here, and so does a message that continues past this offset.
     record.tail = place.until;
     record.base = record.base.min(place.until);

@@ -1,6 +1,6 @@
 //! Forks whose source is in another group: the commands of both groups.
 
-use weir_protocol::{CreateError, Fault, Lifetime};
+use weir_protocol::{CreateError, Fault, Lifetime, Offset};
 
 use crate::command::Retain;
 use crate::error::StorageError;
@@ -8,16 +8,18 @@ use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::{ForkRecord, RemoteFork, State};
 use crate::reference::{ForkKey, Probed, Reference, Retained};
+use crate::retention::pins::{self, ForkId};
 use crate::rows::Rows;
 use crate::rules::fork::{self, Origin};
 use crate::rules::{Stop, delete};
 
-/// In the source's group: checks the fork as its create would, and keeps the source for it.
+/// In the source's group: checks the fork as its create would, and keeps the source for it. Also returns the
+/// earliest offset that the fork inherits.
 pub(crate) fn retain<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     retain: Retain,
     at: Moment,
-) -> Result<Retained, Stop<CreateError>> {
+) -> Result<(Retained, Offset), Stop<CreateError>> {
     let (content_type, boundary) = (retain.content_type.as_ref(), retain.boundary);
     let origin = fork::resolve(overlay, &retain.request, content_type, retain.lifetime, boundary, at)?;
     let (source_id, depth) = (origin.fork.as_ref()).map_or((0, 0), |fork| (fork.source_id, fork.depth));
@@ -28,20 +30,28 @@ pub(crate) fn retain<R: Rows>(
         source_id,
         fork: retain.fork,
     };
+    pins::pin(
+        overlay,
+        &reference.source,
+        ForkId::Remote(reference.fork_id),
+        origin.base,
+    )?;
     overlay.set_fork(source_id, ForkKey::Remote(reference.clone()), true);
-    Ok(Retained {
+    let retained = Retained {
         reference,
         base: origin.base,
         content_type: origin.content_type,
         lifetime: origin.lifetime,
         inherited_lifetime: retain.lifetime == Lifetime::Forever,
         depth,
-    })
+    };
+    Ok((retained, origin.earliest))
 }
 
 /// In the source's group: drops a reference, and the tombstone that lost its last fork by this.
 pub(crate) fn release<R: Rows>(overlay: &mut Overlay<'_, R>, reference: Reference) -> Result<(), StorageError> {
     let (name, id) = (reference.source.clone(), reference.source_id);
+    pins::unpin(overlay, &name, id, ForkId::Remote(reference.fork_id))?;
     overlay.set_fork(id, ForkKey::Remote(reference), false);
     match overlay.load(&name)?.filter(|source| source.id == id) {
         Some(source) if source.state != State::Live && !overlay.has_forks(id)? => {
@@ -69,6 +79,7 @@ pub(crate) fn probe<R: Rows>(
 /// In the fork's group: the new fork's origin, unless the retention ran out.
 pub(crate) fn adopt(
     retained: Retained,
+    earliest: Offset,
     request: &weir_protocol::ForkRequest,
     at: Moment,
 ) -> Result<Origin, Stop<CreateError>> {
@@ -80,6 +91,7 @@ pub(crate) fn adopt(
         content_type: retained.content_type,
         lifetime: retained.lifetime,
         base: retained.base,
+        earliest: earliest.min(retained.base),
         fork: Some(ForkRecord {
             source: retained.reference.source,
             source_id: retained.reference.source_id,

@@ -146,9 +146,7 @@ pub(super) fn value<M: prost::Message + Default>(
     overlay: &Overlay<'_, impl Rows>,
     key: EntryKey<'_>,
 ) -> Result<Option<M>, StorageError> {
-    let key = key.encode();
-    let found = overlay.entries(&key, &entry::successor(&key), 1)?;
-    found.first().map(|(_, value)| entry::decode(value)).transpose()
+    overlay.entry(&key.encode())
 }
 
 /// Takes the links out of a subscription, of which `quiet` are stored apart.

@@ -22,7 +22,7 @@ fn seen(record: &StreamRecord) -> StreamPosition {
         incarnation: record.id,
         tail: record.tail.position(),
         gone: false,
-        base: record.base.position(),
+        base: record.base.max(record.earliest()).position(),
     }
 }
 

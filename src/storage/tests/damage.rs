@@ -9,10 +9,10 @@ use weir_protocol::producer::ProducerHeaders;
 use weir_protocol::{Fault, Lifetime, ReadError, ReadFrom};
 use weir_storage::{
     Batch, Command, Damage, ExportVerifier, FileOptions, FileStorage, Moment, Op, RedbOptions, RedbStorage,
-    ScrubCursor, Storage, StorageError,
+    RulesVersion, ScrubCursor, Storage, StorageError,
 };
 
-use crate::support::{at, fork, name, text, text_stream, texts};
+use crate::support::{at, fork, name, offset, text, text_stream, texts};
 
 const STREAMS: usize = 120;
 
@@ -344,4 +344,25 @@ fn a_copy_that_is_larger_than_estimated_is_not_shrunk_again() {
     });
     apply(&store, ops);
     assert_eq!((store.shrink(), store.shrink()), (Ok(true), Ok(false)));
+}
+
+#[test]
+fn a_trim_past_damaged_rows_makes_the_store_whole_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    let store = open(&path);
+    fill_long(&store, 1);
+    flip_text(&path, "message 03");
+    assert!(export(&store).is_err());
+    apply(
+        &store,
+        [
+            Op::Upgrade(RulesVersion::NEWEST),
+            Op::Trim(name("long"), offset(4 * 50_011)),
+        ],
+    );
+    assert!(store.rewrite().unwrap());
+    assert_eq!(scrub(&store), []);
+    let rest = store.read(&name("long"), ReadFrom::Start, u64::MAX, Moment::default());
+    assert_eq!(texts(&rest.unwrap()).len(), 8);
 }

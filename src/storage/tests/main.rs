@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `create`, `append`, `producers`, `deletes`, `expiry`, `forks` | writes, with every backend |
 //! | `reads`, `lists`, `batches`, `versions` | reads, batches and versions of the rules, with every backend |
+//! | `trims` | what trims free and keep, and the precision of age limits |
 //! | `subscriptions` | what stores keep for subscriptions |
 //! | `lost_wakes` | delayed and reordered notifications, and the repair after an upgrade |
 //! | `many_links` | what commands of a subscription with many links cost |
@@ -38,6 +39,7 @@ mod recovery;
 mod subscription_rules;
 mod subscriptions;
 mod support;
+mod trims;
 mod versions;
 
 /// Runs each of the named functions once per backend, with an empty store.

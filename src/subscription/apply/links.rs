@@ -201,6 +201,9 @@ impl Subscription {
                 };
                 link.cursor = None;
             } else if now.incarnation == link.seen.incarnation {
+                if context.rules.follows_trims() {
+                    link.advance(now);
+                }
                 link.seen = *now;
                 link.cursor = link.cursor.map(|cursor| cursor.min(now.tail));
             } else {
@@ -228,10 +231,14 @@ impl Subscription {
             return;
         }
         if seen.incarnation == known.incarnation {
-            link.seen.tail = known.tail.max(seen.tail);
+            if context.rules.follows_trims() {
+                link.advance(&seen);
+            } else {
+                link.seen.tail = known.tail.max(seen.tail);
+            }
             link.seen.gone |= seen.gone;
         } else {
-            link.seen = seen;
+            (link.seen, link.trimmed_bytes) = (seen, 0);
             link.cursor = begin_at_base(seen).cursor;
             if known.incarnation != 0 {
                 link.sent = None;

@@ -121,7 +121,9 @@ impl Subscription {
         let refused = |why: &str| Refusal::new(Code::InvalidOffset, format!("'{}' {why}", ack.stream));
         let link = self.links.get(&ack.stream);
         let link = link.ok_or_else(|| refused("is not linked to the subscription"))?;
-        if ack.position < link.position() {
+        // The worker cannot know that a trim has moved the cursor during its wake.
+        let was_moved = link.trimmed_bytes > 0 && link.position() == link.seen.base;
+        if ack.position < link.position() && !was_moved {
             return Err(refused("was acknowledged further already"));
         }
         if ack.position > link.seen.tail {

@@ -1,0 +1,108 @@
+//! Background work of leaders: trims the streams that are due, and applies changed policies to existing streams.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures_util::{StreamExt as _, stream};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use weir_protocol::{Consistency, Offset, Read, ReadFrom, StreamName, Streams as _};
+use weir_storage::retention::{Command, Limits, Sweep};
+
+use crate::group::Group;
+use crate::limits::{HOUSEKEEPING_INTERVAL, SWEEP_LOOK_BACK_BYTES, SWEEP_READ_TIMEOUT, SWEPT_PER_COMMAND};
+use crate::streams::ClusterStreams;
+
+/// Sweeps share the node's read permits with clients.
+const CONCURRENT_READS: usize = 4;
+
+/// Sweeps each group that this node leads in a task of its own, so that one without a majority delays no other.
+pub(crate) async fn sweep_groups(streams: Arc<ClusterStreams>) {
+    let (mut tasks, mut busy) = (JoinSet::new(), BTreeSet::new());
+    loop {
+        sleep(HOUSEKEEPING_INTERVAL).await;
+        while let Some(ended) = tasks.try_join_next() {
+            busy.retain(|group| ended.as_ref().is_ok_and(|ended| ended != group));
+        }
+        for group in streams.router.groups() {
+            if group.leads() && busy.insert(group.id()) {
+                let streams = Arc::clone(&streams);
+                tasks.spawn(async move {
+                    sweep_group(&streams, &group).await;
+                    group.id()
+                });
+            }
+        }
+    }
+}
+
+/// Works off what was due at the start. Whatever fails stays queued for the next round.
+async fn sweep_group(streams: &ClusterStreams, group: &Group) {
+    let mut now = group.now().steady;
+    while group.leads() {
+        let (due, scans) = (
+            group.due_sweeps(now, SWEPT_PER_COMMAND as usize),
+            group.has_policy_scans(),
+        );
+        if due.is_empty() && !scans {
+            return;
+        }
+        let sweeps = stream::iter(due).map(|name| async move {
+            let found = timeout(SWEEP_READ_TIMEOUT, by_size(streams, &name)).await;
+            Sweep {
+                stream: name.to_string(),
+                ..found.ok().flatten().unwrap_or_default()
+            }
+        });
+        let command = Command {
+            install: None,
+            scan: if scans { SWEPT_PER_COMMAND } else { 0 },
+            sweeps: sweeps.buffer_unordered(CONCURRENT_READS).collect().await,
+        };
+        if let Err(fault) = group.propose_retention(command).await {
+            return tracing::debug!(group = group.id(), %fault, "a retention sweep failed");
+        }
+        if scans {
+            // A long scan must not hold up other streams' trims.
+            now = group.now().steady;
+        }
+    }
+}
+
+/// Finds the last message boundary that the stream's size limit allows a trim at. The state machine queues the stream again if
+/// this fails.
+async fn by_size(streams: &ClusterStreams, name: &StreamName) -> Option<Sweep> {
+    let stream = streams.head_windowed(name, Consistency::Eventual).await.ok()?;
+    let (incarnation, earliest) = (stream.incarnation, stream.window.earliest.position());
+    let target = Limits::from(stream.window.retention).size_target(stream.next_offset);
+    let read_end = |from, max_bytes| async move {
+        let read = Read {
+            from: ReadFrom::At(Offset::new(from)?),
+            max_bytes,
+            consistency: Consistency::Eventual,
+            renews: false,
+        };
+        let result = streams.read(name, read).await.ok()?;
+        (result.incarnation == incarnation && !result.is_empty()).then(|| result.next_offset.position())
+    };
+    // Messages can only be read forwards, so first find any boundary shortly before the target.
+    let (mut boundary, mut distance) = (earliest, SWEEP_LOOK_BACK_BYTES);
+    while target.saturating_sub(distance) > boundary {
+        match read_end(target - distance, Read::TO_BOUNDARY).await? {
+            end if end <= target => boundary = end,
+            _ => distance *= 4,
+        }
+    }
+    while boundary < target {
+        match read_end(boundary, target - boundary).await? {
+            end if end <= target => boundary = end,
+            _ => break,
+        }
+    }
+    Some(Sweep {
+        stream_id: incarnation.id,
+        target,
+        boundary,
+        ..Sweep::default()
+    })
+}

@@ -1,0 +1,73 @@
+//! A client's trim. A read verifies the offset first, as the message there may be in another group.
+
+use weir_protocol::{
+    Consistency, Fault, HeadError, Offset, Precondition, Read, ReadError, ReadFrom, StreamName, Streams as _,
+    TrimError, Unmet, WriteError, WriteResult,
+};
+use weir_storage::Op;
+
+use crate::streams::ClusterStreams;
+use crate::write;
+
+pub(crate) async fn trim(
+    streams: &ClusterStreams,
+    name: &StreamName,
+    before: ReadFrom,
+    precondition: Precondition,
+) -> WriteResult<Offset, TrimError> {
+    streams.router.require_retention().map_err(TrimError::from)?;
+    let stream = streams
+        .head(name, Consistency::Linearizable)
+        .await
+        .map_err(|error| match error {
+            HeadError::NotFound => TrimError::NotFound,
+            HeadError::Gone => TrimError::Gone,
+            HeadError::Fault(fault) => fault.into(),
+        })?;
+    let incarnation = Some(stream.incarnation);
+    if precondition
+        .incarnation
+        .is_some_and(|expected| expected != stream.incarnation)
+    {
+        return Err(WriteError::Unmet(Unmet::Incarnation(incarnation)));
+    }
+    let before = before
+        .resolve(Offset::ZERO, stream.next_offset)
+        .map_err(|_| TrimError::OffsetBeyondTail)?;
+    if stream.content_type.is_json() && before < stream.next_offset {
+        check_boundary(streams, name, before).await?;
+    }
+    let verified = Precondition {
+        incarnation,
+        ..precondition
+    };
+    match streams
+        .router
+        .write(name, Op::Trim(name.clone(), before), verified, write::trimmed)
+        .await
+    {
+        // The stream was deleted during the request, so there was a moment at which it did not exist.
+        Err(WriteError::Unmet(Unmet::Incarnation(_))) if precondition.incarnation.is_none() => {
+            Err(TrimError::NotFound.into())
+        }
+        result => result,
+    }
+}
+
+async fn check_boundary(streams: &ClusterStreams, name: &StreamName, offset: Offset) -> Result<(), TrimError> {
+    let read = Read {
+        from: ReadFrom::At(offset),
+        max_bytes: 1,
+        consistency: Consistency::Linearizable,
+        renews: false,
+    };
+    match streams.read(name, read).await {
+        Ok(_) | Err(ReadError::OffsetTrimmed(_)) => Ok(()),
+        Err(ReadError::NotFound) => Err(TrimError::NotFound),
+        Err(ReadError::Gone) => Err(TrimError::Gone),
+        Err(ReadError::OffsetBeyondTail) => Err(TrimError::OffsetBeyondTail),
+        Err(ReadError::OffsetInvalid) => Err(TrimError::OffsetInvalid),
+        Err(ReadError::Elsewhere) => Err(Fault::Unavailable("the stream was recreated during the request").into()),
+        Err(ReadError::Fault(fault)) => Err(fault.into()),
+    }
+}

@@ -1,0 +1,64 @@
+//! Trims, and the limits that cause them (protocol section 4, "Retention").
+
+use std::ops::{Deref, DerefMut};
+
+use crate::offset::Offset;
+
+/// How much of a stream is kept. A message goes once it is beyond either limit. The default keeps everything.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Retention {
+    /// Keep the whole messages that make up the last so many stored bytes.
+    pub bytes: Option<u64>,
+    /// Keep the messages of the last so many seconds.
+    pub seconds: Option<u64>,
+}
+
+impl Retention {
+    /// Whether there is any limit.
+    #[must_use]
+    pub fn is_limited(self) -> bool {
+        self != Self::default()
+    }
+}
+
+/// The part of a stream that can be read, and the limits that move it. The default is the whole stream, for ever.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Window {
+    /// Everything before this offset was trimmed.
+    pub earliest: Offset,
+    /// The limits in force.
+    pub retention: Retention,
+}
+
+/// The result of an operation on a stream, with the stream's window at the same moment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Windowed<T> {
+    /// The operation's result.
+    pub value: T,
+    /// The stream's window.
+    pub window: Window,
+}
+
+impl<T> Windowed<T> {
+    /// A result from a stream that is never trimmed.
+    pub fn whole(value: T) -> Self {
+        Self {
+            value,
+            window: Window::default(),
+        }
+    }
+}
+
+impl<T> Deref for Windowed<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.value
+    }
+}
+
+impl<T> DerefMut for Windowed<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.value
+    }
+}

@@ -1,0 +1,134 @@
+//! Retention and quotas by prefix.
+
+use std::num::NonZeroU64;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use axum::routing::{get, post};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use weir_cluster::{Limits, Policy, PolicyState};
+
+use super::Admin;
+use super::cluster::{node, response};
+use super::orders::parse;
+use super::problem::{Code, Problem};
+use super::usage::{self, DEFAULT_LIMIT, parse_prefix, render_prefix};
+
+pub(super) fn routes() -> Router<Admin> {
+    Router::new()
+        .route("/v1/policies", get(list).post(set))
+        .route("/v1/policies/delete", post(delete))
+}
+
+async fn list(State(admin): State<Admin>) -> Result<Response, Problem> {
+    let policies: Value = node(&admin)?.policies().await?.iter().map(render).collect();
+    Ok(response(StatusCode::OK, &json!({ "policies": policies })))
+}
+
+fn render(state: &PolicyState) -> Value {
+    let policy = &state.policy;
+    let used = policy.has_quota().then_some(state.used);
+    json!({
+        "prefix": render_prefix(&policy.prefix),
+        "retain_bytes": policy.retention.and_then(|limits| limits.bytes),
+        "retain_seconds": policy.retention.and_then(|limits| limits.seconds),
+        "retain_all": policy.retention == Some(Limits::default()),
+        "max_bytes": policy.max_bytes,
+        "max_streams": policy.max_streams,
+        "used_bytes": used.map(|used| used.bytes),
+        "used_streams": used.map(|used| used.streams),
+        "pending": state.pending,
+    })
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Set {
+    prefix: String,
+    retain_bytes: Option<NonZeroU64>,
+    retain_seconds: Option<NonZeroU64>,
+    retain_all: Option<bool>,
+    max_bytes: Option<u64>,
+    max_streams: Option<u64>,
+    #[serde(default)]
+    dry_run: bool,
+}
+
+impl Set {
+    fn policy(&self) -> Result<Policy, Problem> {
+        let invalid = |text| Err(Problem::new(Code::InvalidOrder, text));
+        let limits = Limits {
+            bytes: self.retain_bytes.map(u64::from),
+            seconds: self.retain_seconds.map(u64::from),
+        };
+        let (is_limited, retains_all) = (limits != Limits::default(), self.retain_all == Some(true));
+        let policy = Policy {
+            prefix: explicit_prefix(&self.prefix)?.to_owned(),
+            retention: (is_limited || retains_all).then_some(limits),
+            max_bytes: self.max_bytes,
+            max_streams: self.max_streams,
+        };
+        if policy.prefix.contains('*') {
+            invalid("a prefix has no wildcards: it covers all streams below it")
+        } else if is_limited && retains_all {
+            invalid("retain_all excludes retain_bytes and retain_seconds")
+        } else if policy.retention.is_none() && !policy.has_quota() {
+            invalid("give retain_bytes, retain_seconds, retain_all, max_bytes or max_streams")
+        } else {
+            Ok(policy)
+        }
+    }
+}
+
+/// An unset variable in a script must not select all streams.
+fn explicit_prefix(text: &str) -> Result<&str, Problem> {
+    if text.is_empty() {
+        return Err(Problem::new(
+            Code::InvalidOrder,
+            "the prefix is empty; '/' covers all streams",
+        ));
+    }
+    parse_prefix(text)
+}
+
+async fn set(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
+    let request: Set = parse(&headers, body).await?;
+    let policy = request.policy()?;
+    if request.dry_run {
+        return preview(&admin, &policy.prefix, Some(&policy)).await;
+    }
+    node(&admin)?.set_policy(&policy).await?;
+    Ok(response(
+        StatusCode::OK,
+        &json!({ "prefix": render_prefix(&policy.prefix) }),
+    ))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Delete {
+    prefix: String,
+    #[serde(default)]
+    dry_run: bool,
+}
+
+async fn delete(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
+    let request: Delete = parse(&headers, body).await?;
+    let prefix = explicit_prefix(&request.prefix)?;
+    if request.dry_run {
+        return preview(&admin, prefix, None).await;
+    }
+    node(&admin)?.delete_policy(prefix).await?;
+    Ok(response(StatusCode::OK, &json!({ "prefix": render_prefix(prefix) })))
+}
+
+async fn preview(admin: &Admin, prefix: &str, policy: Option<&Policy>) -> Result<Response, Problem> {
+    let usage = node(admin)?.preview_policy(prefix, policy, DEFAULT_LIMIT).await?;
+    let mut document = usage::render(prefix, &usage, DEFAULT_LIMIT);
+    document["drops"] = json!({"bytes": usage.drops.bytes, "streams": usage.drops.streams});
+    Ok(response(StatusCode::OK, &document))
+}

@@ -1,0 +1,77 @@
+//! Bytes and streams by prefix.
+
+use std::cmp::Reverse;
+
+use axum::Router;
+use axum::extract::{Query, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use axum::routing::get;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use weir_cluster::{StreamUsage, Usage};
+use weir_protocol::StreamName;
+
+use super::Admin;
+use super::cluster::{node, response};
+use super::problem::{Code, Problem};
+
+pub(super) const DEFAULT_LIMIT: u32 = 10;
+const MAX_LIMIT: u32 = 1000;
+
+pub(super) fn routes() -> Router<Admin> {
+    Router::new().route("/v1/usage", get(usage))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Parameters {
+    #[serde(default)]
+    prefix: String,
+    limit: Option<u32>,
+}
+
+async fn usage(State(admin): State<Admin>, uri: Uri) -> Result<Response, Problem> {
+    let invalid = |text| Problem::new(Code::InvalidOrder, text);
+    let Query(Parameters { prefix, limit }) = Query::try_from_uri(&uri).map_err(|error| invalid(error.body_text()))?;
+    let (prefix, limit) = (parse_prefix(&prefix)?, limit.unwrap_or(DEFAULT_LIMIT));
+    if !(1..=MAX_LIMIT).contains(&limit) {
+        return Err(invalid(format!("limit must be from 1 to {MAX_LIMIT}")));
+    }
+    let usage = node(&admin)?.usage(prefix, limit).await?;
+    Ok(response(StatusCode::OK, &render(prefix, &usage, limit)))
+}
+
+/// A prefix as the cluster stores it: without a slash at either end.
+pub(super) fn parse_prefix(text: &str) -> Result<&str, Problem> {
+    let path = text.strip_prefix('/').unwrap_or(text);
+    if path.is_empty() {
+        return Ok(path);
+    }
+    let path = path.strip_suffix('/').unwrap_or(path);
+    StreamName::new(path).map_err(|error| Problem::new(Code::InvalidOrder, format!("prefix: {error}")))?;
+    Ok(path)
+}
+
+pub(super) fn render_prefix(prefix: &str) -> &str {
+    if prefix.is_empty() { "/" } else { prefix }
+}
+
+pub(super) fn render(prefix: &str, usage: &Usage, limit: u32) -> Value {
+    let mut prefixes: Vec<_> = usage.prefixes.iter().collect();
+    prefixes.sort_by_key(|(_, totals)| Reverse((totals.bytes, totals.streams)));
+    let prefixes = prefixes
+        .iter()
+        .take(limit as usize)
+        .map(|(prefix, totals)| json!({"prefix": prefix, "bytes": totals.bytes, "streams": totals.streams}));
+    let stream = |stream: &StreamUsage| json!({"name": stream.name, "bytes": stream.bytes, "bytes_per_minute": stream.bytes_per_minute});
+    json!({
+        "prefix": render_prefix(prefix),
+        "bytes": usage.total.bytes,
+        "streams": usage.total.streams,
+        "prefixes": prefixes.collect::<Value>(),
+        "truncated": usage.truncated,
+        "largest": usage.largest.iter().map(stream).collect::<Value>(),
+        "busiest": usage.busiest.iter().map(stream).collect::<Value>(),
+    })
+}

@@ -1,0 +1,194 @@
+//! What a stream's record keeps for retention. It is empty before version 5 of the rules.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use prost::encoding::{decode_varint, encode_varint};
+use weir_protocol::{Offset, Retention, Window};
+
+use super::ranges;
+use crate::limits::{MARKS_PER_PERIOD, MAX_MARKS, MIN_MARK_SPACING_MS};
+
+const MINUTE_MS: u64 = 60_000;
+
+/// A [`Retention`], as it is stored.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Limits {
+    /// See [`Retention::bytes`].
+    #[prost(uint64, optional, tag = "1")]
+    pub bytes: Option<u64>,
+    /// See [`Retention::seconds`].
+    #[prost(uint64, optional, tag = "2")]
+    pub seconds: Option<u64>,
+}
+
+impl Limits {
+    pub(super) fn period_ms(self) -> Option<u64> {
+        self.seconds.map(|seconds| seconds.saturating_mul(1000))
+    }
+
+    /// The position up to which the size limit allows a trim. It may lie inside a message.
+    #[must_use]
+    pub fn size_target(self, tail: Offset) -> u64 {
+        self.bytes.map_or(0, |bytes| tail.position().saturating_sub(bytes))
+    }
+}
+
+impl From<Retention> for Limits {
+    fn from(Retention { bytes, seconds }: Retention) -> Self {
+        Self { bytes, seconds }
+    }
+}
+
+/// Times are milliseconds of the steady clock. Lists are packed, because every append copies the record.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct History {
+    /// The first position that clients can read.
+    #[prost(uint64, tag = "1")]
+    pub(crate) earliest: u64,
+    /// The ranges of the stream's own bytes that are no longer stored, and their total size.
+    #[prost(bytes = "bytes", tag = "2")]
+    freed: Bytes,
+    #[prost(uint64, tag = "3")]
+    pub(crate) freed_bytes: u64,
+    /// Pairs of a time and a message boundary: all bytes before the boundary were written by that time.
+    #[prost(bytes = "bytes", tag = "4")]
+    marks: Bytes,
+    /// The same for the tail. Unknown for a stream of an earlier version.
+    #[prost(uint64, optional, tag = "5")]
+    pub(super) written_at: Option<u64>,
+    /// Bytes written in the minute of `written_at`, and in the one before.
+    #[prost(uint64, tag = "6")]
+    minute_bytes: u64,
+    #[prost(uint64, tag = "7")]
+    previous_minute_bytes: u64,
+    /// The limits that the stream was created with.
+    #[prost(message, optional, tag = "8")]
+    pub(crate) own_limits: Option<Limits>,
+    /// The revision of the policies that the next two fields reflect.
+    #[prost(uint64, tag = "9")]
+    pub(super) revision: u64,
+    #[prost(message, optional, tag = "10")]
+    pub(super) policy_limits: Option<Limits>,
+    /// The lengths of the name's prefixes whose quotas count this stream.
+    #[prost(uint32, repeated, tag = "11")]
+    pub(super) quotas: Vec<u32>,
+    /// The stream's place in the queue of sweeps.
+    #[prost(uint64, optional, tag = "12")]
+    pub(super) sweep_at: Option<u64>,
+    /// No fork with a pin has inherited anything from this position on.
+    #[prost(uint64, tag = "13")]
+    pub(super) pinned_until: u64,
+    /// The same for forks of earlier versions, which have no pins. Set by the first trim or pin.
+    #[prost(uint64, optional, tag = "14")]
+    pub(super) unpinned_until: Option<u64>,
+}
+
+impl History {
+    pub(super) fn limits(&self) -> Limits {
+        self.own_limits.or(self.policy_limits).unwrap_or_default()
+    }
+
+    pub(crate) fn window(&self) -> Window {
+        let Limits { bytes, seconds } = self.limits();
+        Window {
+            // Decoding a record checks that this is at most the tail.
+            earliest: Offset::new(self.earliest).unwrap_or(Offset::MAX),
+            retention: Retention { bytes, seconds },
+        }
+    }
+
+    pub(crate) fn freed(&self) -> Vec<Range<u64>> {
+        unpack(&self.freed).map(|(start, end)| start..end).collect()
+    }
+
+    pub(super) fn free(&mut self, more: &[Range<u64>]) {
+        let freed = ranges::normalized([&self.freed(), more].concat());
+        self.freed_bytes = freed.iter().map(|range| range.end - range.start).sum();
+        self.freed = pack(freed.into_iter().map(|range| (range.start, range.end)));
+    }
+
+    /// Hides the bytes before a position.
+    pub(crate) fn trim(&mut self, before: u64) {
+        self.earliest = self.earliest.max(before);
+        self.marks = pack(unpack(&self.marks).filter(|(_, end)| *end > self.earliest));
+    }
+
+    /// Dates a write. The previous one gets a mark if it belongs to an earlier interval.
+    pub(super) fn note_write(&mut self, positions: Range<u64>, now: u64) {
+        let last = self.written_at.unwrap_or(now);
+        let now = now.max(last);
+        let spacing = MIN_MARK_SPACING_MS.max(self.limits().period_ms().unwrap_or(0) / MARKS_PER_PERIOD);
+        if now / spacing > last / spacing && positions.start > self.earliest {
+            let mut marks: Vec<_> = unpack(&self.marks).chain([(last, positions.start)]).collect();
+            thin(&mut marks, now);
+            self.marks = pack(marks.into_iter());
+        }
+        (self.previous_minute_bytes, self.minute_bytes) = self.recent_bytes(now);
+        self.minute_bytes += positions.end - positions.start;
+        self.written_at = Some(now);
+    }
+
+    /// All marks of readable bytes, oldest first.
+    pub(super) fn marks(&self, tail: Offset) -> impl Iterator<Item = (u64, u64)> {
+        let last = self.written_at.map(|at| (at, tail.position()));
+        unpack(&self.marks).chain(last.filter(|(_, end)| *end > self.earliest))
+    }
+
+    /// The message boundary up to which the age limit allows a trim.
+    pub(super) fn age_target(&self, limits: Limits, tail: Offset, now: u64) -> u64 {
+        let is_over = |(at, _): &(u64, u64)| limits.period_ms().is_some_and(|period| at.saturating_add(period) < now);
+        self.marks(tail).take_while(is_over).last().map_or(0, |(_, end)| end)
+    }
+
+    /// Bytes written in the previous minute and in the current one.
+    fn recent_bytes(&self, now: u64) -> (u64, u64) {
+        match (now / MINUTE_MS).saturating_sub(self.written_at.unwrap_or(0) / MINUTE_MS) {
+            0 => (self.previous_minute_bytes, self.minute_bytes),
+            1 => (self.minute_bytes, 0),
+            _ => (0, 0),
+        }
+    }
+
+    /// An estimate of the bytes written in the last 60 seconds.
+    pub(super) fn bytes_per_minute(&self, now: u64) -> u64 {
+        let (previous, current) = self.recent_bytes(now);
+        current + previous.saturating_mul(MINUTE_MS - now % MINUTE_MS) / MINUTE_MS
+    }
+}
+
+/// Removes a mark if there are too many: the one that leaves the smallest gap for its age. Its bytes count as younger then.
+fn thin(marks: &mut Vec<(u64, u64)>, now: u64) {
+    if marks.len() <= MAX_MARKS {
+        return;
+    }
+    let gap = |index: &usize| {
+        let (before, after) = (marks[index - 1].0, marks[index + 1].0);
+        (u128::from(after - before) << 32) / (u128::from(now - after) + 1)
+    };
+    if let Some(index) = (1..marks.len() - 1).min_by_key(gap) {
+        marks.remove(index);
+    }
+}
+
+/// Encodes ascending pairs as varints of the differences to the pair before.
+fn pack(pairs: impl Iterator<Item = (u64, u64)>) -> Bytes {
+    let (mut packed, mut last) = (Vec::new(), (0, 0));
+    for pair in pairs {
+        encode_varint(pair.0 - last.0, &mut packed);
+        encode_varint(pair.1 - last.1, &mut packed);
+        last = pair;
+    }
+    packed.into()
+}
+
+fn unpack(mut packed: &[u8]) -> impl Iterator<Item = (u64, u64)> {
+    let mut last = (0, 0);
+    std::iter::from_fn(move || {
+        // At the end, prost would allocate an error.
+        packed.first()?;
+        let mut next = |after: u64| after.checked_add(decode_varint(&mut packed).ok()?);
+        last = (next(last.0)?, next(last.1)?);
+        Some(last)
+    })
+}

@@ -1,0 +1,122 @@
+//! Retention and quotas in a store.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `history` | what a stream's record keeps for retention: earliest offset, freed ranges, times of writes |
+//! | `ranges` | sets of positions |
+//! | `key` | the keys of entries |
+//! | `pins` | the ranges that forks need, and freeing the others |
+//! | `policy` | policies by prefix, and installing them |
+//! | `quota` | running totals of the prefixes that have a quota |
+//! | `sweep` | the queue of streams that are due, and trimming them by their limits |
+//! | `usage` | adds up streams, for operators |
+//!
+//! Invariants:
+//! - A trim hides bytes. They are freed only while no fork needs them.
+//! - A sweep checks the limits when it is applied, so a delayed one never drops what a later policy keeps.
+//! - Ages count on the steady clock. Bytes are never dated earlier than they were written.
+//! - A stream with something to drop or free is in the queue, or ahead of a scan. No other stream costs anything.
+
+pub(crate) mod history;
+mod key;
+pub(crate) mod pins;
+pub(crate) mod policy;
+pub(crate) mod quota;
+pub(crate) mod ranges;
+pub(crate) mod sweep;
+pub(crate) mod usage;
+
+use weir_protocol::{StreamName, Window};
+
+pub use self::history::Limits;
+pub use self::policy::{GroupPolicies, Policy, PolicySet, PolicyState, has_scans, policies, prefixes, revision};
+pub use self::sweep::{Sweep, due};
+pub use self::usage::{StreamUsage, Totals, Usage, UsageQuery};
+use crate::error::StorageError;
+use crate::moment::Moment;
+use crate::overlay::Overlay;
+use crate::record::StreamRecord;
+use crate::rows::Rows;
+
+/// The argument of [`crate::Op::Retention`]. Its parts are applied in this order.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Command {
+    /// Replaces the store's policies, if these have a higher revision.
+    #[prost(message, optional, tag = "1")]
+    pub install: Option<PolicySet>,
+    /// Applies changed policies to up to this many existing streams.
+    #[prost(uint32, tag = "2")]
+    pub scan: u32,
+    /// Trims these streams as far as their limits allow.
+    #[prost(message, repeated, tag = "3")]
+    pub sweeps: Vec<Sweep>,
+}
+
+/// Returns whether policies were installed.
+pub(crate) fn apply(overlay: &mut Overlay<'_, impl Rows>, command: Command, at: Moment) -> Result<bool, StorageError> {
+    let now = at.steady.as_millis();
+    let installed = command.install.map_or(Ok(false), |set| policy::install(overlay, set))?;
+    policy::scan(overlay, command.scan as usize, now)?;
+    for sweep in &command.sweeps {
+        sweep::sweep(overlay, sweep, now)?;
+    }
+    Ok(installed)
+}
+
+/// Gives a new stream its window, and counts it.
+pub(crate) fn created(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+    window: Window,
+    at: Moment,
+) -> Result<(), StorageError> {
+    if !overlay.rules().has_retention() {
+        return Ok(());
+    }
+    let now = at.steady.as_millis();
+    record.history.earliest = window.earliest.position();
+    record.history.own_limits = window.retention.is_limited().then(|| window.retention.into());
+    record
+        .history
+        .note_write(record.base.position()..record.tail.position(), now);
+    if let Some(fork) = record.fork.as_ref().filter(|fork| fork.remote.is_none()) {
+        pins::pin(overlay, &fork.source, pins::ForkId::Local(record.id), record.base)?;
+    }
+    policy::refresh(overlay, name, record, now)?;
+    sweep::schedule(overlay, name, record, now);
+    Ok(())
+}
+
+/// Dates and counts the bytes from position `start` on.
+pub(crate) fn appended(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+    start: u64,
+    at: Moment,
+) -> Result<(), StorageError> {
+    if !overlay.rules().has_retention() {
+        return Ok(());
+    }
+    let (now, tail) = (at.steady.as_millis(), record.tail.position());
+    record.history.note_write(start..tail, now);
+    sweep::schedule(overlay, name, record, now);
+    quota::update(overlay, name, record, |used| used.bytes += tail - start)
+}
+
+/// Takes a removed stream out of the queue and the totals, and unpins its source.
+pub(crate) fn removed(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+) -> Result<(), StorageError> {
+    sweep::dequeue(overlay, name, record);
+    if let Some(fork) = record.fork.as_ref().filter(|fork| fork.remote.is_none()) {
+        pins::unpin(overlay, &fork.source, fork.source_id, pins::ForkId::Local(record.id))?;
+    }
+    quota::update(overlay, name, record, |used| {
+        used.bytes = used.bytes.saturating_sub(record.stored_bytes());
+        used.streams = used.streams.saturating_sub(1);
+    })
+}

@@ -1,0 +1,123 @@
+//! The ranges of a source that its forks need, and freeing the trimmed bytes outside of them.
+//!
+//! A fork pins what could be read of its source when it was created, up to its boundary. Forks of that fork inherit no more
+//! than that, and keep it as a tombstone, so they need no pins in the first source.
+
+use std::ops::Range;
+
+use weir_mutant::Mutant;
+use weir_protocol::{Offset, StreamName};
+
+use super::key::Key;
+use super::{quota, ranges, sweep};
+use crate::entry;
+use crate::error::StorageError;
+use crate::limits::EXAMINED_PINS;
+use crate::overlay::Overlay;
+use crate::record::StreamRecord;
+use crate::rows::Rows;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ForkId {
+    /// The id of a stream in this store.
+    Local(u64),
+    /// The fork id of a reference.
+    Remote(u64),
+}
+
+#[derive(prost::Message)]
+struct Pin {
+    #[prost(uint64, tag = "1")]
+    from: u64,
+    #[prost(uint64, tag = "2")]
+    until: u64,
+}
+
+/// Pins a source up to a fork's boundary. Must precede adding the fork to the source's forks.
+pub(crate) fn pin(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    fork: ForkId,
+    boundary: Offset,
+) -> Result<(), StorageError> {
+    let Some(mut record) = overlay.load(name)?.filter(|_| overlay.rules().has_retention()) else {
+        return Ok(());
+    };
+    let (source, from, until) = (record.id, record.history.earliest, boundary.position());
+    unpinned_until(overlay, &mut record)?;
+    record.history.pinned_until = record.history.pinned_until.max(until);
+    overlay.put_stream(name, record);
+    overlay.put_entry(
+        Key::Pin { source, from, fork }.encode(),
+        entry::encode(&Pin { from, until }),
+    );
+    if from > 0 {
+        overlay.put_entry(Key::PinStart { source, fork }.encode(), entry::encode(&from));
+    }
+    Ok(())
+}
+
+/// Removes a fork's pin. A sweep frees the bytes, so that deleting many forks examines the remaining pins once.
+pub(crate) fn unpin(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    source: u64,
+    fork: ForkId,
+) -> Result<(), StorageError> {
+    let record = overlay.load(name)?;
+    let Some(mut record) = record.filter(|record| record.id == source && overlay.rules().has_retention()) else {
+        return Ok(());
+    };
+    let mut from = 0;
+    if record.history.earliest > 0 {
+        let start = Key::PinStart { source, fork }.encode();
+        from = overlay.entry(&start)?.unwrap_or(0);
+        overlay.put_entry(start, None);
+        sweep::enqueue(overlay, name, &mut record, 0);
+        overlay.put_stream(name, record);
+    }
+    overlay.put_entry(Key::Pin { source, from, fork }.encode(), None);
+    Ok(())
+}
+
+/// Frees the stream's trimmed bytes that no fork needs.
+pub(crate) fn free_unpinned(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+) -> Result<(), StorageError> {
+    let trimmed = record.base.position()..record.history.earliest;
+    if trimmed.is_empty() {
+        return Ok(());
+    }
+    let mut skipped = weir_mutant::instead(Mutant::FreeForkPrefix, pinned(overlay, record)?, Vec::new);
+    skipped.extend(record.history.freed());
+    let freed = ranges::without(trimmed, &ranges::normalized(skipped));
+    let bytes = freed.iter().map(|range| range.end - range.start).sum();
+    record.history.free(&freed);
+    overlay.free(record.id, freed);
+    quota::update(overlay, name, record, |used| {
+        used.bytes = used.bytes.saturating_sub(bytes)
+    })
+}
+
+/// Ranges that cover everything that the stream's forks need.
+fn pinned(overlay: &Overlay<'_, impl Rows>, record: &mut StreamRecord) -> Result<Vec<Range<u64>>, StorageError> {
+    let (first, last) = Key::pins(record.id);
+    let pins: Vec<Pin> = entry::decode_all(&overlay.entries(&first, &last, EXAMINED_PINS + 1)?)?;
+    let others = pins
+        .get(EXAMINED_PINS)
+        .map(|next| next.from..record.history.pinned_until);
+    let mut pinned: Vec<_> = pins.iter().map(|pin| pin.from..pin.until).chain(others).collect();
+    pinned.push(0..unpinned_until(overlay, record)?);
+    Ok(pinned)
+}
+
+/// How far forks of earlier versions may reach. Their boundaries can be in other groups, but not beyond the tail.
+fn unpinned_until(overlay: &Overlay<'_, impl Rows>, record: &mut StreamRecord) -> Result<u64, StorageError> {
+    let mut until = record.history.unpinned_until.unwrap_or(record.tail.position());
+    if until > 0 && !overlay.has_forks(record.id)? {
+        until = 0;
+    }
+    Ok(*record.history.unpinned_until.insert(until))
+}

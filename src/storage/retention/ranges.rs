@@ -1,0 +1,43 @@
+//! Sets of positions in a stream, as ranges that are sorted by their start.
+
+use std::ops::Range;
+
+/// The parts of `whole` that none of `holes` covers. Holes may overlap.
+pub(crate) fn without(whole: Range<u64>, holes: &[Range<u64>]) -> Vec<Range<u64>> {
+    let (mut parts, mut at) = (Vec::new(), whole.start);
+    for hole in holes
+        .iter()
+        .filter(|hole| !hole.is_empty())
+        .take_while(|hole| hole.start < whole.end)
+    {
+        if hole.start > at {
+            parts.push(at..hole.start);
+        }
+        at = at.max(hole.end);
+    }
+    if at < whole.end {
+        parts.push(at..whole.end);
+    }
+    parts
+}
+
+/// The first position from `position` on that is in none of `holes`.
+pub(crate) fn skip(position: u64, holes: &[Range<u64>]) -> u64 {
+    holes
+        .iter()
+        .fold(position, |at, hole| if hole.contains(&at) { hole.end } else { at })
+}
+
+/// Sorts ranges, and joins those that touch.
+pub(crate) fn normalized(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
+    ranges.retain(|range| !range.is_empty());
+    ranges.sort_by_key(|range| range.start);
+    ranges.dedup_by(|next, last| {
+        let touches = next.start <= last.end;
+        if touches {
+            last.end = last.end.max(next.end);
+        }
+        touches
+    });
+    ranges
+}

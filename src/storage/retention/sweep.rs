@@ -1,0 +1,139 @@
+//! The queue of streams that are due for a trim, by time, and the command that trims them.
+//!
+//! A size limit needs a message boundary, which may be in another group or in a damaged row. So the leader finds it by
+//! reading, and applying the command only compares numbers.
+
+use weir_protocol::{StreamName, Timestamp};
+
+use super::key::Key;
+use super::{pins, policy};
+use crate::contract::Storage;
+use crate::entry;
+use crate::error::StorageError;
+use crate::limits::{LAZY_SWEEP_MS, URGENT_EXCESS_BYTES};
+use crate::overlay::Overlay;
+use crate::record::{State, StreamRecord};
+use crate::rows::Rows;
+
+/// Trims a stream by its limits. The numbers are 0 if the leader could not read the stream.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Sweep {
+    /// The stream's name.
+    #[prost(string, tag = "1")]
+    pub stream: String,
+    /// The id of the incarnation that the leader read.
+    #[prost(uint64, tag = "2")]
+    pub stream_id: u64,
+    /// Its [`super::Limits::size_target`] at that time.
+    #[prost(uint64, tag = "3")]
+    pub target: u64,
+    /// The last message boundary at or before `target`.
+    #[prost(uint64, tag = "4")]
+    pub boundary: u64,
+}
+
+/// Up to `limit` streams that were due before `now` on the steady clock, the most overdue first.
+///
+/// # Errors
+/// [`StorageError`].
+pub fn due(storage: &dyn Storage, now: Timestamp, limit: usize) -> Result<Vec<StreamName>, StorageError> {
+    let (from, until) = Key::due(now.as_millis().max(1));
+    let names: Vec<String> = entry::decode_all(&storage.entries(&from, &until, limit)?)?;
+    let damaged = |error| StorageError::Damaged(format!("a name in the queue of sweeps: {error}"));
+    names
+        .iter()
+        .map(|name| StreamName::new(name).map_err(damaged))
+        .collect()
+}
+
+pub(super) fn sweep(overlay: &mut Overlay<'_, impl Rows>, sweep: &Sweep, now: u64) -> Result<(), StorageError> {
+    let Ok(name) = StreamName::new(&sweep.stream) else {
+        return Ok(());
+    };
+    let Some(mut record) = overlay.load(&name)? else {
+        return Ok(());
+    };
+    policy::refresh(overlay, &name, &mut record, now)?;
+    dequeue(overlay, &name, &mut record);
+    let limits = record.history.limits();
+    let size_target = limits.size_target(record.tail);
+    let is_valid = sweep.stream_id == record.id && sweep.boundary <= size_target;
+    let by_size = if is_valid { sweep.boundary } else { 0 };
+    let by_age = record.history.age_target(limits, record.tail, now);
+    record.history.trim(by_size.max(by_age));
+    pins::free_unpinned(overlay, &name, &mut record)?;
+    schedule_by_age(overlay, &name, &mut record);
+    // With an unchanged target, the remaining excess is a part of one message, and waits for the next append.
+    if is_valid && sweep.target != size_target {
+        schedule(overlay, &name, &mut record, now);
+    } else if !is_valid && excess_bytes(&record) > 0 {
+        enqueue(overlay, &name, &mut record, now.saturating_add(LAZY_SWEEP_MS));
+    }
+    overlay.put_stream(&name, record);
+    Ok(())
+}
+
+/// Queues a stream whose limits will drop something. A small excess waits, so that one trim covers many appends.
+pub(super) fn schedule(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, record: &mut StreamRecord, now: u64) {
+    schedule_by_age(overlay, name, record);
+    let excess = excess_bytes(record);
+    if let Some(limit) = record.history.limits().bytes.filter(|_| excess > 0) {
+        let delay = if excess < limit.min(URGENT_EXCESS_BYTES) {
+            LAZY_SWEEP_MS
+        } else {
+            0
+        };
+        enqueue(overlay, name, record, now.saturating_add(delay));
+    }
+}
+
+fn schedule_by_age(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, record: &mut StreamRecord) {
+    let Some(period) = record.history.limits().period_ms() else {
+        return;
+    };
+    let oldest = record.history.marks(record.tail).next();
+    if let Some((written_at, _)) = oldest {
+        enqueue(overlay, name, record, written_at.saturating_add(period));
+    }
+}
+
+/// The bytes beyond the size limit. A tombstone has none, as the leader cannot read it.
+fn excess_bytes(record: &StreamRecord) -> u64 {
+    if record.state != State::Live {
+        return 0;
+    }
+    record
+        .history
+        .limits()
+        .size_target(record.tail)
+        .saturating_sub(record.history.earliest)
+}
+
+/// Queues a stream for the time `at`, unless it is due earlier.
+pub(super) fn enqueue(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, record: &mut StreamRecord, at: u64) {
+    if record.history.sweep_at.is_none_or(|queued| at < queued) {
+        dequeue(overlay, name, record);
+        record.history.sweep_at = Some(at);
+        overlay.put_entry(
+            Key::Due {
+                at,
+                stream: name.as_str(),
+            }
+            .encode(),
+            entry::encode(&name.to_string()),
+        );
+    }
+}
+
+pub(super) fn dequeue(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, record: &mut StreamRecord) {
+    if let Some(at) = record.history.sweep_at.take() {
+        overlay.put_entry(
+            Key::Due {
+                at,
+                stream: name.as_str(),
+            }
+            .encode(),
+            None,
+        );
+    }
+}

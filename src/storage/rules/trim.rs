@@ -1,0 +1,33 @@
+//! Drops the beginning of a stream. That is maintenance, not use, so it does not renew a TTL.
+
+use weir_protocol::{Offset, StreamName, TrimError};
+
+use crate::moment::Moment;
+use crate::overlay::Overlay;
+use crate::record::State;
+use crate::retention::pins;
+use crate::rows::Rows;
+use crate::rules::Stop;
+
+pub(crate) fn trim<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    name: &StreamName,
+    before: Offset,
+    at: Moment,
+) -> Result<Offset, Stop<TrimError>> {
+    let record = overlay.load(name)?.filter(|record| !record.is_expired(at));
+    let mut record = record.ok_or(Stop::Refused(TrimError::NotFound))?;
+    if record.state == State::Deleted {
+        return Err(Stop::Refused(TrimError::Gone));
+    }
+    if before > record.tail {
+        return Err(Stop::Refused(TrimError::OffsetBeyondTail));
+    }
+    if before <= record.earliest() {
+        return Ok(record.earliest());
+    }
+    record.history.trim(before.position());
+    pins::free_unpinned(overlay, name, &mut record)?;
+    overlay.put_stream(name, record);
+    Ok(before)
+}

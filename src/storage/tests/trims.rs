@@ -1,0 +1,293 @@
+//! What trims free and keep, and the precision of age limits. `model/` has random histories.
+
+use bytes::Bytes;
+use weir_protocol::{CreateError, Lifetime, ReadError, Retention, Timestamp, Unmet, Window};
+use weir_storage::retention::{self, Command, Limits, Policy, PolicySet, Sweep, UsageQuery};
+use weir_storage::{
+    Fetched, Op, Outcome, RedbOptions, RedbStorage, RemoteRange, Retain, RulesVersion, ScrubCursor, Storage,
+};
+
+use crate::suite;
+use crate::support::*;
+
+suite!(
+    only_the_ranges_of_forks_stay_stored,
+    forks_of_earlier_versions_keep_their_prefix,
+    rolling_forks_beyond_the_examined_ones_free_their_ranges,
+    age_limits_keep_their_period_and_little_more,
+    a_delayed_sweep_follows_the_later_policy,
+);
+
+fn upgrade(store: &Store) {
+    store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
+}
+
+fn trim(store: &Store, stream: &str, before: u64) {
+    let outcomes = store.apply(vec![Op::Trim(name(stream), offset(before))]).outcomes;
+    assert_eq!(outcomes, [Outcome::Trim(Ok(offset(before)))]);
+}
+
+fn stored(store: &Store) -> u64 {
+    store
+        .storage()
+        .usage(&UsageQuery::default(), store.at())
+        .unwrap()
+        .total
+        .bytes
+}
+
+/// Sweeps the streams that are due, and returns how many there were.
+fn sweep(store: &Store) -> usize {
+    let due = retention::due(&**store.storage(), store.now, 1000).unwrap();
+    let sweeps = due
+        .iter()
+        .map(|name| Sweep {
+            stream: name.to_string(),
+            ..Sweep::default()
+        })
+        .collect();
+    store.apply(vec![Op::Retention(Command {
+        sweeps,
+        scan: 1000,
+        install: None,
+    })]);
+    due.len()
+}
+
+fn set_policy(store: &Store, revision: u64, bytes: Option<u64>, seconds: Option<u64>) {
+    let policies = vec![Policy {
+        retention: Some(Limits { bytes, seconds }),
+        ..Policy::default()
+    }];
+    store.apply(vec![Op::Retention(Command {
+        install: Some(PolicySet { revision, policies }),
+        ..Command::default()
+    })]);
+}
+
+/// Removes what was freed, and checks that the rest is complete after a restart.
+fn settle(store: &mut Store) {
+    store.storage().checkpoint().unwrap();
+    store.maintain();
+    store.reopen();
+    let mut cursor = ScrubCursor::default();
+    while !cursor.is_done() {
+        assert_eq!(store.storage().scrub(&mut cursor, 100_000).unwrap().damage, []);
+    }
+}
+
+/// The stream `s`, with ten messages of 50,000 bytes.
+fn fill(store: &Store) -> Vec<String> {
+    let messages: Vec<String> = (0..10).map(|number| number.to_string().repeat(50_000)).collect();
+    store.created("s", text_stream());
+    store.apply(
+        messages
+            .iter()
+            .map(|message| Op::Append(name("s"), text(message)))
+            .collect(),
+    );
+    messages
+}
+
+fn only_the_ranges_of_forks_stay_stored(store: &mut Store) {
+    upgrade(store);
+    let messages = fill(store);
+    store.created("early", fork("s", Some(7), 0));
+    trim(store, "s", 200_000);
+    assert_eq!(
+        store.create("late", fork("s", Some(7), 0)),
+        Err(CreateError::ForkOffsetTrimmed(offset(200_000)))
+    );
+    store.created("late", fork("s", Some(250_000), 0));
+    trim(store, "s", 450_000);
+    settle(store);
+    assert_eq!(stored(store), 100_007);
+    assert_eq!(store.texts("early"), ["0000000"]);
+    assert!(store.texts("late") == messages[4..5] && store.texts("s") == messages[9..]);
+    assert_eq!(
+        store.read("s", at(200_000), ALL),
+        Err(ReadError::OffsetTrimmed(offset(450_000)))
+    );
+    if store.kind == Kind::File {
+        assert!(store.files().iter().map(|(_, bytes)| bytes.len()).sum::<usize>() < 110_000);
+    }
+    store.delete("late").unwrap();
+    assert_eq!((sweep(store), sweep(store)), (1, 0));
+    trim(store, "s", 500_000);
+    settle(store);
+    store.append("s", text("more")).unwrap();
+    settle(store);
+    assert_eq!((stored(store), store.texts("s")), (11, vec!["more".to_owned()]));
+}
+
+fn forks_of_earlier_versions_keep_their_prefix(store: &mut Store) {
+    let messages = fill(store);
+    store.created("old", fork("s", Some(100_000), 0));
+    assert_eq!(
+        store.apply(vec![Op::Trim(name("s"), offset(1))]).outcomes,
+        [Outcome::If(Err(Unmet::Unsupported))]
+    );
+    upgrade(store);
+    trim(store, "s", 450_000);
+    settle(store);
+    assert!(store.texts("old") == messages[..2]);
+    store.delete("old").unwrap();
+    sweep(store);
+    assert_eq!(stored(store), 50_000);
+}
+
+fn rolling_forks_beyond_the_examined_ones_free_their_ranges(store: &mut Store) {
+    upgrade(store);
+    store.created("s", text_stream());
+    let fork_name = |number: u64| format!("fork/{number}");
+    let round = |number| {
+        [
+            Op::Append(name("s"), text(&format!("{number:03}"))),
+            Op::Create(name(&fork_name(number)), fork("s", None, 0)),
+            Op::Append(name("s"), text(".")),
+            Op::Trim(name("s"), offset(number * 4 + 4)),
+        ]
+    };
+    store.apply((0..280).flat_map(round).collect());
+    store.apply((0..10).map(|number| Op::Delete(name(&fork_name(number)))).collect());
+    sweep(store);
+    settle(store);
+    assert_eq!(stored(store), 270 * 3);
+    for number in 10..280 {
+        assert_eq!(store.texts(&fork_name(number)), [format!("{number:03}")]);
+    }
+}
+
+/// One byte every 10 seconds. One stream has the limit from its creation, the other from a later policy.
+fn age_limits_keep_their_period_and_little_more(store: &mut Store) {
+    upgrade(store);
+    let retention = Retention {
+        bytes: None,
+        seconds: Some(640),
+    };
+    store.apply(vec![Op::Create(name("own"), text_stream()).with_window(Window {
+        retention,
+        ..Window::default()
+    })]);
+    store.created("later", text_stream());
+    for round in 1..=170 {
+        store.pass_seconds(10);
+        store.wall_ahead = if round % 2 == 0 { 1 << 35 } else { -(1 << 35) };
+        store.apply(
+            ["own", "later"]
+                .map(|stream| Op::Append(name(stream), text("x")))
+                .into(),
+        );
+        if round == 100 {
+            set_policy(store, 1, None, retention.seconds);
+        }
+        sweep(store);
+        let kept = |stream| store.head(stream).unwrap().total_bytes;
+        assert!((round.min(65)..=67).contains(&kept("own")), "{round}: {}", kept("own"));
+        let expected = if round <= 100 { round..=round } else { 65..=75 };
+        assert!(expected.contains(&kept("later")), "{round}: {}", kept("later"));
+    }
+    store.close_stream("own").unwrap();
+    store.pass_seconds(641);
+    assert_eq!(sweep(store), 2);
+    let end = store.read("own", at(170), ALL).unwrap();
+    assert!(end.at_end() && stored(store) == 0);
+    assert_eq!(retention::due(&**store.storage(), Timestamp::MAX, 1).unwrap(), []);
+}
+
+fn a_delayed_sweep_follows_the_later_policy(store: &mut Store) {
+    upgrade(store);
+    set_policy(store, 1, Some(50_000), None);
+    fill(store);
+    let stream_id = store.head("s").unwrap().incarnation.id;
+    for (revision, limit, stream_id, kept) in [
+        (2, 50_001, stream_id, 500_000),
+        (3, 50_000, stream_id + 1, 500_000),
+        (4, 50_000, stream_id, 50_000),
+    ] {
+        set_policy(store, revision, Some(limit), None);
+        let sweeps = vec![Sweep {
+            stream: "s".to_owned(),
+            stream_id,
+            target: 450_000,
+            boundary: 450_000,
+        }];
+        store.apply(vec![Op::Retention(Command {
+            sweeps,
+            ..Command::default()
+        })]);
+        assert_eq!(stored(store), kept);
+    }
+}
+
+#[test]
+fn exports_and_hashes_do_not_depend_on_the_removal_of_rows() {
+    let mut store = Store::new(Kind::Redb);
+    upgrade(&store);
+    fill(&store);
+    store.created("early", fork("s", Some(7), 0));
+    trim(&store, "s", 450_000);
+    let export = |storage: &dyn Storage| {
+        let export = storage.export().unwrap().unwrap();
+        (
+            export.digest().unwrap(),
+            export.piece(&Bytes::new(), usize::MAX).unwrap().0,
+        )
+    };
+    let (digest, chunk) = export(&**store.storage());
+    assert!(
+        (100_000..300_000).contains(&chunk.len()),
+        "only the two rows at the ends are exported"
+    );
+    let options = RedbOptions {
+        path: store.dir.path().join("copy"),
+        cache_bytes: 1 << 20,
+        waits_for_space: false,
+    };
+    let mut import = RedbStorage::import(&options).unwrap();
+    import.put(chunk).unwrap();
+    import.finish().unwrap();
+    settle(&mut store);
+    for (same, chunk) in [
+        export(&RedbStorage::open(&options).unwrap()),
+        export(&**store.storage()),
+    ] {
+        assert!(same == digest && chunk.len() < 51_000, "{}", chunk.len());
+    }
+}
+
+#[test]
+fn a_reader_that_outlives_its_remote_fork_reports_no_damage() {
+    let mut store = Store::new(Kind::Redb);
+    upgrade(&store);
+    fill(&store);
+    trim(&store, "s", 50_000);
+    let retain = Retain {
+        request: fork("s", Some(100_000), 0).fork.unwrap(),
+        content_type: None,
+        lifetime: Lifetime::Forever,
+        fork: name("far"),
+        fork_id: 7,
+        boundary: None,
+    };
+    let Some(Outcome::RetainTrimmed(retained, earliest)) = store.apply(vec![Op::Retain(retain)]).outcomes.pop() else {
+        panic!("the fork inherits no earliest offset")
+    };
+    let range = RemoteRange {
+        source: name("s"),
+        source_id: retained.reference.source_id,
+        until: retained.base,
+    };
+    trim(&store, "s", 500_000);
+    settle(&mut store);
+    let fetched = store.storage().fetch(&range, earliest, ALL);
+    assert!(matches!(fetched, Ok(Fetched::Messages { next_offset, .. }) if next_offset == range.until));
+    store.apply(vec![
+        Op::Release(retained.reference.clone()),
+        Op::Release(retained.reference),
+    ]);
+    sweep(&store);
+    settle(&mut store);
+    assert_eq!(store.storage().fetch(&range, earliest, ALL), Err(ReadError::NotFound));
+    assert_eq!((store.storage().damage(), stored(&store)), (None, 0));
+}
