@@ -11,7 +11,8 @@
 //! | `repair` | Damaged stores in a cluster: failover, scrubs, rebuilds |
 //! | `full_follower` | One disk that is smaller than the data |
 //! | `backup` | Backups with a dying node or a slow client, and mistakes around a restore |
-//! | `operator` | Commands and requests that those three share |
+//! | `retention` | Trims, limits, policies and quotas, with forks, subscriptions, a killed node and a backup |
+//! | `operator` | Commands and requests that those four share |
 //! | `full_disk` | A disk that fills up under a node |
 //! | `quorum` | The loss of two of three nodes |
 //! | `alone` | A node that goes on alone, and the cluster that grows from it |
@@ -34,3 +35,4 @@ mod old_copy;
 mod operator;
 mod quorum;
 mod repair;
+mod retention;
