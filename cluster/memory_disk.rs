@@ -84,11 +84,14 @@ impl DiskFile for MemoryFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut held = self.0.write();
         let start = usize::try_from(offset).map_err(|_| io::ErrorKind::FileTooLarge)?;
-        let end = start.checked_add(bytes.len()).ok_or(io::ErrorKind::FileTooLarge)?;
-        if held.len() < end {
-            held.resize(end, 0);
+        start.checked_add(bytes.len()).ok_or(io::ErrorKind::FileTooLarge)?;
+        if held.len() < start {
+            held.resize(start, 0);
         }
-        held[start..end].copy_from_slice(bytes);
+        // Only a gap is filled with zeros: test builds do that byte by byte.
+        let (within, beyond) = bytes.split_at(bytes.len().min(held.len() - start));
+        held[start..start + within.len()].copy_from_slice(within);
+        held.extend_from_slice(beyond);
         Ok(())
     }
 
