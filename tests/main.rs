@@ -12,7 +12,7 @@
 //! | `crash` | SIGKILL at random moments under load: no acknowledged write is lost, duplicated or reordered |
 //! | `upgrade` | Data and interfaces of a released version: both must keep working |
 //!
-//! `bench`, `checks` and `fuzz` are separate programs and packages.
+//! `bench`, `checks`, `fuzz` and `runner` are separate programs and packages.
 //!
 //! Tests connect only to this machine's loopback. The exceptions are the package managers, which install pinned versions.
 

@@ -6,8 +6,8 @@
 //! | `leftovers` | Interrupts runs, and looks for leftovers |
 //! | `programs` | Finds the programs to test |
 //!
-//! The tests need the machine for themselves. Cargo runs test programs one after the other, and a lock does the same within
-//! this one.
+//! The tests need the machine for themselves. Neither Cargo nor `tests/run` runs another test program of equal priority
+//! beside this one, and a lock lets its tests take turns.
 
 #[cfg(test)]
 mod ci;

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use super::{Report, RunnerError, Variant, command, elapsed};
 
-/// Time limit for a seed, in real time. A simulation that hangs counts as failed.
+/// Time limit for a seed, in real time without waits for a CPU. A simulation that hangs counts as failed.
 const PATIENCE: Duration = Duration::from_secs(180);
 
 /// Polling interval for the end of a process.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The program that runs seeds.
 #[derive(Debug, Clone)]
@@ -68,11 +68,14 @@ impl Child {
         let failed = |source| RunnerError::Process { seed, source };
         let mut process = command.spawn().map_err(failed)?;
         let began = elapsed();
+        let mut waited = Duration::ZERO;
         // The process prints only one line, which fits into the pipe, so it does not block before it is read.
         let status = loop {
+            // The sum drops when a thread ends.
+            waited = waited.max(run_queue_wait(process.id()));
             match process.try_wait().map_err(failed)? {
                 Some(status) => break status,
-                None if elapsed().saturating_sub(began) > PATIENCE => {
+                None if elapsed().saturating_sub(began) > PATIENCE + waited => {
                     process.kill().map_err(failed)?;
                     process.wait().map_err(failed)?;
                     return Ok(Report::broken(
@@ -96,4 +99,18 @@ impl Child {
             )
         }))
     }
+}
+
+/// How long the threads of a process have waited for a CPU. Zero where the kernel does not report it.
+fn run_queue_wait(pid: u32) -> Duration {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    threads
+        .filter_map(|thread| {
+            let counters = std::fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            counters.split(' ').nth(1)?.parse().ok().map(Duration::from_nanos)
+        })
+        .sum()
 }
