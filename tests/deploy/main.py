@@ -37,7 +37,7 @@ kubernetes_validate.utils.schema_contents = functools.cache(kubernetes_validate.
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--root", type=Path, required=True, help="the checkout")
-    parser.add_argument("--work", type=Path, required=True, help="a directory for what is fetched and rendered")
+    parser.add_argument("--work", type=Path, required=True, help="a directory for what is rendered")
     parser.add_argument("--weir", type=Path, help="the program: it must accept each pod's arguments and environment")
     options = parser.parse_args()
     options.work.mkdir(parents=True, exist_ok=True)
@@ -53,13 +53,11 @@ def run(root, work, weir):
     workspace = dockerfile.workspace(root)
     image = dockerfile.image(docker_text, workspace["workspace"]["package"]["version"])
     failures = [*check_dockerfile(root, docker_text, workspace, work), *monitoring.broken(deploy / "monitoring")]
-    program, version = kubectl.find(work)
-    print(f"deploy: rendering with {program} (kustomize {version})")
     certificates = kubectl.parse((deploy / "overlays" / "tls" / "certificates.yaml").read_text())
     certified = next(item["spec"]["dnsNames"] for item in certificates if item["metadata"]["name"] == "weir")
     worlds = {}
     for name, replicas in OVERLAYS.items():
-        text = kubectl.render(program, deploy / "overlays" / name)
+        text = kubectl.render(deploy / "overlays" / name)
         (work / f"{name}.yaml").write_text(text)
         worlds[name] = World(kubectl.parse(text), image, certified)
         if worlds[name].replicas != replicas:
@@ -170,7 +168,4 @@ def unnoticed_in_the_image(root, text, workspace, work):
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except kubectl.Missing as error:
-        sys.exit(f"deploy: FAILED: no kubectl: {error}")
+    sys.exit(main())

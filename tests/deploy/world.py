@@ -8,7 +8,7 @@ ZONE = "topology.kubernetes.io/zone"
 
 @dataclass
 class World:
-    """One rendered overlay or release beside the image that it runs, and the names in the certificate that clients see."""
+    """An overlay or release beside the image that it runs, and the names in the certificate that clients see."""
 
     objects: list
     image: "Image"
