@@ -182,6 +182,7 @@ impl Check {
         };
         let page = storage.list_streams(&everything, now).unwrap();
         assert_eq!(page, self.world.list(&everything, now));
+        self.world.compare_usage(storage, now);
         for name in self.world.streams.keys() {
             assert_eq!(storage.head(name, now), self.world.head(name, now));
             let read = storage.read(name, ReadFrom::Start, u64::MAX, now).map(seen);

@@ -3,19 +3,24 @@
 
 use bytes::Bytes;
 use weir_protocol::{Lifetime, Timestamp};
-use weir_storage::{Batch, Command, Op};
+use weir_storage::retention::{self, Policy, PolicySet};
+use weir_storage::{Batch, Command, Op, RulesVersion};
 
 use crate::support::{
-    AppendWords as _, BEGIN, CreateWords as _, append, fork, json_messages, json_stream, message, name, text_stream,
+    AppendWords as _, BEGIN, CreateWords as _, append, fork, json_messages, json_stream, message, name, offset,
+    text_stream,
 };
 
 /// Streams that get appends. Their forks come and go.
 const STREAMS: [&str; 4] = ["text", "json", "chatty", "big"];
 
+/// Every batch appends this much to the stream that is trimmed.
+const TRIMMED_BYTES: u64 = 700;
+
 /// Batch `number`. If it is applied twice, the producers' numbers mark the second time as a repetition.
 pub(crate) fn batch(seed: u64, round: u64, number: u64) -> Batch {
     let mut dice = Dice(seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-    let mut ops = Vec::new();
+    let mut ops = retention_ops(number, &mut dice);
     if number.is_multiple_of(64) {
         ops.push(Op::Create(name("text"), text_stream()));
         ops.push(Op::Create(name("json"), json_stream()));
@@ -57,6 +62,41 @@ pub(crate) fn batch(seed: u64, round: u64, number: u64) -> Batch {
     }
 }
 
+/// Appends to a stream, trims it and forks it, under a quota that comes and goes.
+fn retention_ops(number: u64, dice: &mut Dice) -> Vec<Op> {
+    let mut ops = Vec::new();
+    if number == 0 {
+        ops.push(Op::Upgrade(RulesVersion::NEWEST));
+        ops.push(Op::Create(name("trimmed"), text_stream()));
+    }
+    let text = format!("{number:0width$}", width = TRIMMED_BYTES as usize);
+    ops.push(Op::Append(
+        name("trimmed"),
+        append("text/plain", message(&text)).by("writer", 0, number),
+    ));
+    let before = ((number + 1) * TRIMMED_BYTES).saturating_sub(dice.roll(4 * TRIMMED_BYTES));
+    let branch = name(&format!("trimmed/{}", dice.roll(3)));
+    let quota = Policy {
+        max_bytes: Some(1),
+        ..Policy::default()
+    };
+    let policies = PolicySet {
+        revision: number,
+        policies: Vec::from_iter((dice.roll(3) > 0).then_some(quota)),
+    };
+    ops.push(match dice.roll(8) {
+        0 => Op::Create(branch, fork("trimmed", None, 0)),
+        1 => Op::Delete(branch),
+        2..5 => Op::Trim(name("trimmed"), offset(before)),
+        _ => Op::Retention(retention::Command {
+            install: (dice.roll(8) == 0).then_some(policies),
+            scan: 4,
+            sweeps: Vec::new(),
+        }),
+    });
+    ops
+}
+
 /// Whether batch `number` is durable. Only durable batches are acknowledged.
 pub(crate) fn is_durable(seed: u64, number: u64) -> bool {
     Dice(!seed ^ number).roll(3) > 0
@@ -80,7 +120,8 @@ fn write(stream: &str, number: u64, dice: &mut Dice) -> Op {
         _ => append("text/plain", message(&text)),
     };
     let append = if dice.roll(100) == 0 { append.closing() } else { append };
-    Op::Append(name(stream), append.by("writer", number / 1000, number % 1000))
+    // Not every batch writes to every stream, and only epochs may have gaps.
+    Op::Append(name(stream), append.by("writer", number, 0))
 }
 
 /// Deterministic random numbers.

@@ -1,18 +1,21 @@
 //! Runs random operations on a simple model and on every backend, and compares all outcomes.
 
+mod retention;
 mod steps;
+mod sweeps;
 mod world;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use proptest::strategy::{Strategy as _, ValueTree as _};
+use proptest::strategy::{Strategy, ValueTree as _};
 use proptest::test_runner::{Config, TestRunner};
 use weir_protocol::{ListRequest, ReadError, ReadFrom, ReadResult, StreamName, TailEvent};
-use weir_storage::{Batch, Change, Command, Op, PendingCheckpoint, RulesVersion};
+use weir_storage::retention::Sweep;
+use weir_storage::{Batch, Change, Command, Op, PendingCheckpoint, RedbOptions, RedbStorage, RulesVersion};
 use xxhash_rust::xxh3::Xxh3;
 
-use self::steps::{Step, all_names, earlier, steps};
+use self::steps::{Step, all_names, earlier, steps, steps_with_retention};
 use self::world::Seen;
 pub(crate) use self::world::World;
 use crate::support::{Kind, Store};
@@ -39,11 +42,12 @@ fn redb_answers_as_the_model_does() {
 }
 
 fn compare_runs(kind: Kind, cases: u32) {
-    compare_runs_by(RulesVersion::FIRST, kind, cases);
-    compare_runs_by(RulesVersion::NEWEST, kind, cases);
+    compare_runs_by(RulesVersion::FIRST, kind, cases, &steps());
+    compare_runs_by(RulesVersion::NEWEST, kind, cases, &steps());
+    compare_runs_by(RulesVersion::new(4).unwrap(), kind, cases, &steps_with_retention());
 }
 
-fn compare_runs_by(rules: RulesVersion, kind: Kind, cases: u32) {
+fn compare_runs_by(rules: RulesVersion, kind: Kind, cases: u32, steps: &impl Strategy<Value = Vec<Step>>) {
     let cases = std::env::var("WEIR_MODEL_CASES").map_or(cases, |cases| cases.parse().unwrap());
     let config = Config {
         cases,
@@ -55,7 +59,7 @@ fn compare_runs_by(rules: RulesVersion, kind: Kind, cases: u32) {
         Run::new(kind, rules).all(&steps);
         Ok(())
     };
-    if let Err(error) = TestRunner::new(config).run(&steps(), run) {
+    if let Err(error) = TestRunner::new(config).run(steps, run) {
         panic!("{error}");
     }
 }
@@ -91,6 +95,8 @@ struct Run {
     world: World,
     applied: Option<Bytes>,
     pending: Vec<PendingCheckpoint>,
+    /// The sweeps that were planned last.
+    sweeps: Vec<Sweep>,
 }
 
 impl Run {
@@ -111,6 +117,7 @@ impl Run {
             world,
             applied: None,
             pending: Vec::new(),
+            sweeps: Vec::new(),
         }
     }
 
@@ -123,6 +130,11 @@ impl Run {
         self.compare();
         self.store.maintain();
         self.compare();
+        if self.rules.has_retention() {
+            // Housekeeping has left holes in the files.
+            self.reopen();
+            self.compare();
+        }
     }
 
     /// Ends pending checkpoints in reverse order.
@@ -137,6 +149,35 @@ impl Run {
         self.pending.truncate(1);
         self.end_checkpoints();
         self.store.reopen();
+    }
+
+    /// Continues with a copy of the store, as a replica does after a snapshot. Neither that nor housekeeping changes the hash.
+    fn snapshot(&mut self) {
+        self.end_checkpoints();
+        let Some(export) = self.store.storage().export().unwrap() else {
+            return;
+        };
+        let dir = tempfile::tempdir().unwrap();
+        let options = RedbOptions {
+            path: dir.path().join("store.redb"),
+            cache_bytes: 16 << 20,
+            waits_for_space: false,
+        };
+        let (mut import, mut cursor) = (RedbStorage::import(&options).unwrap(), Some(Bytes::new()));
+        while let Some(at) = cursor {
+            let (chunk, next) = export.piece(&at, 500).unwrap();
+            import.put(chunk).unwrap();
+            cursor = next;
+        }
+        import.finish().unwrap();
+        let expected = export.digest().unwrap();
+        drop(export);
+        let digest = |store: &Store| store.storage().export().unwrap().unwrap().digest().unwrap();
+        self.store.maintain();
+        assert_eq!(digest(&self.store), expected, "after housekeeping");
+        let _old_dir = std::mem::replace(&mut self.store.dir, dir);
+        self.store.reopen();
+        assert_eq!(digest(&self.store), expected, "after the import");
     }
 
     fn step(&mut self, step: &Step) {
@@ -200,12 +241,21 @@ impl Run {
             }
             Step::EndCheckpoints => self.end_checkpoints(),
             Step::Export => drop(self.store.storage().export().unwrap()),
+            Step::Upgrade => {
+                self.rules = RulesVersion::NEWEST;
+                self.apply(Op::Upgrade(self.rules));
+            }
+            Step::PlanSweeps => self.plan_sweeps(),
+            Step::Sweep => self.sweep(),
+            Step::Settle => self.settle(),
+            Step::Snapshot => self.snapshot(),
         }
     }
 
     fn compare(&self) {
         let (storage, now) = (self.store.storage(), self.store.at());
         assert_eq!(storage.applied().unwrap(), self.applied);
+        self.world.compare_usage(&**storage, now);
         for name in all_names() {
             assert_eq!(storage.head(&name, now), self.world.head(&name, now));
             self.compare_read(&name, ReadFrom::Start, u64::MAX);

@@ -4,15 +4,19 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use weir_protocol::{
-    Append, Create, ForkRequest, Lifetime, Offset, Payload, ProducerHeaders, ReadFrom, StreamName, StreamSeq, Timestamp,
+    Append, Create, ForkRequest, Lifetime, Offset, Payload, ProducerHeaders, ReadFrom, Retention, StreamName,
+    StreamSeq, Timestamp, Window,
 };
+use weir_storage::retention::{self, Policy};
 use weir_storage::{Moment, Op};
 
 use super::world::World;
-use crate::support::{content_type, name};
+use crate::support::{content_type, name, offset};
 
 /// Few names, so that operations affect the same streams.
 const NAMES: [&str; 8] = ["a", "b", "b/c", "b/d", "c", "é", "longer-name", "z"];
+/// Prefixes of policies. `longer` covers no stream.
+const PREFIXES: [&str; 6] = ["", "", "b", "b/c", "é", "longer"];
 const TYPES: [&str; 4] = [
     "application/json",
     "text/plain",
@@ -48,6 +52,12 @@ pub(crate) enum Step {
     },
     EndCheckpoints,
     Export,
+    Upgrade,
+    PlanSweeps,
+    Sweep,
+    Settle,
+    /// Replaces the store with the import of its export.
+    Snapshot,
 }
 
 /// A stream, which mostly exists.
@@ -102,6 +112,15 @@ enum What {
     Expire {
         grace_millis: u64,
     },
+    Trim(Who, Place),
+    /// A create gets these limits; other writes stay as they are.
+    Limited(Retention, Box<What>),
+    /// Sets a policy, or deletes it if it is empty. A stale change has a revision that the store has seen.
+    Policy {
+        policy: Policy,
+        is_stale: bool,
+    },
+    Scan(u32),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -123,6 +142,51 @@ struct By {
 
 pub(crate) fn steps() -> impl Strategy<Value = Vec<Step>> {
     vec(step(), 1..40)
+}
+
+/// A few steps before the upgrade, then steps with trims, limits and policies. [`steps`] has none of those, because the digests
+/// of released rules depend on what it draws.
+pub(crate) fn steps_with_retention() -> impl Strategy<Value = Vec<Step>> {
+    let write = retention_what().prop_map(|what| Write { back_millis: 0, what });
+    let later = prop_oneof![
+        8 => step(),
+        10 => vec(write, 1..8).prop_map(|writes| Step::Batch { writes, durable: false, applied: None }),
+        2 => (0_u64..4_000).prop_map(|millis| Step::Pass { millis }),
+        2 => Just(Step::PlanSweeps),
+        2 => Just(Step::Sweep),
+        1 => Just(Step::Settle),
+        1 => Just(Step::Snapshot),
+    ];
+    (vec(step(), 0..5), vec(later, 1..50))
+        .prop_map(|(before, after)| [before, vec![Step::Upgrade], after, vec![Step::Settle]].concat())
+}
+
+fn retention_what() -> impl Strategy<Value = What> {
+    let policy = (
+        prop::sample::select(&PREFIXES[..]),
+        option::of(limits()),
+        option::of(1_u64..3),
+    );
+    let policy = policy.prop_map(|(prefix, limits, max_bytes)| Policy {
+        prefix: prefix.to_owned(),
+        retention: limits.map(Into::into),
+        max_bytes,
+        max_streams: None,
+    });
+    prop_oneof![
+        12 => (limits(), what()).prop_map(|(limits, what)| What::Limited(limits, Box::new(what))),
+        4 => (who(0.95), place()).prop_map(|(name, place)| What::Trim(name, place)),
+        1 => who(1.0).prop_map(What::Delete),
+        2 => (policy, prop::bool::weighted(0.1)).prop_map(|(policy, is_stale)| What::Policy { policy, is_stale }),
+        2 => (1_u32..4).prop_map(What::Scan),
+    ]
+}
+
+fn limits() -> impl Strategy<Value = Retention> {
+    let bytes = prop_oneof![4 => 1_u64..30, 1 => 30_u64..300_000];
+    let seconds = prop_oneof![1_u64..5, 5_u64..80];
+    (option::weighted(0.4, bytes), option::weighted(0.3, seconds))
+        .prop_map(|(bytes, seconds)| Retention { bytes, seconds })
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -278,7 +342,13 @@ impl Place {
 impl Write {
     /// Converts this to an operation, based on the model's state.
     pub(crate) fn op(&self, world: &World, now: Moment) -> Op {
-        match &self.what {
+        self.what.op(world, now)
+    }
+}
+
+impl What {
+    fn op(&self, world: &World, now: Moment) -> Op {
+        match self {
             What::Create {
                 name,
                 content_type: given,
@@ -349,8 +419,44 @@ impl Write {
                 cutoff: earlier(now, *grace_millis),
                 limit: 1000,
             },
+            What::Trim(name, place) => trim(world, name.name(world), *place),
+            What::Limited(retention, what) => match what.op(world, now) {
+                create @ Op::Create(..) => create.with_window(Window {
+                    retention: *retention,
+                    ..Window::default()
+                }),
+                other => other,
+            },
+            What::Policy { policy, is_stale } => change_policy(world, policy, *is_stale),
+            What::Scan(streams) => Op::Retention(retention::Command {
+                scan: *streams,
+                ..retention::Command::default()
+            }),
         }
     }
+}
+
+fn trim(world: &World, name: StreamName, place: Place) -> Op {
+    let stream = world.streams.get(&name);
+    let tail = stream.map_or(0, super::world::Stream::tail);
+    let before = place.offset(world, &name).map_or(tail, Offset::position);
+    // The proposer verifies that a JSON message begins there.
+    let json = stream.filter(|stream| stream.content_type.is_json() && before <= tail);
+    Op::Trim(name, offset(json.map_or(before, |stream| stream.boundary(before))))
+}
+
+fn change_policy(world: &World, policy: &Policy, is_stale: bool) -> Op {
+    let mut set = world.policies.set.clone();
+    set.revision += u64::from(!is_stale);
+    set.policies.retain(|other| other.prefix != policy.prefix);
+    if policy.retention.is_some() || policy.has_quota() {
+        set.policies.push(policy.clone());
+        set.policies.sort_by(|left, right| left.prefix.cmp(&right.prefix));
+    }
+    Op::Retention(retention::Command {
+        install: Some(set),
+        ..retention::Command::default()
+    })
 }
 
 /// The time `millis` before `now`.

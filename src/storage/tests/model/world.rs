@@ -6,12 +6,14 @@ use std::collections::BTreeMap;
 use weir_protocol::{
     Append, AppendError, Appended, ContentType, Create, CreateError, CreateStreamResult, Created, DeleteError, Fault,
     ForkRequest, HeadError, Incarnation, Lifetime, ListPage, ListRequest, Offset, ProducerAck, ReadError, ReadFrom,
-    StreamMetadata, StreamName, StreamSummary, TailEvent, Timestamp,
+    Retention, StreamMetadata, StreamName, StreamSummary, TailEvent, Timestamp,
 };
 use weir_storage::{Change, Command, Expired, Moment, Op, Outcome, RulesVersion, UNSETTLED_END};
 
+use super::retention::{Kept, Policies};
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Life {
+pub(super) enum Life {
     Live,
     Deleted,
     Expired,
@@ -19,8 +21,8 @@ enum Life {
 
 #[derive(Debug, Clone)]
 pub(crate) struct Stream {
-    id: u64,
-    life: Life,
+    pub(super) id: u64,
+    pub(super) life: Life,
     pub(crate) content_type: ContentType,
     lifetime: Lifetime,
     created: Timestamp,
@@ -36,6 +38,7 @@ pub(crate) struct Stream {
     last_seq: Option<String>,
     /// The request, the source's id, and whether the lifetime was inherited.
     fork: Option<(ForkRequest, u64, bool)>,
+    pub(super) kept: Kept,
 }
 
 impl Stream {
@@ -43,7 +46,11 @@ impl Stream {
         bytes(&self.messages)
     }
 
-    fn base(&self) -> u64 {
+    pub(super) fn source_id(&self) -> Option<u64> {
+        self.fork.as_ref().map(|(_, source, _)| *source)
+    }
+
+    pub(super) fn base(&self) -> u64 {
         bytes(&self.messages[..self.inherited])
     }
 
@@ -63,7 +70,7 @@ impl Stream {
         Some(Timestamp::from_millis(u64::try_from(at).unwrap()))
     }
 
-    fn is_over(&self, now: Moment) -> bool {
+    pub(super) fn is_over(&self, now: Moment) -> bool {
         match self.life {
             Life::Live => self.left(now).is_some_and(|left| left <= 0),
             Life::Deleted => false,
@@ -110,7 +117,7 @@ impl Stream {
             lifetime: self.lifetime,
             next_offset: offset(self.tail()),
             closed: self.closed,
-            total_bytes: self.tail() - self.base(),
+            total_bytes: self.tail() - self.base().max(self.kept.earliest),
             message_count: (self.messages.len() - self.inherited) as u64,
             updated_at: self.updated,
             expires_at: self.deadline(now),
@@ -167,13 +174,22 @@ pub(crate) struct World {
     ids: u64,
     changes: Vec<Change>,
     rules: RulesVersion,
+    pub(super) policies: Policies,
 }
 
 impl World {
     pub(crate) fn apply(&mut self, command: &Command) -> Outcome {
         let at = command.at;
         match &command.op {
-            Op::Create(name, create) => Outcome::Create(self.create(name, create, at)),
+            Op::Create(name, create) => Outcome::Create(self.create(name, create, Retention::default(), at)),
+            Op::Windowed(window, op) => match &**op {
+                Op::Create(name, create) => Outcome::Create(self.create(name, create, window.retention, at)),
+                _ => unreachable!("the model has one group"),
+            },
+            Op::Trim(name, before) => Outcome::Trim(self.trim(name, *before, at)),
+            Op::Retention(command) => Outcome::Retention {
+                installed: self.policies.apply(command, at),
+            },
             Op::Append(name, append) => Outcome::Append(self.append(name, append, at)),
             Op::Delete(name) => Outcome::Delete(self.delete(name, at)),
             Op::Touch(name) => {
@@ -219,8 +235,7 @@ impl World {
     }
 
     fn has_forks(&self, id: u64) -> bool {
-        let mut sources = self.streams.values().filter_map(|stream| stream.fork.as_ref());
-        sources.any(|(_, source, _)| *source == id)
+        self.streams.values().any(|stream| stream.source_id() == Some(id))
     }
 
     /// Deletes or expires a stream, and removes all tombstones without forks.
@@ -239,10 +254,16 @@ impl World {
             .map(|(name, _)| name.clone())
     }
 
-    fn create(&mut self, name: &StreamName, create: &Create, at: Moment) -> Result<Created, CreateError> {
+    fn create(
+        &mut self,
+        name: &StreamName,
+        create: &Create,
+        limits: Retention,
+        at: Moment,
+    ) -> Result<Created, CreateError> {
         if let Some(stream) = self.streams.get_mut(name) {
             if !stream.is_over(at) {
-                let confirmed = confirm(stream, create)?;
+                let confirmed = confirm(stream, create, limits)?;
                 if self.rules.number() > 1 {
                     stream.renew(at);
                 }
@@ -251,7 +272,7 @@ impl World {
             let stream = &self.streams[name];
             if self.rules.number() > 3 && stream.life == Life::Live {
                 if matches!(create.lifetime, Lifetime::ExpiresAt(_)) && create.lifetime == stream.lifetime {
-                    return confirm(stream, create);
+                    return confirm(stream, create, limits);
                 }
                 if !stream.has_surely_ended(at) {
                     return Err(CreateError::Fault(Fault::Unavailable(UNSETTLED_END)));
@@ -277,11 +298,17 @@ impl World {
             producers: BTreeMap::new(),
             last_seq: None,
             fork: None,
+            kept: Kept {
+                own_limits: limits,
+                ..Kept::default()
+            },
         };
         if let Some(request) = &create.fork {
             self.inherit(&mut stream, create, request, at)?;
+            self.streams.get_mut(&request.source).unwrap().kept.had_early_forks |= self.rules.number() < 5;
         }
         stream.messages.extend(messages(&create.payload));
+        stream.kept.writes.push((at.steady.as_millis(), stream.tail()));
         self.ids += 1;
         stream.id = self.ids;
         let response = created(&stream, CreateStreamResult::Created);
@@ -311,6 +338,11 @@ impl World {
         if anchor > source.tail() {
             return Err(CreateError::ForkOffsetBeyondTail);
         }
+        let earliest = source.kept.earliest;
+        if anchor < earliest {
+            return Err(CreateError::ForkOffsetTrimmed(offset(earliest)));
+        }
+        (stream.kept.earliest, stream.kept.inherited_from) = (earliest, earliest);
         let (rest, is_cut) = source.from(anchor);
         let after_anchor = if source.content_type.is_json() {
             if is_cut {
@@ -418,6 +450,7 @@ impl World {
             stream.producers.insert(id, (epoch, seq));
         }
         stream.messages.extend(messages(&append.payload));
+        stream.kept.writes.push((at.steady.as_millis(), stream.tail()));
         if append.close {
             stream.closed = true;
             stream.closed_by.clone_from(&tuple);
@@ -473,12 +506,15 @@ impl World {
             return Err(ReadError::Gone);
         }
         let start = match from {
-            ReadFrom::Start => 0,
+            ReadFrom::Start => stream.kept.earliest,
             ReadFrom::Now => stream.tail(),
             ReadFrom::At(offset) => offset.position(),
         };
         if start > stream.tail() {
             return Err(ReadError::OffsetBeyondTail);
+        }
+        if start < stream.kept.earliest {
+            return Err(ReadError::OffsetTrimmed(offset(stream.kept.earliest)));
         }
         let (rest, is_cut) = stream.from(start);
         if is_cut && stream.content_type.is_json() && max_bytes != weir_protocol::Read::TO_BOUNDARY {
@@ -542,7 +578,7 @@ fn created(stream: &Stream, status: CreateStreamResult) -> Created {
     }
 }
 
-fn confirm(stream: &Stream, create: &Create) -> Result<Created, CreateError> {
+fn confirm(stream: &Stream, create: &Create, limits: Retention) -> Result<Created, CreateError> {
     if stream.life == Life::Deleted {
         return Err(CreateError::NameHeld);
     }
@@ -586,9 +622,11 @@ fn confirm(stream: &Stream, create: &Create) -> Result<Created, CreateError> {
         }
         _ => false,
     };
-    if same_origin {
-        Ok(created(stream, CreateStreamResult::AlreadyExists))
-    } else {
-        Err(CreateError::ConfigMismatch("fork origin"))
+    if !same_origin {
+        return Err(CreateError::ConfigMismatch("fork origin"));
     }
+    if limits.is_limited() && limits != stream.kept.own_limits {
+        return Err(CreateError::ConfigMismatch("retention"));
+    }
+    Ok(created(stream, CreateStreamResult::AlreadyExists))
 }
