@@ -31,6 +31,7 @@ install_system_packages() {
     has nginx || packages+=(nginx-light)
     { has node && has npm; } || packages+=(nodejs npm)
     python3 -c 'import ensurepip, venv' 2>/dev/null || packages+=(python3 python3-venv)
+    has script || packages+=(bsdutils)
     has unshare || packages+=(util-linux)
     ((${#packages[@]})) || return 0
 
@@ -76,6 +77,7 @@ set_up_tests() {
         install_tool node nodejs 20.20.2 "https://nodejs.org/dist/v@/node-v@-linux-${go_arch/amd64/x64}.tar.gz"
     fi
     install_tool helm kubernetes-helm 4.2.0 "https://get.helm.sh/helm-v@-linux-$go_arch.tar.gz"
+    install_tool kubectl kubernetes-client 1.34.3 "https://dl.k8s.io/release/v@/bin/linux/$go_arch/kubectl"
     install_tool docker-compose docker-compose 5.5.1 \
         "https://github.com/docker/compose/releases/download/v@/docker-compose-linux-$machine"
 }
