@@ -8,6 +8,7 @@
 //! | `examples` | The manual's examples and snippets, started by the manual's own commands |
 //! | `bad_requests` | Malformed requests: the exact response to each, and that none changes the store |
 //! | `deploy` | The Kubernetes manifests and the Dockerfile, checked against each other and against the program |
+//! | `package` | The archive and the Debian package: built, unpacked and run |
 //! | `cluster` | Three nodes that are killed, paused, damaged and filled up under load |
 //! | `crash` | SIGKILL at random moments under load: no acknowledged write is lost, duplicated or reordered |
 //! | `upgrade` | Data and interfaces of a released version: both must keep working |
@@ -32,5 +33,7 @@ mod deploy;
 mod examples;
 #[cfg(test)]
 mod harness;
+#[cfg(test)]
+mod package;
 #[cfg(test)]
 mod upgrade;

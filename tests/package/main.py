@@ -1,0 +1,122 @@
+"""Packages a binary, then unpacks and runs the result: main.py WEIR. Installs nothing, and prints what it skips."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import tomllib
+import urllib.request
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+BUILD = ROOT / "deploy/package/build"
+ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("WEIR_")}
+
+
+def run(*command, cwd=None, code=0, **variables):
+    done = subprocess.run(
+        command, cwd=cwd, env=ENVIRONMENT | variables, capture_output=True, text=True, timeout=600, check=False
+    )
+    assert done.returncode == code, done
+    return done.stdout + done.stderr
+
+
+def check_prefix(prefix, zsh):
+    assert ".symtab" not in run("readelf", "--sections", prefix / "bin/weir"), "the binary is not stripped"
+    for name, text in [
+        ("man/man1/weir.1*", ".TH"),
+        ("man/man1/weir-serve.1*", r"data\-dir"),
+        ("bash-completion/completions/weir", "--data-dir"),
+        (f"zsh/{zsh}/_weir", "#compdef weir"),
+        ("fish/vendor_completions.d/weir.fish", "complete -c weir"),
+        ("doc/weir/THIRD-PARTY*", "Tokio Contributors"),
+    ]:
+        [file] = (prefix / "share").glob(name)
+        assert text in run("zcat", "--force", file), file
+
+
+def check_service(prefix, unit, config, data):
+    """The unit's command serves a stream with the packaged configuration, and shuts down on SIGTERM."""
+    settings = dict(re.findall(r"^(\w+)=(.*)$", unit.read_text(), re.MULTILINE))
+    assert tomllib.loads(config.read_text())["data_dir"] == f"/var/lib/{settings['StateDirectory']}"
+    program, *arguments = settings["ExecStart"].split()
+    arguments[arguments.index("/etc/weir/weir.toml")] = config
+    arguments += [f"--{port}=127.0.0.1:0" for port in ("listen", "admin-listen", "peer-listen")]
+    command = ["timeout", "--foreground", "300", prefix / "bin" / program, *arguments, "--groups=1", "--data-dir", data]
+    with subprocess.Popen(command, env=ENVIRONMENT, stdout=subprocess.PIPE, text=True) as server:
+        try:
+            url = server.stdout.readline().split()[-1] + "/v1/stream/packaged"
+            http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+            assert http.open(urllib.request.Request(url, b"hello", method="PUT")).status == 201
+            assert http.open(url + "?offset=-1").read() == b"hello"
+        finally:
+            server.terminate()
+        assert server.wait() == 0
+
+
+def check_archive(out, work):
+    [archive] = out.glob("*.tar.gz")
+    run("tar", "-C", work, "-xf", archive)
+    prefix = work / archive.name.removesuffix(".tar.gz")
+    check_prefix(prefix, "site-functions")
+    documents = prefix / "share/doc/weir"
+    check_service(prefix, documents / "weir.service", documents / "weir.toml", work / "data")
+    cluster = work / "cluster.toml"
+    cluster.write_text(re.sub(r"^#(?=\w)", "", (documents / "weir.toml").read_text(), flags=re.MULTILINE))
+    assert "node-3.example" in run(prefix / "bin/weir", "config", "--config", cluster)
+
+
+def check_deb(out, root):
+    [deb] = out.glob("*.deb")
+    run("dpkg-deb", "--raw-extract", deb, root)
+    check_prefix(root / "usr", "vendor-completions")
+    assert "libc6" in run("dpkg-deb", "--field", deb, "Depends")
+    assert (root / "DEBIAN/conffiles").read_text() == "/etc/weir/weir.toml\n"
+    postinst = (root / "DEBIAN/postinst").read_text()
+    assert "systemd-sysusers" in postinst
+    assert "deb-systemd-invoke" not in postinst, "installing starts or restarts the service"
+    assert "deb-systemd-invoke stop" in (root / "DEBIAN/prerm").read_text()
+    [unit] = root.glob("**/systemd/system/weir.service")
+    check_service(root / "usr", unit, root / "etc/weir/weir.toml", root / "data")
+
+
+def check_build_settings(weir):
+    """Builds outside the checkout get the allocator's options and the release profile."""
+    sources = run(weir, "--version", _RJEM_MALLOC_CONF="confirm_conf:true")
+    assert 'global variable malloc_conf): "oversize_threshold:0"' in sources, sources
+    workspace, crate = (
+        tomllib.loads((ROOT / name).read_text()) for name in ("Cargo.toml", "src/cli/.cargo/config.toml")
+    )
+    assert crate["profile"]["release"] == workspace["profile"]["release"]
+
+
+def check_bad_arguments(out):
+    for arguments, message in [
+        (["--binary"], "needs a path"),
+        (["--deb"], "unknown argument"),
+        (["--no-deb", "--binary", out / "missing"], "is not weir"),
+        (["--no-deb", "--binary", sys.executable], "is not weir"),
+    ]:
+        assert message in run(BUILD, "--out", out, *arguments, code=2), arguments
+        assert not out.exists(), arguments
+
+
+def main(weir, work):
+    out = work / "the packages"
+    check_bad_arguments(out)
+    with_deb = shutil.which("dpkg") is not None
+    run(BUILD, "--binary", weir, "--out", out, *([] if with_deb else ["--no-deb"]), DPKG_DEB_COMPRESSOR_TYPE="none")
+    assert run("sha256sum", "--check", "SHA256SUMS", cwd=out, LC_ALL="C").count(": OK") == 1 + with_deb
+    check_archive(out, work)
+    if with_deb:
+        check_deb(out, work / "root")
+    else:
+        print("Debian package: SKIPPED: this system has no dpkg")
+    check_build_settings(weir)
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as directory:
+        main(sys.argv[1], Path(directory))

@@ -1,0 +1,15 @@
+//! Checks what users install: the archive, the Debian package and the crates. `main.py` beside this file does the work.
+
+use std::process::Command;
+
+use crate::harness::program::run;
+use crate::harness::{announce, packages, tests_dir};
+
+#[test]
+fn the_packages_are_complete_and_serve_streams() {
+    let skipped = run(Command::new(packages::require_python())
+        .arg("-B")
+        .arg(tests_dir().join("package/main.py"))
+        .arg(env!("CARGO_BIN_EXE_weir")));
+    skipped.lines().for_each(announce);
+}
