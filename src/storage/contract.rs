@@ -1,6 +1,7 @@
 //! The trait that every backend implements.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use bytes::Bytes;
 use weir_protocol::producer::ProducerState;
@@ -12,6 +13,7 @@ use weir_protocol::{
 
 use crate::command::{Applied, Batch, Command, Op, Outcome};
 use crate::damage::{Damage, Phase, RowRange, ScrubCursor, Scrubbed};
+use crate::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
 use crate::moment::Moment;
@@ -171,7 +173,7 @@ pub trait Storage: Send + Sync + 'static {
         Ok(true)
     }
 
-    /// About how many bytes in the store's files can be reused. Deleting streams does not shrink the files.
+    /// A low estimate of the payload that the store can take without more disk space.
     fn reusable_bytes(&self) -> u64 {
         0
     }
@@ -207,6 +209,20 @@ pub trait Storage: Send + Sync + 'static {
     /// # Errors
     /// [`StorageError`].
     fn maintain(&self) -> Result<bool, StorageError>;
+
+    /// Does a bounded step of returning free pages to the file system, while reads and writes go on. The owner calls this
+    /// every few seconds, after [`Storage::maintain`].
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    fn reclaim(&self, _now: Instant, _pressure: DiskPressure) -> Result<Reclaimed, StorageError> {
+        Ok(Reclaimed::Done)
+    }
+
+    /// The disk space as [`Storage::reclaim`] last measured it, if the backend does. Never blocks.
+    fn disk_usage(&self) -> Option<DiskUsage> {
+        None
+    }
 
     /// Gives the disk back what deleted streams held, where that is worth it and there is room for a copy of the rest. Says
     /// whether it did. Reads go on; writes to the files wait. Never changes what anybody reads.

@@ -6,6 +6,7 @@
 //! | `command` | commands, batches and their outcomes |
 //! | `error` | errors of a backend |
 //! | `damage` | reports of damage, and the scrub that looks for it |
+//! | `disk_usage` | the disk space that a store takes and returns |
 //! | `version` | the version of the rules, which a command raises |
 //! | `moment` | time on two clocks: wall clock for instants, steady clock for durations |
 //! | `rules/` | what each operation does, the same for every backend |
@@ -38,6 +39,7 @@
 mod command;
 mod contract;
 mod damage;
+mod disk_usage;
 mod entry;
 mod error;
 mod file;
@@ -60,13 +62,14 @@ mod version;
 pub use command::{Applied, Batch, Change, Command, Expired, Op, Outcome, Retain};
 pub use contract::{Export, Import, Inherited, PendingCheckpoint, ProducerTable, Storage};
 pub use damage::{Damage, RowRange, ScrubCursor, Scrubbed};
+pub use disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 pub use entry::{Entry, KeyRange};
 pub use error::StorageError;
 pub use file::{FileOptions, FileStorage};
 pub use limits::{LATE_FORK, MAX_FORK_DEPTH, UNSETTLED_END};
 pub use memory::MemoryStorage;
 pub use moment::Moment;
-pub use redb::{ExportVerifier, RealFiles, RedbOptions, RedbStorage, StoreFiles};
+pub use redb::{ExportVerifier, RealFiles, RedbOptions, RedbStorage, SparseFile, StoreFiles};
 pub use reference::{
     Boundary, Fetched, ForkOf, Probed, RETAINED_FOR_MS, Reference, ReferenceCursor, ReferencePage, RemoteRange,
     ResolvedOrigin, Retained,

@@ -1,15 +1,17 @@
-//! The file under redb, with three changes to redb's behaviour.
+//! The file under redb, with four changes to redb's behaviour.
 //!
 //! - Dropping a store undoes what was not durable. On close, redb would make it durable, but it may be ahead of the owner's
 //!   log, and lack what the owner writes only with checkpoints.
 //! - If the owner chooses so, a write on a full disk waits for space. After a failed write, redb refuses all others until
 //!   the file is opened again.
 //! - Each page is verified when it is read (`pages`).
+//! - Free pages can become holes (`reclaim`).
 
 use std::io;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -17,9 +19,13 @@ use ::redb::{BackendError, Builder, Database, StorageBackend};
 
 use super::containment::{contain, reject};
 use super::fault;
-use super::page_format::{HEADER_BYTES, Header};
+use super::files::{SparseFile, StoreFiles};
+use super::page_format::{HEADER_BYTES, Header, PAGE_BYTES};
+use super::page_set::PageSet;
 use super::pages::{DamagedPage, PageCursor, Pages, ScrubbedPages};
+use super::reclaim::Progress;
 use crate::damage::Damage;
+use crate::disk_usage::DiskUsage;
 use crate::error::StorageError;
 
 /// Pause between two attempts of a write that waits for space.
@@ -35,9 +41,70 @@ pub(super) struct Control {
     file: OnceLock<Arc<dyn StorageBackend>>,
     pub(super) pages: Pages,
     damage: Mutex<Option<Damage>>,
+    /// Opened with the store, as the path may name another file later.
+    sparse: Option<Box<dyn SparseFile>>,
+    marked: Mutex<PageSet>,
+    usage: Mutex<Option<DiskUsage>>,
+    /// Locked before the store's file lock.
+    pub(super) progress: Mutex<Progress>,
 }
 
 impl Control {
+    /// The state for the existing file at `path`.
+    pub(super) fn of(files: &dyn StoreFiles, path: &Path) -> io::Result<Arc<Self>> {
+        Ok(Arc::new(Self {
+            sparse: files.open_sparse(path)?,
+            ..Self::default()
+        }))
+    }
+
+    /// The file itself, without redb's cache.
+    pub(super) fn file(&self) -> Result<&dyn StorageBackend, StorageError> {
+        let file = self.file.get().map(|file| &**file);
+        file.ok_or_else(|| StorageError::Io("the file is not open".to_owned()))
+    }
+
+    /// The disk space that the file takes.
+    pub(super) fn disk_bytes(&self) -> io::Result<u64> {
+        self.sparse
+            .as_ref()
+            .map_or(Ok(self.file_bytes()), |file| file.disk_bytes())
+    }
+
+    /// See [`crate::Storage::disk_usage`].
+    pub(super) fn usage(&self) -> Option<DiskUsage> {
+        *self.usage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records how much of the file is in use. The rest of its disk space is reusable.
+    pub(super) fn set_live_bytes(&self, live_bytes: u64) -> io::Result<()> {
+        let reusable_bytes = self.disk_bytes()?.saturating_sub(live_bytes);
+        *self.usage.lock().unwrap_or_else(PoisonError::into_inner) = Some(DiskUsage {
+            live_bytes,
+            reusable_bytes,
+        });
+        Ok(())
+    }
+
+    /// The pages that are to become holes. A write first removes its pages.
+    pub(super) fn marked(&self) -> MutexGuard<'_, PageSet> {
+        self.marked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Turns `least` to `most` marked pages into a hole. Returns them, or `None` if none is left.
+    pub(super) fn punch_hole(&self, least: u64, most: u64) -> io::Result<Option<Range<u64>>> {
+        let file = self.sparse.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        // Held until the hole is there, so that it cannot erase a concurrent write.
+        let mut marked = self.marked();
+        let pages = std::iter::from_fn(|| marked.pop_run(most)).find(|run| run.end - run.start >= least);
+        if let Some(pages) = &pages {
+            let bytes = pages.start * PAGE_BYTES..pages.end * PAGE_BYTES;
+            self.pages.forget(&bytes);
+            file.punch_hole(bytes)?;
+        }
+        Ok(pages)
+    }
+
     /// Fails all later writes and syncs.
     pub(super) fn abandon(&self) {
         self.is_abandoned.store(true, Ordering::Release);
@@ -88,11 +155,7 @@ impl Control {
 
     /// See [`Pages::scrub`].
     pub(super) fn scrub_pages(&self, cursor: &mut PageCursor, max_bytes: u64) -> Result<ScrubbedPages, StorageError> {
-        let file = self
-            .file
-            .get()
-            .ok_or_else(|| StorageError::Io("the file is not open".to_owned()))?;
-        Ok(self.pages.scrub(&**file, cursor, max_bytes))
+        Ok(self.pages.scrub(self.file()?, cursor, max_bytes))
     }
 
     /// From now on a write that finds no space waits for it.
@@ -128,7 +191,7 @@ pub(super) fn open(
     Ok(database)
 }
 
-fn read_header(file: &dyn StorageBackend) -> io::Result<Option<Header>> {
+pub(super) fn read_header(file: &dyn StorageBackend) -> io::Result<Option<Header>> {
     if file.len()? < HEADER_BYTES as u64 {
         return Ok(None);
     }
@@ -207,6 +270,8 @@ impl StorageBackend for Backend {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let bytes = data.len() as u64;
+        let pages = offset / PAGE_BYTES..(offset + bytes).div_ceil(PAGE_BYTES);
+        self.control.marked().remove(pages);
         self.control.pages.forget(&(offset..offset + bytes));
         self.write_with(|| self.file.write(offset, data))?;
         self.control.pages.record(offset, data);

@@ -3,6 +3,8 @@
 use std::fmt::Debug;
 use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use ::redb::StorageBackend;
@@ -22,6 +24,14 @@ pub trait StoreFiles: Debug + Send + Sync + 'static {
     /// # Errors
     /// The file system's.
     fn open(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>>;
+
+    /// Opens an existing file for punching holes. `None` if these files have no holes.
+    ///
+    /// # Errors
+    /// The file system's.
+    fn open_sparse(&self, _path: &Path) -> io::Result<Option<Box<dyn SparseFile>>> {
+        Ok(None)
+    }
 
     /// Removes a file.
     ///
@@ -46,6 +56,39 @@ pub trait StoreFiles: Debug + Send + Sync + 'static {
     /// # Errors
     /// The file system's.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
+}
+
+/// A file whose unused parts need no disk space.
+pub trait SparseFile: Debug + Send + Sync {
+    /// The disk space that the file takes, in bytes.
+    ///
+    /// # Errors
+    /// The file system's.
+    fn disk_bytes(&self) -> io::Result<u64>;
+
+    /// Frees the disk space of these bytes, which then read as zeros. The file keeps its length.
+    ///
+    /// # Errors
+    /// The file system's, also if it has no holes.
+    fn punch_hole(&self, bytes: Range<u64>) -> io::Result<()>;
+}
+
+impl SparseFile for File {
+    fn disk_bytes(&self) -> io::Result<u64> {
+        Ok(self.metadata()?.blocks() * 512)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn punch_hole(&self, bytes: Range<u64>) -> io::Result<()> {
+        use rustix::fs::{FallocateFlags, fallocate};
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        Ok(fallocate(self, flags, bytes.start, bytes.end - bytes.start)?)
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn punch_hole(&self, _bytes: Range<u64>) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// Removes a file if it exists.
@@ -85,6 +128,10 @@ impl StoreFiles for RealFiles {
             sync_dir_of(path)?;
         }
         Ok(Box::new(FileBackend::new(file).map_err(io::Error::other)?))
+    }
+
+    fn open_sparse(&self, path: &Path) -> io::Result<Option<Box<dyn SparseFile>>> {
+        Ok(Some(Box::new(File::options().write(true).open(path)?)))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {

@@ -66,6 +66,7 @@ pub(super) fn maintain(database: &Database, file: &mut File, room: Headroom) -> 
         compacted_bytes += compact(&transaction, id)?;
     }
     transaction.commit().map_err(fault)?;
+    file.is_maintained = true;
     // redb can reuse freed pages only after the next durable commit, which may not be up to this function. So with little
     // room, one step must do until then.
     let more = room == Headroom::Plenty && (more_garbage || (compacts && !candidates.is_empty()));

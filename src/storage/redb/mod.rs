@@ -11,6 +11,7 @@
 //! | `tables`, `view` | the file's tables and values; reading them |
 //! | `maintain`, `compaction_candidates` | removing garbage, joining small rows |
 //! | `freed` | trimmed ranges whose rows are still in the file |
+//! | `reclaim`, `allocator`, `page_set` | returning free pages to the file system; finding them |
 //! | `shrink` | copying the store into a smaller file |
 //! | `space` | checking the disk's free space before writes |
 //! | `export`, `import`, `chunk` | copying a whole store in chunks; their format and verification |
@@ -19,8 +20,9 @@
 //! | `containment` | failing only the read that meets a damaged page |
 //! | `scrub`, `patch` | verifying a whole store; replacing damaged rows |
 //! | `backend`, `files` | the file under redb; the file system behind a trait |
-//! | `tests/` | a store whose locks are held |
+//! | `tests/` | a store whose locks are held; reclaiming, with crashes |
 
+mod allocator;
 mod backend;
 mod chunk;
 mod commit;
@@ -35,8 +37,10 @@ mod maintain;
 mod memtable;
 mod merged_view;
 mod page_format;
+mod page_set;
 mod pages;
 mod patch;
+mod reclaim;
 mod scrub;
 mod shrink;
 mod space;
@@ -49,6 +53,7 @@ mod view;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 use ::redb::{Builder, Database, ReadableTable as _, TableHandle as _};
 use bytes::Bytes;
@@ -61,7 +66,7 @@ pub use self::chunk::ExportVerifier;
 use self::commit::End;
 use self::containment::contain;
 use self::export::RedbExport;
-pub use self::files::{RealFiles, StoreFiles};
+pub use self::files::{RealFiles, SparseFile, StoreFiles};
 use self::import::RedbImport;
 pub(crate) use self::pages::PageCursor;
 use self::space::Space;
@@ -70,6 +75,7 @@ use self::tables::{ENTRIES, FORMAT_KEY, META, decode_format, encode_format};
 use crate::command::{Applied, Batch};
 use crate::contract::{Export, Import, Inherited, PendingCheckpoint, Storage};
 use crate::damage::{Damage, RowRange, ScrubCursor, Scrubbed};
+use crate::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
 use crate::moment::Moment;
@@ -130,7 +136,7 @@ impl RedbStorage {
         }
         // A copy that a crash cut short.
         shrink::clean(options, &*files)?;
-        let control = Arc::default();
+        let control = backend::Control::of(&*files, &options.path)?;
         let database = backend::open(&builder, files.open(&options.path)?, &control)?;
         let rules = prepare(&database)?;
         if options.waits_for_space {
@@ -191,11 +197,11 @@ impl RedbStorage {
     }
 
     /// Runs optional work. If it meets damage, it is rolled back, and the store keeps serving.
-    fn housekeeping(&self, work: impl FnOnce() -> Result<bool, StorageError>) -> Result<bool, StorageError> {
+    fn housekeeping<T: Default>(&self, work: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
         self.store.latch(|| match work() {
             Err(error) if error.damage().is_some() => {
                 self.store.open().control.record_error(&error);
-                Ok(false)
+                Ok(T::default())
             }
             result => result,
         })
@@ -398,6 +404,14 @@ impl Storage for RedbStorage {
             self.store.note_freed(freed_bytes);
             Ok(more)
         })
+    }
+
+    fn reclaim(&self, now: Instant, pressure: DiskPressure) -> Result<Reclaimed, StorageError> {
+        self.housekeeping(|| self.store.reclaim(now, pressure))
+    }
+
+    fn disk_usage(&self) -> Option<DiskUsage> {
+        self.store.open().control.usage()
     }
 
     fn shrink(&self) -> Result<bool, StorageError> {

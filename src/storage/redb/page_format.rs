@@ -1,4 +1,4 @@
-//! The parts of redb's file format that page verification needs. redb documents the format in its `docs/design.md`.
+//! The parts of redb's file format that `pages` and `allocator` need. redb documents it in its `docs/design.md`.
 //!
 //! The file is a Merkle tree: the header has the checksums of two catalogs, a catalog has those of its tables' roots, and a
 //! branch has those of its children. Parsers return `None` for bytes that do not have the expected structure.
@@ -56,6 +56,8 @@ pub(super) struct Child {
 pub(super) struct Header {
     pub(super) regions: Regions,
     pub(super) roots: Vec<Child>,
+    /// The catalog of redb's own tables, which is one of the roots.
+    pub(super) system_root: Option<Child>,
     /// Whether the last commit is known to be complete. Otherwise redb verifies the file, and may roll the commit back.
     pub(super) is_two_phase: bool,
 }
@@ -67,11 +69,11 @@ pub(super) struct Regions {
     data_pages: u64,
 }
 
-fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
+pub(super) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
-fn offset_at(page: &[u8], at: usize) -> Option<usize> {
+pub(super) fn offset_at(page: &[u8], at: usize) -> Option<usize> {
     usize::try_from(u32_at(page, at)?).ok()
 }
 
@@ -98,17 +100,23 @@ impl Header {
         Some(Self {
             regions,
             roots: roots.collect::<Option<_>>()?,
+            system_root: regions.child(slot, 40, 48, CATALOG).filter(|_| slot[2] != 0),
             is_two_phase: flags & TWO_PHASE_COMMIT != 0,
         })
     }
 }
 
 impl Regions {
+    /// Where a region's data begins, in pages from the start of the file.
+    pub(super) fn first_page(self, region: u64) -> u64 {
+        1 + region * (self.header_pages + self.data_pages) + self.header_pages
+    }
+
     fn child(self, bytes: &[u8], number_at: usize, checksum_at: usize, tree: Tree) -> Option<Child> {
         let number = u64::from_le_bytes(*bytes.get(number_at..)?.first_chunk()?);
         let order = u8::try_from(number >> 59).ok()?;
         let (region, index) = ((number >> 20) & 0xF_FFFF, number & (0xF_FFFF >> order));
-        let page = 1 + region * (self.header_pages + self.data_pages) + self.header_pages + (index << order);
+        let page = self.first_page(region) + (index << order);
         Some(Child {
             offset: page.checked_mul(PAGE_BYTES)?,
             order,
@@ -130,7 +138,7 @@ impl Regions {
     }
 
     /// `None` for an empty table.
-    fn table_root(self, definition: &[u8]) -> Option<Child> {
+    pub(super) fn table_root(self, definition: &[u8]) -> Option<Child> {
         let definition: &[u8; 52] = definition.first_chunk()?;
         let width = |at: usize| (definition[at] != 0).then_some(definition[at + 1]);
         let tree = Tree {
@@ -156,6 +164,21 @@ impl Tree {
             self.values(page)?.last()?.end
         };
         Some(xxh3_128(page.get(..end)?) as u32)
+    }
+
+    /// The keys and values of a leaf.
+    pub(super) fn entries(self, page: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
+        let values = self.values(page)?;
+        let lists_of_ends = usize::from(self.key_bytes.is_none()) + usize::from(self.value_bytes.is_none());
+        let mut start = 4 + 4 * values.len() * lists_of_ends;
+        let entry = |(number, value): (usize, Range<usize>)| {
+            let end = match self.key_bytes {
+                Some(width) => start + usize::from(width),
+                None => offset_at(page, 4 + 4 * number)?,
+            };
+            Some((page.get(std::mem::replace(&mut start, end)..end)?, &page[value]))
+        };
+        values.into_iter().enumerate().map(entry).collect()
     }
 
     /// Where a leaf has its values. The ranges are consecutive, and lie within the page.

@@ -1,5 +1,5 @@
-//! Giving the disk back what deleted streams held. redb keeps the size of its file, so what is left is copied into a new one,
-//! which takes its place.
+//! Copies a store into a new file, which takes its place. Unlike the holes of `reclaim`, that shortens the file, packs its
+//! pages, and works on every file system.
 //!
 //! Others read meanwhile, and apply what memory holds; only who writes to the file waits for the copy. That is what the last
 //! checkpoint made durable, so a crash finds the same in either file. Nobody waits while the store's content is measured.
@@ -76,13 +76,14 @@ impl Store {
                 other => other,
             };
         }
-        let control = Arc::default();
+        let control = backend::Control::of(&**files, &copy)?;
         let mut builder = Database::builder();
         builder.set_cache_size(options.cache_bytes);
         let database = backend::open(&builder, files.open(&copy)?, &control)?;
         if options.waits_for_space {
             control.wait_for_space();
         }
+        control.set_live_bytes(control.disk_bytes()?)?;
         files.replace(&copy, &options.path)?;
         let to_bytes = control.file_bytes();
         self.go_on_in(Open { database, control });
@@ -102,7 +103,7 @@ impl Store {
     fn is_worth_a_copy(&self, open: &Open) -> Result<bool, StorageError> {
         let is_worth = |live_bytes| {
             let copy_bytes = copy_bytes(live_bytes);
-            let gain_bytes = open.control.file_bytes().saturating_sub(copy_bytes);
+            let gain_bytes = open.control.disk_bytes()?.saturating_sub(copy_bytes);
             Ok::<_, StorageError>(gain_bytes >= MIN_GAIN_BYTES && self.space.free_bytes()? >= copy_bytes + SPARED_BYTES)
         };
         let freed_bytes = self.freed_bytes();

@@ -96,7 +96,7 @@ pub(super) fn free_bytes(dir: &Path) -> io::Result<u64> {
 }
 
 #[cfg(test)]
-pub(super) use tests::free_bytes;
+pub(super) use tests::{free_bytes, set_free_bytes};
 
 #[cfg(test)]
 mod tests {
@@ -116,6 +116,10 @@ mod tests {
     #[expect(clippy::unnecessary_wraps, reason = "the real one can fail")]
     pub(in crate::redb) fn free_bytes(_: &Path) -> io::Result<u64> {
         Ok(FREE_BYTES.get())
+    }
+
+    pub(in crate::redb) fn set_free_bytes(bytes: u64) {
+        FREE_BYTES.set(bytes);
     }
 
     #[test]

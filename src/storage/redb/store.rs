@@ -87,6 +87,10 @@ pub(super) struct File {
     /// Whether the last commit was not durable. Its [`crate::Batch::applied`] may lack what the owner adds for checkpoints,
     /// so only a checkpoint may make it durable.
     pub(super) is_dirty: bool,
+    /// Whether `maintain` has committed since the last checkpoint.
+    pub(super) is_maintained: bool,
+    /// Counts the owner's checkpoints.
+    pub(super) checkpoints: u64,
     /// The last measurement of whether a smaller copy is worth it.
     pub(super) look: Option<Look>,
     /// The count of freed bytes when the store was last copied.
@@ -133,6 +137,11 @@ impl Store {
         // A view begins under this lock, over what is in the file.
         let _layers = self.layers();
         *self.open.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(copy);
+        self.forget_reusable();
+    }
+
+    /// Records that the removed bytes no longer have disk space.
+    pub(super) fn forget_reusable(&self) {
         self.reusable_bytes.store(0, Ordering::Relaxed);
     }
 
@@ -315,6 +324,10 @@ impl Store {
             .reusable_bytes
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, left);
         file.is_dirty = end == End::Lazy;
+        if end == End::Checkpoint {
+            file.is_maintained = false;
+            file.checkpoints += 1;
+        }
         let mut layers = self.layers();
         layers.immutable = None;
         layers.lazy_bytes = match end {

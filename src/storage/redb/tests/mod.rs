@@ -1,4 +1,6 @@
-//! Stores whose locks are held, or whose disk is slow.
+//! Stores whose locks are held, or whose disk is slow or nearly full.
 
 mod may_block;
 mod measured;
+#[cfg(target_os = "linux")]
+mod reclaim;
