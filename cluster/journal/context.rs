@@ -83,13 +83,13 @@ impl Context {
     pub(crate) fn new(options: Options, dir: PathBuf, disk: Arc<dyn Disk>, blocking: bool) -> Self {
         Context {
             cache: Cache::new(options.cache_bytes),
+            queue: Mutex::new(Queue::new(&options)),
             options,
             dir,
             disk,
             blocking,
             logs: RwLock::default(),
             segments: RwLock::default(),
-            queue: Mutex::default(),
             work: Condvar::new(),
             room: Condvar::new(),
             prepare: Condvar::new(),
@@ -127,6 +127,10 @@ impl Context {
         }
         let mut queue = self.queue();
         loop {
+            // Refused attempts count as well: the entries may be waiting for a larger segment.
+            if queue.load.count(bytes) {
+                self.prepare.notify_all();
+            }
             if let Reserved::Yes = queue.reserve_entries(bytes, self.options.queue_bytes)? {
                 return Ok(());
             }

@@ -123,11 +123,18 @@ impl Journal {
     /// Counters and gauges.
     pub fn stats(&self) -> Stats {
         let counters = &self.context.counters;
-        let segments = self.context.segments.read().len() as u64;
+        let (segments, used_bytes) = {
+            let segments = self.context.segments.read();
+            (
+                segments.len() as u64,
+                segments.values().map(|segment| segment.bytes).sum::<u64>(),
+            )
+        };
         let queue = self.context.queue();
         Stats {
             segments,
             spare_segments: queue.spare_segments(),
+            disk_bytes: used_bytes + queue.unused_bytes(),
             queued_bytes: queue.queued_bytes(),
             cached_bytes: self.context.cache.bytes(),
             frames: counters.frames.load(Ordering::Relaxed),
@@ -199,16 +206,18 @@ fn open(
 /// Creates the first segment of a new journal.
 fn make_new(context: &Context) -> Result<Loaded, OpenError> {
     let path = segment::path_of(&context.dir, 1);
-    let made = prepare::create(context, 1).map_err(|source| match is_space(&source) {
-        true => {
-            let _ = context.disk.remove(&segment::spare_path_of(&context.dir, 1));
-            OpenError::StorageFull { path: path.clone() }
+    let made = prepare::create(context, 1, context.options.small_segment_bytes()).map_err(|source| {
+        match is_space(&source) {
+            true => {
+                let _ = context.disk.remove(&segment::spare_path_of(&context.dir, 1));
+                OpenError::StorageFull { path: path.clone() }
+            }
+            false => OpenError::Io {
+                action: "create",
+                path: path.clone(),
+                source,
+            },
         }
-        false => OpenError::Io {
-            action: "create",
-            path: path.clone(),
-            source,
-        },
     })?;
     Ok(Loaded::new(Arc::new(made)))
 }
@@ -216,8 +225,9 @@ fn make_new(context: &Context) -> Result<Loaded, OpenError> {
 /// Makes the writer and the preparer continue from the recovered state.
 fn adopt(context: &Arc<Context>, loaded: Loaded) -> Stepper {
     let next_number = loaded.next_number();
-    let remaining = loaded.tail.bytes - loaded.offset;
-    context.queue().begin(remaining, loaded.ready, loaded.free);
+    context
+        .queue()
+        .begin(&loaded.tail, loaded.offset, loaded.ready, loaded.free);
     *context.segments.write() = loaded.segments;
     *context.logs.write() = loaded
         .logs

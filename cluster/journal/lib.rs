@@ -8,6 +8,7 @@
 //! | `writer/` | group commit: fill a frame, write it, sync it, run the callbacks |
 //! | `inline_commit` | running the writer on a thread that is already awake, for a single caller |
 //! | `segment_gc` | freeing old segments, moving their live records forward |
+//! | `budget` | the size of new segments; which entries are over the budget |
 //! | `prepare` | creating and recycling segments ahead of need |
 //! | `recover/` | opening existing files: scan, checks, replay |
 //! | `replica_log` | one replica in memory: as submitted, and as synced |
@@ -29,6 +30,7 @@
 //!
 //! Deliberately absent: compression, encryption, retries, and a lock on the directory, which is the caller's job.
 
+mod budget;
 mod cache;
 mod context;
 mod disk;

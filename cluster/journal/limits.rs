@@ -49,7 +49,7 @@ pub(crate) const KEPT_FRAME_BYTES: usize = 64 * 1024;
 pub(crate) const KEPT_ENTRIES: usize = 64;
 /// Segments kept ready: the next one, and a reserve for votes, truncations and purges on a full disk.
 pub(crate) const SPARE_SEGMENTS: usize = 2;
-/// Freed segments kept for recycling. Further ones are deleted.
+/// Freed segments kept for recycling, except at rest. Further ones are deleted.
 pub(crate) const KEPT_SEGMENTS: usize = 2;
 
 /// Settings of one journal.
@@ -58,7 +58,7 @@ pub struct Options {
     /// Owner of the files. Files of another owner are refused.
     pub identity: Identity,
     /// Size of new segments in bytes, from [`MIN_SEGMENT_BYTES`] to [`MAX_SEGMENT_BYTES`], rounded down to whole pages
-    /// of 4096 bytes. Existing segments keep their size.
+    /// of 4096 bytes. Existing segments keep their size. Under little load, new ones have an eighth of this.
     pub segment_bytes: u64,
     /// With more segments than this, the writer moves the live records of the oldest one forward.
     pub max_segments: usize,
@@ -98,6 +98,16 @@ impl Options {
             cache_bytes: 64 << 20,
             space_retry: Duration::from_millis(500),
         }
+    }
+
+    /// Size of new segments under little load.
+    pub(crate) fn small_segment_bytes(&self) -> u64 {
+        (self.segment_bytes / 8).max(MIN_SEGMENT_BYTES) & !(PAGE_BYTES as u64 - 1)
+    }
+
+    /// Whether the journal creates segments of this size.
+    pub(crate) fn is_segment_size(&self, bytes: u64) -> bool {
+        bytes == self.segment_bytes || bytes == self.small_segment_bytes()
     }
 
     /// The settings, with each value clamped to its limits.

@@ -61,24 +61,35 @@ impl Preparer {
     }
 
     fn one_segment(&mut self) -> io::Result<Prepared> {
-        let (old, wanted) = {
+        let (old, wanted, bytes, takes_any) = {
             let mut queue = self.context.queue();
             if queue.failure().is_some() {
                 return Ok(Prepared::Stopped);
             }
-            (queue.take_free(), queue.wants_segment())
+            let wanted = queue.wants_segment();
+            if !wanted {
+                // The load may no longer call for the segment that found no space.
+                queue.set_shortage(false);
+            }
+            (
+                queue.take_free(),
+                wanted,
+                queue.load.segment_bytes(),
+                queue.takes_any_segment(),
+            )
         };
+        let fits = |old: &Segment| old.bytes == bytes || (takes_any && self.context.options.is_segment_size(old.bytes));
         let old_path = old.as_ref().map(|old| old.path.clone());
         let made = match old {
             None if !wanted => return Ok(Prepared::Idle),
             // A reader may still use the file, and overwriting it would make a valid entry look damaged. So it is
             // deleted.
-            Some(old) if !wanted || !self.is_recyclable(&old) => {
+            Some(old) if !wanted || !fits(&old) || Arc::strong_count(&old) > 1 => {
                 self.context.disk.remove(&old.path)?;
                 return Ok(Prepared::Worked);
             }
             Some(old) => self.recycle(&old),
-            None => create(&self.context, self.next_number),
+            None => create(&self.context, self.next_number, bytes),
         };
         match made {
             Ok(segment) => {
@@ -97,7 +108,7 @@ impl Preparer {
                 for path in old_path.into_iter().chain([spare, named]) {
                     let _ = self.context.disk.remove(&path);
                 }
-                self.context.queue().note_shortage();
+                self.context.queue().set_shortage(true);
                 self.context.work.notify_all();
                 self.context.room.notify_all();
                 Ok(Prepared::Shortage)
@@ -110,14 +121,10 @@ impl Preparer {
         }
     }
 
-    fn is_recyclable(&self, old: &Arc<Segment>) -> bool {
-        old.bytes == self.context.options.segment_bytes && Arc::strong_count(old) == 1
-    }
-
     /// Turns a freed segment into the next one. A crash in between leaves a segment whose header does not match its
     /// name. Recovery ignores it, as a synced frame has recorded that the segment of that name is not needed.
     fn recycle(&self, old: &Segment) -> io::Result<Segment> {
-        let segment = finish(&self.context, self.next_number, old.file.clone(), &old.path)?;
+        let segment = finish(&self.context, self.next_number, old.bytes, old.file.clone(), &old.path)?;
         self.context.counters.recycled.fetch_add(1, Ordering::Relaxed);
         Ok(segment)
     }
@@ -133,10 +140,9 @@ impl Drop for Preparer {
 }
 
 /// Creates a segment and fills it with zeros, so that later writes to it change no metadata and need no space.
-pub(crate) fn create(context: &Context, number: u32) -> io::Result<Segment> {
+pub(crate) fn create(context: &Context, number: u32, bytes: u64) -> io::Result<Segment> {
     let spare = segment::spare_path_of(&context.dir, number);
     let file = context.disk.create(&spare)?;
-    let bytes = context.options.segment_bytes;
     let (memory, start) = aligned_zeros(PREWRITE_BYTES.min(bytes as usize));
     let mut offset = 0;
     while offset < bytes {
@@ -158,12 +164,11 @@ pub(crate) fn create(context: &Context, number: u32) -> io::Result<Segment> {
             return Err(io::ErrorKind::Interrupted.into());
         }
     }
-    finish(context, number, file, &spare)
+    finish(context, number, bytes, file, &spare)
 }
 
 /// Writes a segment's header into the file at `from`, and only then renames it to a segment.
-fn finish(context: &Context, number: u32, file: Arc<dyn DiskFile>, from: &Path) -> io::Result<Segment> {
-    let bytes = context.options.segment_bytes;
+fn finish(context: &Context, number: u32, bytes: u64, file: Arc<dyn DiskFile>, from: &Path) -> io::Result<Segment> {
     let (page, seed) = SegmentHeader::new(context.options.identity, u64::from(number), bytes).encode();
     file.write_at(&page, 0)?;
     file.sync()?;
@@ -174,6 +179,7 @@ fn finish(context: &Context, number: u32, file: Arc<dyn DiskFile>, from: &Path) 
         number,
         seed,
         bytes,
+        skipped_bytes: 0.into(),
         path,
         file,
     })

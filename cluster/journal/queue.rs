@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::{
+    budget::Load,
     error::Failure,
-    limits::{KEPT_SEGMENTS, SPARE_SEGMENTS},
+    limits::{KEPT_SEGMENTS, Options, SPARE_SEGMENTS},
     replica_log::ReplicaLog,
     segment::Segment,
     types::{Callback, Entry, SpaceStatus},
@@ -60,16 +61,20 @@ pub(crate) struct Taken {
     pub(crate) is_closing: bool,
     /// No further segment is ready.
     pub(crate) is_starving: bool,
+    /// See [`Queue::should_skip`].
+    pub(crate) should_skip: bool,
 }
 
 /// The queue.
-#[derive(Default)]
 pub(crate) struct Queue {
+    pub(crate) load: Load,
     submissions: Vec<Submission>,
     /// Bytes of submissions that are not synced yet, those being submitted included.
     queued_bytes: u64,
     last_stamp: u64,
-    /// Bytes left in the segment being written.
+    /// Size of the segment being written.
+    current_bytes: u64,
+    /// Bytes left in it.
     remaining: u64,
     /// Segments ready to be written, in order.
     ready: VecDeque<Arc<Segment>>,
@@ -85,6 +90,27 @@ pub(crate) struct Queue {
     failed: Option<Failure>,
     /// How many callers wait for room.
     waiting: u32,
+}
+
+impl Queue {
+    pub(crate) fn new(options: &Options) -> Self {
+        Self {
+            load: Load::new(options),
+            submissions: Vec::new(),
+            queued_bytes: 0,
+            last_stamp: 0,
+            current_bytes: 0,
+            remaining: 0,
+            ready: VecDeque::new(),
+            free: Vec::new(),
+            shortage: false,
+            write_shortage: false,
+            urgent: false,
+            closing: false,
+            failed: None,
+            waiting: 0,
+        }
+    }
 }
 
 /// For those who submit.
@@ -157,7 +183,7 @@ impl Queue {
     /// worth no write of their own: they go with what comes next, or at the next wake-up. Otherwise every append would be
     /// followed by a second sync.
     pub(crate) fn take(&mut self, backlog: &mut VecDeque<Submission>, has_own_work: bool) -> Option<Taken> {
-        if !(self.urgent || self.closing || has_own_work) {
+        if !(self.urgent || self.closing || has_own_work || self.should_skip()) {
             return None;
         }
         self.urgent = false;
@@ -165,6 +191,7 @@ impl Queue {
         Some(Taken {
             is_closing: self.closing,
             is_starving: self.ready.is_empty(),
+            should_skip: self.should_skip(),
         })
     }
 
@@ -190,8 +217,19 @@ impl Queue {
     /// The next segment to be written.
     pub(crate) fn next_segment(&mut self) -> Option<Arc<Segment>> {
         let next = self.ready.pop_front()?;
-        self.remaining = next.usable();
+        (self.current_bytes, self.remaining) = (next.bytes, next.usable());
         Some(next)
+    }
+
+    /// Whether the writer should leave its segment early, to reach those of another size. That never takes the reserve.
+    fn should_skip(&self) -> bool {
+        self.ready.len() > SPARE_SEGMENTS && self.queued_bytes <= self.ready[1].usable()
+    }
+
+    /// Size of the smallest segment that the writer is going to use.
+    pub(crate) fn smallest_segment_bytes(&self) -> u64 {
+        let sizes = self.ready.iter().map(|segment| segment.bytes);
+        sizes.fold(self.load.segment_bytes(), u64::min)
     }
 
     /// Closes an empty queue for good. False if something was submitted meanwhile.
@@ -205,7 +243,7 @@ impl Queue {
 
     /// Whether the writer has nothing to do until it is woken.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.urgent && self.is_open()
+        !self.urgent && !self.should_skip() && self.is_open()
     }
 
     /// Whether the writer has to wait for a segment.
@@ -222,24 +260,54 @@ impl Queue {
 /// For the preparer.
 impl Queue {
     /// Puts recovered segments to use.
-    pub(crate) fn begin(&mut self, remaining: u64, ready: VecDeque<Arc<Segment>>, free: Vec<Arc<Segment>>) {
-        (self.remaining, self.ready, self.free) = (remaining, ready, free);
+    pub(crate) fn begin(
+        &mut self,
+        tail: &Segment,
+        offset: u64,
+        ready: VecDeque<Arc<Segment>>,
+        free: Vec<Arc<Segment>>,
+    ) {
+        // A restart keeps the size of the segments until the journal comes to rest.
+        if ready.iter().any(|segment| segment.bytes > self.load.segment_bytes()) {
+            self.load.set_busy();
+        }
+        (self.current_bytes, self.remaining) = (tail.bytes, tail.bytes - offset);
+        (self.ready, self.free) = (ready, free);
     }
 
-    /// Whether another segment should be prepared.
+    /// Whether another segment should be prepared: the current one and the spare ones should have the size for the load.
     pub(crate) fn wants_segment(&self) -> bool {
-        self.ready.len() < SPARE_SEGMENTS
+        let sizes = self
+            .ready
+            .iter()
+            .rev()
+            .map(|segment| segment.bytes)
+            .chain([self.current_bytes]);
+        sizes.take_while(|bytes| *bytes == self.load.segment_bytes()).count() <= SPARE_SEGMENTS
+    }
+
+    /// Whether a segment of any size is welcome, as there is no space for one of the right size.
+    pub(crate) fn takes_any_segment(&self) -> bool {
+        self.shortage && self.ready.len() < SPARE_SEGMENTS
+    }
+
+    /// How many freed segments wait for recycling.
+    fn kept_segments(&self) -> usize {
+        if self.wants_segment() || self.load.is_resting() {
+            0
+        } else {
+            KEPT_SEGMENTS
+        }
     }
 
     /// An old segment to be recycled, or deleted if no further one is wanted.
     pub(crate) fn take_free(&mut self) -> Option<Arc<Segment>> {
-        (self.wants_segment() || self.free.len() > KEPT_SEGMENTS).then(|| self.free.pop())?
+        (self.free.len() > self.kept_segments()).then(|| self.free.pop())?
     }
 
     /// Whether the preparer has nothing to do. During a `shortage` it makes no new segments.
     pub(crate) fn is_prepared(&self, shortage: bool) -> bool {
-        let usable = if self.wants_segment() { 0 } else { KEPT_SEGMENTS };
-        (shortage || !self.wants_segment()) && self.free.len() <= usable && self.failed.is_none()
+        (shortage || !self.wants_segment()) && self.free.len() <= self.kept_segments() && self.failed.is_none()
     }
 
     pub(crate) fn add_segment(&mut self, segment: Arc<Segment>) {
@@ -251,8 +319,8 @@ impl Queue {
         self.free.extend(segments);
     }
 
-    pub(crate) fn note_shortage(&mut self) {
-        self.shortage = true;
+    pub(crate) fn set_shortage(&mut self, shortage: bool) {
+        self.shortage = shortage;
     }
 }
 
@@ -293,6 +361,11 @@ impl Queue {
 
     pub(crate) fn queued_bytes(&self) -> u64 {
         self.queued_bytes
+    }
+
+    /// Size of the segments that are ready or free.
+    pub(crate) fn unused_bytes(&self) -> u64 {
+        self.ready.iter().chain(&self.free).map(|segment| segment.bytes).sum()
     }
 
     pub(crate) fn spare_segments(&self) -> u64 {

@@ -2,7 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::AtomicU64},
 };
 
 use crate::{disk::DiskFile, limits::SEGMENT_HEADER_BYTES};
@@ -15,6 +15,8 @@ pub(crate) struct Segment {
     pub(crate) seed: u32,
     /// Size of the file.
     pub(crate) bytes: u64,
+    /// Bytes at the end that this process left unused.
+    pub(crate) skipped_bytes: AtomicU64,
     pub(crate) path: PathBuf,
     pub(crate) file: Arc<dyn DiskFile>,
 }

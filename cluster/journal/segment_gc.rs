@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use crate::{
+    context::SUBMISSION_OVERHEAD,
     error::Failure,
-    limits::MOVE_BYTES,
+    limits::{MOVE_BYTES, SEGMENT_HEADER_BYTES},
     read::read_stored,
     replica_log::{ReplicaLog, record_bytes},
     writer::{Move, Writer},
@@ -75,21 +76,34 @@ impl Writer {
     /// Whether moving the live entries of the oldest segment forward is worth the writes.
     fn should_move(&self, live_entries: &LiveEntries) -> bool {
         let count = u64::from(self.current.number - self.oldest) + 1;
+        let (front, closed) = {
+            let segments = self.context.segments.read();
+            let mut sizes = segments
+                .range(self.oldest..self.current.number)
+                .map(|(_, segment)| segment.usable());
+            let front = sizes.next().unwrap_or_default();
+            (front, front + sizes.sum::<u64>())
+        };
         // At most half of the journal is live, not counting the current segment and one for rounding. So moving all
         // live entries, oldest first, frees more than it writes, and afterwards this condition is false: moving always
         // ends.
-        let mostly_dead = live_entries.live_bytes * 2 <= count.saturating_sub(2) * self.current.usable();
-        let (short, room) = {
+        let mostly_dead = live_entries.live_bytes * 2 <= closed - front;
+        let (short, room, is_resting) = {
             let queue = self.context.queue();
-            (queue.is_short(), queue.free_bytes())
+            (queue.is_short(), queue.free_bytes(), queue.load.is_resting())
         };
         if short {
             // A quarter more covers the overhead of frames and of segment ends.
             let needed = live_entries.front_bytes + live_entries.front_bytes / 4 + self.reserve();
-            let gains = mostly_dead || live_entries.front_bytes * 2 <= self.current.usable();
+            let gains = mostly_dead || live_entries.front_bytes * 2 <= front;
             return gains && needed <= room;
         }
-        count > self.context.options.max_segments as u64 && mostly_dead
+        let is_cheap = live_entries.front_bytes * 4 <= front;
+        if is_resting {
+            // More live entries than this are likely to be purged in a moment.
+            return is_cheap || live_entries.live_bytes * 8 <= closed - front;
+        }
+        count > self.context.options.max_segments as u64 && (mostly_dead || is_cheap)
     }
 
     /// Size of the reserve at the end of the last segment, which only the journal's own records may use.
@@ -103,6 +117,8 @@ impl Writer {
             return Ok(Vec::new());
         };
         let limit = MOVE_BYTES.min(self.current.usable() / 8);
+        // An entry that is too large for small segments stays until it is purged.
+        let largest = self.context.queue().smallest_segment_bytes() - SEGMENT_HEADER_BYTES - SUBMISSION_OVERHEAD;
         let mut moves = Vec::new();
         let mut bytes = 0;
         for log in logs {
@@ -117,7 +133,7 @@ impl Writer {
                     if left == 0 || (bytes >= limit && !(moves.is_empty() && chosen.is_empty())) {
                         break;
                     }
-                    if location.segment == self.oldest {
+                    if location.segment == self.oldest && record_bytes(location.length as usize) <= largest {
                         left -= 1;
                         bytes += record_bytes(location.length as usize);
                         chosen.push((crate::types::LogId { leader, index }, location));

@@ -88,6 +88,8 @@ pub struct Stats {
     pub segments: u64,
     /// Segments ready to be written.
     pub spare_segments: u64,
+    /// Size of all segments, including those that are ready or kept for recycling.
+    pub disk_bytes: u64,
     /// Bytes queued for the writer, and not synced yet.
     pub queued_bytes: u64,
     /// Bytes held by the entry cache, overhead included.

@@ -13,7 +13,7 @@
 //! | `script` | The clients |
 //! | `judge` | Runs the checkers on the history |
 //! | `invariant/` | Invariants that are checked after every step |
-//! | `disk`, `files` | A disk that loses unsynced data, for the journal and for redb |
+//! | `disk`, `files` | A disk that loses unsynced data (`../disk`), for the journal and for redb |
 //! | `network`, `links` | Connections, and the partitions between hosts |
 //! | `webhook` | Webhooks from the nodes to the clients' host |
 //! | `encryption` | Encrypted connections between nodes |
@@ -29,7 +29,6 @@
 //!   from production.
 
 pub mod clock;
-pub mod disk;
 pub mod encryption;
 pub mod fault;
 pub mod files;
@@ -42,7 +41,6 @@ pub mod node;
 pub mod one_clock;
 mod panics;
 pub mod plan;
-pub mod rng;
 pub mod runner;
 pub mod script;
 pub mod seed;
@@ -51,3 +49,5 @@ pub mod upgrade;
 pub mod webhook;
 pub mod window;
 pub mod world;
+
+pub use weir_sim_disk::{self as disk, rng};

@@ -657,7 +657,8 @@ impl World {
 pub const CLIENTS: &str = "clients";
 
 fn machine(plan: &Plan, number: usize, invariants: &Invariants) -> Machine {
-    let disk = SimDisk::new(number as u64, Rng::of(plan.seed, "disk").draw() ^ number as u64);
+    let disk =
+        SimDisk::new(number as u64, Rng::of(plan.seed, "disk").draw() ^ number as u64).traced(crate::trace::hash);
     disk.set_capacity(CAPACITY);
     let clock = SimClock::default();
     clock.set_skew(plan.skews_ms[number - 1]);

@@ -162,6 +162,7 @@ fn open_segment(dir: &Path, number: u32, options: &Options, disk: &dyn Disk) -> 
         number,
         seed,
         bytes: size,
+        skipped_bytes: 0.into(),
         path,
         file,
     })))
@@ -221,7 +222,7 @@ fn sort_segments(
                 loaded.segments.insert(number, segment);
             }
             // The writer takes prepared segments without a gap, and relies on their size.
-            Ok(segment) if segment.bytes == options.segment_bytes && number == tail + 1 + loaded.ready.len() as u32 => {
+            Ok(segment) if options.is_segment_size(segment.bytes) && number == tail + 1 + loaded.ready.len() as u32 => {
                 loaded.ready.push_back(segment);
             }
             // Deleted by name, before a segment with this number is created again.

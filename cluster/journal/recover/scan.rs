@@ -6,7 +6,7 @@ use crate::{
         frame::{FRAME_ALIGN, FRAME_HEADER_BYTES, FrameHeader},
         record::{self, Record},
     },
-    limits::SEGMENT_HEADER_BYTES,
+    limits::{PAGE_BYTES, SEGMENT_HEADER_BYTES},
     segment::Segment,
 };
 
@@ -110,6 +110,14 @@ impl Scanner {
     fn refuse_later_frames(&mut self, segment: &Segment, walk: &Walk, expected: Option<u64>) -> Result<(), OpenError> {
         let mut offset = walk.offset + FRAME_ALIGN;
         while offset + FRAME_HEADER_BYTES as u64 <= segment.bytes {
+            // Most of a new segment is zeros, and no header begins with those.
+            if offset.is_multiple_of(PAGE_BYTES as u64) {
+                self.fill(segment, offset + PAGE_BYTES as u64)?;
+                if self.buffer[offset as usize..].starts_with(&[0; PAGE_BYTES]) {
+                    offset += PAGE_BYTES as u64;
+                    continue;
+                }
+            }
             if let Some(later) = self.header_at(segment, offset)? {
                 return Err(Damage {
                     path: segment.path.clone(),

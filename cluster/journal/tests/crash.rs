@@ -12,12 +12,11 @@ use parking_lot::Mutex;
 use weir_journal::{
     Callback, Entry, Journal, LogId, OpenError, Options, Prepared, Recovered, ReplicaKey, Step, Stepper, SubmitError,
 };
+use weir_sim_disk::{SimDisk, rng::Rng};
 
 use crate::{
     model::{Change, Model, Replica},
-    rng::Rng,
-    sim::{Sim, SimDisk},
-    support::{SEGMENT, small},
+    support::{SEGMENT, power_loss, sim_disk, small},
 };
 
 /// Events over all cases. The test fails if one kind never occurs, as it would not test it.
@@ -126,11 +125,13 @@ impl Case {
             frame_bytes: 4096 + rng.below(16 * 1024),
             cache_bytes: [0, 2000, 20_000, 1 << 20][rng.below(4) as usize],
             max_segments: 2 + rng.below(5) as usize,
+            // Larger segments alternate with small ones.
+            segment_bytes: SEGMENT * (1 + rng.below(3)),
             ..small()
         };
-        let disk = Sim::disk(rng.next());
+        let disk = sim_disk(rng.draw());
         if rng.chance(30) {
-            disk.0.set_capacity(SEGMENT * (4 + rng.below(5)));
+            disk.set_capacity(SEGMENT * (4 + rng.below(5)));
         }
         let keys = (0..1 + rng.below(5))
             .map(|group| ReplicaKey { group, replica: 1 })
@@ -157,18 +158,18 @@ impl Case {
             self.live(journal, stepper, seen);
             seen.lives += 1;
         }
-        seen.disk_operations += self.disk.0.operations();
+        seen.disk_operations += self.disk.counters().changes;
     }
 
     /// Opens the journal. It may crash several times on the way.
     fn open(&mut self, seen: &mut Seen) -> (Journal, Recovered, Stepper) {
         loop {
             if self.rng.chance(25) {
-                self.disk.0.set_fuse(Some(self.rng.below(30)));
+                self.disk.set_fuse(Some(self.rng.below(30)));
             }
             match Journal::open_stepped(Path::new("/j"), self.options.clone(), Arc::new(self.disk.clone())) {
                 Ok(opened) => {
-                    self.disk.0.set_fuse(None);
+                    self.disk.set_fuse(None);
                     return opened;
                 }
                 Err(OpenError::Io { .. }) => {
@@ -213,14 +214,15 @@ impl Case {
             return self.crash(seen);
         }
         if self.rng.chance(70) {
-            self.disk.0.set_fuse(Some(self.rng.below(400)));
+            self.disk.set_fuse(Some(self.rng.below(400)));
         }
         if self.rng.chance(10) {
-            self.disk.0.set_sync_fuse(Some(self.rng.below(60)));
+            self.disk.set_sync_fuse(Some(self.rng.below(60)));
         }
         for _ in 0..self.rng.below(400) {
             match self.rng.below(100) {
-                0..60 => self.submit(&journal, seen),
+                0..57 => self.submit(&journal, seen),
+                57..60 => journal.rest_if_quiet(),
                 60..85 => match stepper.write() {
                     Step::Stopped => break,
                     Step::Worked | Step::Idle | Step::Starved | Step::NoSpace => {}
@@ -231,11 +233,8 @@ impl Case {
                 },
                 94..97 => self.check_view(&journal),
                 97 => stepper.tidy(),
-                98 => self
-                    .disk
-                    .0
-                    .set_capacity(self.disk.0.used() + self.rng.below(3) * SEGMENT),
-                _ => self.disk.0.set_capacity(u64::MAX),
+                98 => self.disk.set_capacity(self.disk.used() + self.rng.below(3) * SEGMENT),
+                _ => self.disk.set_capacity(u64::MAX),
             }
         }
         let stats = journal.stats();
@@ -244,7 +243,7 @@ impl Case {
         if journal.failed().is_none() && self.rng.chance(15) {
             // Closing step by step: the journal finishes its work, or is killed where it can never continue.
             journal.close();
-            self.disk.0.set_capacity(u64::MAX);
+            self.disk.set_capacity(u64::MAX);
             while stepper.write() != Step::Stopped {
                 stepper.prepare();
             }
@@ -271,10 +270,10 @@ impl Case {
     fn crash(&mut self, seen: &mut Seen) {
         if self.rng.chance(30) {
             seen.kills += 1;
-            self.disk.0.kill();
+            self.disk.kill();
         } else {
             seen.power_losses += 1;
-            self.disk.0.power_loss();
+            power_loss(&self.disk);
         }
     }
 
@@ -352,6 +351,8 @@ impl Case {
             let size = match self.rng.below(20) {
                 0 => self.rng.below(2500),
                 1 => 0,
+                // Too large for a small segment.
+                2 if index == first && self.options.segment_bytes > SEGMENT && self.rng.chance(20) => SEGMENT,
                 _ => self.rng.below(300),
             };
             let mut payload = format!("{}:", self.payloads).into_bytes();
@@ -410,7 +411,7 @@ impl Case {
             let Ok(_) = journal.read(key, 0..u64::MAX, u64::MAX) else {
                 continue;
             };
-            self.disk.0.set_fuse(None);
+            self.disk.set_fuse(None);
             assert_eq!(Model::read_replica(journal, key), expected, "{key:?}");
         }
     }

@@ -1,15 +1,15 @@
 //! Damage that a crash cannot cause is refused, with its location. Damage that a crash can cause is repaired.
 
-use weir_journal::{Identity, OpenError, Options};
+use std::path::{Path, PathBuf};
 
-use crate::{
-    sim::{Sim, SimDisk},
-    support::{SEGMENT, all, ignore, key, open, open_error, put, settle, small},
-};
+use weir_journal::{Disk as _, Identity, OpenError, Options};
+use weir_sim_disk::SimDisk;
+
+use crate::support::{SEGMENT, all, ignore, key, open, open_error, put, settle, sim_disk, small};
 
 /// Creates and closes a journal of one group, with `entries` entries in one frame each.
 fn filled(entries: u64) -> SimDisk {
-    let disk = Sim::disk(1);
+    let disk = sim_disk(1);
     let (journal, _, mut stepper) = open(&disk, small());
     for index in 0..entries {
         put(&journal, &mut stepper, 1, index, vec![index as u8 + 1; 500]);
@@ -17,18 +17,35 @@ fn filled(entries: u64) -> SimDisk {
     disk
 }
 
+fn path(name: &str) -> PathBuf {
+    Path::new("/j").join(name)
+}
+
 fn first_segment(disk: &SimDisk) -> String {
-    disk.0.names().into_iter().find(|name| name.ends_with(".seg")).unwrap()
+    disk.list(Path::new("/j"))
+        .unwrap()
+        .into_iter()
+        .find(|name| name.ends_with(".seg"))
+        .unwrap()
 }
 
 fn flip(disk: &SimDisk, name: &str, offset: usize) {
-    let byte = disk.0.bytes(name)[offset];
-    disk.0.damage(name, offset, &[byte ^ 0x20]);
+    let byte = contents(disk, name)[offset];
+    let file = disk.open(&path(name)).unwrap();
+    file.write_at(&[byte ^ 0x20], offset as u64).unwrap();
+    file.sync().unwrap();
+}
+
+fn contents(disk: &SimDisk, name: &str) -> Vec<u8> {
+    let file = disk.open(&path(name)).unwrap();
+    let mut bytes = vec![0; file.size().unwrap() as usize];
+    file.read_at(&mut bytes, 0).unwrap();
+    bytes
 }
 
 /// Offset of the frame that holds entry `byte`, whose payload is that number plus one.
 fn frame_of(disk: &SimDisk, name: &str, byte: u8) -> usize {
-    let bytes = disk.0.bytes(name);
+    let bytes = contents(disk, name);
     let at = bytes
         .windows(500)
         .position(|window| window.iter().all(|b| *b == byte + 1))
@@ -97,7 +114,7 @@ fn a_torn_last_frame_is_cut_and_reported() {
 
 #[test]
 fn after_a_clean_close_damage_to_the_last_entry_is_refused() {
-    let disk = Sim::disk(1);
+    let disk = sim_disk(1);
     let (journal, _, mut stepper) = open(&disk, small());
     for index in 0..3 {
         put(&journal, &mut stepper, 1, index, vec![index as u8 + 1; 500]);
@@ -113,7 +130,7 @@ fn after_a_clean_close_damage_to_the_last_entry_is_refused() {
 fn damage_at_the_end_of_a_full_segment_is_refused() {
     let disk = filled(60);
     let name = first_segment(&disk);
-    let bytes = disk.0.bytes(&name);
+    let bytes = contents(&disk, &name);
     let last = (0..60u8)
         .rev()
         .find(|byte| bytes.windows(500).any(|window| window.iter().all(|b| *b == byte + 1)))
@@ -130,8 +147,8 @@ fn damage_at_the_end_of_a_full_segment_is_refused() {
 #[test]
 fn a_missing_segment_is_refused() {
     let disk = filled(60);
-    let segments: Vec<String> = disk.0.names();
-    weir_journal::Disk::remove(&disk, segments[1].as_ref()).unwrap();
+    let segments: Vec<String> = disk.list(Path::new("/j")).unwrap();
+    disk.remove(&path(&segments[1])).unwrap();
     let error = open_error(&disk, small());
     assert!(error.to_string().contains("no such file"), "{error}");
     assert!(error.to_string().contains(&segments[1]), "{error}");
@@ -159,8 +176,8 @@ fn a_segment_of_another_owner_is_refused() {
 #[test]
 fn a_segment_under_another_name_is_refused() {
     let disk = filled(60);
-    let names = disk.0.names();
-    weir_journal::Disk::rename(&disk, names[0].as_ref(), names[1].as_ref()).unwrap();
+    let names = disk.list(Path::new("/j")).unwrap();
+    disk.rename(&path(&names[0]), &path(&names[1])).unwrap();
     let error = open_error(&disk, small());
     assert!(error.to_string().contains("expected segment 2 of"), "{error}");
 }
@@ -168,7 +185,7 @@ fn a_segment_under_another_name_is_refused() {
 #[test]
 fn a_damaged_header_is_refused_while_its_segment_is_needed() {
     let disk = filled(60);
-    let names = disk.0.names();
+    let names = disk.list(Path::new("/j")).unwrap();
     for name in names.iter().filter(|name| name.ends_with(".seg")) {
         flip(&disk, name, 50);
         assert!(matches!(open_error(&disk, small()), OpenError::Damaged(_)), "{name}");
@@ -181,8 +198,8 @@ fn a_damaged_header_is_refused_while_its_segment_is_needed() {
 fn a_shortened_segment_is_refused() {
     let disk = filled(3);
     let name = first_segment(&disk);
-    let bytes = disk.0.bytes(&name);
-    let copy = weir_journal::Disk::create(&disk, name.as_ref()).unwrap();
+    let bytes = contents(&disk, &name);
+    let copy = disk.create(&path(&name)).unwrap();
     copy.write_at(&bytes[..SEGMENT as usize - 512], 0).unwrap();
     assert!(matches!(open_error(&disk, small()), OpenError::Damaged(_)));
 }
@@ -202,11 +219,11 @@ fn a_damaged_entry_is_not_returned() {
 fn a_client_cannot_write_frames_into_its_payload() {
     // The payload is a whole valid segment, and its frame is torn. Nothing in it may pass for a later frame.
     let disk = filled(10);
-    let inner = disk.0.bytes(&first_segment(&disk))[4096..].to_vec();
+    let inner = contents(&disk, &first_segment(&disk))[4096..].to_vec();
     let (journal, _, mut stepper) = open(&disk, small());
     put(&journal, &mut stepper, 2, 0, inner[..4000].to_vec());
     let name = first_segment(&disk);
-    let bytes = disk.0.bytes(&name);
+    let bytes = contents(&disk, &name);
     let at = bytes
         .windows(4000)
         .rposition(|window| window == &inner[..4000])

@@ -2,14 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails where it finds the unexpected")]
 
+mod budget;
 mod crash;
 mod damage;
 mod inline_commit;
 mod model;
 mod reads;
-mod rng;
 mod segments;
-mod sim;
 mod space;
 mod support;
 mod threads;

@@ -1,11 +1,9 @@
 //! Reading: results, sources, and memory use.
 
 use weir_journal::{Journal, LogId, Options, Recovered, Stepper, SubmitError};
+use weir_sim_disk::SimDisk;
 
-use crate::{
-    sim::{Sim, SimDisk},
-    support::{Answer, all, entry, ignore, key, open, put, settle, small},
-};
+use crate::support::{Answer, all, entry, ignore, key, open, put, settle, sim_disk, small};
 
 /// A journal with this cache budget.
 fn open_caching(disk: &SimDisk, cache_bytes: u64) -> (Journal, Recovered, Stepper) {
@@ -15,7 +13,7 @@ fn open_caching(disk: &SimDisk, cache_bytes: u64) -> (Journal, Recovered, Steppe
 
 #[test]
 fn entries_are_readable_before_they_are_synced() {
-    let disk = Sim::disk(6);
+    let disk = sim_disk(6);
     let (journal, _, mut stepper) = open(&disk, small());
     settle(&mut stepper);
     let response = Answer::new();
@@ -31,7 +29,7 @@ fn entries_are_readable_before_they_are_synced() {
 
 #[test]
 fn a_range_is_cut_to_what_is_held_and_to_the_bytes_wanted() {
-    let disk = Sim::disk(6);
+    let disk = sim_disk(6);
     let (journal, _, mut stepper) = open_caching(&disk, 0);
     for index in 0..10 {
         put(&journal, &mut stepper, 1, index, vec![0; 100]);
@@ -56,17 +54,17 @@ fn a_range_is_cut_to_what_is_held_and_to_the_bytes_wanted() {
 
 #[test]
 fn an_old_page_in_the_systems_cache_is_no_damage() {
-    let disk = Sim::disk(6);
+    let disk = sim_disk(6);
     let (journal, _, mut stepper) = open_caching(&disk, 0);
     put(&journal, &mut stepper, 1, 0, "a");
     put(&journal, &mut stepper, 1, 1, "b");
-    disk.0.make_stale();
+    disk.make_stale();
     assert_eq!(all(&journal, 1), vec![entry(0, "a"), entry(1, "b")]);
 }
 
 #[test]
 fn the_cache_keeps_its_budget_and_the_disk_gives_the_rest() {
-    let disk = Sim::disk(6);
+    let disk = sim_disk(6);
     let budget = 4000;
     let (journal, _, mut stepper) = open_caching(&disk, budget);
     for index in 0..200 {
@@ -93,7 +91,7 @@ fn the_cache_keeps_its_budget_and_the_disk_gives_the_rest() {
 
 #[test]
 fn an_idle_journal_gives_its_cache_back() {
-    let disk = Sim::disk(6);
+    let disk = sim_disk(6);
     let (journal, _, mut stepper) = open_caching(&disk, 1 << 20);
     for index in 0..20 {
         put(&journal, &mut stepper, 1, index, vec![index as u8; 100]);
@@ -120,7 +118,7 @@ fn an_idle_journal_gives_its_cache_back() {
 
 #[test]
 fn purged_and_truncated_entries_leave_the_cache_and_its_account() {
-    let disk = Sim::disk(6);
+    let disk = sim_disk(6);
     let (journal, _, mut stepper) = open_caching(&disk, 1 << 20);
     for index in 0..50 {
         put(&journal, &mut stepper, 1, index, vec![0; 1000]);
@@ -139,7 +137,7 @@ fn purged_and_truncated_entries_leave_the_cache_and_its_account() {
 
 #[test]
 fn tickets_of_purged_entries_do_not_pile_up() {
-    let disk = Sim::disk(6);
+    let disk = sim_disk(6);
     let (journal, _, mut stepper) = open_caching(&disk, 10_000);
     put(&journal, &mut stepper, 2, 0, "idle");
     for index in 0..2000 {
@@ -151,7 +149,7 @@ fn tickets_of_purged_entries_do_not_pile_up() {
 
 #[test]
 fn overwritten_entries_read_as_the_new_ones() {
-    let disk = Sim::disk(6);
+    let disk = sim_disk(6);
     let (journal, _, mut stepper) = open_caching(&disk, 0);
     for index in 0..20 {
         put(&journal, &mut stepper, 1, index, format!("old {index}"));
@@ -175,7 +173,7 @@ fn overwritten_entries_read_as_the_new_ones() {
 
 #[test]
 fn holes_are_refused() {
-    let disk = Sim::disk(6);
+    let disk = sim_disk(6);
     let (journal, _, mut stepper) = open(&disk, small());
     put(&journal, &mut stepper, 1, 3, "a");
     let refused = journal.append(key(1), vec![entry(5, "b")], ignore());
@@ -207,7 +205,7 @@ fn holes_are_refused() {
 /// The hint may be written before the truncation, and before the entry that it refers to.
 #[test]
 fn a_committed_position_of_another_leader_than_the_entrys_is_not_believed() {
-    let disk = Sim::disk(6);
+    let disk = sim_disk(6);
     let (journal, _, mut stepper) = open(&disk, small());
     for index in 0..8 {
         put(&journal, &mut stepper, 1, index, "old");
@@ -228,7 +226,7 @@ fn a_committed_position_of_another_leader_than_the_entrys_is_not_believed() {
 
 #[test]
 fn the_committed_position_is_written_along_and_never_past_the_log() {
-    let disk = Sim::disk(6);
+    let disk = sim_disk(6);
     let (journal, _, mut stepper) = open(&disk, small());
     put(&journal, &mut stepper, 1, 0, "a");
     let syncs = journal.stats().frames;

@@ -3,14 +3,11 @@
 use bytes::Bytes;
 use weir_journal::{LogId, Options};
 
-use crate::{
-    sim::Sim,
-    support::{SEGMENT, all, entry, ignore, key, open, put, settle, small},
-};
+use crate::support::{SEGMENT, all, entry, ignore, key, open, power_loss, put, settle, sim_disk, small};
 
 #[test]
 fn purged_segments_are_used_again() {
-    let disk = Sim::disk(5);
+    let disk = sim_disk(5);
     let (journal, _, mut stepper) = open(&disk, small());
     for index in 0..2000 {
         put(&journal, &mut stepper, 1, index, vec![1; 300]);
@@ -22,12 +19,12 @@ fn purged_segments_are_used_again() {
     assert!(stats.recycled_segments > 40, "{stats:?}");
     assert_eq!(stats.moved_entries, 0, "{stats:?}");
     // The current one, those not purged yet, two ready ones and two to recycle.
-    assert!(disk.0.used() <= 7 * SEGMENT, "{} bytes on disk", disk.0.used());
+    assert!(disk.used() <= 7 * SEGMENT, "{} bytes on disk", disk.used());
 }
 
 #[test]
 fn idle_groups_do_not_hold_old_segments() {
-    let disk = Sim::disk(5);
+    let disk = sim_disk(5);
     let (journal, _, mut stepper) = open(&disk, small());
     // One replica with only a vote, one purged to the end, and one with unpurged entries of several terms.
     journal
@@ -46,7 +43,7 @@ fn idle_groups_do_not_hold_old_segments() {
     assert!(stats.segments <= 5, "{stats:?}");
     assert!(stats.moved_entries >= 5, "{stats:?}");
     drop((journal, stepper));
-    disk.0.power_loss();
+    power_loss(&disk);
     let (journal, recovered, _stepper) = open(&disk, small());
     assert_eq!(recovered.replicas.len(), 4);
     assert_eq!(journal.state(key(2)).vote, Some(Bytes::from_static(b"vote")));
@@ -56,7 +53,7 @@ fn idle_groups_do_not_hold_old_segments() {
 
 #[test]
 fn live_entries_are_not_moved_about_when_that_frees_nothing() {
-    let disk = Sim::disk(5);
+    let disk = sim_disk(5);
     let (journal, _, mut stepper) = open(&disk, small());
     for index in 0..500 {
         put(&journal, &mut stepper, 1, index, vec![1; 300]);
@@ -68,7 +65,7 @@ fn live_entries_are_not_moved_about_when_that_frees_nothing() {
 
 #[test]
 fn a_removed_replica_holds_nothing() {
-    let disk = Sim::disk(5);
+    let disk = sim_disk(5);
     let (journal, _, mut stepper) = open(&disk, small());
     for index in 0..500 {
         put(&journal, &mut stepper, 1, index, vec![1; 300]);
@@ -84,7 +81,7 @@ fn a_removed_replica_holds_nothing() {
 
 #[test]
 fn the_segment_size_may_change_between_runs() {
-    let disk = Sim::disk(5);
+    let disk = sim_disk(5);
     let mut next = 0;
     for factor in [1, 3, 1, 2] {
         let options = Options {
@@ -98,13 +95,13 @@ fn the_segment_size_may_change_between_runs() {
         }
         next += 100;
         drop((journal, stepper));
-        disk.0.power_loss();
+        power_loss(&disk);
     }
 }
 
 #[test]
 fn an_entry_may_fill_a_segment_and_no_more() {
-    let disk = Sim::disk(5);
+    let disk = sim_disk(5);
     let (journal, _, mut stepper) = open(
         &disk,
         Options {

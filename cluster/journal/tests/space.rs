@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use weir_journal::{Journal, LogId, OpenError, Prepared, SpaceStatus, Step, Stepper, SubmitError};
+use weir_sim_disk::SimDisk;
 
-use crate::{
-    sim::{Sim, SimDisk},
-    support::{Answer, SEGMENT, all, entry, ignore, key, open, open_error, put, settle, small},
+use crate::support::{
+    Answer, SEGMENT, all, entry, ignore, key, open, open_error, power_loss, put, settle, sim_disk, small,
 };
 
 /// Appends to a group until the disk is full. Returns the index of the refused entry.
@@ -22,8 +22,8 @@ fn fill(journal: &Journal, stepper: &mut Stepper, group: u64, from: u64) -> u64 
 }
 
 fn full_disk(segments: u64) -> (SimDisk, Journal, Stepper) {
-    let disk = Sim::disk(3);
-    disk.0.set_capacity(segments * SEGMENT + 100);
+    let disk = sim_disk(3);
+    disk.set_capacity(segments * SEGMENT + 100);
     let (journal, _, mut stepper) = open(&disk, small());
     settle(&mut stepper);
     (disk, journal, stepper)
@@ -106,7 +106,7 @@ fn votes_truncations_and_purges_work_on_a_full_disk() {
 fn space_freed_outside_means_appends_again() {
     let (disk, journal, mut stepper) = full_disk(4);
     let next = fill(&journal, &mut stepper, 1, 0);
-    disk.0.set_capacity(8 * SEGMENT);
+    disk.set_capacity(8 * SEGMENT);
     settle(&mut stepper);
     assert_eq!(journal.space(), SpaceStatus::Ok);
     journal.append(key(1), vec![entry(next, "x")], ignore()).unwrap();
@@ -117,8 +117,8 @@ fn a_full_disk_reopens_reads_and_takes_votes() {
     let (disk, journal, mut stepper) = full_disk(4);
     let next = fill(&journal, &mut stepper, 1, 0);
     drop((journal, stepper));
-    disk.0.set_capacity(0);
-    disk.0.power_loss();
+    disk.set_capacity(0);
+    power_loss(&disk);
     let (journal, _, mut stepper) = open(&disk, small());
     assert_eq!(all(&journal, 1).len() as u64, next);
     settle(&mut stepper);
@@ -158,20 +158,20 @@ fn an_exhausted_reserve_delays_and_does_not_fail() {
     assert!(last.get().is_none(), "the vote waits");
     assert_eq!(journal.space(), SpaceStatus::Full);
     assert_eq!(all(&journal, 1).len() as u64, next);
-    disk.0.set_capacity(u64::MAX);
+    disk.set_capacity(u64::MAX);
     settle(&mut stepper);
     assert!(matches!(last.get(), Some(Ok(()))));
 }
 
 #[test]
 fn too_many_open_files_delay_and_do_not_fail() {
-    let disk = Sim::disk(3);
+    let disk = sim_disk(3);
     let (journal, _, mut stepper) = open(&disk, small());
     settle(&mut stepper);
-    disk.0.set_crowded(true);
+    disk.set_crowded(true);
     let next = fill(&journal, &mut stepper, 1, 0);
     assert_eq!(journal.space(), SpaceStatus::Full);
-    disk.0.set_crowded(false);
+    disk.set_crowded(false);
     settle(&mut stepper);
     assert_eq!(journal.space(), SpaceStatus::Ok);
     put(&journal, &mut stepper, 1, next, "x");
@@ -179,11 +179,11 @@ fn too_many_open_files_delay_and_do_not_fail() {
 
 #[test]
 fn a_new_journal_says_that_there_is_no_space() {
-    let disk = Sim::disk(3);
-    disk.0.set_capacity(SEGMENT / 2);
+    let disk = sim_disk(3);
+    disk.set_capacity(SEGMENT / 2);
     assert!(matches!(open_error(&disk, small()), OpenError::StorageFull { .. }));
-    assert_eq!(disk.0.used(), 0, "what was begun is removed");
-    disk.0.set_capacity(u64::MAX);
+    assert_eq!(disk.used(), 0, "what was begun is removed");
+    disk.set_capacity(u64::MAX);
     open(&disk, small());
 }
 

@@ -10,10 +10,22 @@ use parking_lot::Mutex;
 use weir_journal::{
     Callback, Disk, Entry, Failure, Identity, Journal, LogId, Options, Prepared, Recovered, ReplicaKey, Step, Stepper,
 };
-
-use crate::sim::SimDisk;
+use weir_sim_disk::SimDisk;
 
 pub(crate) const SEGMENT: u64 = 16 * 1024;
+
+/// An empty disk. Those with even seeds support direct I/O.
+pub(crate) fn sim_disk(seed: u64) -> SimDisk {
+    let disk = SimDisk::new(0, seed);
+    disk.set_direct_io(seed.is_multiple_of(2));
+    disk.stop_in_reads();
+    disk
+}
+
+pub(crate) fn power_loss(disk: &SimDisk) {
+    disk.kill();
+    disk.lose_power();
+}
 
 pub(crate) fn identity() -> Identity {
     Identity {

@@ -2,23 +2,23 @@
 //! the callbacks.
 
 mod fill;
+#[cfg(feature = "mutants")]
+mod mutant;
+mod output;
 
 use std::{
     collections::VecDeque,
-    io,
-    sync::Arc,
-    time::{Duration, Instant},
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
 use bytes::Bytes;
-use weir_mutant::Mutant;
 
 use crate::{
     context::{Context, is_small},
-    error::{Failure, is_space},
-    format::frame::{FrameHeader, align},
+    error::Failure,
     index::RecordLocation,
-    limits::{KEPT_FRAME_BYTES, MAX_THROUGH_BYTES},
+    limits::{KEPT_FRAME_BYTES, SEGMENT_HEADER_BYTES},
     pages::Pages,
     queue::{Change, Submission, Taken},
     replica_log::{ReplicaLog, record_bytes},
@@ -27,6 +27,7 @@ use crate::{
 };
 
 use fill::{Built, Placed};
+use output::WriteError;
 
 /// Outcome of one step of the writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,6 +116,7 @@ impl Writer {
         let Taken {
             is_closing,
             is_starving,
+            should_skip,
         } = {
             let mut queue = self.context.queue();
             if queue.failure().is_some() {
@@ -128,6 +130,12 @@ impl Writer {
                 None => return Step::Idle,
             }
         };
+        if should_skip && self.plan.moves.is_empty() {
+            if self.has_frames() {
+                return self.rotate();
+            }
+            self.plan.announce = true;
+        }
         if self.look
             && self.plan.is_empty()
             && let Err(failure) = self.make_plan()
@@ -144,10 +152,15 @@ impl Writer {
                 };
             }
             if built.placed.is_empty() {
-                // Records were held back, as no next segment was ready. One may be ready by now. But this segment may be
-                // new, and rotating would leave it without a frame, which recovery takes for a lost one.
+                // Records were held back, as no next segment was ready. One may be ready by now. Then they may fit here.
                 if is_starving {
                     return Step::Starved;
+                }
+                if !self.has_frames() {
+                    // The next record was accepted before the segments became small.
+                    self.context.queue().load.set_busy();
+                    self.plan.announce = true;
+                    return Step::Worked;
                 }
                 return self.rotate();
             }
@@ -156,95 +169,30 @@ impl Writer {
             // Only a frame without records gets here: not even the header fits.
             return self.rotate();
         }
-        match self.write(&built) {
-            Ok(true) => {
+        #[cfg(feature = "mutants")]
+        if weir_mutant::is(weir_mutant::Mutant::AnswerBeforeFsync) {
+            let written = self.write_without_sync(&built);
+            return self.finish(built, written);
+        }
+        let written = self.write(&built);
+        self.finish(built, written)
+    }
+
+    /// Ends a step that tried to write a frame.
+    fn finish(&mut self, built: Built, written: Result<(), WriteError>) -> Step {
+        match written {
+            Ok(()) => {
                 self.complete(built);
                 Step::Worked
             }
-            Ok(false) => {
+            Err(WriteError::NoSpace) => {
+                self.context.queue().note_write_shortage();
                 // The planned records were in the frame that was not written. Plan again.
                 self.look = true;
                 Step::NoSpace
             }
-            Err(failure) => self.fail(failure),
+            Err(WriteError::Failed(failure)) => self.fail(failure),
         }
-    }
-
-    /// Writes and syncs the frame. Returns `false` if the disk had no space for it.
-    fn write(&mut self, built: &Built) -> Result<bool, Failure> {
-        if built.records == 0 && !self.plan.announce {
-            // The frame has only barriers. What they wait for is synced already, except under the planted bug.
-            return Ok(!weir_mutant::is(Mutant::AnswerBeforeFsync) || self.current.file.sync().is_ok());
-        }
-        let seed = self.current.seed;
-        FrameHeader::seal(
-            &mut self.frame,
-            seed,
-            self.offset,
-            self.next_frame,
-            u64::from(self.oldest),
-            built.records,
-        );
-        let began = Instant::now();
-        let syncs = !(weir_mutant::is(Mutant::AnswerBeforeFsync) && self.has_only_entries(built));
-        let next = align(self.offset + self.frame.len() as u64).min(self.current.bytes);
-        let through = match syncs && self.goes_through && self.frame.len() <= MAX_THROUGH_BYTES {
-            true => self.write_through(next),
-            false => Ok(false),
-        };
-        let path = self.current.path.display();
-        // `true` when nothing is left to sync.
-        let settled = match through {
-            Ok(false) => self.current.file.write_at(&self.frame, self.offset).map(|()| !syncs),
-            other => other,
-        };
-        match settled {
-            Ok(true) => {}
-            // A failed sync is never retried, not even for lack of space: the system may have dropped the data.
-            Ok(false) => {
-                (self.current.file.sync()).map_err(|error| Failure::new(format!("cannot sync {path}: {error}")))?
-            }
-            // With direct I/O, this may be the sync that failed. A retry is safe, as it writes all the pages again.
-            Err(error) if is_space(&error) => {
-                self.context.queue().note_write_shortage();
-                return Ok(false);
-            }
-            Err(error) => {
-                let offset = self.offset;
-                return Err(Failure::new(format!("cannot write {path} at byte {offset}: {error}")));
-            }
-        }
-        self.took = began.elapsed();
-        self.next_frame += 1;
-        self.offset = next;
-        self.context.counters.wrote(self.frame.len() as u64, self.took);
-        Ok(true)
-    }
-
-    /// Writes the frame with direct I/O, which makes it durable. Returns `false` where that is not possible. `next` is
-    /// the offset of the next frame.
-    fn write_through(&mut self, next: u64) -> io::Result<bool> {
-        let segment = &self.current;
-        let (pages, from) = self.pages.lay(segment, self.offset, &self.frame)?;
-        if from + pages.len() as u64 > segment.bytes {
-            return Ok(false);
-        }
-        self.goes_through = segment.file.write_through(pages, from)?;
-        if self.goes_through {
-            self.pages.keep(segment, from, next);
-        }
-        Ok(self.goes_through)
-    }
-
-    /// Whether no caller waits for anything but entries in this frame.
-    fn has_only_entries(&self, built: &Built) -> bool {
-        let waits = |submission: &Submission| match &submission.change {
-            Change::Append(entries) => entries.is_empty(),
-            Change::Committed => false,
-            _ => true,
-        };
-        let is_own = !built.states.is_empty() || !built.moves.is_empty() || self.plan.announce;
-        !is_own && !self.backlog.iter().take(built.placed.len()).any(waits)
     }
 
     /// Updates the replicas with the synced frame, and runs the callbacks.
@@ -328,11 +276,20 @@ impl Writer {
         }
     }
 
+    /// Whether the writer may leave the current segment. Recovery takes one without a frame for a lost one.
+    fn has_frames(&self) -> bool {
+        self.offset > SEGMENT_HEADER_BYTES
+    }
+
     /// Switches to the next segment, if it is ready.
     fn rotate(&mut self) -> Step {
         let next = self.context.queue().next_segment();
         self.context.prepare.notify_all();
+        // The segments ahead may be larger now.
+        self.context.room.notify_all();
         let Some(next) = next else { return Step::Starved };
+        let skipped_bytes = self.current.bytes - self.offset;
+        self.current.skipped_bytes.store(skipped_bytes, Ordering::Relaxed);
         self.context.segments.write().insert(next.number, next.clone());
         self.offset = next.bytes - next.usable();
         self.current = next;

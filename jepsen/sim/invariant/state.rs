@@ -47,7 +47,7 @@ pub(super) struct States {
 impl States {
     pub(super) fn new(seed: u64, one_of: u64) -> Self {
         Self {
-            disk: SimDisk::new(REPLAY_DISK, seed),
+            disk: SimDisk::new(REPLAY_DISK, seed).traced(crate::trace::hash),
             groups: BTreeMap::new(),
             producers: 0,
             hashes: BTreeMap::new(),

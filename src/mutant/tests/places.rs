@@ -9,7 +9,7 @@ use crate::absent::workspace;
 
 /// Each bug's file, and how often the file names the bug.
 const PLACES: [(&str, &str, usize); 21] = [
-    ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 2),
+    ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 1),
     ("AnswerBeforeQuorum", "cluster/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/group/read.rs", 1),
     ("ForgetProducers", "src/storage/redb/export.rs", 1),

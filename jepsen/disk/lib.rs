@@ -1,8 +1,10 @@
-//! A node's disk. In a power loss, unsynced data may be lost, torn or reordered.
+//! A simulated disk. In a power loss, unsynced data may be lost, torn or reordered.
 //!
 //! Files consist of sectors of 512 bytes. Of the sectors written since the last sync, any subset survives a power loss. Of
 //! the name changes in a directory since its last sync, a prefix or any subset survives. Directories themselves exist as
 //! soon as they are used.
+
+pub mod rng;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -10,10 +12,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
+use rustix::io::Errno;
 use weir_journal::{Disk, DiskFile};
 
 use crate::rng::Rng;
-use crate::trace;
 
 const SECTOR: usize = 512;
 
@@ -62,6 +64,7 @@ type Names = BTreeMap<PathBuf, usize>;
 struct State {
     rng: Rng,
     node: u64,
+    trace: fn(u64, &[u8], u64),
     inodes: BTreeMap<usize, Inode>,
     next_inode: usize,
     names: Names,
@@ -79,6 +82,13 @@ struct State {
     lies: bool,
     /// Maximum size of all files together, in bytes.
     capacity: u64,
+    has_direct_io: bool,
+    /// Whether the machine can also stop in a read.
+    stops_in_reads: bool,
+    /// Whether reads return zeros until the cache is dropped.
+    is_stale: bool,
+    /// Whether the limit of open files is reached.
+    is_crowded: bool,
     counters: Counters,
 }
 
@@ -135,6 +145,7 @@ impl SimDisk {
         Self(Arc::new(Mutex::new(State {
             rng: Rng::new(seed),
             node,
+            trace: |_, _, _| {},
             inodes: BTreeMap::new(),
             next_inode: 1,
             names: Names::new(),
@@ -147,8 +158,39 @@ impl SimDisk {
             sync_fuse: None,
             lies: false,
             capacity: u64::MAX,
+            has_direct_io: true,
+            stops_in_reads: false,
+            is_stale: false,
+            is_crowded: false,
             counters: Counters::default(),
         })))
+    }
+
+    /// Reports each change to `trace`: the node, the bytes and a position.
+    #[must_use]
+    pub fn traced(self, trace: fn(u64, &[u8], u64)) -> Self {
+        self.lock().trace = trace;
+        self
+    }
+
+    /// Sets whether the disk supports direct I/O.
+    pub fn set_direct_io(&self, has_direct_io: bool) {
+        self.lock().has_direct_io = has_direct_io;
+    }
+
+    /// Counts reads as changes from now on, so that the machine can stop in one.
+    pub fn stop_in_reads(&self) {
+        self.lock().stops_in_reads = true;
+    }
+
+    /// Lets reads return zeros until the cache is dropped, as after a read that raced with a direct write.
+    pub fn make_stale(&self) {
+        self.lock().is_stale = true;
+    }
+
+    /// Sets whether the limit of open files is reached.
+    pub fn set_crowded(&self, is_crowded: bool) {
+        self.lock().is_crowded = is_crowded;
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -275,6 +317,9 @@ impl SimDisk {
     }
 
     fn make(&self, state: &mut State, path: &Path) -> io::Result<SimFile> {
+        if state.is_crowded {
+            return Err(Errno::MFILE.into());
+        }
         let inode = state.next_inode;
         state.next_inode += 1;
         state.inodes.insert(inode, Inode::default());
@@ -348,9 +393,17 @@ impl State {
         }
     }
 
+    fn tick_read(&mut self) -> io::Result<()> {
+        if self.stops_in_reads && self.tick()? {
+            Err(stopped())
+        } else {
+            Ok(())
+        }
+    }
+
     fn change(&mut self, change: NameChange) -> io::Result<()> {
         let stops = self.tick()?;
-        trace::hash(self.node, b"name", self.changes.len() as u64);
+        (self.trace)(self.node, b"name", self.changes.len() as u64);
         if !stops || self.rng.chance(50) {
             change.apply(&mut self.names);
             self.changes.push(change);
@@ -368,7 +421,8 @@ impl State {
 
 impl Disk for SimDisk {
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let state = self.lock();
+        let mut state = self.lock();
+        state.tick_read()?;
         let below = state.names.keys().filter_map(|path| path.strip_prefix(dir).ok());
         let names: BTreeSet<String> = below
             .filter_map(|rest| rest.components().next())
@@ -387,7 +441,8 @@ impl Disk for SimDisk {
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let state = self.lock();
+        let mut state = self.lock();
+        state.tick_read()?;
         Ok(Arc::new(self.handle(&state, state.inode(path)?)))
     }
 
@@ -407,9 +462,10 @@ impl Disk for SimDisk {
         let state = &mut *self.lock();
         let stops = state.tick()?;
         let changes = std::mem::take(&mut state.changes);
-        let (mut synced, others): (Vec<_>, Vec<_>) = changes.into_iter().partition(|change| change.dir() == Some(dir));
+        let (mut synced, mut others): (Vec<_>, Vec<_>) =
+            changes.into_iter().partition(|change| change.dir() == Some(dir));
         if stops {
-            synced.truncate(state.rng.below(synced.len() as u64 + 1) as usize);
+            others.extend(synced.split_off(state.rng.below(synced.len() as u64 + 1) as usize));
         }
         synced.iter().for_each(|change| change.apply(&mut state.durable_names));
         state.changes = others;
@@ -441,7 +497,7 @@ impl SimFile {
             state.counters.refused += 1;
             return Err(io::ErrorKind::StorageFull.into());
         }
-        trace::hash(state.node, b"size", bytes);
+        (state.trace)(state.node, b"size", bytes);
         let length = usize::try_from(bytes).map_err(|_| io::ErrorKind::FileTooLarge)?;
         // The space beyond the old end reads as zeros, even if the file was longer before.
         inode.dirty.retain(|sector| sector * SECTOR < length);
@@ -462,7 +518,8 @@ impl DiskFile for SimFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let state = self.state()?;
+        let mut state = self.state()?;
+        state.tick_read()?;
         if state.stopped {
             return Err(stopped());
         }
@@ -470,7 +527,16 @@ impl DiskFile for SimFile {
         let start = usize::try_from(offset).map_err(|_| io::ErrorKind::UnexpectedEof)?;
         let found = bytes.get(start..start.saturating_add(buffer.len()));
         buffer.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
+        if state.is_stale {
+            buffer.fill(0);
+        }
         Ok(())
+    }
+
+    fn forget_cached(&self) {
+        if let Ok(mut state) = self.state() {
+            state.is_stale = false;
+        }
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
@@ -491,7 +557,7 @@ impl DiskFile for SimFile {
         if stops {
             end = start + state.rng.below((end - start) as u64 + 1) as usize;
         }
-        trace::hash(state.node, &bytes[..end - start], offset);
+        (state.trace)(state.node, &bytes[..end - start], offset);
         if end > inode.current.len() {
             inode.current.resize(end, 0);
         }
@@ -507,6 +573,11 @@ impl DiskFile for SimFile {
     }
 
     fn write_through(&self, pages: &[u8], offset: u64) -> io::Result<bool> {
+        if !self.state()?.has_direct_io {
+            return Ok(false);
+        }
+        let misalignment = (pages.as_ptr().addr() % 4096, pages.len() % 4096, offset % 4096);
+        assert_eq!(misalignment, (0, 0, 0), "direct I/O needs whole pages");
         // The machine can also stop between these two changes.
         self.write_at(pages, offset)?;
         self.sync().map(|()| true)
@@ -525,7 +596,7 @@ impl DiskFile for SimFile {
             None => false,
         };
         let inode = state.inodes.get_mut(&self.inode).ok_or_else(stopped)?;
-        trace::hash(state.node, b"sync", inode.dirty.len() as u64);
+        (state.trace)(state.node, b"sync", inode.dirty.len() as u64);
         if state.lies && !stops && !fails {
             return Ok(());
         }

@@ -1,0 +1,128 @@
+//! How much disk space the journal takes: the size of new segments, and which entries are over the budget.
+
+use std::sync::atomic::Ordering;
+
+use crate::{journal::Journal, limits::Options, replica_log::record_bytes, types::ReplicaKey};
+
+/// The part of the budget that is divided among the replicas for their newest entries, however old those are. Without
+/// it, a busy group would cost the followers of a quiet one a snapshot for a few entries.
+const FLOOR_PART: u64 = 64;
+
+/// The most quiet periods that it takes for segments to become small.
+const MAX_PATIENCE: u64 = 60;
+
+/// Chooses the size of new segments by the recent load.
+pub(crate) struct Load {
+    small_bytes: u64,
+    full_bytes: u64,
+    /// Bytes submitted in the current period.
+    period_bytes: u64,
+    /// Quiet periods since the journal was opened or last busy.
+    quiet_periods: u64,
+    /// How many of them it takes for segments to become small. Doubles each time, as growing again writes three full
+    /// segments of zeros.
+    patience: u64,
+    has_grown: bool,
+    keeps_full_segments: bool,
+}
+
+impl Load {
+    pub(crate) fn new(options: &Options) -> Self {
+        Self {
+            small_bytes: options.small_segment_bytes(),
+            full_bytes: options.segment_bytes,
+            period_bytes: 0,
+            quiet_periods: 0,
+            patience: 1,
+            has_grown: false,
+            keeps_full_segments: false,
+        }
+    }
+
+    /// The size that new segments should have.
+    pub(crate) fn segment_bytes(&self) -> u64 {
+        if self.keeps_full_segments || self.has_grown {
+            self.full_bytes
+        } else {
+            self.small_bytes
+        }
+    }
+
+    pub(crate) fn is_resting(&self) -> bool {
+        self.quiet_periods > 0
+    }
+
+    pub(crate) fn set_busy(&mut self) {
+        (self.quiet_periods, self.has_grown) = (0, true);
+    }
+
+    /// Counts a submission. Returns whether it calls for larger segments.
+    pub(crate) fn count(&mut self, bytes: u64) -> bool {
+        self.period_bytes = self.period_bytes.saturating_add(bytes);
+        let had_grown = self.has_grown;
+        if self.period_bytes > self.small_bytes / 2 {
+            self.set_busy();
+        }
+        self.has_grown != had_grown
+    }
+
+    fn end_period(&mut self) {
+        // Half of what makes the journal busy, so that no steady load switches back and forth.
+        if std::mem::take(&mut self.period_bytes) < self.small_bytes / 4 {
+            self.quiet_periods += 1;
+        }
+        if self.has_grown && self.quiet_periods >= self.patience {
+            self.has_grown = false;
+            self.patience = MAX_PATIENCE.min(2 * self.patience);
+        } else if self.quiet_periods > 2 * MAX_PATIENCE {
+            self.patience = 1;
+        }
+    }
+}
+
+impl Journal {
+    /// Puts the journal to rest if it took few entries since the last call. It then changes to small segments and keeps
+    /// none for recycling, until it is busy again. The owner calls this periodically.
+    pub fn rest_if_quiet(&self) {
+        self.context.queue().load.end_period();
+        self.context.wake_all();
+    }
+
+    /// Sets whether segments have their full size even at rest, for a disk that may lack the space to grow them later.
+    pub fn keep_full_segments(&self, keeps: bool) {
+        self.context.queue().load.keeps_full_segments = keeps;
+        self.context.prepare.notify_all();
+    }
+
+    /// The index up to which a replica should purge its log, for the journal to stay within `budget_bytes`, or within
+    /// [`Options::max_segments`] if that is more. The oldest entries of all replicas go first. A journal at rest needs
+    /// less: only the entries after `replicated`, which is the last index that all of the group's members have.
+    pub fn over_budget(&self, key: ReplicaKey, budget_bytes: u64, replicated: Option<u64>) -> Option<u64> {
+        let options = &self.context.options;
+        let budget_bytes = budget_bytes.max(options.segment_bytes.saturating_mul(options.max_segments as u64 - 1));
+        let floor_bytes = budget_bytes / FLOOR_PART / self.context.logs.read().len().max(1) as u64;
+        let replicated = replicated.filter(|_| self.context.queue().load.is_resting());
+        let first_kept = self.oldest_segment_within(budget_bytes)?;
+        let log = self.context.log(key)?;
+        let log = log.lock();
+        let bytes_from = |first: u32| log.disk.usage.range(first..).map(|(_, usage)| usage.bytes).sum::<u64>();
+        let (mut left_bytes, recent_bytes) = (bytes_from(0), bytes_from(first_kept));
+        let excess = log.disk.index.iter_from(0).take_while(|(index, location, _)| {
+            let is_excess = left_bytes > floor_bytes && (left_bytes > recent_bytes || Some(*index) <= replicated);
+            left_bytes -= record_bytes(location.length as usize);
+            is_excess
+        });
+        excess.last().map(|(index, ..)| index)
+    }
+
+    fn oldest_segment_within(&self, budget_bytes: u64) -> Option<u32> {
+        let mut bytes = 0;
+        let segments = self.context.segments.read();
+        let within = segments.values().rev().take_while(|segment| {
+            // A change of size skips whole segments, which must not push entries out.
+            bytes += segment.bytes - segment.skipped_bytes.load(Ordering::Relaxed);
+            bytes <= budget_bytes
+        });
+        within.last().map(|segment| segment.number)
+    }
+}

@@ -1,0 +1,98 @@
+//! Writing a frame to its segment, durably.
+
+use std::{io, time::Instant};
+
+use super::{Writer, fill::Built};
+use crate::{
+    error::{Failure, is_space},
+    format::frame::{FrameHeader, align},
+    limits::MAX_THROUGH_BYTES,
+};
+
+/// Why a frame is not durable.
+pub(super) enum WriteError {
+    /// The disk had no space. The write can be repeated.
+    NoSpace,
+    Failed(Failure),
+}
+
+/// Where a written frame is.
+#[derive(PartialEq, Eq)]
+enum Written {
+    Disk,
+    PageCache,
+}
+
+impl Writer {
+    /// Writes and syncs the frame.
+    pub(super) fn write(&mut self, built: &Built) -> Result<(), WriteError> {
+        if built.records == 0 && !self.plan.announce {
+            // The frame has only barriers. What they wait for is synced already.
+            return Ok(());
+        }
+        self.seal(built);
+        let began = Instant::now();
+        if self.write_frame().map_err(|error| self.write_error(&error))? == Written::PageCache {
+            self.sync()?;
+        }
+        self.advance(began);
+        Ok(())
+    }
+
+    pub(super) fn seal(&mut self, built: &Built) {
+        let (seed, oldest) = (self.current.seed, u64::from(self.oldest));
+        FrameHeader::seal(
+            &mut self.frame,
+            seed,
+            self.offset,
+            self.next_frame,
+            oldest,
+            built.records,
+        );
+    }
+
+    /// Writes the frame, with direct I/O where that is possible.
+    fn write_frame(&mut self) -> io::Result<Written> {
+        let (segment, next) = (&self.current, self.next_offset());
+        if self.goes_through && self.frame.len() <= MAX_THROUGH_BYTES {
+            let (pages, from) = self.pages.lay(segment, self.offset, &self.frame)?;
+            if from + pages.len() as u64 <= segment.bytes {
+                self.goes_through = segment.file.write_through(pages, from)?;
+                if self.goes_through {
+                    self.pages.keep(segment, from, next);
+                    return Ok(Written::Disk);
+                }
+            }
+        }
+        segment.file.write_at(&self.frame, self.offset)?;
+        Ok(Written::PageCache)
+    }
+
+    pub(super) fn write_error(&self, error: &io::Error) -> WriteError {
+        // With direct I/O, this may be the sync that failed. A retry is safe, as it writes all the pages again.
+        if is_space(error) {
+            return WriteError::NoSpace;
+        }
+        let (path, offset) = (self.current.path.display(), self.offset);
+        WriteError::Failed(Failure::new(format!("cannot write {path} at byte {offset}: {error}")))
+    }
+
+    /// A failed sync is never retried, not even for lack of space: the system may have dropped the data.
+    pub(super) fn sync(&self) -> Result<(), WriteError> {
+        let path = self.current.path.display();
+        let synced = self.current.file.sync();
+        synced.map_err(|error| WriteError::Failed(Failure::new(format!("cannot sync {path}: {error}"))))
+    }
+
+    /// Moves past the written frame.
+    pub(super) fn advance(&mut self, began: Instant) {
+        self.took = began.elapsed();
+        self.next_frame += 1;
+        self.offset = self.next_offset();
+        self.context.counters.wrote(self.frame.len() as u64, self.took);
+    }
+
+    fn next_offset(&self) -> u64 {
+        align(self.offset + self.frame.len() as u64).min(self.current.bytes)
+    }
+}
