@@ -42,12 +42,19 @@ const FILE_BYTES_PER_BYTE: u64 = 2;
 /// a program that takes all of it at once finds the node without that file.
 const AMPLE_BYTES: u64 = 16 << 30;
 
+/// With less free space than this, even an idle node allocates all that it needs on a full disk.
+const SCARCE_BYTES: u64 = 4 << 30;
+
+/// With more, the reserve file is not made before the memtables hold this much.
+const BUSY_MEMTABLE_BYTES: u64 = 1 << 20;
+
 /// The disk of a node's data directory.
 #[derive(Default)]
 pub(crate) struct DiskSpace {
     /// `None` on a node that keeps everything in memory.
     dir: Option<PathBuf>,
     has_reserve: AtomicBool,
+    is_scarce: AtomicBool,
     /// Set if the file system cannot preallocate space.
     is_impossible: AtomicBool,
     /// Whether there was room at the last check, and when that was.
@@ -71,6 +78,7 @@ impl DiskSpace {
             // A crash right after its creation leaves the file empty.
             has_reserve: AtomicBool::new(fs::metadata(dir.join(RESERVE_FILE)).is_ok_and(|file| file.len() > 0)),
             dir: Some(dir.to_owned()),
+            is_scarce: AtomicBool::default(),
             is_impossible: AtomicBool::default(),
             seen: Mutex::default(),
             memtable_bytes: OnceLock::new(),
@@ -92,6 +100,23 @@ impl DiskSpace {
     /// Free bytes on the disk, if the file system reports them.
     pub(crate) fn free_bytes(&self) -> Option<u64> {
         self.look().map(|room| room.free_bytes)
+    }
+
+    /// See [`SCARCE_BYTES`].
+    pub(crate) fn is_scarce(&self) -> bool {
+        // The margin keeps the answer from changing with every file that comes and goes.
+        let margin_bytes = if self.is_scarce.load(Ordering::Relaxed) {
+            SCARCE_BYTES / 4
+        } else {
+            0
+        };
+        let is_scarce = self.free_bytes().is_some_and(|free| free < SCARCE_BYTES + margin_bytes);
+        self.is_scarce.store(is_scarce, Ordering::Relaxed);
+        is_scarce
+    }
+
+    fn memtable_bytes(&self) -> u64 {
+        self.memtable_bytes.get().map_or(0, |count| count())
     }
 
     /// Whether there was room for new writes at the last check, a few milliseconds ago at most.
@@ -135,9 +160,8 @@ impl DiskSpace {
     /// Whether this much is free beside the reserve and what is still to be written.
     fn has(&self, room: Room, bytes: u64) -> bool {
         let needed_bytes = room.reserved_bytes.saturating_add(bytes);
-        let memtable_bytes = || self.memtable_bytes.get().map_or(0, |count| count());
         room.free_bytes >= needed_bytes.saturating_add(AMPLE_BYTES)
-            || room.free_bytes >= needed_bytes.saturating_add(memtable_bytes().saturating_mul(FILE_BYTES_PER_BYTE))
+            || room.free_bytes >= needed_bytes.saturating_add(self.memtable_bytes().saturating_mul(FILE_BYTES_PER_BYTE))
     }
 
     /// `None` if the file system does not report free space.
@@ -168,6 +192,7 @@ impl DiskSpace {
                 self.has_reserve.store(false, Ordering::Relaxed);
             }
         } else if (room.reserved_bytes + 2 * bytes..AMPLE_BYTES).contains(&room.free_bytes)
+            && (self.is_scarce() || self.memtable_bytes() >= BUSY_MEMTABLE_BYTES)
             && !self.is_impossible.load(Ordering::Relaxed)
         {
             match set_aside(&path, bytes) {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use weir_journal::Stats;
 use weir_meta::MetaState;
+use weir_storage::DiskUsage;
 use weir_subscription::Condition;
 
 use crate::control::ReplicaManager;
@@ -27,6 +28,8 @@ pub struct Report {
     pub replicas: Vec<ReplicaReport>,
     /// The journal's counters.
     pub journal: Stats,
+    /// The disk space of all stores, as measured some seconds ago. Zero unless they are redb files.
+    pub stores: DiskUsage,
     /// Free bytes on the disk. Absent on a node without one.
     pub free_bytes: Option<u64>,
     /// Number of subscriptions in each condition, in the groups that this node leads, as counted some seconds ago.
@@ -90,6 +93,11 @@ impl Report {
         for (condition, count) in groups.iter().flat_map(|group| group.conditions()) {
             *subscriptions.entry(condition).or_default() += count;
         }
+        let mut stores = DiskUsage::default();
+        for usage in local.iter().filter_map(|(_, local)| local.machine.store().disk_usage()) {
+            stores.live_bytes += usage.live_bytes;
+            stores.reusable_bytes += usage.reusable_bytes;
+        }
         Self {
             nodes,
             moves: state.moves() as u64,
@@ -99,6 +107,7 @@ impl Report {
                 .chain(replicas)
                 .collect(),
             journal: manager.context().journal.stats(),
+            stores,
             free_bytes: manager.context().disk.free_bytes(),
             subscriptions,
             refuses_writes: local.iter().any(|(group, _)| !group.has_space()),

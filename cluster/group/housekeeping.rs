@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use weir_protocol::Timestamp;
 use weir_storage::{Expired, Moment, Op, Outcome, StorageError};
 
+use super::reclaim::reclaim;
 use super::{Group, LocalReplica};
 use crate::blocking::blocking;
 use crate::limits::{
@@ -159,26 +160,9 @@ async fn maintain(group: &Group, local: &Arc<LocalReplica>) -> Result<(), Storag
         match piece.map_err(|error| StorageError::Failed(error.to_string()))? {
             Ok(true) => tokio::time::sleep(MAINTENANCE_PAUSE).await,
             // A full disk is told to those who write; maintenance waits for space.
-            Ok(false) | Err(StorageError::Full) => return give_back(group, local).await,
+            Ok(false) | Err(StorageError::Full) => return reclaim(group, local).await,
             Err(error) => return Err(error),
         }
     }
     Ok(())
-}
-
-/// On a disk without room, has the store give back what deleted streams held: all groups can use it then.
-async fn give_back(group: &Group, local: &Arc<LocalReplica>) -> Result<(), StorageError> {
-    let disk = &group.context.disk;
-    if disk.has_room() {
-        return Ok(());
-    }
-    let _turn = disk.shrinking.lock().await;
-    if disk.has_room() || !group.is_current(local) {
-        return Ok(());
-    }
-    let machine = Arc::clone(&local.machine);
-    let given = blocking(move || machine.replace_file(|store| store.shrink())).await;
-    given
-        .map_err(|error| StorageError::Failed(error.to_string()))?
-        .map(drop)
 }

@@ -20,6 +20,7 @@
 //! | `snapshot`, `staging` | sending and receiving snapshots; the files of those being received |
 //! | `housekeeping`, `upgrade` | checkpoints, expiry, store maintenance; switching to a new version |
 //! | `mutant` | a planted bug, in builds for fault tests only |
+//! | `reclaim` | returning the store's free space to the disk |
 //! | `tests/` | groups with a simulated leader or a stalled disk |
 
 mod attempt;
@@ -38,6 +39,7 @@ mod mutant;
 mod propose;
 mod read;
 mod read_barrier;
+mod reclaim;
 mod remote;
 mod renew;
 mod retention;
@@ -182,7 +184,7 @@ impl LocalReplica {
         batch.settled = (has_two_clocks && now.settled < now.wall).then_some(now.settled.as_millis());
     }
 
-    /// The disk does not get back the space of deleted streams, but the store can reuse it.
+    /// Whether the store has free pages that it has not returned to the disk.
     fn can_reuse_space(&self) -> bool {
         self.machine.store().reusable_bytes() >= MIN_REUSABLE_BYTES
     }

@@ -2,7 +2,8 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use tokio::sync::mpsc;
 use weir_journal::{Disk, Identity as Owner, Journal, Options};
@@ -14,6 +15,13 @@ use crate::disk_space::{DiskSpace, SparingDisk};
 use crate::limits::JOURNAL_CACHE_BYTES;
 use crate::memory_disk::MemoryDisk;
 use crate::platform::Threads;
+
+/// With more segments, the journal moves live entries forward. One less is its least budget: 512 MiB.
+const MAX_SEGMENTS: usize = 9;
+
+/// How often the journal's segments are fitted to the disk, and how many such rounds must be quiet for it to rest.
+const SIZING_INTERVAL: Duration = Duration::from_secs(1);
+const QUIET_ROUNDS: u64 = 60;
 
 /// Opens the journal. Fails if it is missing although the node had one.
 pub(super) async fn open_journal(
@@ -33,6 +41,7 @@ pub(super) async fn open_journal(
         node: identity.uuid.0.to_be_bytes(),
     });
     options.cache_bytes = JOURNAL_CACHE_BYTES;
+    options.max_segments = MAX_SEGMENTS;
     // Entries are appended on the runtime's own threads, which must not block.
     options.waits_for_room = false;
     let disk: Arc<dyn Disk> = if in_memory {
@@ -71,7 +80,21 @@ pub(super) async fn open_journal(
             "the end of the journal was torn, as a crash leaves it, and was cut off"
         );
     }
+    tokio::spawn(size_segments(Arc::downgrade(&journal), Arc::clone(space)));
     Ok(journal)
+}
+
+/// Fits the journal's segments to the load and the disk, until the journal is dropped.
+async fn size_segments(journal: Weak<Journal>, space: Arc<DiskSpace>) {
+    for round in 1_u64.. {
+        let Some(journal) = journal.upgrade() else { return };
+        journal.keep_full_segments(space.is_scarce());
+        if round.is_multiple_of(QUIET_ROUNDS) {
+            journal.rest_if_quiet();
+        }
+        drop(journal);
+        tokio::time::sleep(SIZING_INTERVAL).await;
+    }
 }
 
 fn has_segments(disk: &dyn Disk, path: &Path) -> bool {

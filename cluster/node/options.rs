@@ -46,6 +46,7 @@ pub struct NodeOptions {
     /// Minimum time without a leader before a replica starts an election.
     pub election_timeout: Duration,
     /// Payload bytes of each group's log that are kept for lagging replicas. A replica that lacks more gets a snapshot.
+    /// All groups together keep at most eight times as much, or 512 MiB if that is more.
     pub keep_log_bytes: u64,
     /// How long all nodes must have supported a newer cluster version before it comes into force by itself. Zero: never.
     pub upgrade_after: Duration,

@@ -102,6 +102,11 @@ impl LogStore {
         self.journal.space() != SpaceStatus::Ok
     }
 
+    /// See [`Journal::over_budget`].
+    pub(super) fn over_budget(&self, budget_bytes: u64, replicated: Option<u64>) -> Option<u64> {
+        self.journal.over_budget(self.key, budget_bytes, replicated)
+    }
+
     fn log_id(&self, id: weir_journal::LogId) -> LogId {
         LogId::new(LeaderId::new(id.leader.term, id.leader.node), id.index)
     }

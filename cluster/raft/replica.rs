@@ -33,6 +33,9 @@ use crate::peer::Peers;
 const TRANSFER_ATTEMPTS: u32 = 10;
 const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
 
+/// The journal's budget for all replicas of a node, as a multiple of what one may keep.
+const LOGS_PER_JOURNAL: u64 = 8;
+
 pub(super) type WeirRaft = Raft<TypeConfig, StateMachine>;
 
 /// Dependencies and settings of a replica.
@@ -125,6 +128,7 @@ pub(crate) struct Replica {
     id: u64,
     raft: WeirRaft,
     log: LogStore,
+    peers: Arc<Peers>,
     machine: Arc<dyn ReplicatedState>,
     receiving: Arc<Mutex<SnapshotReceiver>>,
     keep_log_bytes: u64,
@@ -171,7 +175,7 @@ impl Replica {
         state.catch_up().await.map_err(|error| failed(error.to_string()))?;
         let has_begun = log.bounds().1 > 0 || state.index() > 0 || options.initial_members.is_some();
         let network = Network {
-            peers: options.peers,
+            peers: Arc::clone(&options.peers),
             group,
             replica,
         };
@@ -200,6 +204,7 @@ impl Replica {
             id: replica,
             raft,
             log,
+            peers: options.peers,
             machine,
             receiving: Arc::default(),
             keep_log_bytes: options.keep_log_bytes,
@@ -504,7 +509,7 @@ impl Replica {
     }
 
     /// The index up to which the log may be purged, if it was not yet. Enough of it stays for followers that lag, unless
-    /// the disk has no space for that: they get a snapshot then.
+    /// the disk or the journal's budget has no space for that: they get a snapshot then.
     fn purgeable(&self) -> Option<u64> {
         let mut checkpoints = self.checkpoints();
         let is_new = |index: &u64| *index > self.log.bounds().0;
@@ -524,8 +529,23 @@ impl Replica {
             }
         }
         let before = keep_from.checked_sub(1).map(|position| checkpoints[position].index);
-        checkpoints.drain(..keep_from);
-        before.filter(is_new)
+        let budget_bytes = self.keep_log_bytes.saturating_mul(LOGS_PER_JOURNAL);
+        let durable = checkpoints.last().map(|checkpoint| checkpoint.index);
+        let upto = before.max(self.log.over_budget(budget_bytes, self.replicated()).min(durable));
+        let passed = checkpoints.partition_point(|checkpoint| Some(checkpoint.index) < upto);
+        checkpoints.drain(..keep_from.max(passed));
+        upto.filter(is_new)
+    }
+
+    /// The last index that all members have. A follower does not know it, and assumes that members keep up as long as
+    /// their nodes respond.
+    fn replicated(&self) -> Option<u64> {
+        let status = self.status();
+        if status.is_leader {
+            return status.matched.into_values().chain([status.applied]).min();
+        }
+        let responds = |node: &u64| self.peers.reachability().responds(*node);
+        status.members.values().all(responds).then_some(status.applied)
     }
 
     /// Stops the replica.

@@ -25,7 +25,7 @@ use crate::raft::{
 #[derive(Default)]
 pub(crate) struct Counter {
     position: Mutex<Position>,
-    is_full: Arc<AtomicBool>,
+    pub(super) is_full: Arc<AtomicBool>,
 }
 
 /// Takes any bytes for a snapshot.
@@ -102,7 +102,7 @@ pub(crate) async fn open_alone(dir: &TempDir, machine: Counter) -> Arc<Replica> 
     replica
 }
 
-async fn write(replica: &Replica) {
+pub(super) async fn write(replica: &Replica) {
     let write = async {
         while replica.write(&entry::Batch::default()).await.is_err() {
             tokio::time::sleep(PATIENCE / 1000).await;

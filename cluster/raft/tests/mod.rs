@@ -1,5 +1,6 @@
 //! Tests of replicas with simulated peers, lost files, full or stalled disks, and openraft's storage suite.
 
+mod budget;
 mod confirmation;
 pub(super) mod full_disk;
 pub(super) mod initial_members;

@@ -112,6 +112,16 @@ impl Lines {
                 free_bytes,
             );
         }
+        self.gauge(
+            "weir_store_live_bytes",
+            "disk space of the stores' pages in use",
+            report.stores.live_bytes,
+        );
+        self.gauge(
+            "weir_store_reusable_bytes",
+            "disk space of the stores' free pages",
+            report.stores.reusable_bytes,
+        );
         self.head("weir_cluster_nodes", "gauge", "nodes by state, as this node has heard");
         for (state, count) in &report.nodes {
             self.line(format_args!("weir_cluster_nodes{{state=\"{state}\"}} {count}"));
@@ -186,6 +196,11 @@ impl Lines {
             "bytes that wait to be written",
             stats.queued_bytes,
         );
+        self.gauge(
+            "weir_journal_bytes",
+            "disk space of all segment files",
+            stats.disk_bytes,
+        );
         self.gauge("weir_journal_segments", "segment files in use", stats.segments);
         self.gauge(
             "weir_journal_spare_segments",
@@ -229,6 +244,7 @@ mod tests {
             clock_ahead_ms: -1500,
             replicas: vec![replica(0, false), replica(4, true)],
             journal,
+            stores: Default::default(),
             free_bytes: None,
             subscriptions: [("failing", 2), ("idle", 5)].into(),
             refuses_writes: false,

@@ -266,7 +266,7 @@ pub(crate) const KEYS: &[Key] = &[
         },
         // About a minute of a busy group.
         default: "67108864",
-        help: "How much of each group's log stays for followers that lag, in bytes; one that lacks more gets a snapshot",
+        help: "How much of each group's log stays for followers that lag, in bytes; one that lacks more gets a snapshot. All groups of a node together keep up to 8 times this, or 512 MiB if that is more",
     },
     Key {
         name: "max_connections",

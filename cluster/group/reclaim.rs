@@ -1,0 +1,53 @@
+//! Returns the free space in a group's store to the disk, where all groups can use it.
+
+use std::sync::Arc;
+
+use weir_storage::{DiskPressure, Reclaimed, Storage, StorageError};
+
+use super::{Group, LocalReplica};
+use crate::blocking::blocking;
+use crate::limits::MAINTENANCE_PAUSE;
+
+/// Returns what is due.
+pub(super) async fn reclaim(group: &Group, local: &Arc<LocalReplica>) -> Result<(), StorageError> {
+    let disk = &group.context.disk;
+    while group.is_current(local) {
+        let pressure = if disk.has_plenty() {
+            DiskPressure::Low
+        } else {
+            DiskPressure::High
+        };
+        let (store, now) = (local.machine.store(), tokio::time::Instant::now().into_std());
+        match blocking(move || store.reclaim(now, pressure)).await?? {
+            Reclaimed::More => tokio::time::sleep(MAINTENANCE_PAUSE).await,
+            Reclaimed::WorthRewriting => {
+                let usage = local.machine.store().disk_usage().unwrap_or_default();
+                let fits = || disk.has_room_for(2 * usage.live_bytes);
+                return copy_if(group, local, fits, |store| store.rewrite()).await;
+            }
+            // The last resort, and the only one on a file system without holes. Writes are refused by now anyway.
+            Reclaimed::Done => {
+                return copy_if(group, local, || !disk.has_room(), |store| store.shrink()).await;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the store's file with a copy. The stores of a node take turns, as a copy needs space before it frees any.
+async fn copy_if(
+    group: &Group,
+    local: &Arc<LocalReplica>,
+    is_wanted: impl Fn() -> bool,
+    copy: fn(&dyn Storage) -> Result<bool, StorageError>,
+) -> Result<(), StorageError> {
+    if !is_wanted() {
+        return Ok(());
+    }
+    let _turn = group.context.disk.shrinking.lock().await;
+    if is_wanted() && group.is_current(local) {
+        let machine = Arc::clone(&local.machine);
+        blocking(move || machine.replace_file(copy)).await??;
+    }
+    Ok(())
+}

@@ -1,0 +1,54 @@
+//! A replica purges what is over the journal's budget, but never past its checkpoint.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::confirmation::{KEY, PATIENCE};
+use super::full_disk::{Counter, write};
+use super::initial_members::open_journal;
+use super::no_peers;
+use crate::raft::{RaftSettings, Replica, ReplicaOptions};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resting_journal_has_the_log_purged_up_to_the_checkpoint() {
+    let dir = tempfile::tempdir().unwrap();
+    let (journal, machine) = (open_journal(&dir), Arc::new(Counter::default()));
+    let opened = Replica::open(ReplicaOptions {
+        group: KEY.group,
+        replica: KEY.replica,
+        journal: Arc::clone(&journal),
+        peers: no_peers(1),
+        machine: machine.clone(),
+        settings: RaftSettings::default(),
+        keep_log_bytes: 1 << 20,
+        initial_members: Some(BTreeMap::from([(KEY.replica, 1)])),
+    });
+    let replica = opened.await.unwrap();
+    write(&replica).await;
+    let fill = async || {
+        for _ in 0..20 {
+            replica.write(&vec![0_u8; 10_000]).await.unwrap();
+        }
+        replica.checkpoint(true).await.unwrap();
+    };
+    fill().await;
+    let durable = replica.log().bounds().1;
+    machine.is_full.store(true, Ordering::SeqCst);
+    fill().await;
+    assert_eq!(replica.log().bounds().0, 0);
+
+    let purged = async {
+        while replica.log().bounds().0 == 0 {
+            journal.rest_if_quiet();
+            replica.checkpoint(true).await.unwrap();
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(PATIENCE, purged).await.unwrap();
+    assert_eq!(replica.log().bounds().0, durable);
+    replica.close().await.unwrap();
+}
