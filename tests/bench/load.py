@@ -19,9 +19,11 @@ class Connection:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=120)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
-    def ask(self, method, path, body=b"", content_type="application/json"):
+    def ask(self, method, path, body=b"", content_type="application/json", headers=None):
         """Sends a request, and returns the head and the body of a response that is a success."""
         head = f"{method} {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: {content_type}\r\n"
+        if headers:
+            head += "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         self.socket.sendall(f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body)
         read = b""
         while b"\r\n\r\n" not in read:

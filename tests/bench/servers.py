@@ -1,5 +1,6 @@
 """The servers that are measured, each on fresh data directories and free ports."""
 
+import contextlib
 import json
 import shlex
 import subprocess
@@ -49,9 +50,9 @@ class WeirDev(Server):
 
     target = "weir"
 
-    def __init__(self, weir, home, args=()):
+    def __init__(self, weir, home, args=(), port=None):
         super().__init__()
-        self.port = free_base_port([0, 2, -1])
+        self.port = port or free_base_port([0, 2, -1])
         self.urls = [f"http://127.0.0.1:{self.port}"]
         self.weir, self.home, self.args = weir, home, args
         self.process = None
@@ -87,11 +88,11 @@ class WeirCluster(Server):
     target = "weir"
     COUNT = 3
 
-    def __init__(self, weir, home, args=()):
+    def __init__(self, weir, home, args=(), port=None):
         super().__init__()
         self.weir, self.home, self.args = weir, home, args
         starts = range(0, self.COUNT * 10, 10)
-        self.base = free_base_port([start + offset for start in starts for offset in (-1, 0, 2)])
+        self.base = port or free_base_port([start + offset for start in starts for offset in (-1, 0, 2)])
         self.urls = [f"http://127.0.0.1:{self.base + start}" for start in starts]
         self.again = []
 
@@ -270,4 +271,9 @@ def etcd_is_healthy(url):
 
 def data_bytes(path):
     """How much disk the files under a directory take."""
-    return sum(file.stat().st_blocks * 512 for file in Path(path).rglob("*") if file.is_file())
+    total = 0
+    for file in Path(path).rglob("*"):
+        # A running server renames and removes files.
+        with contextlib.suppress(FileNotFoundError):
+            total += file.stat().st_blocks * 512 if file.is_file() else 0
+    return total
