@@ -1,9 +1,11 @@
 //! Opens a node, step by step: its data directory, its cluster, its journal, the meta group, the streams.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch as signal};
 use weir_journal::Journal;
+use weir_meta::MetaState;
 
 use super::bootstrap::{bootstrap_cluster, complete_restored, introduce, wait_for_state};
 use super::data_directory::DataDirectory;
@@ -15,9 +17,10 @@ use super::{Node, force_new_cluster};
 use crate::blocking::{blocking, stay_on_this_thread};
 use crate::control::StorageKind;
 use crate::control::{
-    self, Commands, Discovery, Locator, Member, MemberParts, MetaGroupState, Place, Process, ReplicaManager,
-    StoreOptions, Survey, addresses, in_use, routing_table,
+    self, Commands, Discovery, Introduced, Locator, Member, MemberParts, MetaGroupState, Place, Process,
+    ReplicaManager, StoreOptions, Survey, addresses, in_use, routing_table,
 };
+use crate::disk_space::DiskSpace;
 use crate::group::NodeContext;
 use crate::limits::READS_UNDER_WAY;
 use crate::peer::{Addresses, Peers};
@@ -51,6 +54,52 @@ impl Node {
     }
 
     async fn open_as(options: NodeOptions, forces_new_cluster: bool) -> Result<Self, OpenError> {
+        let mut opening = Opening::join(options, forces_new_cluster).await?;
+        let recovered = opening.recover().await?;
+        let services = opening.serve_peers(&recovered);
+        let states = opening.open_replicas(&recovered, &services).await?;
+        Ok(opening.start(recovered, services, states))
+    }
+}
+
+/// A node that knows its cluster and its id. Dropping it stops the tasks that were started so far.
+struct Opening {
+    data_dir: DataDirectory,
+    introduced: Introduced,
+    member: Member,
+    known: NodeState,
+    endpoint: PeerEndpoint,
+    peers: Peered,
+    stores: StoreOptions,
+    space: Arc<DiskSpace>,
+    threads: Threads,
+    peer_address: String,
+    upgrade_after: Duration,
+    /// Whether the node was a member before this start.
+    comes_back: bool,
+    forces_new_cluster: bool,
+    stop: signal::Sender<bool>,
+}
+
+/// The state that a node recovers from its own disk.
+struct Recovered {
+    journal: Arc<Journal>,
+    meta: Meta,
+    discovery: Arc<Discovery>,
+}
+
+/// The components that serve requests.
+struct Services {
+    manager: Arc<ReplicaManager>,
+    streams: Arc<ClusterStreams>,
+    survey: Arc<Survey>,
+    repairs: Arc<Repairs>,
+    failed: signal::Receiver<Option<String>>,
+}
+
+impl Opening {
+    /// Opens the data directory and the peer port. On the first start, finds or forms a cluster.
+    async fn join(options: NodeOptions, forces_new_cluster: bool) -> Result<Self, OpenError> {
         if options.storage != StorageKind::Redb && !(options.nodes.is_empty() && options.join.is_empty()) {
             return Err(OpenError::NotReplicated);
         }
@@ -73,7 +122,7 @@ impl Node {
             fitness: Arc::default(),
             process: Process::default(),
         };
-        let (versions, time) = (&known.versions, &known.time);
+        let versions = &known.versions;
         let endpoint = PeerEndpoint::of(hello(&options, &data_dir.identity), &data_dir.identity, known.clone());
         endpoint.open(options.peer_listener, &stopped);
         let member = data_dir
@@ -81,10 +130,31 @@ impl Node {
             .await?;
         endpoint.name(&member);
         tracing::info!(cluster = %member.cluster, node = %member.node, "this node belongs to a cluster");
-        let disk = (data_dir.in_memory, &data_dir.disk, &space);
         let peers = Peered::with(&member, &options.platform.network, versions);
-        let machine = open_machine(&stores, &data_dir, &member).await?;
-        let listed = introduced.listed.iter().chain(&introduced.join);
+        Ok(Self {
+            data_dir,
+            introduced,
+            member,
+            known,
+            endpoint,
+            peers,
+            stores,
+            space,
+            threads,
+            peer_address: options.peer_address,
+            upgrade_after: options.upgrade_after,
+            comes_back,
+            forces_new_cluster,
+            stop,
+        })
+    }
+
+    /// Recovers the journal and the meta group.
+    async fn recover(&mut self) -> Result<Recovered, OpenError> {
+        let (data_dir, member, peers) = (&mut self.data_dir, &self.member, &self.peers);
+        let disk = (data_dir.in_memory, &data_dir.disk, &self.space);
+        let machine = open_machine(&self.stores, data_dir, member).await?;
+        let listed = self.introduced.listed.iter().chain(&self.introduced.join);
         let discovery = Arc::new(Discovery {
             machine: Arc::clone(&machine),
             peers: Arc::clone(&peers.peers),
@@ -92,29 +162,43 @@ impl Node {
             cluster: member.cluster.to_string(),
             node: member.node,
             uuid: data_dir.identity.uuid,
-            process: known.process,
-            listed: listed.chain([&options.peer_address]).cloned().collect(),
+            process: self.known.process,
+            listed: listed.chain([&self.peer_address]).cloned().collect(),
         });
         let checked = async {
-            match comes_back && !data_dir.in_memory {
+            match self.comes_back && !data_dir.in_memory {
                 true => discovery.check_disk().await,
                 false => Ok(()),
             }
         };
-        let journal = open_journal(&data_dir.dir, &data_dir.identity, &member, disk, threads);
+        let journal = open_journal(&data_dir.dir, &data_dir.identity, member, disk, self.threads.clone());
         let (checked, journal) = tokio::join!(checked, journal);
         checked?;
         let journal = journal?;
-        data_dir.note_start(&member)?;
-        if forces_new_cluster {
+        data_dir.note_start(member)?;
+        if self.forces_new_cluster {
             discovery.check_alone().await?;
-            force_new_cluster::begin(&data_dir, &journal, &member, &machine).await?;
+            force_new_cluster::begin(data_dir, &journal, member, &machine).await?;
         }
-        let meta = Meta::open(&stores, &member, machine, &journal, &peers.peers).await?;
-        if forces_new_cluster {
-            force_new_cluster::take_over(&meta.commands, &meta.machine, member.node, &introduced.node).await?;
+        let meta = Meta::open(&self.stores, member, machine, &journal, &peers.peers).await?;
+        if self.forces_new_cluster {
+            force_new_cluster::take_over(&meta.commands, &meta.machine, member.node, &self.introduced.node).await?;
         }
-        versions.note_running(meta.machine.states().borrow().cluster_version());
+        self.known
+            .versions
+            .note_running(meta.machine.states().borrow().cluster_version());
+        Ok(Recovered {
+            journal,
+            meta,
+            discovery,
+        })
+    }
+
+    /// Builds the services, still without replicas, and opens them to other nodes.
+    fn serve_peers(&self, recovered: &Recovered) -> Services {
+        let (journal, meta) = (&recovered.journal, &recovered.meta);
+        let (member, peers) = (&self.member, &self.peers);
+        let (versions, time) = (&self.known.versions, &self.known.time);
         let (fail, failed) = signal::channel(None);
         let routing = Routing::new(RoutingTable::default());
         let context = NodeContext {
@@ -122,20 +206,20 @@ impl Node {
             versions: Arc::clone(versions),
             peers: Arc::clone(&peers.peers),
             routing: routing.clone(),
-            journal: Arc::clone(&journal),
-            disk: space,
+            journal: Arc::clone(journal),
+            disk: Arc::clone(&self.space),
             node: member.node.0,
             // Never 0, which stands for no client.
             client: uuid::Uuid::new_v4().as_u64_pair().0 | 1,
-            blocking_reads: !data_dir.in_memory,
+            blocking_reads: !self.data_dir.in_memory,
             reads: Arc::new(Semaphore::new(READS_UNDER_WAY)),
             releases: Arc::default(),
             work: Arc::default(),
-            failed: fail.clone(),
+            failed: fail,
         };
-        let manager = Arc::new(ReplicaManager::new(Arc::new(context), stores));
+        let manager = Arc::new(ReplicaManager::new(Arc::new(context), self.stores.clone()));
         manager.count_memtables();
-        let streams = Arc::new(ClusterStreams::new(Router::new(routing.clone(), Arc::clone(&manager))));
+        let streams = Arc::new(ClusterStreams::new(Router::new(routing, Arc::clone(&manager))));
         let survey = Arc::new(Survey::new(Arc::clone(&peers.peers), Arc::clone(time), member.node.0));
         let repairs = Arc::new(Repairs::new(
             Arc::clone(&manager),
@@ -143,78 +227,100 @@ impl Node {
             Arc::clone(&survey),
         ));
         // From here on, other nodes can reach this node's replicas.
-        endpoint.let_in(MemberParts {
+        self.endpoint.let_in(MemberParts {
             cluster: member.cluster.to_string(),
-            can_replicate: options.storage == StorageKind::Redb,
+            can_replicate: self.stores.kind == StorageKind::Redb,
             repairs: Arc::clone(&repairs),
             commands: Arc::clone(&meta.commands),
             machine: Arc::clone(&meta.machine),
             manager: Arc::clone(&manager),
             streams: Arc::clone(&streams),
         });
+        Services {
+            manager,
+            streams,
+            survey,
+            repairs,
+            failed,
+        }
+    }
+
+    /// Waits for the cluster's state, and opens the replicas that it places here. Returns a receiver that has seen this state.
+    async fn open_replicas(
+        &mut self,
+        recovered: &Recovered,
+        services: &Services,
+    ) -> Result<signal::Receiver<Arc<MetaState>>, OpenError> {
+        let (meta, manager) = (&recovered.meta, &services.manager);
         // A node without a state must reach another member to get one.
         let locator = Locator {
             commands: Arc::clone(&meta.commands),
-            peers: Arc::clone(&peers.peers),
-            discovery,
+            peers: Arc::clone(&self.peers.peers),
+            discovery: Arc::clone(&recovered.discovery),
         };
-        spawn_until(&stopped, locator.run());
+        spawn_until(&self.stop.subscribe(), locator.run());
         let mut states = meta.machine.states();
         let state = tokio::select! {
             bootstrapped = async {
-                bootstrap_cluster(&member, &introduced.node, &meta.commands, &meta.machine).await?;
-                complete_restored(&mut data_dir, &meta.commands).await?;
-                Ok(wait_for_state(&mut states, member.node).await)
+                bootstrap_cluster(&self.member, &self.introduced.node, &meta.commands, &meta.machine).await?;
+                complete_restored(&mut self.data_dir, &meta.commands).await?;
+                Ok(wait_for_state(&mut states, self.member.node).await)
             } => bootstrapped,
-            failure = first_failure(&journal, &meta.replica) => Err(OpenError::Replica(failure)),
+            failure = first_failure(&recovered.journal, &meta.replica) => Err(OpenError::Replica(failure)),
         }?;
-        versions.note_running(state.cluster_version());
-        peers.addresses.update(addresses(&state));
-        routing.replace(routing_table(&state));
+        self.known.versions.note_running(state.cluster_version());
+        self.peers.addresses.update(addresses(&state));
+        manager.context().routing.replace(routing_table(&state));
         // Sets the clocks before anything depends on them.
-        survey.round(in_use(&state)).await;
-        let followed = match forces_new_cluster {
+        services.survey.round(in_use(&state)).await;
+        let followed = match self.forces_new_cluster {
             true => manager.follow_as_only_node(&state).await,
             false => manager.follow(&state).await,
         };
         followed.map_err(|error| OpenError::Replica(error.to_string()))?;
-        if forces_new_cluster {
-            force_new_cluster::note_end(&data_dir)?;
+        if self.forces_new_cluster {
+            force_new_cluster::note_end(&self.data_dir)?;
         }
+        Ok(states)
+    }
 
+    /// Starts the background tasks.
+    fn start(self, recovered: Recovered, services: Services, states: signal::Receiver<Arc<MetaState>>) -> Node {
+        let Recovered { journal, meta, .. } = recovered;
+        let Services { manager, streams, .. } = services;
         let subscriptions = Arc::new(Service::new(Arc::clone(&streams), meta.machine.states()));
         let tasks = Tasks {
-            own: introduced.node,
-            node: member.node,
-            known: known.clone(),
+            own: self.introduced.node,
+            node: self.member.node,
+            known: self.known.clone(),
             states,
             commands: meta.commands,
             machine: Arc::clone(&meta.machine),
             meta: Arc::clone(&meta.replica),
             manager: Arc::clone(&manager),
             journal: Arc::clone(&journal),
-            peers: peers.peers,
-            addresses: peers.addresses,
-            routing,
-            survey,
-            repairs,
+            peers: self.peers.peers,
+            addresses: self.peers.addresses,
+            routing: manager.context().routing.clone(),
+            survey: services.survey,
+            repairs: services.repairs,
             streams: Arc::clone(&streams),
             subscriptions: Arc::clone(&subscriptions),
-            upgrade_after: options.upgrade_after,
-            failed: fail,
+            upgrade_after: self.upgrade_after,
+            failed: manager.context().failed.clone(),
         };
-        Ok(Self {
-            admin: tasks.spawn(&stopped),
+        Node {
+            admin: tasks.spawn(&self.stop.subscribe()),
             streams,
             subscriptions,
-            time: Arc::clone(time),
+            time: self.known.time,
             manager,
             meta: meta.replica,
             meta_machine: meta.machine,
             journal,
-            failed,
-            stop,
-        })
+            failed: services.failed,
+            stop: self.stop,
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::task::JoinError;
+use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use weir_auth::Limits;
 use weir_cluster::{Node, NodeOptions, OpenError, PeerListener, Platform, StorageKind, SystemClock, Versions};
@@ -143,43 +143,12 @@ pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl Fn
     telemetry::start_logs(config);
     #[cfg(feature = "mutants")]
     tracing::warn!(active = ?weir_mutant::chosen(), "this build has planted bugs");
-    let max_connections = open_files::max_connections(open_files::raise_limit(), config.max_connections);
     let mut signals = Signals::install(parent).map_err(|cause| RunError::Setup(cause.to_string()))?;
-    let metrics = Metrics::install().map_err(|cause| RunError::Setup(cause.to_string()))?;
-    if let Some((key, reason)) = config.missing_file() {
-        return Err(RunError::MissingFile(key, reason));
-    }
-    let tls = clients_tls(config)?;
-    let logins = Logins::new(config)?.map(Arc::new);
-    let poster = poster(config, mode)?;
-    let _data_dir = take_data_dir(config)?;
-    // Clients that connect during startup are refused, so that they, or their proxy, try another node.
-    let (socket, client) = reserve("listen", config.listen)?;
-    let (admin_listener, admin) = bind("admin_listen", config.admin_listen).await?;
-    let (peer_listener, peer) = bind("peer_listen", config.peer_listen(mode)).await?;
-    let bound = Bound { peer, client, admin };
-    let advertised = config.advertised(&bound, mode)?;
-    exposure::warn_of(config.auth, config.peer_tls, &bound);
-    let readiness = Readiness::default();
-    let _admin = serve_admin(config, admin_listener, tls.clone(), &readiness, metrics, logins.clone());
-
-    tracing::info!(
-        storage = config.storage.name(),
-        data_dir = %config.data_dir.display(),
-        peer_address = advertised.peer,
-        "opening the node"
-    );
-    let (network, peer_listener) = peer_tls::open(config, peer_listener)?;
-    let mut options = node_options(config, mode, peer_listener, advertised);
-    options.platform.network = network;
-    let opened = async {
-        match config.force_new_cluster {
-            Wanted::Yes => Node::open_as_new_cluster(options).await,
-            Wanted::No => Node::open(options).await,
-        }
-    };
+    let process = Process::prepare(config, mode)?;
+    let ports = Ports::bind(config, mode).await?;
+    let _admin = process.serve_admin(ports.admin);
     let node = tokio::select! {
-        node = opened => node?,
+        node = process.open_node(ports.peer, ports.advertised) => node?,
         (signal, _) = signals.next() => {
             tracing::info!(signal, "asked to end before the node was open");
             return Ok(());
@@ -187,17 +156,12 @@ pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl Fn
     };
     if config.is_alone(mode) && exposure::has_others_elsewhere(&node.admin().nodes()) {
         let _ = timeout(CLOSE_TIMEOUT, node.close()).await;
-        return Err(config.cut_off(&bound).into());
+        return Err(config.cut_off(&ports.bound).into());
     }
-    node.configure_repairs(config.repairs());
-    config.warn_of_ignored_groups(node.admin().states().borrow().groups().len());
-    readiness.opened(node.admin(), config.nodes.len());
-    if let Some(logins) = &logins {
-        logins.follow(node.admin(), config.key_set());
-    }
+    process.attach(&node);
     tokio::select! {
         // Without a majority, the node does not become ready.
-        _ = timeout(READY_TIMEOUT, ready(&node, logins.as_deref())) => {}
+        _ = timeout(READY_TIMEOUT, ready(&node, process.logins.as_deref())) => {}
         cause = node.failed() => return Err(storage_failed(cause)),
         (signal, _) = signals.next() => {
             tracing::info!(signal, "asked to end before requests were served");
@@ -207,66 +171,208 @@ pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl Fn
             return closed.map_err(|cause| RunError::Close(cause.to_string()));
         }
     }
-    let listener = socket.listen(BACKLOG).map_err(|cause| RunError::Listen {
-        key: "listen",
-        address: client,
-        cause,
-    })?;
-    let (trigger, shutdown) = ShutdownSignal::new();
-    node.post_webhooks_by(Arc::new(poster));
-    node.set_client_scheme(if config.http().is_encrypted { "https" } else { "http" });
-    if let Some(base_url) = config.http().base_url() {
-        node.name_root(base_url);
-    }
-    let front_end = FrontEnd::new(node.streams(), node.clock(), config.http(), shutdown.clone());
-    let front_end = front_end
-        .with_subscriptions(node.subscriptions())
-        .with_reads(config.response_limit(), config.compat);
-    let front_end = match logins::for_clients(logins.as_deref(), config.limits()) {
-        Some(logins) => front_end.with_logins(logins),
-        None => front_end,
-    };
-    let front_end = match logins.as_deref().and_then(Logins::token_lease) {
-        Some(lease) => front_end.with_token_lease(lease),
-        None => front_end,
-    };
-    let limits = ConnectionLimits {
-        max_connections,
-        header_timeout: config.header_timeout,
-        stall_timeout: STALL_TIMEOUT,
-        drain_timeout: config.drain_timeout,
-        tells_address: config.limits() != Limits::default(),
-    };
-    let drain = Drain::default();
-    let mut server = tokio::spawn(weir_http::serve(listener, tls, drain.over(front_end), shutdown, limits));
-    readiness.set(Phase::Ready);
-    tracing::info!(listen = %client, admin_listen = %admin, peer_listen = %peer, version = env!("CARGO_PKG_VERSION"), "serving");
-    started(&bound);
+    let clients = process.serve_clients(&node, ports.client, &ports.bound)?;
+    started(&ports.bound);
+    process.run(node, clients, signals).await
+}
 
-    let signal = tokio::select! {
-        (signal, _) = signals.next() => signal,
-        cause = node.failed() => return Err(storage_failed(cause)),
-        ended = &mut server => {
-            served(ended)?;
-            return Err(RunError::Serve("it ended without being asked to".to_owned()));
+/// What the process holds from before the node opens until after it has closed.
+struct Process<'a> {
+    config: &'a Config,
+    mode: Mode,
+    max_connections: usize,
+    metrics: Metrics,
+    tls: Option<ClientsTls>,
+    logins: Option<Arc<Logins>>,
+    poster: Arc<Poster>,
+    readiness: Readiness,
+    _data_dir: Option<DataDir>,
+}
+
+/// The three ports, bound but not yet served.
+struct Ports {
+    client: TcpSocket,
+    admin: TcpListener,
+    peer: TcpListener,
+    bound: Bound,
+    advertised: Advertised,
+}
+
+/// The running client port.
+struct Clients {
+    server: JoinHandle<io::Result<()>>,
+    drain: Drain,
+    trigger: Trigger,
+}
+
+impl Ports {
+    async fn bind(config: &Config, mode: Mode) -> Result<Self, RunError> {
+        // Clients that connect during startup are refused, so that they, or their proxy, try another node.
+        let (socket, client) = reserve("listen", config.listen)?;
+        let (admin_listener, admin) = bind("admin_listen", config.admin_listen).await?;
+        let (peer_listener, peer) = bind("peer_listen", config.peer_listen(mode)).await?;
+        let bound = Bound { peer, client, admin };
+        let advertised = config.advertised(&bound, mode)?;
+        exposure::warn_of(config.auth, config.peer_tls, &bound);
+        Ok(Self {
+            client: socket,
+            admin: admin_listener,
+            peer: peer_listener,
+            bound,
+            advertised,
+        })
+    }
+}
+
+impl<'a> Process<'a> {
+    /// Reads the configured files, and then locks the data directory, so that a wrong configuration creates nothing.
+    fn prepare(config: &'a Config, mode: Mode) -> Result<Self, RunError> {
+        if let Some((key, reason)) = config.missing_file() {
+            return Err(RunError::MissingFile(key, reason));
         }
-    };
-    tracing::info!(signal, "draining");
-    readiness.set(Phase::Draining);
-    signals.end_at_once_on_the_next();
-    drain.run().await;
-    trigger.fire();
-    let bound = config.drain_timeout + CLOSE_TIMEOUT;
-    let end = async {
-        tokio::select! {
-            ended = server => served(ended)?,
+        Ok(Self {
+            config,
+            mode,
+            max_connections: open_files::max_connections(open_files::raise_limit(), config.max_connections),
+            metrics: Metrics::install().map_err(|cause| RunError::Setup(cause.to_string()))?,
+            tls: clients_tls(config)?,
+            logins: Logins::new(config)?.map(Arc::new),
+            poster: Arc::new(poster(config, mode)?),
+            readiness: Readiness::default(),
+            _data_dir: take_data_dir(config)?,
+        })
+    }
+
+    /// Serves the admin port until the returned trigger is dropped.
+    fn serve_admin(&self, listener: TcpListener) -> Trigger {
+        let metrics = self.metrics.clone();
+        let (trigger, shutdown) = ShutdownSignal::new();
+        let router = admin::router(self.readiness.clone(), metrics.clone(), self.logins.clone());
+        let limits = ConnectionLimits {
+            max_connections: MAX_ADMIN_CONNECTIONS,
+            header_timeout: self.config.header_timeout,
+            stall_timeout: STALL_TIMEOUT,
+            drain_timeout: ADMIN_DRAIN_TIMEOUT,
+            tells_address: false,
+        };
+        let serve = weir_http::serve(listener, self.tls.clone(), router, shutdown, limits);
+        tokio::spawn(async move {
+            if let Err(cause) = serve.await {
+                tracing::error!(%cause, "the admin port is not served any more");
+            }
+        });
+        tokio::spawn(async move {
+            let mut ticks = interval(METRICS_UPKEEP_INTERVAL);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            loop {
+                ticks.tick().await;
+                metrics.upkeep();
+            }
+        });
+        trigger
+    }
+
+    async fn open_node(&self, peer_listener: TcpListener, advertised: Advertised) -> Result<Node, RunError> {
+        let Self { config, mode, .. } = *self;
+        tracing::info!(
+            storage = config.storage.name(),
+            data_dir = %config.data_dir.display(),
+            peer_address = advertised.peer,
+            "opening the node"
+        );
+        let (network, peer_listener) = peer_tls::open(config, peer_listener)?;
+        let mut options = node_options(config, mode, peer_listener, advertised);
+        options.platform.network = network;
+        Ok(match config.force_new_cluster {
+            Wanted::Yes => Node::open_as_new_cluster(options).await?,
+            Wanted::No => Node::open(options).await?,
+        })
+    }
+
+    /// Configures the open node, and makes it available to the admin port and the logins.
+    fn attach(&self, node: &Node) {
+        let config = self.config;
+        node.configure_repairs(config.repairs());
+        config.warn_of_ignored_groups(node.admin().states().borrow().groups().len());
+        self.readiness.opened(node.admin(), config.nodes.len());
+        if let Some(logins) = &self.logins {
+            logins.follow(node.admin(), config.key_set());
+        }
+    }
+
+    fn serve_clients(&self, node: &Node, socket: TcpSocket, bound: &Bound) -> Result<Clients, RunError> {
+        let config = self.config;
+        let Bound { peer, client, admin } = *bound;
+        let listener = socket.listen(BACKLOG).map_err(|cause| RunError::Listen {
+            key: "listen",
+            address: client,
+            cause,
+        })?;
+        let (trigger, shutdown) = ShutdownSignal::new();
+        node.post_webhooks_by(Arc::<Poster>::clone(&self.poster));
+        node.set_client_scheme(if config.http().is_encrypted { "https" } else { "http" });
+        if let Some(base_url) = config.http().base_url() {
+            node.name_root(base_url);
+        }
+        let front_end = FrontEnd::new(node.streams(), node.clock(), config.http(), shutdown.clone());
+        let front_end = front_end
+            .with_subscriptions(node.subscriptions())
+            .with_reads(config.response_limit(), config.compat);
+        let front_end = match logins::for_clients(self.logins.as_deref(), config.limits()) {
+            Some(logins) => front_end.with_logins(logins),
+            None => front_end,
+        };
+        let front_end = match self.logins.as_deref().and_then(Logins::token_lease) {
+            Some(lease) => front_end.with_token_lease(lease),
+            None => front_end,
+        };
+        let limits = ConnectionLimits {
+            max_connections: self.max_connections,
+            header_timeout: config.header_timeout,
+            stall_timeout: STALL_TIMEOUT,
+            drain_timeout: config.drain_timeout,
+            tells_address: config.limits() != Limits::default(),
+        };
+        let drain = Drain::default();
+        let server = tokio::spawn(weir_http::serve(
+            listener,
+            self.tls.clone(),
+            drain.over(front_end),
+            shutdown,
+            limits,
+        ));
+        self.readiness.set(Phase::Ready);
+        tracing::info!(listen = %client, admin_listen = %admin, peer_listen = %peer, version = env!("CARGO_PKG_VERSION"), "serving");
+        Ok(Clients { server, drain, trigger })
+    }
+
+    /// Serves until a signal arrives, then shuts down gracefully.
+    async fn run(&self, node: Node, mut clients: Clients, mut signals: Signals) -> Result<(), RunError> {
+        let signal = tokio::select! {
+            (signal, _) = signals.next() => signal,
             cause = node.failed() => return Err(storage_failed(cause)),
-        }
-        node.close().await.map_err(|cause| RunError::Close(cause.to_string()))
-    };
-    timeout(bound, end).await.map_err(|_| RunError::TooSlow(bound))??;
-    tracing::info!("ended");
-    Ok(())
+            ended = &mut clients.server => {
+                served(ended)?;
+                return Err(RunError::Serve("it ended without being asked to".to_owned()));
+            }
+        };
+        tracing::info!(signal, "draining");
+        self.readiness.set(Phase::Draining);
+        signals.end_at_once_on_the_next();
+        clients.drain.run().await;
+        clients.trigger.fire();
+        let bound = self.config.drain_timeout + CLOSE_TIMEOUT;
+        let end = async {
+            tokio::select! {
+                ended = clients.server => served(ended)?,
+                cause = node.failed() => return Err(storage_failed(cause)),
+            }
+            node.close().await.map_err(|cause| RunError::Close(cause.to_string()))
+        };
+        timeout(bound, end).await.map_err(|_| RunError::TooSlow(bound))??;
+        tracing::info!("ended");
+        Ok(())
+    }
 }
 
 /// TLS of the clients' port and the admin port, if it is on.
@@ -329,41 +435,6 @@ async fn bind(key: &'static str, address: SocketAddr) -> Result<(TcpListener, So
     let listener = TcpListener::bind(address).await.map_err(refused)?;
     let bound = listener.local_addr().map_err(refused)?;
     Ok((listener, bound))
-}
-
-/// Serves the admin port until the returned trigger is dropped.
-fn serve_admin(
-    config: &Config,
-    listener: TcpListener,
-    tls: Option<ClientsTls>,
-    readiness: &Readiness,
-    metrics: Metrics,
-    logins: Option<Arc<Logins>>,
-) -> Trigger {
-    let (trigger, shutdown) = ShutdownSignal::new();
-    let router = admin::router(readiness.clone(), metrics.clone(), logins);
-    let limits = ConnectionLimits {
-        max_connections: MAX_ADMIN_CONNECTIONS,
-        header_timeout: config.header_timeout,
-        stall_timeout: STALL_TIMEOUT,
-        drain_timeout: ADMIN_DRAIN_TIMEOUT,
-        tells_address: false,
-    };
-    let serve = weir_http::serve(listener, tls, router, shutdown, limits);
-    tokio::spawn(async move {
-        if let Err(cause) = serve.await {
-            tracing::error!(%cause, "the admin port is not served any more");
-        }
-    });
-    tokio::spawn(async move {
-        let mut ticks = interval(METRICS_UPKEEP_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
-            metrics.upkeep();
-        }
-    });
-    trigger
 }
 
 fn node_options(config: &Config, mode: Mode, peer_listener: PeerListener, advertised: Advertised) -> NodeOptions {
