@@ -33,7 +33,7 @@ use crate::route::{Access, Route};
 use crate::router::routes;
 use crate::settings::Settings;
 use crate::token_lease::TokenLease;
-use crate::{alias, append, control, middleware, request_metrics};
+use crate::{alias, append, control, middleware, openapi, request_metrics};
 
 /// Serves the whole protocol over [`Streams`]. Pass it to [`crate::serve()`].
 #[derive(Clone)]
@@ -168,6 +168,7 @@ impl FrontEnd {
             Route::Append => append::handle(State(Shared::clone(app)), request).await,
             // Boxed, so that it does not enlarge the future of every other request.
             Route::Control(resource) => Box::pin(control::handle(app, resource, request)).await,
+            Route::OpenApi => openapi::handle(request.method()),
             Route::Streams => {
                 if app.session().is_some() {
                     request.extensions_mut().insert(Shared::clone(app));

@@ -41,6 +41,7 @@
 //! | `envelope` | their responses and errors |
 //! | `subscription_list` | their list |
 //! | `reserved` | the same where they are not served |
+//! | `openapi` | serves `openapi.json`, the description of all routes |
 //! | `cors` | pages of other origins |
 //! | `public_url` | the address under which clients know the server |
 //! | `middleware` | around every request: limits, CORS, security headers, metrics, the span |
@@ -88,6 +89,7 @@ mod live;
 mod login;
 mod message_boundary;
 mod middleware;
+mod openapi;
 mod problem;
 mod public_url;
 mod read;

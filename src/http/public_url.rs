@@ -5,8 +5,9 @@ use http::request::Parts;
 use http::uri::{Authority, PathAndQuery};
 
 use crate::app::App;
+use crate::openapi;
 
-/// Where every path of this server begins.
+/// Where every path of the API begins.
 const ROOT: &str = "/v1/";
 
 /// The absolute URL of a path as the request's client sees it, or only the path if the host is unknown.
@@ -61,7 +62,8 @@ impl PublicUrl {
     /// Removes the proxy's prefix from a path. Any other path stays as it is.
     pub(crate) fn own_path<'a>(&self, path: &'a str) -> &'a str {
         let own = path.strip_prefix(self.path());
-        own.filter(|own| own.starts_with(ROOT)).unwrap_or(path)
+        own.filter(|own| own.starts_with(ROOT) || *own == openapi::PATH)
+            .unwrap_or(path)
     }
 
     /// Does the same for a request's target, as some proxies forward the public path. `None` if nothing changes.

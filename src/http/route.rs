@@ -7,7 +7,7 @@ use weir_protocol::name::STREAM_ROOT;
 
 use crate::envelope::ControlError;
 use crate::problem::Problem;
-use crate::{reserved, subscription_list};
+use crate::{openapi, reserved, subscription_list};
 
 /// The handler of a request.
 pub(crate) enum Route {
@@ -15,6 +15,8 @@ pub(crate) enum Route {
     Append,
     /// A path below `__ds`, or the list of subscriptions.
     Control(Resource),
+    /// The OpenAPI document.
+    OpenApi,
     /// Everything that `router` has.
     Streams,
 }
@@ -54,6 +56,7 @@ impl Route {
             Some(name) if reserved::has(name) => Self::Control(Resource::parse(name)),
             Some(name) if request.method() == Method::POST && !name.is_empty() => Self::Append,
             None if path == subscription_list::PATH => Self::Control(Resource::List),
+            None if path == openapi::PATH => Self::OpenApi,
             _ => Self::Streams,
         }
     }
@@ -63,7 +66,7 @@ impl Route {
         match self {
             Self::Control(Ack(id) | Callback(id) | Release(id)) if method == Method::POST => Access::Wake(id),
             // With any other method, a worker's paths only answer 405.
-            Self::Control(Keys | Ack(_) | Callback(_) | Release(_)) => Access::Public,
+            Self::Control(Keys | Ack(_) | Callback(_) | Release(_)) | Self::OpenApi => Access::Public,
             _ => Access::Login,
         }
     }
@@ -72,7 +75,7 @@ impl Route {
     pub(crate) fn refuse(&self, problem: Problem) -> Response {
         match self {
             Self::Control(_) => ControlError::from(problem).into_response(),
-            Self::Append | Self::Streams => problem.into_response(),
+            Self::Append | Self::OpenApi | Self::Streams => problem.into_response(),
         }
     }
 }

@@ -13,8 +13,8 @@ use weir_http::{Challenge, bearer_token};
 use super::problem::{Code, Problem};
 use crate::logins::Logins;
 
-/// Paths without a login: probes cannot always send one, and learn nothing.
-const OPEN: [&str; 2] = ["/livez", "/readyz"];
+/// Paths without a login: probes and API browsers cannot always send one, and learn nothing.
+const OPEN: [&str; 3] = ["/livez", "/readyz", "/openapi.json"];
 
 /// A path for every valid login. Scrapers should not have to administer.
 const METRICS: &str = "/metrics";

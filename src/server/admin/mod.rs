@@ -10,6 +10,7 @@
 //! | `keys` | the key that signs webhooks |
 //! | `login` | logins on this port |
 //! | `metrics` | `/metrics` |
+//! | `openapi.json` | the description of all routes |
 //! | `problem` | error responses of the admin API |
 
 mod cluster;
@@ -120,6 +121,7 @@ pub(crate) fn router(readiness: Readiness, metrics: Metrics, logins: Option<Arc<
     Router::new()
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
+        .route("/openapi.json", get(openapi))
         .route("/metrics", get(metrics::render))
         .merge(cluster::routes())
         .merge(orders::routes())
@@ -131,12 +133,17 @@ pub(crate) fn router(readiness: Readiness, metrics: Metrics, logins: Option<Arc<
         .method_not_allowed_fallback(async || {
             Problem::new(
                 Code::MethodNotAllowed,
-                "reads are GET and orders are POST; README.md has the list",
+                "reads are GET and orders are POST; /openapi.json has the list",
             )
         })
         .fallback(async move || Problem::new(Code::UnknownPath, paths))
         .layer(from_fn_with_state(logins, login::check))
         .with_state(Admin { readiness, metrics })
+}
+
+async fn openapi() -> Response {
+    let headers = [(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")];
+    (headers, include_str!("openapi.json")).into_response()
 }
 
 /// Responds if the process works at all.

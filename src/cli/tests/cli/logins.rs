@@ -15,7 +15,7 @@ use crate::support::{ANY, Done, LONG, Server, eventually, run, weir};
 
 pub(crate) const OPERATOR: &str = "an operator's token of this test";
 
-fn token_file(dir: &Path) -> PathBuf {
+pub(crate) fn token_file(dir: &Path) -> PathBuf {
     let file = dir.join("operator");
     std::fs::write(&file, format!("{OPERATOR}\n")).unwrap();
     file
@@ -150,16 +150,22 @@ fn a_node_of_every_storage_has_tokens_and_keeps_them() {
 }
 
 /// The paths of all routes of the admin port, as its routers have them.
-fn admin_routes() -> Vec<String> {
+pub(crate) fn admin_routes() -> Vec<String> {
     let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../server/admin")).unwrap();
     let read = |file: std::io::Result<std::fs::DirEntry>| std::fs::read_to_string(file.unwrap().path()).unwrap();
     let sources: Vec<String> = files.map(read).collect();
     let routes = sources.iter().flat_map(|source| source.split(".route(").skip(1));
-    let paths = routes.map(|rest| rest.split('"').nth(1).unwrap());
-    let segment = |part: &str| if part.starts_with('{') { "999" } else { part }.to_owned();
-    paths
-        .map(|path| path.split('/').map(segment).collect::<Vec<_>>().join("/"))
+    routes
+        .map(|rest| with_parameters(rest.split('"').nth(1).unwrap(), "999"))
         .collect()
+}
+
+/// The path with this value for each `{parameter}`.
+pub(crate) fn with_parameters(path: &str, value: &str) -> String {
+    let segments = path
+        .split('/')
+        .map(|part| if part.starts_with('{') { value } else { part });
+    segments.collect::<Vec<_>>().join("/")
 }
 
 #[test]
@@ -190,7 +196,7 @@ fn every_route_of_the_admin_port_needs_its_right() {
             };
             let refused = ["", &others, &administer].map(|token| matches!(send(token), 401 | 403));
             let expected = match path.as_str() {
-                "/livez" | "/readyz" => [false, false, false],
+                "/livez" | "/readyz" | "/openapi.json" => [false, false, false],
                 "/metrics" => [true, false, false],
                 _ => [true, true, false],
             };

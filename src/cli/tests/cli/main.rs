@@ -16,6 +16,7 @@ mod late;
 mod logins;
 mod many;
 mod maps;
+mod openapi;
 mod orders;
 #[path = "../../../../tests/harness/ports.rs"]
 mod ports;

@@ -1,0 +1,244 @@
+//! The OpenAPI documents describe exactly the routes that the ports serve, and what these respond.
+
+use std::collections::BTreeSet;
+
+use reqwest::blocking::{Client, Response};
+use serde_json::{Value, json};
+
+use crate::logins::{OPERATOR, admin_routes, client, token_file, with_parameters};
+use crate::support::{Server, eventually};
+
+/// The value of every path parameter: a stream, a subscription, a node, a group or a token.
+const ID: &str = "1";
+
+struct Api {
+    http: Client,
+    url: String,
+    document: Value,
+}
+
+fn start(dir: &std::path::Path) -> Server {
+    let file = token_file(dir);
+    Server::start_with(
+        dir,
+        &[
+            "--auth",
+            "on",
+            "--auth-token-file",
+            file.to_str().unwrap(),
+            "--storage",
+            "memory",
+        ],
+    )
+}
+
+impl Api {
+    /// Fetches the document, without a login.
+    fn at(url: &str) -> Self {
+        let (http, url) = (client(), url.to_owned());
+        let response = http.get(format!("{url}/openapi.json")).send().unwrap();
+        assert_eq!(response.headers()["content-type"], "application/json");
+        let document = serde_json::from_reader(response).unwrap();
+        Self { http, url, document }
+    }
+
+    fn send(&self, method: &str, path: &str, body: &Value) -> Response {
+        let url = format!("{}{}", self.url, with_parameters(path, ID));
+        let request = self.http.request(method.to_uppercase().parse().unwrap(), url);
+        let request = request.bearer_auth(OPERATOR).header("content-type", "application/json");
+        request
+            .body(if body.is_null() {
+                String::new()
+            } else {
+                body.to_string()
+            })
+            .send()
+            .unwrap()
+    }
+
+    /// Sends a request that must succeed. Both bodies must match the document.
+    fn call(&self, method: &str, path: &str, body: &Value) {
+        let operation = &self.document["paths"][path][method];
+        let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
+        assert_eq!(self.check(schema, body), Ok(()), "{method} {path}");
+        let response = self.send(method, path, body);
+        assert!(response.status().is_success(), "{method} {path}: {:?}", response.text());
+        self.check_response(operation, response);
+    }
+
+    /// Compares the paths with `routes`, and tries every method on each.
+    fn check_routes(&self, routes: BTreeSet<String>) {
+        let paths = self.document["paths"].as_object().unwrap();
+        assert_eq!(routes, paths.keys().map(|path| with_parameters(path, "999")).collect());
+        for method in ["get", "head", "post", "put", "patch", "delete"] {
+            for (path, item) in paths {
+                // No admin request has this field, so none takes effect.
+                let body = if method.starts_with('p') {
+                    json!({"none": 1})
+                } else {
+                    Value::Null
+                };
+                let response = self.send(method, path, &body);
+                let is_documented = item.get(method).is_some() || (method == "head" && item.get("get").is_some());
+                assert_eq!(response.status() != 405, is_documented, "{method} {path}");
+                if method != "head" && is_documented {
+                    self.check_response(&item[method], response);
+                }
+            }
+        }
+    }
+
+    fn check_response(&self, operation: &Value, response: Response) {
+        let (status, responses) = (response.status(), &operation["responses"]);
+        let what = format!("{} with {status}", operation["operationId"]);
+        let fallback = (!status.is_success()).then(|| &responses["default"]);
+        let described = self.resolve(responses.get(status.as_str()).or(fallback).expect(&what));
+        let Some(content) = described.get("content") else {
+            return assert_eq!(response.text().unwrap(), "", "{what}");
+        };
+        let content_type = crate::http::header(&response, "content-type");
+        let media = content.get(content_type.split(';').next().unwrap()).expect(&what);
+        if content_type.ends_with("json") {
+            let body = serde_json::from_reader(response).unwrap();
+            assert_eq!(self.check(&media["schema"], &body), Ok(()), "{what}");
+        }
+    }
+
+    fn resolve<'a>(&'a self, value: &'a Value) -> &'a Value {
+        value["$ref"]
+            .as_str()
+            .map_or(value, |target| self.document.pointer(&target[1..]).expect(target))
+    }
+
+    /// Stricter than JSON Schema: an undocumented field is an error.
+    fn check(&self, schema: &Value, value: &Value) -> Result<(), String> {
+        let schema = self.resolve(schema);
+        let list = |key: &str| schema[key].as_array().into_iter().flatten();
+        let kind = match value {
+            Value::Null => "null",
+            Value::Bool(_) => "boolean",
+            Value::Number(_) => "integer",
+            Value::String(_) => "string",
+            Value::Array(_) => "array",
+            Value::Object(_) => "object",
+        };
+        let fits = (schema["type"].is_null() || schema["type"] == kind || list("type").any(|one| one == kind))
+            && (schema["enum"].is_null() || list("enum").any(|one| one == value))
+            && (schema["anyOf"].is_null() || list("anyOf").any(|one| self.check(one, value).is_ok()))
+            && list("required").all(|field| value.get(field.as_str().unwrap()).is_some());
+        match (value, schema.get("properties")) {
+            _ if !fits => Err(format!("{value} does not match {schema}")),
+            (Value::Array(items), _) => items.iter().try_for_each(|item| self.check(&schema["items"], item)),
+            (Value::Object(fields), Some(known)) => fields.iter().try_for_each(|(name, field)| {
+                self.check(known.get(name).ok_or(format!("{name} is not documented"))?, field)
+            }),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The string after each `marker`.
+fn strings_after<'a>(source: &'a str, marker: &'a str) -> impl Iterator<Item = &'a str> {
+    source.split(marker).skip(1).map(|rest| rest.split('"').nth(1).unwrap())
+}
+
+/// The paths of the client port, from the source: a router cannot list its routes.
+fn client_routes() -> BTreeSet<String> {
+    let source =
+        |module: &str| std::fs::read_to_string(format!("{}/../http/{module}.rs", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let router = source("router");
+    // The root only responds that a name is missing.
+    let routed = strings_after(&router, ".route(").filter(|path| path.trim_end_matches('/') != "/v1/stream");
+    let mut routes: BTreeSet<String> = routed.map(|path| with_parameters(path, "999")).collect();
+    for line in source("route").lines().map(str::trim) {
+        if let Some((module, _)) = line
+            .strip_prefix("None if path == ")
+            .and_then(|rest| rest.split_once("::"))
+        {
+            routes.extend(strings_after(&source(module), "const PATH").map(ToOwned::to_owned));
+        } else if let Some((pattern, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once("] =>")) {
+            let segments: Vec<&str> = pattern
+                .split(", ")
+                .map(|part| part.split('"').nth(1).unwrap_or("999"))
+                .collect();
+            routes.insert(format!("/v1/stream/__ds/{}", segments.join("/")));
+        }
+    }
+    routes
+}
+
+#[test]
+fn the_client_port_matches_its_document() {
+    let home = tempfile::tempdir().unwrap();
+    let server = start(home.path());
+    let api = Api::at(&server.url);
+    let (stream, subscription) = ("/v1/stream/{name}", "/v1/stream/__ds/subscriptions/{id}");
+    assert_eq!(api.send("put", "/v1/stream/wakes", &Value::Null).status(), 201);
+    api.call("put", stream, &json!([]));
+    api.call(
+        "put",
+        subscription,
+        &json!({"type": "pull-wake", "streams": [ID], "wake_stream": "wakes"}),
+    );
+    api.call(
+        "post",
+        &format!("{subscription}/update"),
+        &json!({"pending_only": true}),
+    );
+    api.call(
+        "post",
+        &format!("{subscription}/streams"),
+        &json!({"streams": ["other"]}),
+    );
+    api.call("post", stream, &json!([1]));
+    eventually("the wake is announced", || {
+        api.send("get", "/v1/stream/wakes", &Value::Null)
+            .text()
+            .unwrap()
+            .contains("generation")
+    });
+    api.call("post", &format!("{subscription}/claim"), &json!({"worker": "me"}));
+    api.check_routes(client_routes());
+
+    let components = ["parameters", "headers"].map(|kind| api.document["components"][kind].as_object().unwrap());
+    let names = components
+        .iter()
+        .flat_map(|map| map.keys())
+        .map(|name| name.to_lowercase());
+    let documented: BTreeSet<String> = names
+        .filter(|name| {
+            ["stream-", "producer-", "weir-"]
+                .iter()
+                .any(|start| name.starts_with(start))
+        })
+        .collect();
+    let known = strings_after(include_str!("../../../protocol/headers.rs"), ": &str =");
+    assert_eq!(documented, known.map(ToOwned::to_owned).collect());
+}
+
+#[test]
+fn the_admin_port_matches_its_document() {
+    let home = tempfile::tempdir().unwrap();
+    let server = start(home.path());
+    Api::at(&server.url).send("put", "/v1/stream/a/b", &json!([1]));
+    let api = Api::at(&server.admin);
+    api.call(
+        "post",
+        "/v1/tokens",
+        &json!({"name": ID, "hash": "0".repeat(64), "grants": ["read:a"]}),
+    );
+    api.call("post", "/v1/policies", &json!({"prefix": "a", "max_bytes": 100}));
+    api.check_routes(admin_routes().into_iter().collect());
+    api.call("post", "/v1/policies/delete", &json!({"prefix": "a", "dry_run": true}));
+    api.call("post", "/v1/cluster/groups/{group}/transfer", &json!({"node": 1}));
+    for path in [
+        "/v1/tokens/{name}/revoke",
+        "/v1/subscriptions/rotate-key",
+        "/v1/cluster/upgrade",
+        "/v1/cluster/scrub",
+        "/v1/cluster/nodes/{node}/decommission",
+        "/v1/cluster/nodes/{node}/activate",
+    ] {
+        api.call("post", path, &json!({}));
+    }
+}
