@@ -5,11 +5,12 @@ use std::io::{self, Write as _};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser as _};
+use clap::FromArgMatches as _;
 use weir_server::exit::Exit;
 use weir_server::text;
 
 use crate::cli::Cli;
+use crate::help;
 
 /// Parses the arguments, of which the first is the program's name.
 ///
@@ -17,7 +18,11 @@ use crate::cli::Cli;
 /// clap's error, which may also be a help text.
 pub(crate) fn parse(written: Vec<OsString>) -> Result<Cli, clap::Error> {
     let meant = without_line_ends(&written);
-    Cli::try_parse_from(&meant).or_else(|error| with_lines_flag(&meant).ok_or(error))
+    parse_exactly(&meant).or_else(|error| with_lines_flag(&meant).ok_or(error))
+}
+
+fn parse_exactly(arguments: &[OsString]) -> Result<Cli, clap::Error> {
+    Cli::from_arg_matches(&help::command().try_get_matches_from(arguments)?)
 }
 
 /// Prints the error, or the help text that it is. Returns the exit code.
@@ -58,7 +63,7 @@ fn trim(argument: &OsStr) -> OsString {
 
 /// Whether the line end in these arguments belongs to data.
 fn is_data(arguments: &[OsString]) -> bool {
-    let Ok(matches) = Cli::command().try_get_matches_from(arguments) else {
+    let Ok(matches) = help::command().try_get_matches_from(arguments) else {
         return false;
     };
     let mut operation = &matches;
@@ -79,7 +84,7 @@ fn with_lines_flag(arguments: &[OsString]) -> Option<Cli> {
     let (at, flag) = (tail + 1..arguments.len()).find_map(|at| Some((at, count(&arguments[at])?)))?;
     let mut meant = arguments.to_vec();
     meant[at] = flag.into();
-    Cli::try_parse_from(meant).ok()
+    parse_exactly(&meant).ok()
 }
 
 #[cfg(test)]

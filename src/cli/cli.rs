@@ -1,11 +1,12 @@
 //! The command line.
 
 use std::io::{self, Write as _};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Builder;
 use weir_server::config::{self, ConfigArgs, ConfigError};
 use weir_server::exit::Exit;
 use weir_server::run::RunError;
@@ -16,9 +17,12 @@ use crate::cert::{CertArgs, CertError};
 use crate::client::{ClientError, StreamArgs};
 use crate::cluster::ClusterArgs;
 use crate::dev::{DevArgs, DevError};
+use crate::help;
+use crate::policy::PolicyArgs;
 use crate::serve::ServeArgs;
 use crate::subscription::SubscriptionArgs;
 use crate::token::TokensArgs;
+use crate::usage::UsageArgs;
 
 /// Durable Streams on one node or many.
 #[derive(Debug, Parser)]
@@ -30,24 +34,38 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Start a server on this machine, and say what to try next; with --nodes, several
+    /// Start a server, or a cluster, on this machine
     Dev(DevArgs),
-    /// Start a node of a cluster; with --join, add it to one that is there
+    /// Start a node of a cluster; with --join, add it to an existing one
     Serve(ServeArgs),
-    /// See and change a cluster
+    /// Create, write, read and copy streams
+    Stream(Box<StreamArgs>),
+    /// Manage subscriptions, and work on their wakes
+    Subscription(SubscriptionArgs),
+    /// Set retention and quotas by path prefix
+    Policy(PolicyArgs),
+    /// Show bytes and streams by prefix, and the largest and busiest streams
+    Usage(UsageArgs),
+    /// Inspect, change and back up a cluster
     Cluster(ClusterArgs),
     /// Manage the tokens by which clients and operators log in
     Token(TokensArgs),
-    /// Print the effective configuration
-    Config(PrintArgs),
-    /// Work with streams on a running server
-    Stream(StreamArgs),
-    /// See subscriptions on a running server, and work on their wakes
-    Subscription(SubscriptionArgs),
-    /// Measure a running server, by a load like that of many clients
-    Bench(BenchArgs),
     /// Make certificates for nodes and clients, and a CA that signs them
     Cert(CertArgs),
+    /// Print the effective configuration
+    Config(PrintArgs),
+    /// Measure a running server under the load of many clients
+    Bench(BenchArgs),
+    /// Print the completion script for a shell
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+    /// Write a man page for every command
+    Man {
+        /// The directory; it is created if necessary
+        dir: PathBuf,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -71,18 +89,14 @@ impl Cli {
         match self.command {
             Command::Dev(args) => {
                 let (config, _) = args.config.load()?;
-                on(Builder::new_multi_thread(), |runtime| {
-                    runtime.block_on(args.run(&config))
-                })?;
+                on(Builder::new_multi_thread(), args.run(&config))?;
             }
             Command::Serve(args) => {
                 let (config, _) = args.config.load()?;
-                on(Builder::new_multi_thread(), |runtime| {
-                    runtime.block_on(args.run(&config))
-                })?;
+                on(Builder::new_multi_thread(), args.run(&config))?;
             }
-            Command::Cluster(args) => on(Builder::new_current_thread(), |runtime| runtime.block_on(args.run()))?,
-            Command::Token(args) => on(Builder::new_current_thread(), |runtime| runtime.block_on(args.run()))?,
+            Command::Cluster(args) => on(Builder::new_current_thread(), args.run())?,
+            Command::Token(args) => on(Builder::new_current_thread(), args.run())?,
             Command::Config(args) => {
                 let (_, settings) = args.config.load()?;
                 let text = if args.json {
@@ -92,8 +106,12 @@ impl Cli {
                 };
                 io::stdout().write_all(text.as_bytes()).map_err(ClientError::Output)?;
             }
-            Command::Stream(args) => on(Builder::new_current_thread(), |runtime| runtime.block_on(args.run()))?,
-            Command::Subscription(args) => on(Builder::new_current_thread(), |runtime| runtime.block_on(args.run()))?,
+            Command::Stream(args) => on(Builder::new_current_thread(), args.run())?,
+            Command::Subscription(args) => on(Builder::new_current_thread(), args.run())?,
+            Command::Policy(args) => on(Builder::new_current_thread(), args.run())?,
+            Command::Usage(args) => on(Builder::new_current_thread(), args.run())?,
+            Command::Completions { shell } => help::print_completions(shell)?,
+            Command::Man { dir } => help::write_man_pages(&dir)?,
             Command::Bench(args) => args.run()?,
             Command::Cert(args) => args.run()?,
         }
@@ -101,12 +119,12 @@ impl Cli {
     }
 }
 
-fn on<T, E: Into<Failure>>(mut builder: Builder, work: impl FnOnce(&Runtime) -> Result<T, E>) -> Result<T, Failure> {
+fn on<T, E: Into<Failure>>(mut builder: Builder, work: impl Future<Output = Result<T, E>>) -> Result<T, Failure> {
     let runtime = builder.enable_all().build().map_err(|cause| Failure {
         text: format!("the runtime cannot be started: {cause}"),
         code: Exit::Failed as u8,
     })?;
-    let outcome = work(&runtime);
+    let outcome = runtime.block_on(work);
     runtime.shutdown_timeout(RUNTIME_END_TIMEOUT);
     outcome.map_err(Into::into)
 }

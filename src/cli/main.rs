@@ -4,12 +4,16 @@
 //! |---|---|
 //! | `cli` | the command line |
 //! | `arguments` | cleaning up the arguments before they are parsed |
+//! | `help`, `examples.txt` | help pages, `weir completions` and `weir man` |
+//! | `confirm` | the question before data is dropped |
+//! | `progress` | progress of long commands |
 //! | `dev/` | `weir dev`: one node, or several as child processes |
 //! | `serve` | `weir serve` |
 //! | `cluster/` | `weir cluster`, a client of the admin API |
 //! | `grants` | grants that allow nothing because they are written like a pattern or a URL |
 //! | `trust` | TLS of the commands that connect to a server |
 //! | `token` | `weir token` |
+//! | `policy`, `usage` | `weir policy` and `weir usage` |
 //! | `client/` | `weir stream`, one file per operation |
 //! | `subscription/` | `weir subscription`, the same |
 //! | `bench/` | `weir bench`, a load generator with one file per workload |
@@ -26,12 +30,17 @@ mod cert;
 mod cli;
 mod client;
 mod cluster;
+mod confirm;
 mod dev;
 mod grants;
+mod help;
+mod policy;
+mod progress;
 mod serve;
 mod subscription;
 mod token;
 mod trust;
+mod usage;
 
 use std::process::ExitCode;
 

@@ -9,20 +9,15 @@ use weir_auth::token::{self, SecretHash};
 use weir_auth::{Grant, MAX_EXPIRY, link};
 use weir_server::config;
 
-use crate::client::{Client, ClientError, DEFAULT_URL, Named, TokenArgs, existing_stream, report, say};
-use crate::cluster::{AdminUrl, api, columns};
+use crate::client::{Client, ClientError, DEFAULT_URL, Named, existing_stream, report, say};
+use crate::cluster::{AdminArgs, api, columns};
 use crate::grants;
-use crate::trust::TrustArgs;
 
 /// `weir token ...`.
 #[derive(Debug, Args)]
 pub(crate) struct TokensArgs {
     #[command(flatten)]
-    admin_url: AdminUrl,
-    #[command(flatten)]
-    login: TokenArgs,
-    #[command(flatten)]
-    trust: TrustArgs,
+    admin: AdminArgs,
     /// Print JSON
     #[arg(long, global = true)]
     json: bool,
@@ -98,7 +93,7 @@ impl TokensArgs {
     /// # Errors
     /// See [`ClientError`].
     pub(crate) async fn run(&self) -> Result<(), ClientError> {
-        let client = || Client::new(self.admin_url.get(), &self.trust, &self.login);
+        let client = || self.admin.client();
         let outcome = match &self.operation {
             Operation::Create(args) => self.create(&client()?, args).await,
             Operation::List => self.list(&client()?).await,
@@ -151,7 +146,7 @@ impl TokensArgs {
     fn link(&self, args: &LinkArgs) -> Result<(), ClientError> {
         let missing =
             "a link is signed with a token of `weir token create`, not the operator's: name its file by --token-file";
-        let token = self.login.find(false)?.token.unwrap_or_default();
+        let token = self.admin.login.find(false)?.token.unwrap_or_default();
         let name = token::name_of(&token).ok_or_else(|| ClientError::BadInput(missing.to_owned()))?;
         let (stream, expires_at) = (&args.stream, after(args.duration));
         let signed = link::sign(name, &SecretHash::of(&token), stream.as_str(), expires_at);

@@ -48,6 +48,11 @@ pub(crate) struct TrustArgs {
 }
 
 impl TrustArgs {
+    /// The files for a second server, which has flags of its own.
+    pub(crate) fn new(ca: Option<String>, cert: Option<String>, key: Option<String>) -> Self {
+        Self { ca, cert, key }
+    }
+
     /// The configuration of connections that offer these protocols.
     ///
     /// # Errors

@@ -9,31 +9,35 @@ use clap::Args;
 use super::error::BenchError;
 use super::stream;
 use super::target::Target;
-use crate::client::server_address;
+use crate::client::{SERVER_HEADING, server_address};
 use crate::trust::TrustArgs;
 
 /// The flags that every kind of work has.
 #[derive(Debug, Args)]
 pub(super) struct Options {
     /// A node's address; several are used in turn, each connection keeping to its own
-    #[arg(long = "url", value_name = "URL", default_value = "http://127.0.0.1:4437")]
+    #[arg(long = "url", help_heading = SERVER_HEADING, value_name = "URL", default_value = "http://127.0.0.1:4437")]
     urls: Vec<String>,
     #[command(flatten)]
     trust: TrustArgs,
     /// Whose dialect to speak
-    #[arg(long, default_value = "weir", value_parser = Target::parser())]
+    #[arg(long, help_heading = SERVER_HEADING, default_value = "weir", value_parser = Target::parser())]
     pub(super) target: Target,
     /// For how long to measure
+    #[arg(help_heading = "Measurement")]
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = humantime::parse_duration)]
     pub(super) duration: Duration,
     /// For how long to do the same before, without measuring
+    #[arg(help_heading = "Measurement")]
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = humantime::parse_duration)]
     pub(super) warm_up: Duration,
     /// End after this many operations, instead of after a time; nothing is warmed up
+    #[arg(help_heading = "Measurement")]
     #[arg(long, value_name = "OPERATIONS", conflicts_with_all = ["duration", "warm_up"],
           value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) count: Option<u64>,
     /// How long an answer may take before the operation counts as failed
+    #[arg(help_heading = "Measurement")]
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = humantime::parse_duration)]
     pub(super) timeout: Duration,
     /// How many threads share the connections

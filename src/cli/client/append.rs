@@ -131,7 +131,7 @@ pub(crate) async fn run(client: &Client, args: &AppendArgs) -> Result<(), Client
     upload.report()
 }
 
-fn append_bytes(text: &str) -> Result<u32, String> {
+pub(super) fn append_bytes(text: &str) -> Result<u32, String> {
     let bytes = u32::try_from(config::bytes(text)?).ok().filter(|bytes| *bytes > 0);
     bytes.ok_or_else(|| format!("it can be from 1 to {} bytes", u32::MAX))
 }

@@ -25,6 +25,8 @@ pub(crate) struct CreateArgs {
     content_type: Option<String>,
     #[command(flatten)]
     lifetime: LifetimeArgs,
+    #[command(flatten)]
+    retention: RetentionArgs,
     /// Its first content; not stored if the stream exists
     #[arg(long, value_name = "TEXT")]
     data: Option<String>,
@@ -37,16 +39,17 @@ pub(crate) struct CreateArgs {
 }
 
 /// The content type of a stream that is created without one.
-const DEFAULT_TYPE: &str = "application/octet-stream";
+pub(super) const DEFAULT_TYPE: &str = "application/octet-stream";
 
 /// How long a new stream lives.
 #[derive(Debug, Args)]
 pub(crate) struct LifetimeArgs {
     /// Delete it after this long without a read or a write, in whole seconds: 3600 or 1h
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds, conflicts_with = "expires_at")]
+    #[arg(help_heading = "Lifetime")]
     ttl: Option<u64>,
     /// Delete it at this time, such as 2030-01-01T00:00:00Z
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", help_heading = "Lifetime")]
     expires_at: Option<String>,
 }
 
@@ -61,6 +64,46 @@ impl LifetimeArgs {
         }
         request
     }
+}
+
+/// How much of a stream is kept.
+#[derive(Debug, Args)]
+pub(crate) struct RetentionArgs {
+    /// Keep at least this much of a stream, such as 100MB, and drop older messages
+    #[arg(long, value_name = "BYTES", value_parser = positive_bytes, help_heading = "Retention")]
+    pub(crate) retain_bytes: Option<u64>,
+    /// Drop messages that are older than this, such as 30d
+    #[arg(long, value_name = "DURATION", value_parser = age_seconds, help_heading = "Retention")]
+    pub(crate) retain_age: Option<u64>,
+}
+
+impl RetentionArgs {
+    /// Adds the limits to the request.
+    pub(super) fn apply(&self, mut request: RequestBuilder) -> RequestBuilder {
+        if let Some(bytes) = self.retain_bytes {
+            request = request.header(headers::WEIR_RETAIN_BYTES, bytes);
+        }
+        if let Some(seconds) = self.retain_age {
+            request = request.header(headers::WEIR_RETAIN_SECONDS, seconds);
+        }
+        request
+    }
+}
+
+/// Parses a size limit.
+fn positive_bytes(text: &str) -> Result<u64, String> {
+    match config::bytes(text)? {
+        0 => Err("it must be positive; omit the flag for no limit".to_owned()),
+        bytes => Ok(bytes),
+    }
+}
+
+/// Requires a unit: `30` may mean days, and would drop all but 30 seconds.
+fn age_seconds(text: &str) -> Result<u64, String> {
+    if text.trim().parse::<u64>().is_ok() {
+        return Err("it needs a unit, as in 90s, 12h or 30d".to_owned());
+    }
+    whole_seconds(text)
 }
 
 fn whole_seconds(text: &str) -> Result<u64, String> {
@@ -80,6 +123,7 @@ fn whole_seconds(text: &str) -> Result<u64, String> {
 
 pub(crate) async fn run(client: &Client, args: &CreateArgs) -> Result<(), ClientError> {
     let mut request = args.lifetime.apply(client.stream(Method::PUT, &args.name));
+    request = args.retention.apply(request);
     if let Some(content_type) = &args.content_type {
         request = request.header(CONTENT_TYPE, content_type);
     }

@@ -1,27 +1,106 @@
 //! `weir stream delete`.
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use futures_util::{StreamExt as _, stream};
 use reqwest::Method;
 use serde_json::json;
+use weir_protocol::StreamName;
+use weir_server::exit::Exit;
 
 use crate::client::error::ClientError;
 use crate::client::http::Client;
-use crate::client::output;
 use crate::client::stream_name::{self, Named};
+use crate::client::{list, output, retry};
+use crate::confirm::confirm;
+use crate::usage::streams;
 
-/// Delete a stream.
+/// How many names the question shows from each end of the list.
+const SHOWN_NAMES: usize = 5;
+const CONCURRENT_DELETES: usize = 16;
+
+/// Delete a stream, or all streams whose names have a prefix.
 #[derive(Debug, Args)]
+#[command(
+    override_usage = "weir stream delete [OPTIONS] <NAME>\n       weir stream delete [OPTIONS] --prefix <PREFIX>"
+)]
 pub(crate) struct DeleteArgs {
     /// The stream
-    #[arg(value_parser = stream_name::existing)]
-    pub(super) name: Named,
-    /// Print JSON
+    #[arg(value_parser = stream_name::existing, required = true, conflicts_with = "prefix")]
+    pub(super) name: Option<Named>,
+    /// Delete what `weir stream list PREFIX` shows, after asking; chat includes chatter, and chat/ does not
+    // An unset shell variable must not select everything.
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    prefix: Option<String>,
+    /// Do not ask
+    #[arg(short, long)]
+    yes: bool,
+    /// Print JSON, one object per stream
     #[arg(long)]
     json: bool,
 }
 
 pub(crate) async fn run(client: &Client, args: &DeleteArgs) -> Result<(), ClientError> {
-    client.send(client.stream(Method::DELETE, &args.name)).await?;
-    let value = json!({ "stream": args.name.as_str(), "deleted": true });
-    output::report(args.json, &value, &format!("{}: deleted", args.name))
+    if let Some(name) = &args.name {
+        client.send(client.stream(Method::DELETE, name)).await?;
+        report(name, args.json)?;
+    } else if let Some(prefix) = &args.prefix {
+        let names = list::names(client, prefix).await?;
+        if names.is_empty() {
+            output::say(format!("weir: no stream's name begins with '{prefix}'"));
+        } else if !args.yes {
+            ask(client, &names)?;
+        }
+        delete_all(client, &names, args.json).await?;
+    }
+    Ok(())
+}
+
+fn ask(client: &Client, names: &[StreamName]) -> Result<(), ClientError> {
+    output::say(format!(
+        "This deletes {} on {}:",
+        streams(names.len() as u64),
+        client.url()
+    ));
+    for (index, name) in names.iter().enumerate() {
+        if index < SHOWN_NAMES || index + SHOWN_NAMES >= names.len() {
+            output::say(format!("  {name}"));
+        } else if index == SHOWN_NAMES {
+            output::say("  ...");
+        }
+    }
+    confirm("Delete permanently?")
+}
+
+async fn delete_all(client: &Client, names: &[StreamName], json: bool) -> Result<(), ClientError> {
+    let delete = async |name| {
+        let request = || client.stream(Method::DELETE, name);
+        (name, retry::send(client, retry::READ_PATIENCE, request).await)
+    };
+    let mut results = stream::iter(names).map(delete).buffered(CONCURRENT_DELETES);
+    let (mut left, mut failure) = (names.len(), None);
+    while let Some((name, result)) = results.next().await {
+        match result {
+            // A missing stream has expired, or an attempt without a response has deleted it.
+            Err(error) if error.exit() != Exit::NotFound => {
+                output::say(format!("weir: {error}"));
+                failure.get_or_insert(error.exit());
+                if error.is_transient() {
+                    break;
+                }
+            }
+            _ => {
+                left -= 1;
+                // A closed stdout, as in `| head`, must not end the command halfway with success.
+                let _ = report(name, json);
+            }
+        }
+    }
+    let summary = format!("{left} of {} may still exist", streams(names.len() as u64));
+    failure.map_or(Ok(()), |exit| Err(ClientError::Incomplete { summary, exit }))
+}
+
+fn report(name: &StreamName, json: bool) -> Result<(), ClientError> {
+    let value = json!({ "stream": name.as_str(), "deleted": true });
+    output::report(json, &value, &format!("{name}: deleted"))
 }

@@ -107,6 +107,17 @@ pub(crate) enum ClientError {
     /// Stdout cannot be written to.
     #[error("the output cannot be written: {0}")]
     Output(#[from] io::Error),
+    /// The user did not confirm.
+    #[error("cancelled; nothing was changed")]
+    Cancelled,
+    /// A command for many streams failed for some, which it has reported.
+    #[error("{summary}")]
+    Incomplete {
+        /// What was not done.
+        summary: String,
+        /// The code of the first failure.
+        exit: Exit,
+    },
     /// Some of the input was appended before an error.
     #[error("{cause} (the first {appended_bytes} bytes of the input were appended)")]
     Partly {
@@ -179,6 +190,14 @@ impl ClientError {
         self
     }
 
+    /// The status, if the server responded.
+    pub(crate) fn status(&self) -> Option<StatusCode> {
+        match self {
+            Self::Answered { status, .. } => Some(*status),
+            _ => None,
+        }
+    }
+
     /// See `Answered`.
     pub(crate) fn code(&self) -> Option<&str> {
         match self {
@@ -212,7 +231,9 @@ impl ClientError {
             Self::Output(cause) if cause.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
             Self::Partly { cause, .. } => cause.exit(),
             Self::DataDir(_) => Exit::DataDir,
+            Self::Incomplete { exit, .. } => *exit,
             Self::Setup(_)
+            | Self::Cancelled
             | Self::NoStreamServer(_)
             | Self::NoAdminPort(_)
             | Self::OlderServer(_)

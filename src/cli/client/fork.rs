@@ -4,7 +4,7 @@ use clap::Args;
 use reqwest::Method;
 use weir_protocol::headers;
 
-use crate::client::create::{self, LifetimeArgs};
+use crate::client::create::{self, LifetimeArgs, RetentionArgs};
 use crate::client::error::ClientError;
 use crate::client::http::Client;
 use crate::client::stream_name::{self, Named};
@@ -26,6 +26,8 @@ pub(crate) struct ForkArgs {
     sub_offset: Option<u64>,
     #[command(flatten)]
     lifetime: LifetimeArgs,
+    #[command(flatten)]
+    retention: RetentionArgs,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -33,7 +35,7 @@ pub(crate) struct ForkArgs {
 
 pub(crate) async fn run(client: &Client, args: &ForkArgs) -> Result<(), ClientError> {
     let source = format!("{}/{}", weir_http::STREAM_ROOT, args.source.to_url_path());
-    let request = client.stream(Method::PUT, &args.name);
+    let request = args.retention.apply(client.stream(Method::PUT, &args.name));
     let mut request = args.lifetime.apply(request).header(headers::STREAM_FORKED_FROM, source);
     if let Some(offset) = args.offset.as_ref().filter(|offset| *offset != "now") {
         request = request.header(headers::STREAM_FORK_OFFSET, offset);

@@ -52,6 +52,12 @@ impl Client {
     pub(crate) fn new(url: &str, trust: &TrustArgs, login: &TokenArgs) -> Result<Self, ClientError> {
         let base = server_address(url)?;
         let Found { token, unreadable } = login.find(is_this_machine(&base))?;
+        let client = Self::at(base, trust, token)?;
+        Ok(Self { unreadable, ..client })
+    }
+
+    /// Creates a client that sends this token or none, whatever the environment has.
+    pub(super) fn at(base: Url, trust: &TrustArgs, token: Option<String>) -> Result<Self, ClientError> {
         let header = |token: String| {
             let value = HeaderValue::try_from(format!("Bearer {token}"));
             let mut value =
@@ -59,8 +65,7 @@ impl Client {
             value.set_sensitive(true);
             Ok::<_, ClientError>(value)
         };
-        let client = Self::with_token(base, trust, token.map(header).transpose()?)?;
-        Ok(Self { unreadable, ..client })
+        Self::with_token(base, trust, token.map(header).transpose()?)
     }
 
     fn with_token(base: Url, trust: &TrustArgs, token: Option<HeaderValue>) -> Result<Self, ClientError> {
@@ -118,6 +123,11 @@ impl Client {
     /// A request for a stream.
     pub(crate) fn stream(&self, method: Method, name: &StreamName) -> RequestBuilder {
         self.http.request(method, self.stream_url(name))
+    }
+
+    /// A request for a URL that need not follow Weir's layout.
+    pub(super) fn request(&self, method: Method, url: Url) -> RequestBuilder {
+        self.http.request(method, url)
     }
 
     /// A catch-up read.
@@ -228,6 +238,15 @@ impl Client {
 }
 
 impl Answer {
+    /// The status and headers of a response whose body is still to come.
+    pub(super) fn head_of(response: &Response) -> Self {
+        Self {
+            status: response.status(),
+            headers: response.headers().clone(),
+            body: Bytes::new(),
+        }
+    }
+
     /// A header's value.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()

@@ -4,6 +4,7 @@ use std::io::{self, Write as _};
 
 use clap::Args;
 use serde_json::Value;
+use weir_protocol::StreamName;
 
 use crate::client::error::ClientError;
 use crate::client::http::Client;
@@ -34,7 +35,7 @@ pub(crate) struct Listing {
     pub(crate) page: usize,
 }
 
-const STREAMS: Listing = Listing {
+pub(super) const STREAMS: Listing = Listing {
     path: "/v1/streams",
     entries: "streams",
     name: "name",
@@ -46,6 +47,18 @@ pub(crate) async fn run(client: &Client, args: &ListArgs) -> Result<(), ClientEr
     each_page(client, &STREAMS, &args.prefix, args.limit, print).await
 }
 
+/// The names of all streams that begin with `prefix`.
+pub(super) async fn names(client: &Client, prefix: &str) -> Result<Vec<StreamName>, ClientError> {
+    let mut names = Vec::new();
+    let collect = |streams: &[Value]| {
+        names.extend(streams.iter().map(|stream| StreamName::new(text(stream, "name"))));
+        Ok(())
+    };
+    each_page(client, &STREAMS, prefix, None, collect).await?;
+    let names: Result<_, _> = names.into_iter().collect();
+    names.map_err(|_| ClientError::NoStreamServer("list of valid names"))
+}
+
 /// Has up to `limit` entries printed whose names begin with `prefix`, and all without a limit.
 ///
 /// # Errors
@@ -55,7 +68,7 @@ pub(crate) async fn each_page(
     listing: &Listing,
     prefix: &str,
     limit: Option<usize>,
-    print: impl Fn(&[Value]) -> io::Result<()>,
+    mut print: impl FnMut(&[Value]) -> io::Result<()>,
 ) -> Result<(), ClientError> {
     let mut left = limit.unwrap_or(usize::MAX);
     let mut after: Option<String> = None;

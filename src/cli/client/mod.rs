@@ -13,15 +13,17 @@
 //! | `split` | splitting input of any length into appends of limited size |
 //! | `json_input` | finding the messages in JSON input |
 //! | `pages` | reading a stream page by page |
-//! | `create`, `append`, `read`, `tail`, `close`, `fork`, `delete`, `list` | one file per operation |
+//! | `create`, `append`, `read`, `tail`, `close`, `fork`, `trim`, `delete`, `list`, `info`, `copy/` | one per operation |
 
 mod append;
 mod close;
+mod copy;
 mod create;
 mod delete;
 mod error;
 mod fork;
 mod http;
+mod info;
 mod input;
 mod json_input;
 mod list;
@@ -34,12 +36,14 @@ mod split;
 mod stream_name;
 mod tail;
 mod token;
+mod trim;
 
 use clap::{Args, Subcommand};
 use weir_server::text::{self, Place};
 
 use crate::trust::TrustArgs;
 
+pub(crate) use create::RetentionArgs;
 pub(crate) use error::ClientError;
 pub(crate) use http::{Client, server_address};
 pub(crate) use list::{Listing, each_page};
@@ -103,8 +107,11 @@ enum Operation {
     Tail(tail::TailArgs),
     Close(close::CloseArgs),
     Fork(fork::ForkArgs),
+    Trim(trim::TrimArgs),
     Delete(delete::DeleteArgs),
     List(list::ListArgs),
+    Info(info::InfoArgs),
+    Copy(Box<copy::CopyArgs>),
 }
 
 impl Operation {
@@ -117,7 +124,10 @@ impl Operation {
             Self::Tail(args) => vec![&args.name],
             Self::Close(args) => vec![&args.name],
             Self::Fork(args) => vec![&args.source, &args.name],
-            Self::Delete(args) => vec![&args.name],
+            Self::Trim(args) => vec![&args.name],
+            Self::Info(args) => vec![&args.name],
+            Self::Delete(args) => args.name.iter().collect(),
+            Self::Copy(args) => args.name.iter().collect(),
             Self::List(_) => Vec::new(),
         };
         let servers: Vec<&str> = names.into_iter().filter_map(|name| name.server.as_deref()).collect();
@@ -144,6 +154,9 @@ impl StreamArgs {
             Operation::Close(args) => close::run(&client, args).await,
             Operation::Fork(args) => fork::run(&client, args).await,
             Operation::Delete(args) => delete::run(&client, args).await,
+            Operation::Trim(args) => trim::run(&client, args).await,
+            Operation::Info(args) => info::run(&client, args).await,
+            Operation::Copy(args) => copy::run(&client, args).await,
             Operation::List(args) => list::run(&client, args).await,
         }
     }

@@ -63,7 +63,9 @@ impl Asked {
     fn refused(&self, kind: &str) -> Option<&str> {
         let header = |name: &str| self.headers.get(name)?.to_str().ok();
         match kind.rsplit(':').next().unwrap_or_default() {
-            "invalid-offset" | "offset-beyond-tail" => self.offset.as_deref(),
+            "invalid-offset" | "offset-beyond-tail" => {
+                self.offset.as_deref().or_else(|| header(headers::WEIR_TRIM_BEFORE))
+            }
             "invalid-content-type" => header(CONTENT_TYPE.as_str()),
             "invalid-lifetime" => header(headers::STREAM_EXPIRES_AT).or_else(|| header(headers::STREAM_TTL)),
             "invalid-fork" | "fork-offset-invalid" | "fork-offset-beyond-tail" => header(headers::STREAM_FORK_OFFSET),
@@ -94,6 +96,8 @@ pub(super) fn answered(status: StatusCode, headers: &HeaderMap, body: &[u8], ask
     let hint = match &asked.stream {
         Some(name) if is_missing => stream_name::advice(name.as_str()).unwrap_or_default(),
         _ if problem.kind.ends_with(":invalid-offset") => "-1 is the beginning, now the end".to_owned(),
+        _ if problem.kind.ends_with(":offset-trimmed") => "the offset -1 begins with what remains".to_owned(),
+        _ if problem.kind.ends_with(":quota-exceeded") => "`weir policy list` shows the quotas".to_owned(),
         _ => String::new(),
     };
     // After a title, a name would look like the value that the title calls wrong.

@@ -151,9 +151,18 @@ async fn last_lines(
 ) -> Result<Place, ClientError> {
     let mut window = FIRST_WINDOW;
     loop {
-        let start = start_of_window(tail, window);
+        let mut start = start_of_window(tail, window);
         let mut pages = Pages::new(client, name, &start);
-        let mut text = Vec::new();
+        let first = match pages.next().await {
+            // The window reaches into what is trimmed.
+            Err(error) if error.status() == Some(StatusCode::GONE) => {
+                start = "-1".to_owned();
+                pages = Pages::new(client, name, &start);
+                None
+            }
+            first => first?,
+        };
+        let mut text = first.map_or_else(Vec::new, |page| page.body.into());
         while let Some(page) = pages.next().await? {
             text.extend_from_slice(&page.body);
         }

@@ -83,7 +83,7 @@ impl TokenArgs {
     }
 }
 
-fn read(path: &Path) -> Result<String, ClientError> {
+pub(super) fn read(path: &Path) -> Result<String, ClientError> {
     let token = text::read(path).map_err(|cause| ClientError::Input {
         path: path.to_owned(),
         cause,

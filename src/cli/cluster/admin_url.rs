@@ -1,14 +1,15 @@
-//! The option for the address of an admin port.
+//! The flags for connecting to an admin port.
 
 use clap::Args;
 
-use crate::client::SERVER_HEADING;
+use crate::client::{Client, ClientError, SERVER_HEADING, TokenArgs};
+use crate::trust::TrustArgs;
 
 pub(crate) const DEFAULT: &str = "http://127.0.0.1:4439";
 
 /// Where the admin API is.
 #[derive(Debug, Args)]
-pub(crate) struct AdminUrl {
+struct AdminUrl {
     /// The admin address of any node
     #[arg(
         long,
@@ -24,11 +25,29 @@ pub(crate) struct AdminUrl {
 
 impl AdminUrl {
     /// The address.
-    pub(crate) fn get(&self) -> &str {
+    fn get(&self) -> &str {
         // An empty variable counts as absent.
         match self.admin_url.as_str() {
             "" => DEFAULT,
             url => url,
         }
+    }
+}
+
+/// The flags of a command that uses the admin API.
+#[derive(Debug, Args)]
+pub(crate) struct AdminArgs {
+    #[command(flatten)]
+    url: AdminUrl,
+    #[command(flatten)]
+    trust: TrustArgs,
+    #[command(flatten)]
+    pub(crate) login: TokenArgs,
+}
+
+impl AdminArgs {
+    /// See [`Client::new`].
+    pub(crate) fn client(&self) -> Result<Client, ClientError> {
+        Client::new(self.url.get(), &self.trust, &self.login)
     }
 }

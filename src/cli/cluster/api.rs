@@ -147,7 +147,7 @@ pub(crate) async fn post(client: &Client, path: &str, order: &Value) -> Result<V
     Ok(understand::<Value>(client, &response.body)?.0)
 }
 
-fn understand<T: DeserializeOwned>(client: &Client, body: &[u8]) -> Result<(Value, T), ClientError> {
+pub(crate) fn understand<T: DeserializeOwned>(client: &Client, body: &[u8]) -> Result<(Value, T), ClientError> {
     let strange = |_| ClientError::NoAdminPort(client.url().to_owned());
     let value: Value = serde_json::from_slice(body).map_err(strange)?;
     let typed = T::deserialize(&value).map_err(strange)?;

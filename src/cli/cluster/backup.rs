@@ -17,7 +17,7 @@ use weir_server::exit::Exit;
 use crate::client::{Client, ClientError, report};
 
 use super::api::{self, Node, Status};
-use super::progress::Progress;
+use crate::progress::Progress;
 
 /// How often all nodes are tried for one part of a backup, and the pause in between. That outlasts an election.
 const ROUNDS: u32 = 4;

@@ -8,7 +8,6 @@
 //! | `backup`, `restore` | copying a running cluster's streams, and a new cluster from the copy |
 //! | `hash` | `groups --hash`: comparing replicas |
 //! | `scrub`, `verify` | verifying the cluster's stores, and a backup |
-//! | `progress` | progress of long commands |
 //! | `wait` | `--wait` |
 //! | `table` | formatting columns |
 
@@ -17,7 +16,6 @@ pub(crate) mod api;
 mod backup;
 mod hash;
 mod orders;
-mod progress;
 mod restore;
 mod scrub;
 mod show;
@@ -27,10 +25,9 @@ mod wait;
 
 use clap::{Args, Subcommand};
 
-use crate::client::{Client, ClientError, TokenArgs};
-use crate::trust::TrustArgs;
+use crate::client::ClientError;
 
-pub(crate) use admin_url::{AdminUrl, DEFAULT as DEFAULT_ADMIN_URL};
+pub(crate) use admin_url::{AdminArgs, DEFAULT as DEFAULT_ADMIN_URL};
 pub(crate) use table::{table, table as columns};
 
 use backup::BackupArgs;
@@ -43,11 +40,7 @@ use verify::VerifyArgs;
 #[derive(Debug, Args)]
 pub(crate) struct ClusterArgs {
     #[command(flatten)]
-    admin_url: AdminUrl,
-    #[command(flatten)]
-    trust: TrustArgs,
-    #[command(flatten)]
-    login: TokenArgs,
+    admin: AdminArgs,
     /// Print JSON
     #[arg(long, global = true)]
     json: bool,
@@ -95,7 +88,7 @@ impl ClusterArgs {
     /// # Errors
     /// See [`ClientError`].
     pub(crate) async fn run(&self) -> Result<(), ClientError> {
-        let client = Client::new(self.admin_url.get(), &self.trust, &self.login)?;
+        let client = self.admin.client()?;
         let (client, json) = (&client, self.json);
         match &self.operation {
             Operation::Status(args) => show::status(client, args, json).await,

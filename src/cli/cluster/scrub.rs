@@ -8,8 +8,8 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::api::{self, Problem};
-use super::progress::Progress;
 use crate::client::{Client, ClientError, report};
+use crate::progress::Progress;
 
 const PATH: &str = "/v1/cluster/scrub";
 const POLL_INTERVAL: Duration = Duration::from_millis(300);

@@ -7,8 +7,8 @@ use clap::Args;
 use weir_cluster::Manifest;
 
 use super::backup::describe;
-use super::progress::Progress;
 use crate::client::ClientError;
+use crate::progress::Progress;
 
 /// Check that a backup is complete and intact.
 #[derive(Debug, Args)]

@@ -34,6 +34,25 @@ const NODES: &str = "node_count";
 const BASE_PORT: &str = "base_port";
 const DEFAULT_BASE_PORT: &str = "4437";
 
+/// The flags in `weir dev -h`, with descriptions that fit one line. `--help` has all flags.
+const COMMON: [(&str, &str); 7] = [
+    ("config", "Configuration file, in TOML"),
+    ("listen", "Address for clients [default: 127.0.0.1:4437]"),
+    ("data_dir", "Where streams are stored [default: ./weir-data]"),
+    ("storage", "redb, file or memory [default: redb]"),
+    ("log_filter", "Log level, such as warn or debug"),
+    (NODES, "Start a cluster of this many nodes"),
+    (BASE_PORT, "Client port of its first node"),
+];
+
+fn shorten(flag: Arg) -> Arg {
+    let Some((_, summary)) = COMMON.iter().find(|(id, _)| flag.get_id() == id) else {
+        return flag.hide_short_help(true);
+    };
+    let details = flag.get_long_help().or(flag.get_help()).cloned().unwrap_or_default();
+    flag.help_heading(None).help(summary).long_help(details)
+}
+
 impl Args for DevArgs {
     fn augment_args(command: Command) -> Command {
         // Here `--nodes` is a count. The addresses in the key of the same name follow from it.
@@ -59,6 +78,7 @@ impl Args for DevArgs {
                          second after, and the next node 10 more",
                     ),
             )
+            .mut_args(shorten)
     }
 
     fn augment_args_for_update(command: Command) -> Command {

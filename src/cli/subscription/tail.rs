@@ -73,7 +73,14 @@ impl Wakes {
     async fn next(&mut self, client: &Client, id: &str) -> Result<(), ClientError> {
         loop {
             let request = client.long_poll(&self.name, &self.offset, self.cursor.as_deref());
-            let response = client.send(request).await?;
+            let response = match client.send(request).await {
+                // The events that were trimmed may have announced a wake.
+                Err(error) if error.status() == Some(StatusCode::GONE) => {
+                    *self = Self::new(client, self.name.clone()).await?;
+                    return Ok(());
+                }
+                response => response?,
+            };
             self.offset = response.next_offset()?;
             self.cursor = response.header(headers::STREAM_CURSOR).map(ToOwned::to_owned);
             if response.status != StatusCode::NO_CONTENT && announces(&response.body, id) {
@@ -162,8 +169,11 @@ impl Worker<'_> {
                 let page = match pages.next().await {
                     Ok(Some(page)) => page,
                     Ok(None) => break,
-                    // It was deleted.
-                    Err(error) if matches!(error.exit(), Exit::NotFound) => break,
+                    // It was deleted, or trimmed: then the next wake begins with what remains.
+                    Err(error) if matches!(error.exit(), Exit::NotFound) => {
+                        say(format!("weir: {error}"));
+                        break;
+                    }
                     Err(error) => return Err(error),
                 };
                 if !page.body.is_empty() && self.printed.as_deref() != Some(name.as_str()) {

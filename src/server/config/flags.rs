@@ -20,6 +20,20 @@ pub struct ConfigArgs {
 
 const FILE: &str = "config";
 
+/// The headings in help pages, each with the first of its consecutive keys.
+const HEADINGS: [(&str, &str); 10] = [
+    ("listen", "Addresses"),
+    ("tls_cert", "TLS"),
+    ("nodes", "Cluster"),
+    ("data_dir", "Storage"),
+    ("max_connections", "Requests and responses"),
+    ("auth", "Authentication"),
+    ("client_max_requests", "Limits per client"),
+    ("cors_allow_origin", "Browsers, caches and proxies"),
+    ("webhook_networks", "Webhooks"),
+    ("log_filter", "Logging"),
+];
+
 impl ConfigArgs {
     /// Merges all layers, with the process's environment.
     ///
@@ -46,8 +60,13 @@ impl ConfigArgs {
             .value_name("FILE")
             .value_parser(clap::value_parser!(OsString))
             .help("The configuration file, in TOML");
-        let flags = KEYS.iter().filter(|key| wanted(key.name)).map(|key| {
+        let mut heading = "";
+        let flags = KEYS.iter().map(|key| {
+            if let Some((_, next)) = HEADINGS.iter().find(|(first, _)| *first == key.name) {
+                heading = next;
+            }
             Arg::new(key.name)
+                .help_heading(heading)
                 .long(key.flag())
                 .value_name("VALUE")
                 .help(key.help)
@@ -58,7 +77,9 @@ impl ConfigArgs {
                     if key.default.is_empty() { "none" } else { key.default }
                 ))
         });
-        command.arg(file).args(flags)
+        command
+            .arg(file)
+            .args(flags.filter(|flag| wanted(flag.get_id().as_str())))
     }
 }
 

@@ -204,3 +204,21 @@ fn a_reader_that_has_seen_enough_is_no_failure() {
     let output = command.stdout(writer).output().unwrap();
     assert_eq!((output.status.code(), output.stderr), (Some(0), Vec::new()));
 }
+
+#[test]
+fn info_describes_a_stream() {
+    let server = Server::start();
+    server
+        .stream(&["create", "a", "--data", "four", "--ttl", "1h", "--closed"])
+        .ok();
+    server.stream(&["fork", "a", "ab"]).ok();
+    let info = server.stream(&["info", "a", "--json"]).json();
+    assert!(
+        info["total_bytes"] == 4 && info["ttl_seconds"] == 3600 && info["closed"] == true,
+        "{info}"
+    );
+    assert_eq!(info.get("forked_from"), None);
+    let text = server.stream(&["info", "ab"]).ok();
+    assert!(text.contains("\nforked from      a\n"), "{text}");
+    server.stream(&["info", "b"]).refused(4);
+}

@@ -70,6 +70,11 @@ impl Done {
         self.out
     }
 
+    /// Parses its stdout. It must have succeeded.
+    pub(crate) fn json(self) -> serde_json::Value {
+        serde_json::from_str(&self.ok()).unwrap()
+    }
+
     /// Returns its stderr. It must have ended with this code and an empty stdout.
     pub(crate) fn refused(self, code: i32) -> String {
         assert_eq!(self.code, code, "{}{}", self.out, self.err);
@@ -81,6 +86,17 @@ impl Done {
 /// Runs a command to its end.
 pub(crate) fn run(args: &[&str]) -> Done {
     Done::of(weir(args).output().unwrap())
+}
+
+/// Runs a command on a pseudo-terminal, where `answer` is typed. Both of its outputs end up in `out`.
+pub(crate) fn on_terminal(answer: &str, args: &str) -> Done {
+    let script = format!("echo {answer} | script --quiet --return --command '\"$BINARY\" {args}' /dev/null");
+    let mut shell = clean(Command::new("sh"));
+    shell
+        .args(["-c", &script])
+        .env("BINARY", BINARY)
+        .env("SHELL", "/bin/sh");
+    Done::of(shell.output().unwrap())
 }
 
 /// Runs `weir cluster` against this admin address.

@@ -8,30 +8,40 @@ use crate::client::say;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(2);
 
-pub(super) struct Progress {
+pub(crate) struct Progress {
     bar: ProgressBar,
     logged_at: Instant,
+    logged: String,
 }
 
 impl Progress {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             bar: ProgressBar::new_spinner().with_finish(ProgressFinish::AndClear),
             logged_at: Instant::now(),
+            logged: String::new(),
         }
     }
 
-    pub(super) fn show(&mut self, text: String) {
+    pub(crate) fn show(&mut self, text: String) {
         if !self.bar.is_hidden() {
             self.bar.set_message(text);
         } else if self.logged_at.elapsed() >= LOG_INTERVAL {
             self.note(&text);
             self.logged_at = Instant::now();
+            self.logged = text;
+        }
+    }
+
+    /// Does not repeat a line in a log, for commands that may be idle for hours.
+    pub(crate) fn show_if_changed(&mut self, text: String) {
+        if text != self.logged {
+            self.show(text);
         }
     }
 
     /// Prints a line that stays.
-    pub(super) fn note(&self, text: &str) {
+    pub(crate) fn note(&self, text: &str) {
         self.bar.suspend(|| say(format_args!("weir: {text}")));
     }
 }

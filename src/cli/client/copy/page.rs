@@ -1,0 +1,181 @@
+//! Splits a response into messages while it arrives. Some servers send a whole stream as one response.
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use reqwest::{RequestBuilder, Response};
+
+use crate::client::error::ClientError;
+use crate::client::http::{Answer, Client};
+
+/// No Weir server accepts a larger body.
+const MAX_MESSAGE_BYTES: usize = 1 << 30;
+
+const NO_ARRAY: ClientError = ClientError::NoStreamServer("JSON array as its body");
+
+/// What a message is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Framing {
+    /// An element of the array, byte for byte.
+    Json,
+    /// The whole body, as the protocol shows no boundaries within it; or pieces of at most this size.
+    Bytes(usize),
+}
+
+/// One response to a read.
+pub(super) struct Page<'a> {
+    pub(super) head: Answer,
+    client: &'a Client,
+    /// `None` after the end of the body.
+    response: Option<Response>,
+    framing: Framing,
+    buffer: BytesMut,
+    array: Array,
+}
+
+impl<'a> Page<'a> {
+    pub(super) async fn open(
+        client: &'a Client,
+        request: RequestBuilder,
+        framing: Framing,
+    ) -> Result<Self, ClientError> {
+        let response = client.begin(request).await?;
+        Ok(Self {
+            head: Answer::head_of(&response),
+            client,
+            response: Some(response),
+            framing,
+            buffer: BytesMut::new(),
+            array: Array::default(),
+        })
+    }
+
+    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
+        while let Some(response) = &mut self.response {
+            let message = match self.framing {
+                Framing::Json => self.array.take(&mut self.buffer)?,
+                Framing::Bytes(limit) => take_piece(&mut self.buffer, limit),
+            };
+            if message.is_some() {
+                return Ok(message);
+            }
+            match response.chunk().await.map_err(|error| self.client.broken(&error))? {
+                Some(chunk) => self.buffer.extend_from_slice(&chunk),
+                None => self.response = None,
+            }
+        }
+        match self.framing {
+            Framing::Json if self.array.depth > 0 => Err(NO_ARRAY),
+            Framing::Json => Ok(None),
+            Framing::Bytes(_) => Ok(Some(self.buffer.split().freeze()).filter(|rest| !rest.is_empty())),
+        }
+    }
+}
+
+/// Takes a piece once the buffer exceeds `limit`. Readers may decode each response by itself, so a piece ends after a line
+/// if possible, or else after a character.
+fn take_piece(buffer: &mut BytesMut, limit: usize) -> Option<Bytes> {
+    buffer.get(limit)?;
+    let ends = || (1..=limit).rev();
+    let line = ends().find(|end| buffer[end - 1] == b'\n');
+    let end = line.or_else(|| ends().take(4).find(|end| buffer[*end] & 0xc0 != 0x80));
+    Some(buffer.split_to(end.unwrap_or(limit)).freeze())
+}
+
+/// Finds the elements of a JSON array that arrives in parts. The target validates them.
+#[derive(Default)]
+struct Array {
+    /// How much of the buffer has been scanned.
+    scanned: usize,
+    depth: usize,
+    is_begun: bool,
+    has_elements: bool,
+    in_string: bool,
+    is_escaped: bool,
+}
+
+impl Array {
+    /// Takes the next element off the buffer; `None` if that needs more input.
+    fn take(&mut self, buffer: &mut BytesMut) -> Result<Option<Bytes>, ClientError> {
+        while let Some(&byte) = buffer.get(self.scanned) {
+            self.scanned += 1;
+            match (byte, self.depth) {
+                _ if self.in_string => {
+                    self.in_string = self.is_escaped || byte != b'"';
+                    self.is_escaped = !self.is_escaped && byte == b'\\';
+                }
+                (b' ' | b'\t' | b'\r' | b'\n', _) => {}
+                (b'[', 0) if !self.is_begun => {
+                    (self.is_begun, self.depth) = (true, 1);
+                    buffer.advance(std::mem::take(&mut self.scanned));
+                }
+                (_, 0) | (b'}', 1) => return Err(NO_ARRAY),
+                (b',' | b']', 1) => {
+                    self.depth -= usize::from(byte == b']');
+                    let text = buffer.split_to(std::mem::take(&mut self.scanned)).freeze();
+                    let element = text[..text.len() - 1].trim_ascii();
+                    if !element.is_empty() {
+                        self.has_elements = true;
+                        return Ok(Some(text.slice_ref(element)));
+                    }
+                    if self.has_elements || byte == b',' {
+                        return Err(NO_ARRAY);
+                    }
+                }
+                (b'"', _) => self.in_string = true,
+                (b'[' | b'{', _) => self.depth += 1,
+                (b']' | b'}', _) => self.depth -= 1,
+                _ => {}
+            }
+        }
+        if self.scanned > MAX_MESSAGE_BYTES {
+            return Err(ClientError::BadInput("a message is larger than 1 GiB".to_owned()));
+        }
+        Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn elements(body: &str, chunk_bytes: usize) -> Option<Vec<Bytes>> {
+        let (mut array, mut buffer, mut found) = (Array::default(), BytesMut::new(), Vec::new());
+        for chunk in body.as_bytes().chunks(chunk_bytes) {
+            buffer.extend_from_slice(chunk);
+            while let Some(element) = array.take(&mut buffer).ok()? {
+                found.push(element);
+            }
+        }
+        (array.depth == 0).then_some(found)
+    }
+
+    #[test]
+    fn elements_keep_their_bytes_wherever_the_body_is_cut() {
+        let messages = [
+            "1.50e+3",
+            "[]",
+            "[[1, 2],{}]",
+            r#""],\"\\""#,
+            "{\"é\" :\n\"}\"}",
+            "null",
+        ];
+        let body = format!(" [ {}\n]\n", messages.join(" ,\r\n"));
+        for chunk_bytes in 1..=body.len() {
+            assert_eq!(elements(&body, chunk_bytes).unwrap(), messages);
+        }
+        for body in ["", "[]", " [ ] "] {
+            assert_eq!(elements(body, 1), Some(Vec::new()), "{body}");
+        }
+        for body in ["{}", "<html>", "[1", "[1,]", "[,1]", "[1][2]", "[1}", "[\"]"] {
+            assert_eq!(elements(body, 1), None, "{body}");
+        }
+    }
+
+    #[test]
+    fn pieces_end_after_a_line_or_a_character() {
+        let piece = |bytes: &[u8]| take_piece(&mut bytes.into(), 4);
+        assert_eq!(piece(b"a\nbc"), None);
+        assert_eq!(piece(b"a\nbcd").unwrap(), "a\n");
+        assert_eq!(piece("ab€".as_bytes()).unwrap(), "ab");
+        assert_eq!(piece(&[0x80; 9]).unwrap().len(), 4);
+    }
+}

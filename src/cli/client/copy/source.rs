@@ -1,0 +1,224 @@
+//! The source server, and which of its streams are copied.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use reqwest::Url;
+use weir_http::STREAM_ROOT;
+use weir_protocol::StreamName;
+use weir_protocol::name::NameError;
+use weir_server::exit::Exit;
+use weir_server::text;
+
+use super::error::CopyError;
+use crate::client::error::ClientError;
+use crate::client::http::{Client, server_address};
+use crate::client::{list, token};
+use crate::trust::TrustArgs;
+
+const HEADING: &str = "Source";
+
+#[derive(Debug, Args)]
+pub(super) struct SourceArgs {
+    /// The URL of the source stream; with --names or --prefix, the URL that the names are relative to
+    #[arg(value_parser = source_url)]
+    source: Url,
+    /// Copy the streams in this file, one name per line; - is standard input
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    names: Option<PathBuf>,
+    /// Copy the streams whose names begin with this, or all with ''; the source must be Weir
+    #[arg(long, conflicts_with = "names", help_heading = HEADING)]
+    prefix: Option<String>,
+    /// A file with the source's bearer token; the source never gets the target's credentials
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    source_token_file: Option<PathBuf>,
+    /// The CAs to trust for the source, in PEM; by default the system's
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    source_ca: Option<String>,
+    /// A client certificate for the source, in PEM
+    #[arg(long, value_name = "FILE", requires = "source_key", help_heading = HEADING)]
+    source_cert: Option<String>,
+    /// The private key of that certificate, in PEM
+    #[arg(long, value_name = "FILE", requires = "source_cert", help_heading = HEADING)]
+    source_key: Option<String>,
+}
+
+fn source_url(text: &str) -> Result<Url, &'static str> {
+    let url = Url::parse(text)
+        .ok()
+        .filter(|url| matches!(url.scheme(), "http" | "https"));
+    let url = url.ok_or("it must begin with http:// or https://")?;
+    if url.fragment().is_some() {
+        return Err("write a # in a stream's name as %23");
+    }
+    let is_read = url
+        .query_pairs()
+        .any(|(key, _)| matches!(&*key, "offset" | "live" | "cursor" | "tail"));
+    if is_read {
+        return Err("whole streams are copied: remove offset, live, cursor and tail from the query");
+    }
+    Ok(url)
+}
+
+/// The sources' URLs, by the name of the target.
+type Streams = BTreeMap<StreamName, Url>;
+
+enum Selection<'a> {
+    Fixed(Streams),
+    /// A regular file, which every pass reads again.
+    File(&'a Path),
+    Prefix(&'a str),
+}
+
+pub(super) struct Source<'a> {
+    pub(super) client: Client,
+    /// The URL that names are relative to. Its query, which may be a credential, goes with every read.
+    root: Url,
+    below: Option<&'a StreamName>,
+    selection: Selection<'a>,
+}
+
+impl<'a> Source<'a> {
+    /// `name` is the target of a single stream, or the path above the targets of many.
+    pub(super) fn new(
+        args: &'a SourceArgs,
+        name: Option<&'a StreamName>,
+        target: &Client,
+    ) -> Result<Self, ClientError> {
+        let mut root = args.source.clone();
+        // Messages show this address, so it has no query and no password.
+        let path = if args.prefix.is_some() { root.path() } else { "" };
+        let server = server_address(&format!("{}{path}", root.origin().ascii_serialization()))?;
+        if args.prefix.is_some() {
+            root.set_path(&format!("{}{STREAM_ROOT}", server.path().trim_end_matches('/')));
+        }
+        let trust = TrustArgs::new(
+            args.source_ca.clone(),
+            args.source_cert.clone(),
+            args.source_key.clone(),
+        );
+        let token = args.source_token_file.as_deref().map(token::read).transpose()?;
+        let client = Client::at(server, &trust, token)?;
+        let selection = match (&args.prefix, &args.names) {
+            (Some(prefix), _) => {
+                if client.url() == target.url()
+                    && name.is_none_or(|name| format!("{name}/{prefix}").starts_with(prefix))
+                {
+                    return Err(ClientError::Argument(
+                        "the copies would be among the streams to copy".to_owned(),
+                    ));
+                }
+                Selection::Prefix(prefix)
+            }
+            (_, Some(path)) if path == Path::new("-") => {
+                Selection::Fixed(read_names(Path::new("/dev/stdin"), &root, name)?)
+            }
+            (_, Some(path)) if path.is_file() => Selection::File(path),
+            (_, Some(pipe)) => Selection::Fixed(read_names(pipe, &root, name)?),
+            (None, None) => {
+                let name = name
+                    .cloned()
+                    .map_or_else(|| name_in(root.path()), Ok)
+                    .map_err(|cause| {
+                        ClientError::Argument(format!(
+                            "the URL names no stream ({cause}): add a name, --names or --prefix"
+                        ))
+                    })?;
+                Selection::Fixed([(name, root.clone())].into())
+            }
+        };
+        Ok(Self {
+            client,
+            root,
+            below: name,
+            selection,
+        })
+    }
+
+    /// Whether a later pass may find more streams.
+    pub(super) fn can_grow(&self) -> bool {
+        !matches!(self.selection, Selection::Fixed(_))
+    }
+
+    /// Whether the server itself names the streams, so that a missing one is no typo.
+    pub(super) fn is_listed(&self) -> bool {
+        matches!(self.selection, Selection::Prefix(_))
+    }
+
+    pub(super) async fn streams(&self) -> Result<Streams, CopyError> {
+        let streams = match &self.selection {
+            Selection::Fixed(streams) => Ok(streams.clone()),
+            Selection::File(path) => read_names(path, &self.root, self.below),
+            Selection::Prefix(prefix) => self.list(prefix).await,
+        };
+        streams.map_err(CopyError::Source)
+    }
+
+    async fn list(&self, prefix: &str) -> Result<Streams, ClientError> {
+        let names = list::names(&self.client, prefix)
+            .await
+            .map_err(|error| match error.exit() {
+                Exit::NotFound => error.and("only Weir lists its streams: use --names for other servers"),
+                _ => error,
+            })?;
+        let locate = |name: &StreamName| {
+            let located = locate(name.as_str(), &self.root, self.below);
+            located.map_err(|cause| ClientError::Argument(format!("{name}: {cause}")))
+        };
+        names.iter().map(locate).collect()
+    }
+}
+
+fn read_names(path: &Path, root: &Url, below: Option<&StreamName>) -> Result<Streams, ClientError> {
+    let text = text::read(path).map_err(|cause| ClientError::Input {
+        path: path.to_owned(),
+        cause,
+    })?;
+    let text = text.replace("\r\n", "\n");
+    let mut streams = Streams::new();
+    for (line, number) in text
+        .split(['\n', '\r'])
+        .map(str::trim)
+        .zip(1_u64..)
+        .filter(|(line, _)| !line.is_empty())
+    {
+        let invalid = |cause: String| ClientError::Argument(format!("{}, line {number}: {cause}", path.display()));
+        let (name, url) = locate(line, root, below).map_err(|cause| invalid(cause.to_string()))?;
+        if streams
+            .insert(name.clone(), url.clone())
+            .is_some_and(|other| other != url)
+        {
+            return Err(invalid(format!("another stream is copied to '{name}', too")));
+        }
+    }
+    Ok(streams)
+}
+
+/// The target's name and the source's URL for a name, or for a percent-encoded path that begins with `/`.
+fn locate(entry: &str, root: &Url, below: Option<&StreamName>) -> Result<(StreamName, Url), NameError> {
+    let mut url = root.clone();
+    let name = if entry.starts_with('/') {
+        url.set_path(entry);
+        name_in(url.path())?
+    } else {
+        let name = StreamName::new(entry)?;
+        // Some servers compare paths without decoding them, so this escapes only what `fetch` would.
+        let path = entry.replace('%', "%25").replace('\\', "%5C");
+        url.set_path(&format!("{}/{path}", root.path().trim_end_matches('/')));
+        name
+    };
+    match below {
+        Some(below) => Ok((StreamName::new(&format!("{below}/{name}"))?, url)),
+        None => Ok((name, url)),
+    }
+}
+
+/// What follows the usual stream root, or else the whole path.
+fn name_in(path: &str) -> Result<StreamName, NameError> {
+    match path.split_once(&format!("{STREAM_ROOT}/")) {
+        Some((_, name)) => StreamName::from_url_path(name),
+        None if path == STREAM_ROOT => Err(NameError::Empty),
+        None => StreamName::from_url_path(path.trim_start_matches('/')),
+    }
+}

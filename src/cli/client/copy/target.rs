@@ -1,0 +1,258 @@
+//! Takes the source's messages in order: compares them with what a target stream has, and appends the rest.
+
+use bytes::{Buf as _, Bytes};
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Method, RequestBuilder, StatusCode};
+use serde_json::Value;
+use weir_protocol::{Offset, StreamName, headers};
+
+use super::Context;
+use super::error::CopyError;
+use super::page::{Framing, Page};
+use crate::client::create::DEFAULT_TYPE;
+use crate::client::error::ClientError;
+use crate::client::http::Answer;
+use crate::client::retry;
+
+/// A target stream. Positions are those of [`Offset`], so a JSON message counts one byte more than its length.
+pub(super) struct Target<'a> {
+    context: &'a Context<'a>,
+    name: &'a StreamName,
+    content_type: &'a str,
+    pub(super) framing: Framing,
+    pub(super) incarnation: String,
+    pub(super) tail: Offset,
+    pub(super) copied_bytes: u64,
+    is_closed: bool,
+    /// Where the source's next message belongs.
+    pub(super) position: u64,
+    /// What lies before this is trimmed, and cannot be compared.
+    earliest: Offset,
+    /// The read of the stored messages: the offset of its next page, its page, and the rest of its message.
+    read_from: Offset,
+    page: Option<Page<'a>>,
+    stored: Bytes,
+    /// The body of the next append.
+    batch: Vec<u8>,
+}
+
+impl<'a> Target<'a> {
+    /// Creates the stream as the source's HEAD describes it, or confirms that it is so. This renews its TTL.
+    pub(super) async fn open(
+        context: &'a Context<'a>,
+        name: &'a StreamName,
+        source: &'a Answer,
+    ) -> Result<Self, CopyError> {
+        let client = context.target;
+        let content_type = source.header(CONTENT_TYPE.as_str()).unwrap_or(DEFAULT_TYPE);
+        // A server may also report when a TTL runs out, but a PUT takes only one of them.
+        let lifetimes = [headers::STREAM_TTL, headers::STREAM_EXPIRES_AT];
+        let lifetime = lifetimes
+            .into_iter()
+            .find_map(|name| Some((name, source.header(name)?)));
+        let create = || {
+            let request = client.stream(Method::PUT, name).header(CONTENT_TYPE, content_type);
+            match lifetime {
+                Some((name, value)) => request.header(name, value),
+                None => request,
+            }
+        };
+        let response = match client.send(create()).await {
+            // An earlier copy may have closed it.
+            Err(error) if source.closed() && error.status() == Some(StatusCode::CONFLICT) => {
+                client.send(create().header(headers::STREAM_CLOSED, "true")).await
+            }
+            response => response,
+        };
+        let response = response.map_err(CopyError::Target)?;
+        let incarnation = response
+            .header(headers::STREAM_INCARNATION)
+            .ok_or(CopyError::Unsupported)?;
+        Ok(Self {
+            context,
+            name,
+            content_type,
+            framing: if response.is_json() {
+                Framing::Json
+            } else {
+                Framing::Bytes(context.args.append_bytes as usize)
+            },
+            incarnation: incarnation.to_owned(),
+            tail: next_offset(&response)?,
+            copied_bytes: 0,
+            is_closed: response.closed(),
+            position: 0,
+            earliest: Offset::ZERO,
+            read_from: Offset::ZERO,
+            page: None,
+            stored: Bytes::new(),
+            batch: Vec::new(),
+        })
+    }
+
+    /// Continues at an earlier tail. Returns whether some of what follows it is trimmed.
+    pub(super) async fn seek(&mut self, offset: Offset) -> Result<bool, CopyError> {
+        if offset < self.tail {
+            let head = self
+                .send(|| self.context.target.stream(Method::HEAD, self.name))
+                .await?;
+            self.earliest = offset_in(&head, headers::STREAM_EARLIEST_OFFSET)
+                .unwrap_or_default()
+                .min(self.tail);
+        }
+        self.position = offset.position();
+        self.read_from = offset.max(self.earliest);
+        Ok(offset < self.earliest)
+    }
+
+    /// Whether the stream has more than the source has shown so far.
+    pub(super) fn is_ahead(&self) -> bool {
+        self.position < self.tail.position()
+    }
+
+    /// Takes the source's next message.
+    pub(super) async fn push(&mut self, mut message: Bytes) -> Result<(), CopyError> {
+        while self.is_ahead() && !message.is_empty() {
+            let bytes = match self.framing {
+                Framing::Json => self.compare_json(&std::mem::take(&mut message)).await?,
+                Framing::Bytes(_) => self.compare_bytes(&mut message).await?,
+            };
+            self.position += bytes;
+            self.context.compared_bytes.update(|total| total + bytes);
+        }
+        if message.is_empty() {
+            return Ok(());
+        }
+        if self.is_closed {
+            return Err(CopyError::Differs("by being closed before the source's end".to_owned()));
+        }
+        if self.batch.len() + message.len() + ",]".len() > self.context.args.append_bytes as usize {
+            self.flush().await?;
+        }
+        if self.framing == Framing::Json {
+            self.batch.push(if self.batch.is_empty() { b'[' } else { b',' });
+            self.position += 1;
+        }
+        self.batch.extend_from_slice(&message);
+        self.position += message.len() as u64;
+        Ok(())
+    }
+
+    /// Compares one message. Returns its stored size.
+    async fn compare_json(&mut self, message: &[u8]) -> Result<u64, CopyError> {
+        let bytes = message.len() as u64 + 1;
+        let end = self.position + bytes;
+        let is_trimmed = end <= self.earliest.position();
+        if is_trimmed || (end <= self.tail.position() && is_same_json(&self.read().await?, message)) {
+            Ok(bytes)
+        } else {
+            Err(CopyError::Differs(format!("in the message at byte {}", self.position)))
+        }
+    }
+
+    /// Compares and consumes the beginning of `bytes`. Returns its length.
+    async fn compare_bytes(&mut self, bytes: &mut Bytes) -> Result<u64, CopyError> {
+        let is_trimmed = self.position < self.earliest.position();
+        let end = if is_trimmed { self.earliest } else { self.tail };
+        let mut count = (end.position() - self.position).min(bytes.len() as u64) as usize;
+        if !is_trimmed {
+            if self.stored.is_empty() {
+                self.stored = self.read().await?;
+            }
+            count = count.min(self.stored.len());
+            let stored = self.stored.split_to(count);
+            if stored != bytes[..count] {
+                let equal = stored
+                    .iter()
+                    .zip(&bytes[..])
+                    .take_while(|(one, other)| one == other)
+                    .count();
+                return Err(CopyError::Differs(format!("at byte {}", self.position + equal as u64)));
+            }
+        }
+        bytes.advance(count);
+        Ok(count as u64)
+    }
+
+    /// The next stored message.
+    async fn read(&mut self) -> Result<Bytes, CopyError> {
+        loop {
+            if let Some(page) = &mut self.page
+                && let Some(message) = page.next().await.map_err(failed)?
+            {
+                return Ok(message);
+            }
+            let client = self.context.target;
+            let request = client.read(self.name, &self.read_from.to_string(), None);
+            let request = request.header(headers::STREAM_INCARNATION, &self.incarnation);
+            let page = Page::open(client, request, self.framing).await.map_err(failed)?;
+            let next = next_offset(&page.head)?;
+            if next <= self.read_from {
+                return Err(CopyError::Differs("in the size of its messages".to_owned()));
+            }
+            (self.read_from, self.page) = (next, Some(page));
+        }
+    }
+
+    /// Appends the messages that wait.
+    pub(super) async fn flush(&mut self) -> Result<(), CopyError> {
+        if self.batch.is_empty() {
+            return Ok(());
+        }
+        let bytes = self.batch.len() as u64;
+        if self.framing == Framing::Json {
+            self.batch.push(b']');
+        }
+        let body = Bytes::from(std::mem::take(&mut self.batch));
+        let append = || self.write().header(CONTENT_TYPE, self.content_type).body(body.clone());
+        self.tail = next_offset(&self.send(append).await?)?;
+        self.copied_bytes += bytes;
+        self.context.copied_bytes.update(|total| total + bytes);
+        Ok(())
+    }
+
+    pub(super) async fn close(&self) -> Result<(), CopyError> {
+        self.send(|| self.write().header(headers::STREAM_CLOSED, "true"))
+            .await
+            .map(drop)
+    }
+
+    fn write(&self) -> RequestBuilder {
+        let request = self.context.target.stream(Method::POST, self.name);
+        request.header(headers::STREAM_EXPECTED_OFFSET, self.tail.to_string())
+    }
+
+    /// Retries by itself, as a new attempt of the transfer would read the source's page again.
+    async fn send(&self, request: impl Fn() -> RequestBuilder) -> Result<Answer, CopyError> {
+        let request = || request().header(headers::STREAM_INCARNATION, &self.incarnation);
+        retry::send(self.context.target, self.context.args.retry_for, request)
+            .await
+            .map_err(failed)
+    }
+}
+
+fn failed(error: ClientError) -> CopyError {
+    match error.status() {
+        Some(StatusCode::CONFLICT | StatusCode::GONE | StatusCode::PRECONDITION_FAILED) => CopyError::Raced,
+        _ => CopyError::Target(error),
+    }
+}
+
+fn offset_in(response: &Answer, header: &str) -> Option<Offset> {
+    Offset::parse(response.header(header)?).ok()
+}
+
+fn next_offset(response: &Answer) -> Result<Offset, CopyError> {
+    offset_in(response, headers::STREAM_NEXT_OFFSET).ok_or(CopyError::Unsupported)
+}
+
+/// With `compat = "reference"`, the target serves state events with its own `headers.offset`.
+fn is_same_json(served: &[u8], source: &[u8]) -> bool {
+    let state_event = |message| {
+        let mut event: Value = serde_json::from_slice(message).ok()?;
+        let headers = event.get_mut("headers")?.as_object_mut()?;
+        headers.remove("offset");
+        (headers.contains_key("operation") || headers.contains_key("control")).then_some(event)
+    };
+    served == source || state_event(served).is_some_and(|event| Some(event) == state_event(source))
+}

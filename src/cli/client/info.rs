@@ -1,0 +1,66 @@
+//! `weir stream info`.
+
+use clap::Args;
+use reqwest::Method;
+use serde_json::{Value, json};
+use weir_protocol::{StreamName, headers};
+
+use crate::client::error::ClientError;
+use crate::client::http::Client;
+use crate::client::stream_name::{self, Named};
+use crate::client::{list, output, retry};
+
+/// Show a stream's type, size, offsets, lifetime and retention, without renewing its TTL.
+#[derive(Debug, Args)]
+pub(crate) struct InfoArgs {
+    /// The stream
+    #[arg(value_parser = stream_name::existing)]
+    pub(super) name: Named,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) async fn run(client: &Client, args: &InfoArgs) -> Result<(), ClientError> {
+    let head = retry::begin(client, || client.stream(Method::HEAD, &args.name)).await?;
+    let listed = listed(client, &args.name).await.unwrap_or_default();
+    let text = |name| json!(head.header(name));
+    let number = |name| json!(head.header(name).and_then(|value| value.parse::<u64>().ok()));
+    let from_list = |field: &'static str| (field, listed[field].clone());
+    let expires_at = head
+        .header(headers::STREAM_EXPIRES_AT)
+        .or(listed["expires_at"].as_str());
+    let mut fields = vec![
+        ("stream", json!(args.name.as_str())),
+        ("content_type", text("content-type")),
+        ("closed", json!(head.closed())),
+        from_list("total_bytes"),
+        from_list("message_count"),
+        ("earliest_offset", text(headers::STREAM_EARLIEST_OFFSET)),
+        ("next_offset", json!(head.next_offset()?)),
+        from_list("created_at"),
+        from_list("updated_at"),
+        ("ttl_seconds", number(headers::STREAM_TTL)),
+        ("expires_at", json!(expires_at)),
+        ("retain_bytes", number(headers::WEIR_RETAIN_BYTES)),
+        ("retain_seconds", number(headers::WEIR_RETAIN_SECONDS)),
+        from_list("forked_from"),
+        from_list("fork_offset"),
+        ("incarnation", text(headers::STREAM_INCARNATION)),
+    ];
+    fields.retain(|(_, value)| !value.is_null());
+    let line = |(field, value): &(&str, Value)| {
+        let value = value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned);
+        format!("{:<17}{value}", field.replace('_', " "))
+    };
+    let lines: Vec<String> = fields.iter().map(line).collect();
+    output::report(args.json, &fields.into_iter().collect(), &lines.join("\n"))
+}
+
+/// The stream's entry in the list. It is optional: other servers have no list, and a login may allow only HEAD.
+async fn listed(client: &Client, name: &StreamName) -> Option<Value> {
+    let request = client.list(list::STREAMS.path, &[("prefix", name.as_str()), ("limit", "1")]);
+    let page: Value = serde_json::from_slice(&client.send(request).await.ok()?.body).ok()?;
+    let entry = &page[list::STREAMS.entries][0];
+    (entry["name"] == name.as_str()).then(|| entry.clone())
+}

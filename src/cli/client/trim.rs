@@ -1,0 +1,37 @@
+//! `weir stream trim`.
+
+use clap::Args;
+use reqwest::Method;
+use serde_json::json;
+use weir_protocol::headers;
+
+use crate::client::error::ClientError;
+use crate::client::http::Client;
+use crate::client::output;
+use crate::client::stream_name::{self, Named};
+
+/// Drop a stream's messages before an offset. The others keep their offsets.
+#[derive(Debug, Args)]
+pub(crate) struct TrimArgs {
+    /// The stream
+    #[arg(value_parser = stream_name::existing)]
+    pub(super) name: Named,
+    /// The offset of the first message to keep; now drops all messages
+    #[arg(long, value_name = "OFFSET", allow_negative_numbers = true)]
+    before: String,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) async fn run(client: &Client, args: &TrimArgs) -> Result<(), ClientError> {
+    // No retries: `now` would drop what was appended in between.
+    let request = client.stream(Method::POST, &args.name);
+    let response = client
+        .send(request.header(headers::WEIR_TRIM_BEFORE, &args.before))
+        .await?;
+    let earliest = response.header(headers::STREAM_EARLIEST_OFFSET);
+    let earliest = earliest.ok_or(ClientError::NoStreamServer("Stream-Earliest-Offset"))?;
+    let value = json!({ "stream": args.name.as_str(), "earliest_offset": earliest });
+    output::report(args.json, &value, &format!("{}: begins at {earliest}", args.name))
+}

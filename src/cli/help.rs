@@ -1,0 +1,101 @@
+//! Help pages, shell completions and man pages, all from one definition of the command line.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use clap::{Command, CommandFactory as _};
+use clap_complete::Shell;
+use clap_mangen::Man;
+
+use crate::cli::Cli;
+use crate::client::ClientError;
+
+/// One command line per line, for the page of its command. `*` also shows it on the page of its group, such as
+/// `weir stream`, and `**` on the top page as well.
+const EXAMPLES: &str = include_str!("examples.txt");
+
+/// The command line, with examples at the end of every page.
+pub(crate) fn command() -> Command {
+    with_examples(Cli::command(), "", 0)
+}
+
+fn with_examples(command: Command, parents: &str, depth: usize) -> Command {
+    let path = format!("{parents}{} ", command.get_name());
+    let needed = if command.has_subcommands() {
+        2_usize.saturating_sub(depth)
+    } else {
+        0
+    };
+    let style = command.get_styles().get_header();
+    let mut text = format!("{style}Examples:{style:#}");
+    for line in EXAMPLES.lines() {
+        let example = line.trim_start_matches('*');
+        if line.len() - example.len() >= needed && (example.starts_with(&path) || example == path.trim_end()) {
+            text.extend(["\n  ", example]);
+        }
+    }
+    command
+        .after_help(text)
+        .mut_subcommands(|below| with_examples(below, &path, depth + 1))
+}
+
+/// `weir completions`.
+pub(crate) fn print_completions(shell: Shell) -> Result<(), ClientError> {
+    // The generator panics on a closed pipe, so it writes to memory.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "weir", &mut script);
+    Ok(io::stdout().write_all(&script)?)
+}
+
+/// `weir man`.
+pub(crate) fn write_man_pages(dir: &Path) -> Result<(), ClientError> {
+    let mut command = command().disable_help_subcommand(true);
+    command.build();
+    let written = fs::create_dir_all(dir).and_then(|()| write_pages(&command, dir));
+    written.map_err(|cause| ClientError::File {
+        path: dir.to_owned(),
+        cause,
+    })
+}
+
+fn write_pages(command: &Command, dir: &Path) -> io::Result<()> {
+    let man = Man::new(command.clone()).source(concat!("weir ", env!("CARGO_PKG_VERSION")));
+    let mut page = Vec::new();
+    man.render(&mut page)?;
+    let page = String::from_utf8_lossy(&page).replace(".SH EXTRA\nExamples:", ".SH EXAMPLES\n.nf");
+    fs::write(dir.join(man.get_filename()), page)?;
+    command.get_subcommands().try_for_each(|below| write_pages(below, dir))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_page_ends_with_examples() {
+        fn check(command: &mut Command) {
+            for page in [command.render_help(), command.render_long_help()] {
+                let page = page.to_string();
+                assert!(page.lines().last().unwrap().starts_with("  weir "), "{page}");
+            }
+            command
+                .get_subcommands_mut()
+                .filter(|below| below.get_name() != "help")
+                .for_each(check);
+        }
+        check(&mut command());
+    }
+
+    #[test]
+    fn every_example_is_a_valid_command_line() {
+        let mut command = command();
+        for line in EXAMPLES.lines().filter(|line| !line.is_empty()) {
+            let words = line.trim_start_matches('*').split_whitespace();
+            let words = words.take_while(|word| !["#", ">", "|"].contains(word));
+            if let Err(error) = command.try_get_matches_from_mut(words.map(|word| word.trim_matches('\''))) {
+                panic!("{line}\n{error}");
+            }
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! `weir stream copy`.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::process::Command;
+use std::sync::mpsc::{Receiver, channel};
+
+use crate::http::header;
+use crate::logins::token_file;
+use crate::support::{ANY, Done, Running, Server, eventually};
+
+fn url(server: &Server, name: &str) -> String {
+    format!("{}/v1/stream/{name}", server.url)
+}
+
+fn tail(server: &Server, name: &str) -> String {
+    header(&server.send("HEAD", name, &[], ""), "stream-next-offset")
+}
+
+fn content(server: &Server, name: &str) -> Vec<u8> {
+    let output = server.command(&["read", name]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    output.stdout
+}
+
+#[test]
+fn messages_and_metadata_arrive_with_separate_logins() {
+    let home = tempfile::tempdir().unwrap();
+    let token = token_file(home.path());
+    let token = token.to_str().unwrap();
+    let flags = [
+        "--storage=memory",
+        "--max-read-bytes=100",
+        "--auth=on",
+        "--auth-token-file",
+        token,
+    ];
+    let (source, target) = (Server::start_with(home.path(), &flags), Server::start());
+    let on_source = |input: &[u8], args: &str| {
+        let args: Vec<&str> = args.split(' ').chain(["--token-file", token]).collect();
+        source.stream_with(input, &args)
+    };
+    let json = "[[1, 2]]\n[]\n12345678901234567890.10\n{\"b\":\"],\\\"\",\"a\":1}\n";
+    let binary: Vec<u8> = (0..=255).collect();
+    on_source(b"", "create a/json --content-type application/json --ttl 1h").ok();
+    on_source(json.as_bytes(), "append a/json --close").ok();
+    on_source(b"", "create a/ü%?# --expires-at 2100-01-01T00:00:00Z").ok();
+    on_source(&binary, "append a/ü%?# --append-bytes 70").ok();
+    on_source(b"", "create a/empty --closed --content-type text/plain;charset=UTF-8").ok();
+    on_source(b"", "create other").ok();
+
+    let copy = |flags: &[&str]| {
+        target.stream(&[&["copy", &source.url, "new", "--prefix=a/", "--append-bytes=20"], flags].concat())
+    };
+    assert!(
+        copy(&["--token-file", token])
+            .refused(6)
+            .contains("--source-token-file")
+    );
+    assert_eq!(copy(&["--source-token-file", token]).ok().lines().count(), 3);
+    assert_eq!(
+        copy(&["--source-token-file", token])
+            .ok()
+            .matches(": 0 bytes copied")
+            .count(),
+        3
+    );
+    assert_eq!(content(&target, "new/a/json"), json.as_bytes());
+    assert_eq!(content(&target, "new/a/ü%?#"), binary);
+    for (name, own) in [
+        ("a/json", "ttl_seconds"),
+        ("a/ü%?#", "expires_at"),
+        ("a/empty", "total_bytes"),
+    ] {
+        let original = on_source(b"", &format!("info {name} --json")).json();
+        let copied = target.stream(&["info", &format!("new/{name}"), "--json"]).json();
+        for field in ["content_type", "closed", "next_offset", own] {
+            assert_eq!(copied.get(field), Some(&original[field]), "{field} of {name}");
+        }
+    }
+}
+
+#[test]
+fn killed_and_concurrent_copies_store_every_message_once() {
+    let server = Server::start();
+    for (name, content_type) in [("json", "application/json"), ("bytes", "application/octet-stream")] {
+        let (from, to) = (url(&server, name), format!("{name}-copy"));
+        for name in [name, &to] {
+            server.stream(&["create", name, "--content-type", content_type]).ok();
+        }
+        let copy =
+            |bytes: usize| Running::start(server.command(&["copy", &from, &to, "--append-bytes", &bytes.to_string()]));
+        for round in 0..5 {
+            let lines: String = (0..300).map(|number| format!("[{round},{number}]\n")).collect();
+            server.stream_with(lines.as_bytes(), &["append", name]).ok();
+            let before = tail(&server, &to);
+            let mut running = copy(3 + round);
+            eventually("the copy advances", || tail(&server, &to) != before);
+            running.kill();
+        }
+        server.stream(&["close", name]).ok();
+        for mut running in [copy(200), copy(333)] {
+            assert_eq!(running.wait(), 0);
+        }
+        assert_eq!(content(&server, &to), content(&server, name));
+    }
+}
+
+#[test]
+fn a_target_that_differs_stays_as_it_is_and_other_streams_are_copied() {
+    let home = tempfile::tempdir().unwrap();
+    let (source, target) = (
+        Server::start(),
+        Server::start_with(home.path(), &["--storage=memory", "--compat=reference"]),
+    );
+    let event = r#"{"headers":{"operation":"insert"}}"#;
+    for (name, original, existing) in [
+        ("other", "[1,2,3]", "[1,7]"),
+        ("longer", "[1]", "[1,2]"),
+        ("state", &format!("[{event},2]"), event),
+    ] {
+        source.send("PUT", name, &[], original);
+        target.send("PUT", name, &[], existing);
+    }
+    source.stream(&["create", "text", "--data", "abcd"]).ok();
+    target.stream(&["create", "text", "--data", "abX"]).ok();
+    let copy = |names: &str| target.stream_with(names.as_bytes(), &["copy", &url(&source, ""), "--names", "-"]);
+    assert!(copy("state\na//b\n").refused(2).contains("line 2"));
+    copy("\n").refused(4);
+
+    let done = copy("\u{feff}other\r\nlonger \r\n\r\n/v1/stream/state\r\ntext\r\ntypo");
+    assert_eq!(done.code, 5, "{}", done.err);
+    for part in [
+        "in the message at byte 2",
+        "data after byte 2",
+        "source at byte 2",
+        "typo: source",
+        "4 of 5 streams",
+    ] {
+        assert!(done.err.contains(part), "{part}: {}", done.err);
+    }
+    assert!(done.out.starts_with("state: 2 bytes copied"), "{}", done.out);
+    assert_eq!(
+        ["other", "longer", "text"].map(|name| target.text(name)),
+        ["[1,7]", "[1,2]", "abX"]
+    );
+    target
+        .stream(&["copy", &target.url, "backup", "--prefix", ""])
+        .refused(2);
+}
+
+#[test]
+fn a_trimmed_target_resumes_and_a_gap_in_the_source_is_refused() {
+    let server = Server::start();
+    for (name, content_type) in [("json", "application/json"), ("bytes", "application/octet-stream")] {
+        let to = format!("{name}-copy");
+        let copy = || server.stream(&["copy", &url(&server, name), &to]);
+        server
+            .stream(&["create", name, "--content-type", content_type, "--data", "1\n"])
+            .ok();
+        let first = tail(&server, name);
+        server.stream(&["append", name, "2\n"]).ok();
+        copy().ok();
+        server.stream(&["trim", &to, "--before", &first]).ok();
+        server.stream(&["append", name, "3\n"]).ok();
+        copy().ok();
+        server.stream(&["append", name, "4\n"]).ok();
+        server.stream(&["trim", name, "--before", "now"]).ok();
+        server.stream(&["append", name, "5\n"]).ok();
+        copy().refused(5);
+        assert_eq!(content(&server, &to), b"2\n3\n");
+    }
+}
+
+#[test]
+fn following_survives_a_restart_and_ends_with_a_last_pass() {
+    let home = tempfile::tempdir().unwrap();
+    let (source, mut target) = (Server::start(), Server::start_with(home.path(), &[]));
+    source.send("PUT", "a", &[], "1");
+    source.send("PUT", "deleted", &[], "1");
+    let mut copy = Running::start(target.command(&["copy", &source.url, "--prefix=", "--follow"]));
+    copy.until_it_says("following");
+    target.kill();
+    source.send("POST", "a", &[], "2");
+    source.send("PUT", "b", &[], "1");
+    source.send("DELETE", "deleted", &[], "");
+    copy.until_it_says("trying again");
+    let target = target.start_again(&[]);
+    eventually("the new stream arrives", || target.text("b") == "[1]");
+    source.send("POST", "a", &[("stream-closed", "true")], "3");
+    Done::of(Command::new("kill").args(["-INT", &copy.id()]).output().unwrap()).ok();
+    assert_eq!(copy.wait(), 0);
+    assert_eq!(["a", "deleted"].map(|name| target.text(name)), ["[1,2,3]", "[1]"]);
+    assert_eq!(header(&target.send("HEAD", "a", &[], ""), "stream-closed"), "true");
+}
+
+/// A server that sends these offsets and bodies in turn, and reports the requests' heads. A `|` breaks a body off.
+fn scripted(responses: &'static [(&str, &str)]) -> (String, Receiver<String>) {
+    let listener = TcpListener::bind(ANY).unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (sender, requests) = channel();
+    std::thread::spawn(move || {
+        for (offset, body) in responses {
+            let (mut socket, _) = listener.accept().unwrap();
+            let lines = BufReader::new(&socket).lines().map(Result::unwrap);
+            sender
+                .send(lines.take_while(|line| !line.is_empty()).collect())
+                .unwrap();
+            let (length, sent) = (body.len(), body.split('|').next().unwrap());
+            let headers =
+                format!("Content-Type: application/json\r\nStream-Next-Offset: {offset}\r\nContent-Length: {length}");
+            socket
+                .write_all(format!("HTTP/1.1 200 OK\r\nConnection: close\r\n{headers}\r\n\r\n{sent}").as_bytes())
+                .unwrap();
+        }
+    });
+    (url, requests)
+}
+
+#[test]
+fn another_server_may_break_off_and_page_differently() {
+    let target = Server::start();
+    let (source, requests) = scripted(&[
+        ("z", ""),
+        ("b+", "[1]"),
+        ("z", "[2,3,4,5|5]"),
+        ("z", ""),
+        ("c", "[2]"),
+        ("d", "[]"),
+        ("z", "[3, 4, 55]"),
+    ]);
+    let mut command = target.command(&[
+        "copy",
+        &format!("{source}/logs/a?key=secret"),
+        "--append-bytes=1",
+        "--json",
+    ]);
+    let done = Done::of(command.env("WEIR_TOKEN", "of-the-target").output().unwrap());
+    assert!(
+        done.err.contains("trying again") && !done.err.contains("secret"),
+        "{}",
+        done.err
+    );
+    assert_eq!(done.json()["source_offset"], "z");
+    assert_eq!(target.text("logs/a"), "[1,2,3,4,55]");
+    let requests: Vec<String> = requests.iter().collect();
+    assert!(
+        requests[4].starts_with("GET /logs/a?key=secret&offset=b%2B "),
+        "{requests:?}"
+    );
+    assert!(!requests.concat().contains("of-the-target"));
+
+    // As a target, such a server would ignore the preconditions.
+    let (other, _requests) = scripted(&[("0000000000000000_0000000000000000", "")]);
+    let refused = target
+        .stream(&["copy", &url(&target, "logs/a"), &format!("{other}/v1/stream/a")])
+        .refused(6);
+    assert!(refused.contains("cluster version 5"), "{refused}");
+}

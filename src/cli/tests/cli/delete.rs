@@ -1,0 +1,37 @@
+//! `weir stream delete --prefix`.
+
+use crate::support::{Server, on_terminal};
+
+#[test]
+fn a_prefix_is_deleted_only_with_consent() {
+    let server = Server::start();
+    for name in ["chat/1", "chat/ü 2", "chatter"] {
+        server.stream(&["create", name, "--data", "kept"]).ok();
+    }
+    server.stream(&["fork", "chat/1", "fork"]).ok();
+    let count = || server.stream(&["list"]).ok().lines().count();
+
+    let piped = server.stream_with(b"y\n", &["delete", "--prefix", "chat/"]).refused(2);
+    assert!(piped.contains("2 streams") && piped.contains("--yes"), "{piped}");
+    server.stream(&["delete", "--prefix", "", "--yes"]).refused(2);
+    server
+        .stream(&["delete", "fork", "--prefix", "chat/", "--yes"])
+        .refused(2);
+    server.stream(&["delete", "--yes"]).refused(2);
+    let command = format!("stream delete --prefix chat/ --url {}", server.url);
+    assert_eq!(on_terminal("", &command).code, 1);
+    assert_eq!(count(), 4);
+
+    let shown = on_terminal("y", &command).ok();
+    assert!(
+        shown.contains("[y/N]") && shown.contains("chat/ü 2: deleted"),
+        "{shown}"
+    );
+    assert_eq!(count(), 2);
+    assert_eq!(server.stream(&["delete", "--prefix", "chat/"]).ok(), "");
+    assert_eq!(
+        server.stream(&["delete", "--prefix", "chat", "--yes"]).ok(),
+        "chatter: deleted\n"
+    );
+    assert_eq!(server.stream(&["read", "fork"]).ok(), "kept");
+}

@@ -1,0 +1,99 @@
+//! `weir usage`.
+
+use bytesize::ByteSize;
+use clap::Args;
+use serde::Deserialize;
+
+use crate::client::{ClientError, report};
+use crate::cluster::{AdminArgs, api, table};
+
+/// `weir usage`.
+#[derive(Debug, Args)]
+pub(crate) struct UsageArgs {
+    /// The path to sum up, with all streams below it
+    #[arg(default_value = "/")]
+    prefix: String,
+    /// The most rows in each table
+    #[arg(long, value_name = "COUNT", default_value = "10", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    limit: u16,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Deserialize)]
+struct Usage {
+    #[serde(flatten)]
+    total: Total,
+    prefixes: Vec<Total>,
+    largest: Vec<Stream>,
+    busiest: Vec<Stream>,
+    #[serde(default)]
+    truncated: bool,
+}
+
+#[derive(Deserialize)]
+struct Total {
+    prefix: String,
+    bytes: u64,
+    streams: u64,
+}
+
+#[derive(Deserialize)]
+struct Stream {
+    name: String,
+    bytes: u64,
+    bytes_per_minute: u64,
+}
+
+/// Formats a size in decimal units.
+pub(crate) fn size(bytes: u64) -> String {
+    ByteSize(bytes).display().si().to_string()
+}
+
+/// Formats a number of streams.
+pub(crate) fn streams(count: u64) -> String {
+    format!("{count} stream{}", if count == 1 { "" } else { "s" })
+}
+
+impl UsageArgs {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub(crate) async fn run(&self) -> Result<(), ClientError> {
+        let client = self.admin.client()?;
+        let query = [("prefix", self.prefix.as_str()), ("limit", &self.limit.to_string())];
+        let response = client.send(client.list("/v1/usage", &query)).await?;
+        let (value, usage) = api::understand(&client, &response.body)?;
+        report(self.json, &value, &describe(&usage))
+    }
+}
+
+fn describe(usage: &Usage) -> String {
+    let total = &usage.total;
+    let mut parts = vec![format!(
+        "{}: {} in {}",
+        total.prefix,
+        size(total.bytes),
+        streams(total.streams)
+    )];
+    if !usage.prefixes.is_empty() {
+        let row = |below: &Total| [below.prefix.clone(), size(below.bytes), below.streams.to_string()];
+        let rows: Vec<_> = usage.prefixes.iter().map(row).collect();
+        parts.push(table(["PREFIX", "SIZE", "STREAMS"], &rows));
+    }
+    if usage.truncated {
+        parts.push("There are too many prefixes on this level: only the first by name were ranked.".to_owned());
+    }
+    for (heading, ranked) in [("LARGEST", &usage.largest), ("BUSIEST", &usage.busiest)] {
+        let row = |stream: &Stream| [stream.name.clone(), size(stream.bytes), size(stream.bytes_per_minute)];
+        let rows: Vec<_> = ranked.iter().map(row).collect();
+        if !rows.is_empty() {
+            parts.push(table([heading, "SIZE", "PER MINUTE"], &rows));
+        }
+    }
+    parts.join("\n\n")
+}
