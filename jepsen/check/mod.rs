@@ -28,6 +28,7 @@ mod observe;
 mod offsets;
 mod order;
 mod phantom;
+pub(crate) mod retention;
 mod run;
 mod state_hash;
 mod tail;
@@ -47,7 +48,7 @@ use view::View;
 type Checker = fn(&View<'_>) -> Check;
 
 /// Every checker: its name, its function, and its promise.
-const CHECKERS: [(&str, Checker, &str); 21] = [
+const CHECKERS: [(&str, Checker, &str); 22] = [
     ("order", order::check, "any two reads agree wherever they overlap"),
     (
         "lost",
@@ -118,6 +119,11 @@ const CHECKERS: [(&str, Checker, &str); 21] = [
         "what is appended to a linked stream is read by a worker that acknowledges it, or pending; in the end all is read",
     ),
     (
+        "retention",
+        retention::check,
+        "trims and limits drop what they may and no more, forks keep their prefix, and quotas count right",
+    ),
+    (
         "linearizable",
         linear::check,
         "there is a linearization: create, delete, recreate, refusals, producers",
@@ -179,6 +185,7 @@ pub fn expected(workload: &str) -> &'static [&'static str] {
         "ttl" => &["ttl", "expires-at"],
         "churn" => &["linearizable"],
         "subscriptions" => &["order", "lost", "wakes", "delivery"],
+        "retention" => &["retention"],
         _ => &[],
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::Method;
+use http::{HeaderMap, Method};
 use http_body_util::{BodyExt as _, Full};
 use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
@@ -14,7 +14,7 @@ use weir_protocol::{Offset, headers};
 
 use super::http::Http;
 use super::payload::{Format, decode};
-use super::perform::{is_true, offset_of, position, refusal, request, text};
+use super::perform::{earliest, is_true, offset_of, position, refusal, request, text};
 use crate::history::{Answer, Ended, Failure, From, LiveMode};
 
 /// When the client cuts an SSE response.
@@ -66,7 +66,8 @@ async fn poll(
     let next_offset = next.unwrap_or_default();
     Ok(Answer {
         status: status.as_u16(),
-        start: start(from).or(next_offset.filter(|_| messages.is_empty())),
+        earliest: earliest(from_server),
+        start: start(from, from_server).or(next_offset.filter(|_| messages.is_empty())),
         next: next_offset,
         messages,
         up_to_date: is_true(from_server, headers::STREAM_UP_TO_DATE),
@@ -78,9 +79,9 @@ async fn poll(
     })
 }
 
-const fn start(from: From) -> Option<u64> {
+fn start(from: From, headers: &HeaderMap) -> Option<u64> {
     match from {
-        From::Start => Some(0),
+        From::Start => earliest(headers).or(Some(0)),
         From::At(position) => Some(position),
         From::Now => None,
     }
@@ -95,6 +96,13 @@ struct Control {
     up_to_date: bool,
     #[serde(default)]
     stream_closed: bool,
+}
+
+/// The event `trimmed`.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Trimmed {
+    stream_earliest_offset: String,
 }
 
 async fn listen(
@@ -118,7 +126,8 @@ async fn listen(
         is_base64: text(&head.headers, headers::STREAM_SSE_DATA_ENCODING) == Some("base64"),
         answer: Answer {
             status: status.as_u16(),
-            start: start(from),
+            earliest: earliest(&head.headers),
+            start: start(from, &head.headers),
             ..Answer::default()
         },
     };
@@ -158,6 +167,7 @@ impl Received {
         match event.kind {
             b"data" => self.data(event.data),
             b"control" => self.control(event.data),
+            b"trimmed" => self.trimmed(event.data),
             _ => self.answer.garbage += 1,
         }
     }
@@ -172,6 +182,14 @@ impl Received {
         // unconfirmed.
         self.answer.unconfirmed.extend(messages);
         self.answer.garbage += garbage;
+    }
+
+    fn trimmed(&mut self, data: &[u8]) {
+        let event = serde_json::from_slice::<Trimmed>(data).ok();
+        match event.and_then(|event| Offset::parse(&event.stream_earliest_offset).ok()) {
+            Some(earliest) => self.answer.overtaken = Some(earliest.position()),
+            None => self.answer.garbage += 1,
+        }
     }
 
     fn control(&mut self, data: &[u8]) {

@@ -8,6 +8,7 @@
 //! | `perform` | Sends an operation as a request, and records the response |
 //! | `live` | Long-poll and SSE |
 //! | `subscription` | Requests to the control paths of subscriptions |
+//! | `policy` | Requests to the admin API for policies and usage |
 //! | `final_reads` | Reads every stream from every node at the end |
 
 mod connect;
@@ -16,6 +17,7 @@ pub(crate) mod http;
 pub(crate) mod live;
 pub(crate) mod payload;
 pub(crate) mod perform;
+mod policy;
 pub(crate) mod subscription;
 
 pub(crate) use connect::Tcp;

@@ -21,6 +21,22 @@ impl Format {
         }
     }
 
+    /// By how much a message advances the offset. A JSON message is stored with a comma.
+    pub(crate) fn stored_bytes(self, id: MessageId) -> u64 {
+        match self {
+            Self::Json => object(id).len() as u64 + 1,
+            Self::Lines => LINE_BYTES as u64,
+        }
+    }
+
+    /// An upper bound of what the server takes for one message: an object, or the up to four lines of an append.
+    pub(crate) const fn max_message_bytes(self) -> u64 {
+        match self {
+            Self::Json => 340,
+            Self::Lines => 4 * LINE_BYTES as u64,
+        }
+    }
+
     /// The value of `Content-Type`.
     pub(crate) const fn content_type(self) -> &'static str {
         match self {

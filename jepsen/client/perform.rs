@@ -8,8 +8,8 @@ use weir_protocol::{Offset, headers};
 
 use super::http::{Http, Whole};
 use super::payload::{Format, LINE_BYTES, decode, encode};
-use super::subscription;
-use crate::history::{Answer, Consistency, Failure, From, MessageId, Op, Producer};
+use super::{policy, subscription};
+use crate::history::{Answer, Consistency, Failure, From, MessageId, Op, Producer, Retain};
 
 /// Limits the pages of one read, so that no reader runs forever.
 const MAX_PAGES: u32 = 10_000;
@@ -111,6 +111,23 @@ pub(crate) async fn perform(http: &mut Http, op: &Op) -> Result<Answer, Failure>
             };
             read(http, op.stream(), &pages).await
         }
+        Op::CreateRetaining { messages, retain, .. } => {
+            let request = put(op.stream()).header("content-type", format.content_type());
+            write(http, retaining(request, *retain), format, messages).await
+        }
+        Op::Trim { before, .. } => {
+            let before = offset_of(before.map_or(From::Now, From::At));
+            write(
+                http,
+                post(op.stream()).header(headers::WEIR_TRIM_BEFORE, before),
+                format,
+                &[],
+            )
+            .await
+        }
+        Op::SetPolicy(new) => policy::set(http, new).await,
+        Op::DeletePolicy { prefix } => policy::delete(http, prefix).await,
+        Op::Usage {} => policy::usage(http).await,
         Op::Live { .. } => Err(Failure::transport("not-a-single-request")),
         Op::Subscribe { .. }
         | Op::Inspect { .. }
@@ -168,6 +185,16 @@ fn ending(request: Builder, expires_at_ms: Option<u64>) -> Builder {
         ),
         None => request,
     }
+}
+
+fn retaining(mut request: Builder, retain: Retain) -> Builder {
+    if let Some(bytes) = retain.bytes {
+        request = request.header(headers::WEIR_RETAIN_BYTES, bytes);
+    }
+    if let Some(seconds) = retain.seconds {
+        request = request.header(headers::WEIR_RETAIN_SECONDS, seconds);
+    }
+    request
 }
 
 fn produced_by(request: Builder, producer: Option<&Producer>) -> Builder {
@@ -231,6 +258,7 @@ pub(super) fn refusal(status: u16, from: &HeaderMap, body: &[u8]) -> Failure {
         closed: is_true(from, headers::STREAM_CLOSED),
         epoch: number(from, headers::PRODUCER_EPOCH),
         expected: number(from, headers::PRODUCER_EXPECTED_SEQ),
+        earliest: earliest(from),
         ..Failure::refusal(status, code)
     }
 }
@@ -249,6 +277,11 @@ pub(super) fn written(whole: &Whole) -> Answer {
         etag: text(from, "etag").map(str::to_owned),
         epoch: number(from, headers::PRODUCER_EPOCH),
         seq: number(from, headers::PRODUCER_SEQ),
+        earliest: earliest(from),
+        retain: Retain {
+            bytes: number(from, headers::WEIR_RETAIN_BYTES),
+            seconds: number(from, headers::WEIR_RETAIN_SECONDS),
+        },
         ..Answer::default()
     }
 }
@@ -273,6 +306,12 @@ pub(super) fn position(from: &HeaderMap) -> Result<Option<u64>, ()> {
     Offset::parse(text)
         .map(|offset| Some(offset.position()))
         .map_err(|_| ())
+}
+
+/// Parses `Stream-Earliest-Offset`, if there is one.
+pub(super) fn earliest(from: &HeaderMap) -> Option<u64> {
+    let offset = Offset::parse(text(from, headers::STREAM_EARLIEST_OFFSET)?);
+    offset.ok().map(Offset::position)
 }
 
 /// The parameters of a read over several pages.
@@ -330,7 +369,7 @@ async fn read_page(
     answer.messages = messages;
     answer.garbage += garbage;
     answer.start = match from {
-        From::Start => Some(0),
+        From::Start => answer.earliest.or(Some(0)),
         From::At(position) => Some(position),
         From::Now => answer.next,
     };
@@ -351,6 +390,7 @@ fn joined(mut before: Answer, page: Answer) -> Answer {
         up_to_date: page.up_to_date,
         closed: page.closed,
         etag: before.etag,
+        earliest: page.earliest,
         garbage: before.garbage + page.garbage,
         ..Answer::default()
     }

@@ -34,6 +34,7 @@ pub enum Phase {
 
 /// The content of an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "nearly half of all events are the largest one")]
 pub enum Body {
     /// `invoke`.
     Invoke(Op),

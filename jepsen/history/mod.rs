@@ -42,6 +42,7 @@
 //!   204 to a close without a body, so there it stays unset.
 //! - **Subscriptions**: an ack names the messages that its worker has read up to the acknowledged offset. A webhook is an
 //!   operation of its receiver: it begins when the request arrives, and its answer is what the receiver said.
+//! - **Trims**, limits and policies concern only streams below [`TRIMMABLE`]. Each of these names is created once.
 //! - **Faults** come in pairs with the same `id`: `begin` and `end`. The `end` (or the `begin` of an instantaneous fault)
 //!   says in `effect` whether the fault had an effect, and in `evidence` how that is known.
 
@@ -52,6 +53,7 @@ mod op;
 mod outcome;
 mod reader;
 mod recorder;
+mod retention;
 mod run;
 mod subscription;
 #[cfg(test)]
@@ -64,5 +66,7 @@ pub use op::{Consistency, From, LiveMode, MessageId, Op, Producer};
 pub use outcome::{Answer, Ended, Failure, Outcome};
 pub use reader::{History, HistoryError, Operation};
 pub use recorder::{Client, Clock, Pending, Recorder};
+pub(crate) use retention::covers;
+pub use retention::{Policy, Retain, TRIMMABLE, Usage};
 pub use run::{Limits, LogFile, Run};
 pub use subscription::{Ack, Link, Told};

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::retention::{Policy, Retain, TRIMMABLE, covers};
 use super::subscription::{Ack, Link};
 
 /// The id of a message, unique in a run: the client that created it, and a counter.
@@ -179,6 +180,33 @@ pub enum Op {
         /// The stream.
         stream: String,
     },
+    /// PUT of a stream that may be trimmed.
+    CreateRetaining {
+        /// The stream.
+        stream: String,
+        /// The body.
+        messages: Vec<MessageId>,
+        /// Its own limits, if any.
+        #[serde(default, skip_serializing_if = "Retain::is_unlimited")]
+        retain: Retain,
+    },
+    /// POST with `Weir-Trim-Before`.
+    Trim {
+        /// The stream.
+        stream: String,
+        /// The position; absent: `now`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        before: Option<u64>,
+    },
+    /// Sets the policy of a prefix.
+    SetPolicy(Policy),
+    /// Deletes the policy of a prefix.
+    DeletePolicy {
+        /// The prefix.
+        prefix: String,
+    },
+    /// Lists the quotas, and recounts the usage of each.
+    Usage {},
     /// PUT of a subscription. A pull subscription's wake stream is created before it.
     Subscribe {
         /// The subscription.
@@ -274,7 +302,19 @@ impl Op {
         }
     }
 
-    /// The stream that the operation concerns (for a fork: the new one), or the subscription.
+    /// Whether it goes to the admin API.
+    #[must_use]
+    pub const fn is_admin(&self) -> bool {
+        matches!(self, Self::SetPolicy(_) | Self::DeletePolicy { .. } | Self::Usage {})
+    }
+
+    /// Whether it concerns streams that may be trimmed.
+    #[must_use]
+    pub fn is_retention(&self) -> bool {
+        covers(TRIMMABLE, self.stream())
+    }
+
+    /// The stream that the operation concerns (for a fork: the new one), or the prefix, or the subscription.
     #[must_use]
     pub fn stream(&self) -> &str {
         match self {
@@ -287,7 +327,11 @@ impl Op {
             | Self::Read { stream, .. }
             | Self::Live { stream, .. }
             | Self::Fork { stream, .. }
+            | Self::CreateRetaining { stream, .. }
+            | Self::Trim { stream, .. }
             | Self::FinalRead { stream } => stream,
+            Self::SetPolicy(Policy { prefix, .. }) | Self::DeletePolicy { prefix } => prefix,
+            Self::Usage {} => TRIMMABLE,
             Self::Subscribe { subscription, .. }
             | Self::Inspect { subscription }
             | Self::Claim { subscription }
@@ -324,6 +368,11 @@ impl Op {
             Self::Live { .. } => "live",
             Self::Fork { .. } => "fork",
             Self::FinalRead { .. } => "final-read",
+            Self::CreateRetaining { .. } => "create-retaining",
+            Self::Trim { .. } => "trim",
+            Self::SetPolicy(_) => "set-policy",
+            Self::DeletePolicy { .. } => "delete-policy",
+            Self::Usage {} => "usage",
             Self::Subscribe { .. } => "subscribe",
             Self::Inspect { .. } => "inspect",
             Self::Claim { .. } => "claim",

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::op::{MessageId, is_false};
+use super::retention::{Retain, Usage};
 use super::subscription::Told;
 
 /// A successful response. Fields that do not apply keep their defaults, and are omitted from the file.
@@ -10,8 +11,8 @@ use super::subscription::Told;
 pub struct Answer {
     /// The HTTP status: 200, 201, 204 or 304.
     pub status: u16,
-    /// Reads: the position at which `messages` begin. This is the requested one for [`super::From::At`], 0 for the
-    /// beginning, and the returned tail for `now`.
+    /// Reads: the position at which `messages` begin. This is the requested one for [`super::From::At`], the earliest
+    /// one for the beginning, and the returned tail for `now`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start: Option<u64>,
     /// `Stream-Next-Offset`. Writes: the tail after the write. HEAD: the tail. Reads: the end of `messages`.
@@ -47,6 +48,18 @@ pub struct Answer {
     /// Live: how the response ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<Ended>,
+    /// `Stream-Earliest-Offset`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earliest: Option<u64>,
+    /// SSE: the offset in the event `trimmed`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overtaken: Option<u64>,
+    /// HEAD: the limits in force.
+    #[serde(default, skip_serializing_if = "Retain::is_unlimited")]
+    pub retain: Retain,
+    /// The usage of each prefix with a quota.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub usage: Vec<Usage>,
     /// What it says of a subscription.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub told: Option<Told>,
@@ -87,6 +100,9 @@ pub struct Failure {
     /// `Producer-Expected-Seq` of a 409.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected: Option<u64>,
+    /// `Stream-Earliest-Offset` of a 410.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earliest: Option<u64>,
 }
 
 impl Failure {

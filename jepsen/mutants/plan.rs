@@ -66,6 +66,8 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         Mutant::SettleAnyIncarnation => (Workload::Subscriptions, &[Kind::Pause], 45),
         // The source is deleted before it is retained for the fork.
         Mutant::ForkBeforeRetain => (Workload::Fork, &[Kind::Partition, Kind::Kill], 45),
+        // A source is trimmed past the boundary of its fork.
+        Mutant::FreeForkPrefix => (Workload::Retention, &[Kind::Partition], 15),
     };
     let mut run = Plan::new(workload, nemeses, time_s, 1);
     if mutant == Mutant::ReuseReplicaId {

@@ -89,6 +89,7 @@ fn ci(seed: u64) -> Vec<Plan> {
         Plan::new(Workload::Live, &[Partition], 22, seed + 3),
         Plan::new(Workload::Queue, &[PowerAll], 22, seed + 4),
         Plan::new(Workload::Producer, &[BitRot], 25, seed + 5),
+        Plan::new(Workload::Retention, &[Partition], 12, seed + 6),
     ]
 }
 

@@ -134,6 +134,7 @@ async fn drive(
         recorder: recorder.clone(),
         nodes: u32::try_from(addresses.len()).unwrap_or(1),
         network: Arc::new(Tcp(addresses)),
+        admin: Arc::new(Tcp(cluster.members().map(|node| node.addresses.admin).collect())),
         began_ms: Some(began_ms),
         receiver: receivers.as_ref().map(|(_, url)| url.clone()),
         seed: options.seed,
@@ -178,6 +179,7 @@ async fn drive(
     let _ = end_load.send(true);
     while clients.join_next().await.is_some() {}
     finish::converge(cluster, recorder).await;
+    workload.settle(&load).await;
     finish::read_all(cluster, recorder, &load.streams()).await;
     Ok(())
 }
@@ -251,6 +253,10 @@ fn setup(
     flags.extend(["--replication-factor".to_owned(), options.replicas().to_string()]);
     if options.workload == Workload::Subscriptions {
         flags.extend(["--webhook-networks", "private"].map(str::to_owned));
+    }
+    if options.workload == Workload::Retention && options.settings.iter().all(|(key, _)| key != "keep_log_bytes") {
+        // A node that was away gets trimmed streams by snapshot.
+        flags.extend(["--keep-log-bytes", "4096"].map(str::to_owned));
     }
     flags.extend(options.flags());
     let mutant = options

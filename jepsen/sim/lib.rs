@@ -10,6 +10,7 @@
 //! | `window` | Kills leaders between two steps of the work for subscriptions |
 //! | `world` | The simulation step by step: faults, restarts, phases |
 //! | `node` | One node: its hardware and its process |
+//! | `admin` | A node's admin API for policies and usage |
 //! | `script` | The clients |
 //! | `judge` | Runs the checkers on the history |
 //! | `invariant/` | Invariants that are checked after every step |
@@ -28,6 +29,7 @@
 //! - Each node is complete: front end, forwarding, groups, meta group, journal, redb. Only `weir_cluster::Platform` differs
 //!   from production.
 
+mod admin;
 pub mod clock;
 pub mod encryption;
 pub mod fault;

@@ -17,6 +17,8 @@ use crate::{encryption, trace};
 pub const PEER_PORT: u16 = 4436;
 /// The port for clients.
 pub const CLIENT_PORT: u16 = 4437;
+/// The port of the admin API.
+pub const ADMIN_PORT: u16 = 4439;
 
 /// A host's name.
 #[must_use]

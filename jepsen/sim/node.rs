@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
@@ -20,9 +21,9 @@ use crate::clock::SimClock;
 use crate::disk::SimDisk;
 use crate::files::SimFiles;
 use crate::journal::Steps;
-use crate::network::{CLIENT_PORT, PEER_PORT, SimNetwork, Traced, listen_for_peers, node_name};
+use crate::network::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, SimNetwork, Traced, listen_for_peers, node_name};
 use crate::webhook::Poster;
-use crate::{encryption, trace};
+use crate::{admin, encryption, trace};
 
 /// Settings that all nodes of a cluster share.
 #[derive(Debug, Clone)]
@@ -121,7 +122,7 @@ fn options(
         peer_listener,
         peer_address: format!("{name}:{PEER_PORT}"),
         client_address: format!("{name}:{CLIENT_PORT}"),
-        admin_address: format!("{name}:4439"),
+        admin_address: format!("{name}:{ADMIN_PORT}"),
         zone: String::new(),
         nodes: if plan.nodes == 1 { Vec::new() } else { nodes.collect() },
         join: Vec::new(),
@@ -161,6 +162,7 @@ pub async fn run(machine: Rc<Machine>, plan: ClusterPlan) -> turmoil::Result {
 
 async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<dyn std::error::Error>> {
     let listener = TcpListener::bind(("0.0.0.0", CLIENT_PORT)).await?;
+    let admin_listener = TcpListener::bind(("0.0.0.0", ADMIN_PORT)).await?;
     let tls = plan.encrypted.then(encryption::tls).transpose()?;
     let listening = listen_for_peers(tls.clone()).await?;
     let options = options(machine, plan, listening, SimNetwork(tls));
@@ -184,7 +186,7 @@ async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<d
     trace::line(&format!("n{} is open", machine.number));
     Ok(tokio::select! {
         failure = node.failed() => failure,
-        () = serve(listener, front_end) => String::new(),
+        _ = join(serve(listener, front_end), admin::serve(admin_listener, &node)) => String::new(),
         () = obey(machine, &node) => String::new(),
         () = machine.stop.notified() => match node.close().await {
             Ok(()) => "asked to".to_owned(),

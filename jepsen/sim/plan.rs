@@ -126,6 +126,12 @@ impl Plan {
                 self.look_at_one_of = self.look_at_one_of.max(40);
                 self.ambushes = ambushes(self.seed, self.load.as_millis() as u64);
             }
+            if workload == Workload::Retention {
+                self.upgrade = self.upgrade.map(Upgrade::since_last);
+                self.look_at_one_of = self.look_at_one_of.max(40);
+                // The operator and a live reader come on top.
+                self.workloads[0].1 += 2;
+            }
         }
         self
     }

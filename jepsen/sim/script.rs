@@ -18,7 +18,7 @@ use weir_jepsen::client::{Connect, Connecting, Connection, read_all};
 use weir_jepsen::history::{Mark, Recorder};
 use weir_jepsen::workload::{Load, LoadOptions, Workload};
 
-use crate::network::{CLIENT_PORT, Traced, node_name};
+use crate::network::{ADMIN_PORT, CLIENT_PORT, Traced, node_name};
 use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::webhook;
@@ -141,7 +141,8 @@ pub async fn run(script: Rc<Script>) -> turmoil::Result {
             // Clients share stream names within a workload, so each workload has its own load.
             let load = Load::new(LoadOptions {
                 recorder: script.recorder.clone(),
-                network: Arc::new(Clients),
+                network: Arc::new(Clients(CLIENT_PORT)),
+                admin: Arc::new(Clients(ADMIN_PORT)),
                 nodes: script.nodes(),
                 began_ms: script.plan.began_ms(),
                 receiver: (*workload == Workload::Subscriptions).then(webhook::receiver),
@@ -178,20 +179,24 @@ pub async fn run(script: Rc<Script>) -> turmoil::Result {
     }
     script.set_phase(Phase::Level);
     script.until(Phase::End).await;
+    for (workload, _, load) in &loads {
+        workload.settle(load).await;
+    }
     let streams: Vec<String> = loads.iter().flat_map(|(_, _, load)| load.streams()).collect();
     let nodes = (1..=script.nodes()).collect();
-    read_all(Arc::new(Clients), nodes, &script.recorder, &streams).await;
+    read_all(Arc::new(Clients(CLIENT_PORT)), nodes, &script.recorder, &streams).await;
     script.set_phase(Phase::Done);
     std::future::pending().await
 }
 
-/// Connects the clients over the simulated network.
-struct Clients;
+/// Connects the clients to a port of the nodes, over the simulated network.
+struct Clients(u16);
 
 impl Connect for Clients {
     fn connect(&self, node: u32) -> Connecting {
+        let port = self.0;
         Box::pin(async move {
-            let stream = TcpStream::connect((node_name(node as usize), CLIENT_PORT)).await?;
+            let stream = TcpStream::connect((node_name(node as usize), port)).await?;
             Ok(Box::new(Traced(stream)) as Box<dyn Connection>)
         })
     }

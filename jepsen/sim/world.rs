@@ -38,7 +38,7 @@ const HEAL_LIMIT_MS: u64 = 30_000;
 /// How long clients continue once the cluster has recovered.
 const AFTERGLOW_MS: u64 = 2_000;
 
-/// Time limit for the last operations in flight, and for the final reads.
+/// Time limit for the last operations in flight, for the background work that they cause, and for the final reads.
 const END_LIMIT_MS: u64 = 60_000;
 
 /// Pause between convergence and the final reads.
@@ -234,7 +234,7 @@ impl World {
         self.script.recorder.mark(Mark::Converged);
         self.pass(SETTLE_MS)?;
         self.script.set_phase(Phase::End);
-        self.until("the last reads end", END_LIMIT_MS, |world| {
+        self.until("the last reads end", 2 * END_LIMIT_MS, |world| {
             world.script.phase() == Phase::Done
         })?;
         self.until("replicas are level", HEAL_LIMIT_MS, |world| world.is_well())?;

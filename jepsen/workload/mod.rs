@@ -12,6 +12,7 @@
 //! | `ttl` | Streams that expire |
 //! | `churn` | Streams that are deleted and recreated |
 //! | `subscriptions/` | Workers that are woken for new data, and receivers of webhooks |
+//! | `retention/` | Trims, limits and policies, racing with forks and readers |
 
 pub(crate) mod churn;
 pub(crate) mod close;
@@ -19,6 +20,7 @@ pub(crate) mod fork;
 pub(crate) mod live;
 pub(crate) mod producer;
 pub(crate) mod queue;
+pub(crate) mod retention;
 pub(crate) mod subscriptions;
 pub(crate) mod tail;
 pub(crate) mod ttl;
@@ -54,10 +56,12 @@ pub enum Workload {
     Churn,
     /// Workers that are woken for new data.
     Subscriptions,
+    /// Trims, limits and policies, racing with forks and readers.
+    Retention,
 }
 
 /// All workloads, with their names and descriptions.
-pub const WORKLOADS: [(Workload, &str, &str); 9] = [
+pub const WORKLOADS: [(Workload, &str, &str); 10] = [
     (Workload::Queue, "queue", "appends, and reads on every node"),
     (
         Workload::Producer,
@@ -82,6 +86,11 @@ pub const WORKLOADS: [(Workload, &str, &str); 9] = [
         Workload::Subscriptions,
         "subscriptions",
         "workers and webhooks that are woken, die and come back late",
+    ),
+    (
+        Workload::Retention,
+        "retention",
+        "trims, limits and policies, racing with forks and readers",
     ),
 ];
 
@@ -110,6 +119,7 @@ impl Workload {
             Self::Fork => fork::prepare(&mut worker).await,
             Self::Ttl => ttl::prepare(&mut worker).await,
             Self::Churn => {}
+            Self::Retention => retention::prepare(&mut worker).await,
             Self::Subscriptions => subscriptions::prepare(&mut worker).await,
         }
     }
@@ -129,10 +139,18 @@ impl Workload {
                 Self::Fork => clients.spawn(fork::work(worker)),
                 Self::Ttl => clients.spawn(ttl::work(worker)),
                 Self::Churn => clients.spawn(churn::work(worker)),
+                Self::Retention => clients.spawn(retention::work(worker, index)),
                 Self::Subscriptions => clients.spawn(subscriptions::work(worker, index, Arc::clone(&shared))),
             };
         }
         clients
+    }
+
+    /// Waits for the background work that the load has caused. Comes between convergence and the final reads.
+    pub async fn settle(self, load: &Arc<Load>) {
+        if self == Self::Retention {
+            retention::settle(&mut Worker::new(load, 0)).await;
+        }
     }
 }
 

@@ -25,6 +25,8 @@ pub struct LoadOptions {
     pub recorder: Recorder,
     /// Connects to the nodes.
     pub network: Arc<dyn Connect>,
+    /// Connects to the nodes' admin ports.
+    pub admin: Arc<dyn Connect>,
     /// Number of nodes.
     pub nodes: u32,
     /// The time of day when the recorder began, in milliseconds since 1970; none where clients cannot name instants.
@@ -163,6 +165,11 @@ impl Worker {
         options.began_ms.map(|ms| ms + options.recorder.now_ns() / 1_000_000)
     }
 
+    /// All shared streams.
+    pub(crate) fn all_shared(&self) -> Vec<String> {
+        self.load.pool.lock().clone()
+    }
+
     /// Lets all clients use a stream.
     pub(crate) fn share(&self, stream: String) {
         self.load.pool.lock().push(stream);
@@ -194,11 +201,16 @@ impl Worker {
 
     /// Performs an operation, and records it. The recorder decides whether the outcome is known.
     pub(crate) async fn perform(&mut self, op: Op) -> Result<Answer, Failure> {
-        if op.subscription().is_none() {
+        if op.subscription().is_none() && !op.is_admin() {
             self.load.note(op.stream());
         }
         let pending = self.client.invoke(Some(self.node), op.clone());
-        let result = perform(&mut self.http, &op).await;
+        let result = if op.is_admin() {
+            let mut admin = Http::to(Arc::clone(&self.load.options.admin), self.node, self.http.timeout());
+            perform(&mut admin, &op).await
+        } else {
+            perform(&mut self.http, &op).await
+        };
         match &result {
             Ok(answer) => pending.ok(answer.clone()),
             Err(failure) => pending.fail(failure.clone()),

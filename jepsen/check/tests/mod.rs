@@ -8,6 +8,7 @@ mod build;
 mod good;
 mod mutate;
 mod random;
+mod retention;
 mod subscriptions;
 mod unknown;
 
@@ -67,6 +68,7 @@ fn every_checker_has_planted_histories() {
         bad_writes::PLANTED,
         bad_live::PLANTED,
         bad_state::PLANTED,
+        retention::PLANTED,
         subscriptions::PLANTED,
     ];
     for name in names().filter(|name| *name != "run") {

@@ -1,5 +1,5 @@
 //! A history indexed for the checkers: writes by message, operations by stream, and the order of messages that the reads
-//! show.
+//! show. Streams that may be trimmed are left to the checker `retention`.
 
 mod order;
 mod segment;
@@ -47,7 +47,11 @@ impl<'h> View<'h> {
     pub(crate) fn new(history: &'h History) -> Self {
         let mut streams: BTreeMap<&str, Stream<'_>> = BTreeMap::new();
         let mut subscriptions: BTreeMap<&str, Vec<&Operation>> = BTreeMap::new();
-        for operation in &history.operations {
+        for operation in history
+            .operations
+            .iter()
+            .filter(|operation| !operation.op.is_retention())
+        {
             if let Some(name) = operation.op.subscription() {
                 subscriptions.entry(name).or_default().push(operation);
                 continue;

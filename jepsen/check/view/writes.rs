@@ -45,7 +45,7 @@ pub(crate) fn gather(history: &History) -> (Vec<Write<'_>>, HashMap<MessageId, (
     let mut writes: Vec<Write<'_>> = Vec::new();
     let mut written: HashMap<MessageId, (usize, usize)> = HashMap::new();
     for operation in &history.operations {
-        let Some((messages, producer)) = payload(&operation.op) else {
+        let Some((messages, producer)) = payload(&operation.op).filter(|_| !operation.op.is_retention()) else {
             continue;
         };
         let known = written.get(&messages[0]).map(|(write, _)| *write);

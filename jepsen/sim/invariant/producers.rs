@@ -38,6 +38,7 @@ impl Producers {
     fn take(&mut self, group: u64, op: &Op, outcome: &Outcome) -> Checked {
         match (op, outcome) {
             (Op::If(_, op), Outcome::If(Ok(written))) => return self.take(group, op, &written.result),
+            (Op::Windowed(_, op), _) => return self.take(group, op, outcome),
             (Op::Create(name, _) | Op::Fork(name, ..), Outcome::Create(Ok(created)))
                 if created.status == CreateStreamResult::Created =>
             {

@@ -50,17 +50,30 @@ fn subscriptions_lose_nothing_whenever_a_leader_dies() {
     }
 }
 
+/// Trims and policies race with forks, snapshots, upgrades and leader changes; in the last seeds, one clock is wrong.
+#[test]
+fn trims_and_policies_drop_only_what_they_may() {
+    for (from, count) in [("3", seeds() / 10), (FIRST_WITH_A_WRONG_CLOCK, seeds() / 30)] {
+        let count = count.to_string();
+        let text = must_hold(&["many", "--workload", "retention", "--from", from, "--count", &count]);
+        assert!(text.contains(&format!("{count} seeds, 0 failed")), "{text}");
+        // A seed in which nothing was trimmed has the verdict `unknown`.
+        assert!(text.contains(" valid "), "{text}");
+    }
+}
+
 #[cfg(feature = "mutants")]
 #[test]
-fn bugs_planted_in_subscriptions_are_found() {
-    for (bug, found) in [
-        ("keep-generation", "wakes: "),
-        ("forget-note-early", "delivery: "),
-        ("settle-any-incarnation", "delivery: "),
+fn planted_bugs_are_found() {
+    for (bug, workload, found) in [
+        ("keep-generation", "subscriptions", "wakes: "),
+        ("forget-note-early", "subscriptions", "delivery: "),
+        ("settle-any-incarnation", "subscriptions", "delivery: "),
+        ("free-fork-prefix", "retention", "retention: "),
     ] {
         let _turn = TURN.lock();
         let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
-        command.args(["many", "--workload", "subscriptions", "--count", "8"]);
+        command.args(["many", "--workload", workload, "--count", "8"]);
         let output = command.env("WEIR_MUTANT", bug).output().expect("cargo has built it");
         let text = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(1), "{bug}: {text}");

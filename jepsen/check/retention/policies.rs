@@ -1,0 +1,78 @@
+//! Which limits may have been in force for a stream, and when.
+
+use std::ops::Range;
+
+use super::stream::Stream;
+use super::{answer, is_refused};
+use crate::history::{History, Op, Operation, Retain, covers};
+
+/// The policies that set limits, or an exception from them.
+pub(super) struct Policies<'h>(Vec<Tenure<'h>>);
+
+struct Tenure<'h> {
+    prefix: &'h str,
+    retain: Retain,
+    /// From the request until a later change was acknowledged.
+    possible_ns: Range<u64>,
+    /// From the acknowledgement until another change may have taken effect.
+    certain_ns: Range<u64>,
+}
+
+impl<'h> Policies<'h> {
+    pub(super) fn new(history: &'h History) -> Self {
+        let is_change = |operation: &&Operation| {
+            matches!(operation.op, Op::SetPolicy(_) | Op::DeletePolicy { .. }) && !is_refused(operation)
+        };
+        let changes: Vec<&Operation> = history.operations.iter().filter(is_change).collect();
+        Self(changes.iter().filter_map(|set| Tenure::of(set, &changes)).collect())
+    }
+
+    /// The limits that may have been in force up to `time_ns`, each with the last time at which it may have been.
+    pub(super) fn limits(&self, stream: &Stream<'_>, time_ns: u64) -> Vec<(Retain, u64)> {
+        if let Some(own) = stream.own_limits() {
+            return vec![(own, time_ns)];
+        }
+        let covering = || self.0.iter().filter(|tenure| covers(tenure.prefix, stream.name));
+        // A longer prefix overrides a shorter one for as long as it is certainly in force.
+        let last_ns = |prefix: &str, end_ns: u64| {
+            let longer = covering().filter(|other| other.prefix.len() > prefix.len());
+            let overriding = longer.filter(|other| other.certain_ns.contains(&end_ns));
+            overriding.map(|other| other.certain_ns.start).fold(end_ns, u64::min)
+        };
+        let mut limits = vec![(Retain::default(), last_ns("", time_ns))];
+        for tenure in covering() {
+            let last_ns = last_ns(tenure.prefix, tenure.possible_ns.end.min(time_ns));
+            if last_ns >= tenure.possible_ns.start {
+                limits.push((tenure.retain, last_ns));
+            }
+        }
+        limits
+    }
+}
+
+impl<'h> Tenure<'h> {
+    fn of(set: &'h Operation, changes: &[&Operation]) -> Option<Self> {
+        let policy = match &set.op {
+            Op::SetPolicy(policy) if policy.retain_all || !policy.retain.is_unlimited() => policy,
+            _ => return None,
+        };
+        let others = changes
+            .iter()
+            .filter(|other| other.index != set.index && other.op.stream() == policy.prefix);
+        let (mut replaced_ns, mut contested_ns) = (u64::MAX, u64::MAX);
+        for other in others {
+            if other.invoke_ns > set.return_ns && answer(other).is_some() {
+                replaced_ns = replaced_ns.min(other.return_ns);
+            }
+            if other.return_ns > set.invoke_ns {
+                contested_ns = contested_ns.min(other.invoke_ns);
+            }
+        }
+        Some(Self {
+            prefix: &policy.prefix,
+            retain: policy.retain,
+            possible_ns: set.invoke_ns..replaced_ns,
+            certain_ns: set.return_ns..contested_ns,
+        })
+    }
+}
