@@ -113,6 +113,14 @@ groups:
           summary: "subscriptions are {{ $labels.condition }} ({{ $value }}): their workers do not learn of new messages, or do not come"
           action: "weir subscription list says which, and what their webhooks answered; held up: weir cluster groups says which group does not respond. Nothing is lost: the wakes are repeated."
 
+      - alert: WeirQuotaExceeded
+        expr: max by (job) (weir_quotas_exceeded) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} quotas are used up: writes below their prefixes are refused"
+          action: "weir policy list names them, and weir usage shows the largest streams. Trim or delete some, or raise the quota."
+
       - alert: WeirErrors
         expr: |
           sum by (job) (rate(weir_http_requests_total{status=~"5.."}[5m]))
