@@ -1,4 +1,4 @@
-//! Nodes that restart at other addresses, as in the restore procedure of `deploy/README.md`.
+//! Nodes that restart at other addresses, as in the restore procedure of `src/docs/kubernetes.md`.
 
 use std::cell::Cell;
 

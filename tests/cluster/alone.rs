@@ -1,4 +1,4 @@
-//! One node goes on alone, by the procedure of deploy/README.md, "A majority of volumes is lost for good".
+//! One node goes on alone, by the procedure of src/docs/kubernetes.md, "Lost majority".
 
 use std::fs;
 use std::thread;

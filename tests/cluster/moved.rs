@@ -1,4 +1,4 @@
-//! Nodes that restart at other addresses, by the procedure of deploy/README.md, "Other addresses".
+//! Nodes that restart at other addresses, by the procedure of src/docs/kubernetes.md, "Move a cluster".
 
 use std::thread;
 use std::time::Duration;
