@@ -79,7 +79,7 @@ impl Admin {
         let mut set = Copies::read(self.subscriptions.router()).await?.current();
         let removed = set.policies.extract_if(.., |old| old.prefix == prefix).count();
         if removed == 0 && policy.is_none() {
-            return Err(AdminError::Unknown(format!("there is no policy for '/{prefix}'")));
+            return Err(AdminError::Unknown(format!("there is no policy for '{prefix}/'")));
         }
         set.policies.extend(policy.cloned());
         if set.policies.len() > MAX_POLICIES {
