@@ -53,7 +53,7 @@ fn subscriptions_lose_nothing_whenever_a_leader_dies() {
 /// Trims and policies race with forks, snapshots, upgrades and leader changes; in the last seeds, one clock is wrong.
 #[test]
 fn trims_and_policies_drop_only_what_they_may() {
-    for (from, count) in [("3", seeds() / 10), (FIRST_WITH_A_WRONG_CLOCK, seeds() / 30)] {
+    for (from, count) in [("3", seeds() / 10), ("500000002", seeds() / 30)] {
         let count = count.to_string();
         let text = must_hold(&["many", "--workload", "retention", "--from", from, "--count", &count]);
         assert!(text.contains(&format!("{count} seeds, 0 failed")), "{text}");
