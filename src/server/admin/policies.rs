@@ -122,12 +122,15 @@ async fn delete(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> R
     if request.dry_run {
         return preview(&admin, prefix, None).await;
     }
-    node(&admin)?.delete_policy(prefix).await?;
+    node(&admin)?.delete_policy(prefix).await.map_err(Problem::of_policy)?;
     Ok(response(StatusCode::OK, &json!({ "prefix": render_prefix(prefix) })))
 }
 
 async fn preview(admin: &Admin, prefix: &str, policy: Option<&Policy>) -> Result<Response, Problem> {
-    let usage = node(admin)?.preview_policy(prefix, policy, DEFAULT_LIMIT).await?;
+    let usage = node(admin)?
+        .preview_policy(prefix, policy, DEFAULT_LIMIT)
+        .await
+        .map_err(Problem::of_policy)?;
     let mut document = usage::render(prefix, &usage, DEFAULT_LIMIT);
     document["drops"] = json!({"bytes": usage.drops.bytes, "streams": usage.drops.streams});
     Ok(response(StatusCode::OK, &document))

@@ -29,6 +29,8 @@ pub(super) enum Code {
     MethodNotAllowed,
     /// The node, group or replica does not exist.
     Unknown,
+    /// The prefix has no policy.
+    UnknownPolicy,
     /// The cluster's rules forbid this in its current state.
     Refused,
     /// The cluster cannot do this now.
@@ -41,7 +43,7 @@ const RETRY_AFTER_SECONDS: u32 = 2;
 impl Code {
     /// All kinds, for the test that compares them with the README.
     #[cfg(test)]
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::LoginNeeded,
         Self::Forbidden,
         Self::CrossSite,
@@ -50,6 +52,7 @@ impl Code {
         Self::UnknownPath,
         Self::MethodNotAllowed,
         Self::Unknown,
+        Self::UnknownPolicy,
         Self::Refused,
         Self::Unavailable,
     ];
@@ -84,6 +87,7 @@ impl Code {
                 "unknown-member",
                 "There is no such node, group or replica",
             ),
+            Self::UnknownPolicy => (StatusCode::NOT_FOUND, "unknown-policy", "The policy does not exist"),
             Self::Refused => (StatusCode::CONFLICT, "refused", "The cluster refuses this"),
             Self::Unavailable => (
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -112,6 +116,14 @@ impl Problem {
             detail: detail.into(),
             reasons: Vec::new(),
             challenge: None,
+        }
+    }
+
+    /// The problem of a request that names a policy.
+    pub(super) fn of_policy(error: AdminError) -> Self {
+        match error {
+            AdminError::Unknown(detail) => Self::new(Code::UnknownPolicy, detail),
+            error => error.into(),
         }
     }
 
