@@ -23,21 +23,16 @@ const OWN_CRATES: [&str; 13] = [
     "webhook",
 ];
 
-/// The libraries that a filter may name alone.
-const LIBRARIES: [&str; 13] = [
-    "axum",
-    "h2",
-    "hyper",
-    "hyper_util",
-    "openraft",
-    "redb",
-    "reqwest",
-    "rustls",
-    "tokio",
-    "tonic",
-    "tower",
-    "tower_http",
-    "tracing",
+/// Words that are mistaken for a part of the syntax, as in `level=debug`. Any other name may be a library's.
+const NOT_CRATES: [&str; 8] = [
+    "all",
+    "default",
+    "filter",
+    "level",
+    "log_filter",
+    "log_level",
+    "root",
+    "rust_log",
 ];
 
 /// Parses the directives and returns them in their canonical spelling; `None` if they have a mistake. `tracing_subscriber`
@@ -49,14 +44,8 @@ pub(super) fn read(text: &str) -> Option<String> {
         .split(',')
         .map(directive)
         .collect();
-    let directives = directives?;
-    // Any library may be named, but unknown names alone, as in `level=debug`, would turn off the whole log.
-    let has_effect = directives.iter().any(|directive| {
-        let name = directive.split([':', '=', '[']).next().unwrap_or_default();
-        name.is_empty() || LEVELS.contains(&name) || LIBRARIES.contains(&name) || name.starts_with("weir")
-    });
-    let text = directives.join(",");
-    (has_effect && EnvFilter::try_new(&text).is_ok()).then_some(text)
+    let text = directives?.join(",");
+    EnvFilter::try_new(&text).is_ok().then_some(text)
 }
 
 fn directive(text: &str) -> Option<String> {
@@ -85,6 +74,7 @@ fn is_package(name: &str) -> bool {
     match name.strip_prefix("weir_") {
         Some(own) => OWN_CRATES.contains(&own),
         None if name.starts_with("weir") => name == "weir",
+        None if NOT_CRATES.contains(&name) || LEVELS.contains(&name) => false,
         None => !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_'),
     }
 }
@@ -116,6 +106,7 @@ mod tests {
             ("warn,openraft::core=trace", "warn,openraft::core=trace"),
             ("weir_http[span{a=1}]=debug,off", "weir_http[span{a=1}]=debug,off"),
             ("weir=debug,serde=off", "weir=debug,serde=off"),
+            ("serde=debug", "serde=debug"),
             ("weir::run=debug", "weir_server::run=debug"),
             ("[span]=trace", "[span]=trace"),
         ] {
