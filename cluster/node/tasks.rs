@@ -131,8 +131,10 @@ pub(super) fn spawn_until(stopped: &signal::Receiver<bool>, task: impl Future<Ou
     let mut stopped = stopped.clone();
     tokio::spawn(async move {
         tokio::select! {
-            () = task => {}
+            // A task that ran once more would take the closed replicas for a failure.
+            biased;
             _ = stopped.wait_for(|stop| *stop) => {}
+            () = task => {}
         }
     });
 }
