@@ -3,7 +3,7 @@
 //! | clock | shows | used for |
 //! |---|---|---|
 //! | wall | the time of day, as most nodes' clocks have it ([`crate::agreement`]) | instants that clients name, times that people read |
-//! | steady | how long the cluster has run; never steps, never runs backwards | TTLs, leases between groups |
+//! | steady | how long the cluster has run; never runs backwards | TTLs, leases between groups |
 //!
 //! One wrong clock affects neither. A node keeps the agreed time of day as long as it runs, whomever it hears. The
 //! steady clock follows the machine's monotonic clock. When the log or another node is ahead, it catches up with
