@@ -14,12 +14,12 @@
 //! | `script` | The clients |
 //! | `judge` | Runs the checkers on the history |
 //! | `invariant/` | Invariants that are checked after every step |
-//! | `disk`, `files` | A disk that loses unsynced data (`../disk`), for the journal and for redb |
+//! | `files` | The files of redb, on the disk that loses unsynced data (`../disk`) |
 //! | `network`, `links` | Connections, and the partitions between hosts |
 //! | `webhook` | Webhooks from the nodes to the clients' host |
 //! | `encryption` | Encrypted connections between nodes |
 //! | `journal` | Runs a journal without threads, step by step |
-//! | `clock`, `rng`, `panics`, `trace` | Time, randomness, panics, and a record of everything |
+//! | `clock`, `panics`, `trace` | Time, panics, and a record of everything |
 //! | `tests/` | Runs seeds by the `sim` program |
 //!
 //! Invariants:
