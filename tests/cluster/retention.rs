@@ -191,6 +191,7 @@ fn subscriptions_go_on(cluster: &Cluster) {
     eventually("the quota is in force", || {
         send(Method::POST, &wakes, &[TEXT], ".").status() == 413
     });
+    assert!(admin(cluster, 0, "/metrics").1.contains("weir_quotas_exceeded 1\n"));
     let config = json!({"type": "pull-wake", "streams": ["jobs"], "wake_stream": "wakes"});
     assert_eq!(
         send(Method::PUT, &subscription, &[JSON], &config.to_string()).status(),

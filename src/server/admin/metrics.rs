@@ -305,6 +305,8 @@ mod tests {
             // tests/cluster/repair.rs checks these.
             "weir_replica_problem",
             "weir_repairs_total",
+            // tests/cluster/retention.rs checks this.
+            "weir_quotas_exceeded",
         ];
         let alerts = include_str!("../../../deploy/monitoring/alerts.yaml");
         let dashboard = include_str!("../../../deploy/monitoring/dashboard.json");
