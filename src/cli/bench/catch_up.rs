@@ -11,8 +11,9 @@ use super::{append, prepare, report, target, threads};
 
 /// Read whole streams.
 ///
-/// The streams are made and filled first. Each reader reads its stream from the beginning to the end, again and again,
-/// going on where each answer says. An operation is a whole stream; one that does not come back in full is an error.
+/// The streams are made and filled first, and divided among the readers. Each reader reads its streams in turn from the
+/// beginning to the end, again and again, going on where each answer says. An operation is a whole stream; one that does
+/// not come back in full is an error.
 #[derive(Debug, Args)]
 pub(super) struct CatchUpArgs {
     #[command(flatten)]
@@ -41,11 +42,15 @@ pub(super) fn run(args: &CatchUpArgs) -> Result<(), BenchError> {
     let message = append::message(CONTENT_TYPE, args.size as usize);
     prepare::fill(&streams, args.stream_bytes, &message, CONTENT_TYPE)?;
     let starts = (0..args.connections as usize).map(|client| {
-        let stream = client % streams.streams.len();
+        let first = client % streams.streams.len();
+        let mine = streams.streams[first..].iter().step_by(args.connections as usize);
+        // A target that redirects to leaders serves only some of them at this node.
+        let mine = mine.filter(|stream| stream.leader == streams.streams[first].leader);
         let (node, _) = streams.share(client);
         threads::client(CatchUp {
             address: streams.addresses[node].clone(),
-            path: streams.streams[stream].path.clone(),
+            paths: mine.map(|stream| stream.path.clone()).collect(),
+            next: 0,
             stream_bytes: args.stream_bytes,
         })
     });
@@ -69,7 +74,8 @@ pub(super) fn run(args: &CatchUpArgs) -> Result<(), BenchError> {
 /// One reader.
 struct CatchUp {
     address: String,
-    path: String,
+    paths: Vec<String>,
+    next: usize,
     stream_bytes: u64,
 }
 
@@ -82,10 +88,12 @@ impl Operation for CatchUp {
     }
 
     async fn perform(&mut self, connection: &mut Connection) -> Result<Done, Failed> {
+        let path = &self.paths[self.next];
+        self.next = (self.next + 1) % self.paths.len();
         let mut offset = "-1".to_owned();
         let (mut bytes, mut requests) = (0, 0);
         loop {
-            let request = target::get(&self.address, &self.path, &format!("offset={offset}"));
+            let request = target::get(&self.address, path, &format!("offset={offset}"));
             let mut progress = target::Progress::default();
             let mut page_bytes = 0;
             let take = |piece: &[u8]| page_bytes += piece.len() as u64;

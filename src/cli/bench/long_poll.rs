@@ -9,8 +9,9 @@ use clap::Args;
 use super::client::{Client, Failed, connect, unreachable_at};
 use super::connection::Connection;
 use super::error::BenchError;
-use super::fan_out::{self, Receiver, WriterArgs};
+use super::fan_out::{self, WriterArgs};
 use super::gate::Window;
+use super::note::Receiver;
 use super::options::Options;
 use super::target::{self, Progress};
 

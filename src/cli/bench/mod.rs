@@ -14,8 +14,10 @@
 //! | `tally` | latencies, errors and counts |
 //! | `prepare` | creating and filling streams before the measurement |
 //! | `report`, `error` | printing the results, or why there are none |
-//! | `fan_out` | messages with timestamps: their writer, their receivers, and the run |
-//! | `append`, `catch_up`, `long_poll`, `sse`, `create` | one file per workload |
+//! | `note` | messages with timestamps, and the checks of their receivers |
+//! | `writer` | appending such messages on a schedule |
+//! | `fan_out` | a run with one writer and many live readers |
+//! | `append`, `catch_up`, `long_poll`, `sse`, `tokens`, `create` | one file per workload |
 //!
 //! Invariants:
 //! - Operations cost as little as possible, as the server runs on the same machine: requests are built before the
@@ -34,6 +36,7 @@ mod error;
 mod fan_out;
 mod gate;
 mod long_poll;
+mod note;
 mod options;
 mod pace;
 mod prepare;
@@ -43,6 +46,8 @@ mod stream;
 mod tally;
 mod target;
 mod threads;
+mod tokens;
+mod writer;
 
 use clap::{Args, Subcommand};
 
@@ -61,6 +66,7 @@ enum Work {
     CatchUp(catch_up::CatchUpArgs),
     LongPoll(long_poll::LongPollArgs),
     Sse(sse::SseArgs),
+    Tokens(tokens::TokensArgs),
     Create(create::CreateArgs),
 }
 
@@ -76,6 +82,7 @@ impl BenchArgs {
             Work::CatchUp(args) => catch_up::run(args),
             Work::LongPoll(args) => long_poll::run(args),
             Work::Sse(args) => sse::run(args),
+            Work::Tokens(args) => tokens::run(args),
             Work::Create(args) => create::run(args),
         }
     }

@@ -19,7 +19,8 @@ pub(super) enum Pace {
 pub(super) struct Schedule {
     next: Instant,
     step: Duration,
-    timer: Timer,
+    /// `None` uses the timers of the runtime.
+    timer: Option<Timer>,
 }
 
 impl Pace {
@@ -29,6 +30,19 @@ impl Pace {
     /// # Errors
     /// When the system has no more timers.
     pub(super) fn new(rate: Option<f64>, index: usize, clients: usize, opened: Instant) -> io::Result<Self> {
+        let mut pace = Self::coarse(rate, index, clients, opened)?;
+        if let Self::Open(schedule) = &mut pace {
+            schedule.timer = Some(Timer::new()?);
+        }
+        Ok(pace)
+    }
+
+    /// Like [`Self::new`], for thousands of clients: a turn may be two milliseconds late, but takes no system call, and a
+    /// client needs no file descriptor for it.
+    ///
+    /// # Errors
+    /// When there are more than `u32::MAX` clients.
+    pub(super) fn coarse(rate: Option<f64>, index: usize, clients: usize, opened: Instant) -> io::Result<Self> {
         let Some(rate) = rate else { return Ok(Self::Closed) };
         let between_clients = Duration::from_secs_f64(1.0 / rate);
         let (index, clients) = (u32::try_from(index), u32::try_from(clients));
@@ -38,7 +52,7 @@ impl Pace {
         Ok(Self::Open(Schedule {
             next: opened + between_clients * index,
             step: between_clients * clients,
-            timer: Timer::new()?,
+            timer: None,
         }))
     }
 
@@ -55,7 +69,10 @@ impl Pace {
         schedule.next += schedule.step;
         let wait = turn.saturating_duration_since(Instant::now());
         if !wait.is_zero() {
-            schedule.timer.sleep(wait).await?;
+            match &schedule.timer {
+                Some(timer) => timer.sleep(wait).await?,
+                None => tokio::time::sleep_until(turn.into()).await,
+            }
         }
         Ok(turn)
     }

@@ -13,7 +13,7 @@ use super::error::BenchError;
 use super::options::Options;
 use super::target::{self, Target};
 
-/// How many connections create streams.
+/// How many connections create or fill streams.
 const CONNECTIONS: u64 = 32;
 const BUFFER_BYTES: usize = 16 * 1024;
 
@@ -195,7 +195,7 @@ impl Maker {
 /// # Errors
 /// When a server does not respond or refuses.
 pub(super) fn fill(streams: &Streams, stream_bytes: u64, message: &[u8], content_type: &str) -> Result<(), BenchError> {
-    let fillers = (0..streams.streams.len()).map(|stream| Filler {
+    let mut waiting = (0..streams.streams.len()).map(|stream| Filler {
         address: streams.addresses[streams.streams[stream].leader.unwrap_or(0)].clone(),
         path: streams.streams[stream].path.clone(),
         stream_bytes,
@@ -204,9 +204,15 @@ pub(super) fn fill(streams: &Streams, stream_bytes: u64, message: &[u8], content
     });
     let runtime = Builder::new_current_thread().enable_all().build();
     runtime.map_err(BenchError::Thread)?.block_on(async {
-        let mut fillers: JoinSet<_> = fillers.map(Filler::run).collect();
+        let mut fillers: JoinSet<_> = (0..CONNECTIONS)
+            .map_while(|_| waiting.next())
+            .map(Filler::run)
+            .collect();
         while let Some(ended) = fillers.join_next().await {
             ended.map_err(|_| BenchError::ThreadFailed)??;
+            if let Some(filler) = waiting.next() {
+                fillers.spawn(filler.run());
+            }
         }
         Ok(())
     })

@@ -63,6 +63,7 @@ fn json(options: &Options, work: &Work, measured: &Measured) -> Value {
         "loop": if work.rate.is_some() { "open" } else { "closed" },
         "rate": work.rate,
         "threads": options.threads,
+        "started_at": measured.started_at.as_secs_f64(),
         "seconds": measured.seconds,
         "operations": tally.operations(),
         "per_second": per_second(tally.operations(), measured),

@@ -11,10 +11,12 @@ use weir_protocol::sse::Parser;
 use super::client::{Client, Failed, connect, unreachable_at};
 use super::connection::{Connection, Head};
 use super::error::BenchError;
-use super::fan_out::{self, Receiver, WriterArgs};
+use super::fan_out::{self, WriterArgs};
 use super::gate::Window;
+use super::note::{Format, Receiver};
 use super::options::Options;
 use super::target;
+use super::threads::Start;
 
 /// Deliver messages to subscribers by Server-Sent Events.
 ///
@@ -38,7 +40,7 @@ pub(super) fn run(args: &SseArgs) -> Result<(), BenchError> {
         &args.options,
         &args.writer,
         args.connections,
-        |(address, path)| Box::new(move |client| Box::pin(Subscriber::new(address, path, client, size).run())),
+        |(address, path)| Subscriber::start(address, path, Format::Text, size),
     )
 }
 
@@ -47,9 +49,10 @@ const BUFFER_BYTES: usize = 16 * 1024;
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 
 /// One subscriber.
-struct Subscriber {
+pub(super) struct Subscriber {
     address: String,
     path: String,
+    format: Format,
     client: Client,
     receiver: Receiver,
     events: Parser,
@@ -64,15 +67,20 @@ struct Control {
 }
 
 impl Subscriber {
-    fn new(address: String, path: String, client: Client, size: usize) -> Self {
-        Self {
-            address,
-            path,
-            receiver: Receiver::new(Arc::clone(&client.tally), size),
-            client,
-            events: Parser::default(),
-            control: Vec::new(),
-        }
+    /// Starts a subscriber as one of the run's clients.
+    pub(super) fn start(address: String, path: String, format: Format, size: usize) -> Start {
+        Box::new(move |client| {
+            let subscriber = Self {
+                address,
+                path,
+                format,
+                receiver: Receiver::new(Arc::clone(&client.tally), size),
+                client,
+                events: Parser::default(),
+                control: Vec::new(),
+            };
+            Box::pin(subscriber.run())
+        })
     }
 
     /// Subscribes until the last message arrives, or times out.
@@ -97,6 +105,7 @@ impl Subscriber {
             let (link, head) = connection;
             let take = |bytes: &[u8]| {
                 events.read(bytes, |event| match event.kind {
+                    b"data" if self.format == Format::Json => receiver.take_array(window, event.data),
                     b"data" => receiver.take(window, event.data),
                     b"control" => event.data.clone_into(control),
                     _ => {}

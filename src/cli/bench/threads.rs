@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use indicatif::{ProgressBar, ProgressStyle};
 use rustix::time::{ClockId, clock_gettime};
@@ -33,6 +33,8 @@ pub(super) fn client<O: Operation>(operation: O) -> Start {
 #[derive(Debug)]
 pub(super) struct Measured {
     pub(super) tally: Tally,
+    /// When the measured time began, since the Unix epoch.
+    pub(super) started_at: Duration,
     /// Length of the measured time, in seconds.
     pub(super) seconds: f64,
     /// Processor time that this process used in that time, in seconds.
@@ -125,6 +127,10 @@ fn watch(
     let end = window.until.or(tally.last_end).unwrap_or(window.from);
     let cpu_at_end = cpu_at_end.unwrap_or_else(cpu_seconds);
     Ok(Measured {
+        started_at: UNIX_EPOCH
+            .elapsed()
+            .unwrap_or_default()
+            .saturating_sub(window.from.elapsed()),
         seconds: (end - window.from).as_secs_f64(),
         cpu_seconds: cpu_at_end - cpu_at_start.unwrap_or(cpu_at_end),
         tally,

@@ -143,6 +143,60 @@ fn every_message_is_delivered_to_every_reader() {
 }
 
 #[test]
+fn every_token_is_delivered_once() {
+    let server = Server::start();
+    let report = briefly("tokens", &server, &["--streams", "5", "--prefix", "tokens"]);
+    assert_eq!(
+        report["operations"].as_f64(),
+        Some(100.0 * seconds(&report)),
+        "{report}"
+    );
+    assert_eq!(report["operations"], report["counts"]["written"]);
+    let stored = server.stream(&["read", "tokens-4"]).ok();
+    let first = stored.lines().next().unwrap();
+    assert_eq!(first.len(), 64);
+    // The last of five writers is first due 40 ms into the period of 50 ms.
+    assert!(first.starts_with(r#"{"token":"00000000000040000000 "#), "{first}");
+}
+
+#[test]
+fn tokens_are_read_at_another_node_and_their_loss_is_an_error() {
+    let silent = |request: &str, _| match request.split(' ').next() {
+        Some("PUT") => CREATED.to_owned(),
+        Some("POST") => APPENDED.to_owned(),
+        _ => "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_owned(),
+    };
+    let nodes = [Fake::start(silent), Fake::start(silent)];
+    let args = ["--streams=1", "--duration=100ms", "--warm-up=0s", "--timeout=2s"];
+    let done = bench("tokens", &[&nodes[0].url, &nodes[1].url], &args);
+    assert_eq!((done.code, done.err.as_str()), (1, NOTHING_DONE));
+    let report: Value = serde_json::from_str(&done.out).unwrap();
+    assert_eq!(report["errors"]["the last message did not come"], 1);
+    assert_eq!(
+        (nodes[0].count("GET"), nodes[1].count("GET"), nodes[1].count("POST")),
+        (0, 1, 0)
+    );
+}
+
+#[test]
+fn a_reader_takes_its_streams_in_turn() {
+    let fake =
+        Fake::start(|_, _| "HTTP/1.1 200 OK\r\nStream-Up-To-Date: true\r\nContent-Length: 1\r\n\r\nx".to_owned());
+    let args = [
+        "--connections=1",
+        "--streams=40",
+        "--stream-bytes=1",
+        "--count=80",
+        "--prefix=turn",
+    ];
+    report(bench("catch-up", &[&fake.url], &args));
+    assert_eq!(fake.count("POST"), 40);
+    for stream in 0..40 {
+        assert_eq!(fake.count(&format!("GET /v1/stream/turn-{stream}?")), 2);
+    }
+}
+
+#[test]
 fn streams_are_created() {
     let server = Server::start();
     briefly("create", &server, &["--connections", "4"]);
