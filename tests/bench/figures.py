@@ -3,6 +3,13 @@
 import json
 import statistics
 import sys
+from typing import Any
+
+# The report of `weir bench --json`, to which usage.py adds.
+Run = dict[str, Any]
+
+# Other work that takes more cores than this disturbs a run. The kernel's threads and idle clusters take less.
+DISTURBED_CORES = 0.3
 
 
 class Figure:
@@ -14,7 +21,7 @@ class Figure:
 
     def text(self):
         """For people."""
-        parts = [f"{self.line}: Weir {number(self.weir)} {self.unit}"]
+        parts = [f"{self.line}: Weir {'?' if self.weir is None else number(self.weir)} {self.unit}"]
         if self.peer is not None:
             parts.append(f"{self.peer_name} {number(self.peer)} {self.unit}")
         if self.ratio is not None:
@@ -30,6 +37,11 @@ class Figure:
 def number(value):
     """Three digits, or all before the point."""
     return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
+
+
+def spread(values: list[float]) -> str:
+    """The median and the range."""
+    return f"{number(statistics.median(values))} ({number(min(values))} to {number(max(values))})"
 
 
 def median(runs, pick):
@@ -76,8 +88,12 @@ def say(text):
 def show_run(who, run):
     """One run in a line, on stderr."""
     latency = run["latency_us"]
+    usage = ""
+    if "peak_mib" in run:
+        usage = f"  server {run['server_us']} us {run['peak_mib']} MiB  others {run['other_cores']} cores"
+        usage += " DISTURBED" if run["other_cores"] > DISTURBED_CORES else ""
     say(
         f"  {who:<16} {run['per_second']:>10,.0f}/s {mib_per_second(run):>9,.1f} MiB/s  p50 {latency['p50'] / 1000:.2f}"
         f" p99 {latency['p99'] / 1000:.2f} max {latency['max'] / 1000:.1f} ms  client {run['client_cpu_seconds']:.1f} s"
-        f"  errors {json.dumps(run['errors'])} {json.dumps(run['counts'])}"
+        f"{usage}  errors {json.dumps(run['errors'])} {json.dumps(run['counts'])}"
     )

@@ -1,5 +1,7 @@
 """Processes, ports and files of a run. Every process is ended by its id, and every directory is removed."""
 
+import contextlib
+import itertools
 import os
 import random
 import shutil
@@ -13,6 +15,9 @@ from pathlib import Path
 START_TIMEOUT_S = 120
 END_TIMEOUT_S = 30
 POLL_S = 0.01
+
+# Handed out in turn, so that servers that start at the same time get different ports.
+BASE_PORTS = itertools.cycle(random.sample(range(12_000, 30_000, 50), 360))
 
 
 class Failure(Exception):
@@ -71,6 +76,16 @@ def is_there(pid):
         return False
 
 
+def children(pid: int) -> list[int]:
+    """The processes that a process has started."""
+    found = []
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if int(stat.read_text().rsplit(")", 1)[1].split()[1]) == pid:
+                found.append(int(stat.parent.name))
+    return found
+
+
 def resident_bytes(pid):
     """What the process has of the memory."""
     for line in Path(f"/proc/{pid}/status").read_text().splitlines():
@@ -104,7 +119,7 @@ def answers(port):
 def free_base_port(offsets):
     """A port below the ephemeral range whose neighbours at these offsets are all free."""
     for _ in range(200):
-        base = random.randrange(12_000, 30_000, 50)
+        base = next(BASE_PORTS)
         if all(is_free(base + offset) for offset in offsets):
             return base
     raise Failure("no ports are free")

@@ -3,49 +3,115 @@
 
 import argparse
 import json
+import os
+import platform
+import re
+import resource
+import signal
 import sys
+import time
+from datetime import UTC, datetime
 from pathlib import Path
 
 sys.dont_write_bytecode = True
 
 import alone
-import side_by_side
-from figures import say
-from options import parse
+from compare import compare
+from figures import Figure, say
+from lines import LINES, SIDES, TOKENS, by_workload
+from memory_limit import limited
+from options import parse, positive, program
+from peers import BASELINE
 from processes import Failure
+from tokens import capacity
 
-LINES = {**side_by_side.LINES, **alone.LINES}
+# The default of `weir serve`.
+GROUPS = 16
 
 
-def main():
-    lines = "\n".join(f"  {name:<24} {work.__doc__.splitlines()[0]}" for name, work in LINES.items())
+def arguments(args: list[str]) -> argparse.Namespace:
+    lines = {
+        name: "; ".join([line.workload.heading(), *(SIDES[peer] for peer in line.peers)])
+        for name, line in LINES.items()
+    }
+    lines |= {name: str(work.__doc__) for name, work in alone.LINES.items()}
+    epilog = "lines:\n" + "\n".join(f"  {name:<24} {text}" for name, text in lines.items())
     parser = argparse.ArgumentParser(
-        description=__doc__, epilog=f"lines:\n{lines}", formatter_class=argparse.RawDescriptionHelpFormatter
+        description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--ursula-groups", type=int, default=1, help="how many Raft groups Ursula has (default: 1)")
-    parser.add_argument("--weir-groups", type=int, default=1, help="how many Weir has beside it, or etcd (default: 1)")
-    parser.add_argument("--json", type=Path, help="write all runs and figures to this file")
-    return run(parse(parser, LINES, "what to measure; everything when absent"))
+    add = parser.add_argument
+    add("--ursula-groups", type=positive, default=GROUPS, help="how many Raft groups Ursula has (default: %(default)s)")
+    add("--weir-groups", type=positive, help="how many Weir has in comparisons (default: that of weir serve)")
+    add("--baseline", type=program, help=f"a release build of {BASELINE}; built from git when absent")
+    add("--before", type=program, help="an earlier build of Weir, as one more side")
+    add("--before-name", default="before", help="its name in the results, such as its commit")
+    add("--memory-limit", type=positive, metavar="MIB", help="run Weir alone, each node in a cgroup with this limit")
+    add("--token-streams", type=positive, default=500, help="streams of tokens under a limit (default: %(default)s)")
+    add("--json", type=Path, help="write all runs and figures to this file, which report.py reads")
+    options: argparse.Namespace = parse(parser, lines, "what to measure; everything when absent", args=args)
+    if options.memory_limit and any(name in alone.LINES or name.startswith("tls-") for name in options.lines):
+        parser.error("--memory-limit takes neither the lines of Weir alone nor those of TLS")
+    if options.json and not options.json.parent.is_dir():
+        parser.error(f"there is no directory {options.json.parent}")
+    options.lines = options.lines or list(LINES if options.memory_limit else lines)
+    return options
 
 
-def run(options):
+def conditions(options: argparse.Namespace) -> dict[str, object]:
+    model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    return {
+        "started": datetime.now(UTC).isoformat(timespec="seconds"),
+        "machine": f"{len(os.sched_getaffinity(0))} cores ({model[1] if model else platform.machine()})",
+        "quick": options.quick,
+        "runs": options.runs,
+        "seconds": options.seconds,
+        "default_groups": (options.weir_groups or GROUPS) == options.ursula_groups == GROUPS,
+        "before": options.before and options.before_name,
+    }
+
+
+def measure(options: argparse.Namespace, names: list[str]) -> list[Figure]:
+    """Measures lines that share a workload, or one line of Weir alone."""
+    if names[0] in alone.LINES:
+        return [alone.LINES[names[0]](options)]
+    workload = LINES[names[0]].workload
+    if options.memory_limit:
+        # Without peers, a workload's lines are all the same, so the result goes by the first.
+        return limited(options, workload, by_workload(list(LINES))[workload][0])
+    return capacity(options) if workload is TOKENS else compare(options, workload, names)
+
+
+def main(options: argparse.Namespace) -> int:
     """Measures the lines one after the other; a line that cannot be measured does not stop the others."""
-    done, failed = [], []
-    for name in options.lines or LINES:
+    # Unwinding ends the servers, and removes their directories and cgroups.
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    # Weir raises its own limit, which the other servers may not.
+    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+    groups = list(by_workload([name for name in options.lines if name in LINES]).values())
+    groups += [[name] for name in options.lines if name in alone.LINES]
+    done, failed, shared = [], [], {"conditions": conditions(options)}
+    for names in groups:
+        say(f"{', '.join(names)}:")
+        begun = time.monotonic()
         try:
-            figure = LINES[name](options)
-        except Failure as failure:
-            say(f"{name}: FAILED: {failure}")
-            failed.append(name)
+            figures = measure(options, names)
+        except (Failure, OSError) as failure:
+            say(f"  FAILED: {failure}")
+            failed += names
             continue
-        print(figure.text(), flush=True)
-        done.append(figure)
+        say(f"  took {time.monotonic() - begun:.0f} s")
+        for figure in figures:
+            print(figure.text(), flush=True)
+            done.append(figure.json() | shared)
+            if figure.line in LINES and not figure.met:
+                failed.append(figure.line)
         if options.json:
-            options.json.write_text(json.dumps([figure.json() for figure in done], indent=1) + "\n")
+            options.json.write_text(json.dumps(done, indent=1) + "\n")
     if failed:
-        say(f"not measured: {', '.join(failed)}")
+        say(f"failed: {', '.join(failed)}")
     return 1 if failed else 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(arguments(sys.argv[1:])))

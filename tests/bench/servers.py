@@ -14,13 +14,15 @@ from processes import Failure, Process, answers, free_base_port, is_there, kill_
 class Server:
     """Base of all servers: the nodes' `urls`, the protocol (`target` of `weir bench`), and the processes."""
 
-    target = None
+    target: str | None = None
     # The load generator for a server that has no such dialect.
     load = None
 
     def __init__(self):
         self.urls = []
         self.processes = []
+        # What the load generator needs besides the URLs.
+        self.load_args = []
 
     def __enter__(self):
         return self
@@ -28,6 +30,25 @@ class Server:
     def __exit__(self, *_):
         for process in reversed(self.processes):
             process.end()
+
+    def start(self):
+        """Starts the processes, and waits until they serve."""
+        raise NotImplementedError
+
+    def settle(self) -> None:
+        """Waits for whatever a new cluster still does once it serves."""
+
+    def check(self) -> None:
+        """Raises an error if the last run does not count."""
+        for process in self.processes:
+            process.must_live()
+
+    def kill(self) -> None:
+        for process in self.processes:
+            process.kill()
+
+    def pids(self) -> list[int]:
+        return [process.pid for process in self.processes]
 
     def spawn(self, command, log):
         """Starts a process of this server."""
@@ -82,6 +103,15 @@ def fetch(url, timeout_s=10):
         return answer.read()
 
 
+def ask_cluster(weir, admin_url, *args):
+    """`weir cluster`, as JSON."""
+    command = [weir, "cluster", "--admin-url", admin_url, "--json", *args]
+    done = subprocess.run([str(word) for word in command], check=False, capture_output=True, text=True, timeout=120)
+    if done.returncode:
+        raise Failure(f"weir cluster {args}: {done.stderr}")
+    return json.loads(done.stdout)
+
+
 class WeirCluster(Server):
     """`weir dev --nodes 3`."""
 
@@ -126,11 +156,7 @@ class WeirCluster(Server):
 
     def cluster(self, *args, node=1):
         """`weir cluster`, as JSON."""
-        command = [self.weir, "cluster", "--admin-url", self.admin_url(node), "--json", *args]
-        done = subprocess.run([str(word) for word in command], check=False, capture_output=True, text=True, timeout=120)
-        if done.returncode:
-            raise Failure(f"weir cluster {args}: {done.stderr}")
-        return json.loads(done.stdout)
+        return ask_cluster(self.weir, self.admin_url(node), *args)
 
     def settle(self):
         """Waits until every group has a leader and all its replicas."""
@@ -178,9 +204,12 @@ class DurableStreams(Server):
 
     def __init__(self, program, home):
         super().__init__()
+        self.program, self.home = program, home
+
+    def start(self):
         port = free_base_port([0])
         self.urls = [f"http://127.0.0.1:{port}"]
-        self.process = self.spawn([program, "--port", port, "--data-dir", home / "data"], home / "log")
+        self.process = self.spawn([self.program, "--port", port, "--data-dir", self.home / "data"], self.home / "log")
         self.wait_for_port(self.process, port)
 
 
@@ -207,6 +236,10 @@ class Ursula(Server):
 
     def __init__(self, program, home, fsync, groups):
         super().__init__()
+        self.program, self.home, self.fsync, self.groups = program, home, fsync, groups
+
+    def start(self):
+        program, home, fsync = self.program, self.home, self.fsync
         base = free_base_port([0, 1, 2, 3, 4, 5])
         ports = [base, base + 1, base + 2]
         self.urls = [f"http://127.0.0.1:{port}" for port in ports]
@@ -219,7 +252,7 @@ class Ursula(Server):
                 port=port,
                 admin_port=port + 3,
                 node=node,
-                groups=groups,
+                groups=self.groups,
                 wal=wal,
                 peers=peers,
                 fsync=f'fsync = "{fsync}"' if fsync else "",
@@ -244,7 +277,10 @@ class Etcd(Server):
 
     def __init__(self, program, load, home):
         super().__init__()
-        self.load = load
+        self.program, self.load, self.home = program, load, home
+
+    def start(self):
+        program, home = self.program, self.home
         base = free_base_port([0, 1, 2, 3, 4, 5])
         names = ["one", "two", "three"]
         client = {name: f"http://127.0.0.1:{base + place}" for place, name in enumerate(names)}

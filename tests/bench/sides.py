@@ -1,0 +1,75 @@
+"""Starts the sides of a comparison, and lets them take turns."""
+
+from argparse import Namespace
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import peers
+from figures import Run, show_run
+from lines import Workload
+from processes import Home
+from servers import DurableStreams, Etcd, Server, Ursula
+from side_by_side import turns
+from usage import measure, wait_until_idle
+from weir_serve import AtFollower, BehindNginx, Encrypted, WeirServe
+
+
+def weir(options: Namespace, program: Path, workload: Workload, home: Path) -> WeirServe:
+    """A build of Weir, set up for a workload."""
+    if workload.at_follower:
+        return AtFollower(program, home, 3, ["--groups", "1"])
+    return WeirServe(
+        program, home, workload.nodes, ["--groups", str(options.weir_groups)] if options.weir_groups else []
+    )
+
+
+def make(options: Namespace, side: str, workload: Workload, home: Path) -> Server:
+    """A side's server, not started yet. Builds its program if the cache lacks it."""
+    makers: dict[str, Callable[[], Server]] = {
+        "weir": lambda: weir(options, options.weir, workload, home),
+        "before": lambda: weir(options, options.before, workload, home),
+        "one-group": lambda: WeirServe(options.baseline or peers.baseline(), home, 3, ["--groups", "1"]),
+        "tls": lambda: Encrypted(options.weir, home, args=weir(options, options.weir, workload, home).args),
+        "nginx": lambda: BehindNginx(options.weir, home, args=weir(options, options.weir, workload, home).args),
+        "durable-streams": lambda: DurableStreams(peers.crate("durable-streams"), home),
+        "ursula": lambda: Ursula(peers.crate("ursula"), home, "always", options.ursula_groups),
+        "ursula-unsynced": lambda: Ursula(peers.crate("ursula"), home, None, options.ursula_groups),
+        "etcd": lambda: Etcd(peers.etcd(), peers.weir("weir-bench-etcd"), home),
+    }
+    return makers[side]()
+
+
+@contextmanager
+def running(options: Namespace, workload: Workload, sides: Sequence[str]) -> Iterator[dict[str, Server]]:
+    """Starts sides at the same time. Their data is discarded, so they are killed instead of drained."""
+
+    def start(server: Server) -> None:
+        server.start()
+        if workload.nodes > 1:
+            server.settle()
+
+    with ExitStack() as stack:
+        servers = {}
+        for side in sides:
+            servers[side] = make(options, side, workload, stack.enter_context(Home(options.directory)))
+            stack.callback(servers[side].kill)
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(start, servers.values()))
+        yield servers
+
+
+def take_turns(options: Namespace, workload: Workload, sides: Sequence[str]) -> dict[str, list[Run]]:
+    """Measures all rounds. Single nodes are new for each run; clusters take too long to form, and so stay up."""
+    runs: dict[str, list[Run]] = {side: [] for side in sides}
+    with running(options, workload, sides if workload.nodes > 1 else []) as clusters:
+        for side in turns(sides, options.runs):
+            with running(options, workload, [] if clusters else [side]) as nodes:
+                server = (clusters or nodes)[side]
+                runs[side].append(measure(options, server, workload.load))
+                server.check()
+                if clusters:
+                    wait_until_idle(server)
+            show_run(side, runs[side][-1])
+    return runs

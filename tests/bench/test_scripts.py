@@ -1,0 +1,79 @@
+"""Tests what decides the published figures, without servers: `python3 -B -m unittest discover tests/bench`."""
+
+import unittest
+from collections.abc import Callable
+from pathlib import Path
+
+import report
+from cgroup import own_cgroup
+from figures import Run
+from processes import Failure
+from side_by_side import turns
+from tokens import runs_at, search
+
+
+def run(streams: int = 1, p99_ms: int = 1, per_second: int = 1, lost: int = 0) -> Run:
+    return {
+        "settings": {"streams": streams},
+        "latency_us": {"p99": p99_ms * 1000},
+        "per_second": per_second,
+        "errors": {"missing": lost} if lost else {},
+        "errors_in_warm_up": 0,
+        "server_us": 1,
+        "peak_mib": 1,
+    }
+
+
+def result(line: str, started: str, **sides: list[int]) -> report.Result:
+    runs = {side: [run(per_second=rate) for rate in rates] for side, rates in sides.items()}
+    conditions = {"started": started, "quick": False, "runs": 3, "seconds": 8, "default_groups": True}
+    return {"line": line, "more": {"runs": runs}, "conditions": conditions}
+
+
+def capacity(server: Callable[[int, int], Run]) -> int:
+    """`server` gets the number of streams, and how often it had that number before."""
+    runs: list[Run] = []
+    while True:
+        streams, is_result = search(runs, 3)
+        if is_result:
+            return streams
+        runs.append(server(streams, len(runs_at(runs, streams))))
+
+
+class Scripts(unittest.TestCase):
+    def test_the_search_finds_the_last_step_under_the_limit(self) -> None:
+        self.assertEqual(capacity(lambda streams, _: run(streams, streams // 10)), 450)
+        self.assertEqual(capacity(lambda streams, _: run(streams, 50)), 0)
+        self.assertEqual(capacity(lambda streams, _: run(streams, 49)), 5000)
+
+    def test_a_lucky_run_or_a_lost_token_does_not_hold(self) -> None:
+        self.assertEqual(capacity(lambda streams, again: run(streams, streams // (4 if again else 10))), 175)
+        self.assertEqual(capacity(lambda streams, again: run(streams, lost=streams > 300 and again == 2)), 300)
+
+    def test_each_side_takes_each_position(self) -> None:
+        self.assertEqual("".join(turns("abc", 3)), "abcbcacab")
+
+    def test_ratios_stay_within_an_invocation_and_mark_overlaps(self) -> None:
+        results = [
+            result("cluster-etcd", "1", weir=[10, 20, 30], etcd=[4, 5, 6]),
+            result("cluster-ursula", "1", weir=[10, 20, 30], ursula=[1, 1, 1]),
+            result("cluster-ursula", "2", weir=[50, 60, 90], ursula=[20, 30, 55]),
+        ]
+        text, _ = report.comparisons(report.merge(results))
+        self.assertIn("| etcd | 5 (4 to 6) | 4.00 |", text)
+        self.assertIn("| Ursula with fsync | 30 (20 to 55) | ~2.00 |", text)
+        self.assertEqual(text.count("Ursula"), 1)
+
+    def test_short_runs_and_other_settings_are_refused(self) -> None:
+        full = result("sse", "1")
+        report.check(full)
+        for name, value in ("quick", True), ("runs", 2), ("seconds", 7), ("default_groups", False):
+            with self.assertRaises(Failure):
+                report.check(full | {"conditions": full["conditions"] | {name: value}})
+
+    def test_the_own_cgroup_is_found_in_both_versions(self) -> None:
+        mounts = "1 0 0:1 / /v2 rw shared:9 - cgroup2 cgroup2 rw\n2 0 0:2 /pod /v1 rw - cgroup cgroup rw,memory\n"
+        self.assertEqual(own_cgroup("4:memory:/pod/a\n0::/b\n", mounts), Path("/v1/a"))
+        self.assertEqual(own_cgroup("0::/b\n", mounts), Path("/v2/b"))
+        with self.assertRaises(Failure):
+            own_cgroup("4:memory:/elsewhere\n", mounts)

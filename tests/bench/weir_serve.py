@@ -1,0 +1,163 @@
+"""Weir as it is deployed: a `weir serve` process per node, optionally with TLS or behind nginx."""
+
+import ssl
+import subprocess
+import urllib.request
+from collections import Counter
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+from typing import Self
+
+import peers
+from cgroup import Cgroup
+from processes import Failure, Process, children, free_base_port, wait_until
+from servers import Server, ask_cluster
+
+# As the server's manual recommends, but for the retries, which one server does not need. Workers and logs are set in favour
+# of speed. `weir bench` speaks HTTP/1.1.
+NGINX = """daemon off;
+worker_processes auto;
+pid {home}/pid;
+events {{ worker_connections 1024; }}
+http {{
+  access_log off;
+  client_body_temp_path {home}/body;
+  proxy_temp_path {home}/proxy;
+  fastcgi_temp_path {home}/fastcgi;
+  uwsgi_temp_path {home}/uwsgi;
+  scgi_temp_path {home}/scgi;
+  keepalive_requests 1000000000;
+  upstream weir {{ server 127.0.0.1:{to}; keepalive 256; keepalive_requests 1000000000; }}
+  server {{
+    listen 127.0.0.1:{port} ssl;
+    ssl_certificate {home}/127.0.0.1.crt;
+    ssl_certificate_key {home}/127.0.0.1.key;
+    client_max_body_size 0;
+    client_body_buffer_size 1m;
+    proxy_http_version 1.1;
+    proxy_set_header Connection "";
+    proxy_set_header Host $http_host;
+    proxy_buffering off;
+    proxy_read_timeout 300s;
+    location / {{ proxy_pass http://weir; }}
+  }}
+}}
+"""
+
+
+class WeirServe(Server):
+    """Nodes with default settings, but for addresses, directories and `args`."""
+
+    target = "weir"
+
+    def __init__(self, weir: Path, home: Path, nodes: int = 1, args: Sequence[str] = ()) -> None:
+        super().__init__()
+        self.weir, self.home, self.args = weir, home, list(args)
+        base = free_base_port(range(3 * nodes))
+        # A node's peer port is the one before its client port, and its admin port the one after.
+        self.ports = range(base + 1, base + 3 * nodes, 3)
+        self.tls: ssl.SSLContext | None = None
+
+    def url(self, port: int) -> str:
+        return f"{'https' if self.tls else 'http'}://127.0.0.1:{port}"
+
+    def start(self, cgroups: Sequence[Cgroup] = ()) -> Self:
+        """Starts the nodes, each in its cgroup if there are any, and waits until they serve."""
+        self.urls = [self.url(port) for port in self.ports]
+        for node, port in enumerate(self.ports):
+            command = cgroups[node].launcher() if cgroups else []
+            command += [str(self.weir), "serve", "--data-dir", str(self.home / f"node-{node}"), *self.args]
+            command += ["--listen", f"127.0.0.1:{port}", "--admin-listen", f"127.0.0.1:{port + 1}"]
+            command += ["--peer-listen", f"127.0.0.1:{port - 1}"]
+            if len(self.ports) > 1:
+                command += ["--nodes", ",".join(f"127.0.0.1:{other - 1}" for other in self.ports)]
+            self.spawn(command, self.home / f"log-{node}")
+        for port in self.ports:
+            wait_until(partial(self.is_ready, port), "a node to be ready")
+        if len(self.ports) > 1:
+            ask_cluster(self.weir, self.url(self.ports[0] + 1), "status", "--wait")
+        return self
+
+    def is_ready(self, port: int) -> bool:
+        for process in self.processes:
+            process.must_live()
+        try:
+            with urllib.request.urlopen(f"{self.url(port + 1)}/readyz", timeout=5, context=self.tls):
+                return True
+        except OSError:
+            return False
+
+    def leaders(self) -> Counter[str]:
+        """How many groups the node at each client URL leads."""
+        ask = partial(ask_cluster, self.weir, self.url(self.ports[0] + 1))
+        led = Counter(group["leader_node"] for group in ask("groups")["groups"])
+        return Counter({f"http://{node['client_address']}": led[node["id"]] for node in ask("nodes")["nodes"]})
+
+    def settle(self) -> None:
+        """Waits for the balancer, whose leader transfers would otherwise fall into the first run."""
+
+        def is_balanced() -> bool:
+            led = self.leaders().values()
+            return max(led) - min(led) <= 1
+
+        wait_until(is_balanced, "balanced leaders", poll_s=0.3)
+
+    def certify(self) -> None:
+        """Makes a CA, which the load generator trusts, and a certificate for this machine."""
+        for args in (["ca"], ["node", "127.0.0.1"]):
+            command = [str(self.weir), "cert", *args, "--dir", str(self.home)]
+            done = subprocess.run(command, check=False, capture_output=True, text=True)
+            if done.returncode:
+                raise Failure(f"weir cert {args}: {done.stderr}")
+        self.load_args = ["--ca", self.home / "ca.crt"]
+
+
+class Encrypted(WeirServe):
+    """A node with a certificate."""
+
+    def start(self, cgroups: Sequence[Cgroup] = ()) -> Self:
+        self.certify()
+        self.tls = ssl.create_default_context(cafile=self.home / "ca.crt")
+        self.args += ["--tls-cert", f"{self.home}/127.0.0.1.crt", "--tls-key", f"{self.home}/127.0.0.1.key"]
+        return super().start(cgroups)
+
+
+class BehindNginx(WeirServe):
+    """A plain node behind nginx, which terminates TLS."""
+
+    nginx: Process | None = None
+
+    def start(self, cgroups: Sequence[Cgroup] = ()) -> Self:
+        self.certify()
+        super().start(cgroups)
+        home, port = self.home, free_base_port([0])
+        self.urls = [f"https://127.0.0.1:{port}"]
+        (home / "nginx.conf").write_text(NGINX.format(home=home, port=port, to=self.ports[0]))
+        command = [peers.nginx(), "-c", home / "nginx.conf", "-p", home, "-e", home / "error.log"]
+        self.nginx = self.spawn(command, home / "nginx.log")
+        self.wait_for_port(self.nginx, port)
+        return self
+
+    def pids(self) -> list[int]:
+        own = super().pids()
+        return own + children(own[-1])
+
+    def kill(self) -> None:
+        # The workers would outlive a killed master.
+        if self.nginx:
+            self.nginx.end()
+        super().kill()
+
+
+class AtFollower(WeirServe):
+    """A cluster of one group, with the writer at the leader and the readers at another node."""
+
+    def settle(self) -> None:
+        (self.leader, _), (follower, _), _ = self.leaders().most_common()
+        self.urls, self.load_args = [follower], ["--write-url", self.leader]
+
+    def check(self) -> None:
+        super().check()
+        if not self.leaders()[self.leader]:
+            raise Failure("the leader changed during the measurement")
