@@ -1,0 +1,70 @@
+import { type ApiRequest, jsonOf, post, send } from "./http"
+
+export interface ClusterNode {
+  id: number
+  client_address: string
+  admin_address: string
+  zone: string
+  state: "active" | "draining" | "lost" | "removed"
+  answers: boolean
+  replicas: number
+  votes_in_meta_group: boolean
+  in_the_way?: string[]
+  program?: string
+  cluster_versions?: { oldest: number; newest: number }
+  trouble?: string
+}
+
+export interface ReplicaProblem {
+  node: number
+  group: number
+  kind: "damaged" | "disk-full" | "lagging"
+  file: string
+  stream: string | null
+  cause: string
+  repair_error: string | null
+}
+
+export interface Cluster {
+  answered_by: number
+  cluster_version: number
+  meta_leader: number | null
+  groups: number
+  groups_without_leader: number[]
+  silent_nodes: number[]
+  unfit_leaders: number[]
+  moves: number
+  wanted_replicas: number
+  settled: boolean
+  nodes: ClusterNode[]
+  problems: ReplicaProblem[]
+  warnings: string[]
+  missing_nodes: number
+}
+
+export interface Group {
+  id: number
+  leader_node: number | null
+  term: number
+  applied: number
+  replicas: { id: number; node: number; answers: boolean; lag: number | null }[]
+  change?: string
+  move?: { from_node: number | null; to_node: number | null }
+}
+
+/** The cluster, without its removed nodes. */
+export async function getCluster(signal: AbortSignal): Promise<Cluster> {
+  const cluster = jsonOf<Cluster>(await send({ path: "v1/cluster", timeoutMs: 15_000 }, signal))
+  return { ...cluster, nodes: cluster.nodes.filter((node) => node.state !== "removed") }
+}
+
+export async function listGroups(signal: AbortSignal): Promise<Group[]> {
+  return jsonOf<{ groups: Group[] }>(await send({ path: "v1/cluster/groups" }, signal)).groups
+}
+
+export const transferLeadership = (group: number, node: number): ApiRequest =>
+  post(`v1/cluster/groups/${group}/transfer`, { node })
+
+export const decommissionNode = (node: number): ApiRequest => post(`v1/cluster/nodes/${node}/decommission`)
+
+export const activateNode = (node: number): ApiRequest => post(`v1/cluster/nodes/${node}/activate`)

@@ -1,0 +1,62 @@
+import { useState } from "preact/hooks"
+import { type Cluster, type ClusterNode, getCluster, type Group, listGroups } from "../api/cluster"
+import { plural, sentence } from "../lib/format"
+import { useQuery } from "../lib/useQuery"
+import { Badge } from "../ui/Badge"
+import { Loaded } from "../ui/Loaded"
+import { Notice } from "../ui/Notice"
+import { PageHeader } from "../ui/PageHeader"
+import { ActivateDialog, DecommissionDialog, type Transfer, TransferDialog } from "./dialogs"
+import { GroupMatrix } from "./GroupMatrix"
+import { NodeTable } from "./NodeTable"
+
+/** The cluster with its nodes ordered by zone, and its groups. */
+async function getLayout(signal: AbortSignal): Promise<{ cluster: Cluster; groups: Group[] }> {
+  const [cluster, groups] = await Promise.all([getCluster(signal), listGroups(signal)])
+  cluster.nodes.sort((a, b) => a.zone.localeCompare(b.zone) || a.id - b.id)
+  return { cluster, groups }
+}
+
+export function ClusterPage() {
+  const query = useQuery(getLayout, [], 2000)
+  const [transfer, setTransfer] = useState<Transfer | null>(null)
+  const [node, setNode] = useState<ClusterNode | null>(null)
+  const status = query.error ? undefined : query.data?.cluster
+  const badge =
+    status && (status.settled ? <Badge tone="good">Settled</Badge> : <Badge tone="warning">Not settled</Badge>)
+  return (
+    <>
+      <PageHeader title="Cluster" badges={badge}>
+        {status && (
+          <span class="muted">
+            Cluster version {status.cluster_version} · {plural(status.wanted_replicas, "replica")} per group ·{" "}
+            {plural(status.moves, "move")}
+          </span>
+        )}
+      </PageHeader>
+      <Loaded query={query}>
+        {({ cluster, groups }) => (
+          <>
+            {cluster.meta_leader === null && (
+              <Notice tone="bad">
+                The meta group has no leader. This is the layout as node {cluster.answered_by} last knew it.
+              </Notice>
+            )}
+            {cluster.warnings.map((warning) => (
+              <Notice key={warning} tone="warning">
+                {sentence(warning)}
+              </Notice>
+            ))}
+            <NodeTable cluster={cluster} groups={groups} onChange={setNode} />
+            <GroupMatrix cluster={cluster} groups={groups} onTransfer={setTransfer} />
+            {node?.state === "active" && (
+              <DecommissionDialog cluster={cluster} node={node} onClose={() => setNode(null)} />
+            )}
+            {node?.state === "draining" && <ActivateDialog node={node} onClose={() => setNode(null)} />}
+            {transfer && <TransferDialog {...transfer} onClose={() => setTransfer(null)} />}
+          </>
+        )}
+      </Loaded>
+    </>
+  )
+}

@@ -1,0 +1,50 @@
+import { getCluster } from "../api/cluster"
+import { listSubscriptions } from "../api/subscriptions"
+import { formatBytes, formatCount } from "../lib/format"
+import { useQuery } from "../lib/useQuery"
+import { Facts } from "../ui/Facts"
+import { Loaded } from "../ui/Loaded"
+import { PageHeader } from "../ui/PageHeader"
+import { Chart } from "./Chart"
+import { CHARTS } from "./charts"
+import { diagnose } from "./findings"
+import { Health } from "./Health"
+import { useMetrics } from "./MetricsProvider"
+
+export function OverviewPage() {
+  const query = useQuery(getCluster, [], 2000)
+  const subscriptions = useQuery(listSubscriptions, [true, {}], 10_000).data?.subscriptions
+  const { metrics, samples } = useMetrics()
+  const freeBytes = metrics?.series("weir_disk_free_bytes")[0]?.value
+  const node = query.data ? `node ${query.data.answered_by}` : "this node"
+  return (
+    <>
+      <PageHeader title="Overview" />
+      <Loaded query={query}>
+        {(cluster) => (
+          <>
+            <Health cluster={cluster} findings={diagnose(cluster, metrics, subscriptions)} outdated={!!query.error} />
+            <Facts
+              layout="tiles"
+              facts={{
+                "Nodes responding": `${cluster.nodes.filter(({ answers }) => answers).length} of ${cluster.nodes.length}`,
+                "Groups with a leader": `${cluster.groups - cluster.groups_without_leader.length} of ${cluster.groups}`,
+                [`Live readers on ${node}`]: metrics && formatCount(metrics.sum("weir_http_live_subscribers")),
+                [`Free disk on ${node}`]: freeBytes !== undefined && formatBytes(freeBytes),
+              }}
+            />
+          </>
+        )}
+      </Loaded>
+      <div class="spread">
+        <h2>Activity on {node}</h2>
+        <small>Recorded while the console is open</small>
+      </div>
+      <div class="columns">
+        {CHARTS.map((spec) => (
+          <Chart key={spec.title} spec={spec} samples={samples} />
+        ))}
+      </div>
+    </>
+  )
+}

@@ -1,0 +1,215 @@
+// Turns the cluster's status and the node's metrics into problems with advice. The advice follows src/docs/failures.md.
+import type { Cluster, ClusterNode, ReplicaProblem } from "../api/cluster"
+import type { Metrics } from "../api/metrics"
+import type { Subscription } from "../api/subscriptions"
+import { formatDuration, plural, sentence } from "../lib/format"
+import type { View } from "../lib/route"
+
+const CERTIFICATE_WARNING_SECONDS = 14 * 86_400
+const SEVERITIES = ["bad", "warning", "info"] as const
+
+export interface Finding {
+  tone: (typeof SEVERITIES)[number]
+  /** A lower-case clause, so that it also fits into the summary. */
+  title: string
+  /** The server's own words. */
+  detail?: string
+  /** Backticks enclose commands and settings. */
+  advice: string
+  view?: View
+}
+
+/** All findings, the most severe first. */
+export function diagnose(cluster: Cluster, metrics?: Metrics, subscriptions: Subscription[] = []): Finding[] {
+  const ofCluster = [
+    ...quorumFindings(cluster),
+    ...cluster.nodes.flatMap((node) => [...nodeFindings(cluster, node)]),
+    ...cluster.problems.map(replicaFinding),
+  ]
+  const findings: Finding[] = [
+    ...[...ofCluster, ...layoutFindings(cluster, ofCluster.length > 0)].map((finding) => ({
+      ...finding,
+      view: "cluster" as const,
+    })),
+    ...(metrics ? metricFindings(metrics) : []),
+    ...subscriptionFindings(subscriptions, metrics),
+  ]
+  return SEVERITIES.flatMap((tone) => findings.filter((finding) => finding.tone === tone))
+}
+
+/** The cluster's health in one sentence. */
+export function summarize(cluster: Cluster, [worst]: Finding[]): { tone: "good" | "warning" | "bad"; text: string } {
+  if (worst?.tone === "bad") return { tone: "bad", text: `The cluster is unhealthy: ${worst.title}.` }
+  if (worst?.tone === "warning") return { tone: "warning", text: `The cluster is serving, but ${worst.title}.` }
+  const nodes = cluster.nodes.length === 1 ? "its node responds" : `all ${cluster.nodes.length} nodes respond`
+  return { tone: "good", text: `The cluster is healthy: ${nodes}, and every group has a leader.` }
+}
+
+function* quorumFindings({ groups, groups_without_leader: { length }, meta_leader }: Cluster): Iterable<Finding> {
+  if (length > 0) {
+    yield {
+      tone: "bad",
+      title: `${length} of ${plural(groups, "group")} ${length === 1 ? "has" : "have"} no leader`,
+      advice:
+        "Their streams take no writes. An election takes seconds; if this lasts, bring back a majority of the nodes. " +
+        "If their disks are lost, restore a backup.",
+    }
+  }
+  if (meta_leader === null) {
+    yield {
+      tone: "bad",
+      title: "the meta group has no leader",
+      advice: "Nodes cannot join or leave, and revocable tokens stop working. Bring back a majority of its voters.",
+    }
+  }
+}
+
+function* nodeFindings(cluster: Cluster, { id, state, answers, trouble, in_the_way }: ClusterNode): Iterable<Finding> {
+  if (state !== "active") {
+    yield {
+      tone: answers ? "info" : "warning",
+      title: `node ${id} is ${state}`,
+      detail: in_the_way?.map(sentence).join(" "),
+      advice: in_the_way?.length
+        ? "Wait for its replicas to move. If no other node can take them, add one with `weir serve --join`."
+        : `Shut it down, and run \`weir cluster remove ${id}\`.`,
+    }
+  } else if (!answers) {
+    yield {
+      tone: "warning",
+      title: `node ${id} does not respond`,
+      advice: "Start it, or check its network and log. If it will not return, add a node and decommission this one.",
+    }
+  } else if (cluster.silent_nodes.includes(id)) {
+    yield {
+      tone: "warning",
+      title: `a replica on node ${id} does not respond`,
+      advice: "It may be starting or being rebuilt. If this lasts, check the node’s log.",
+    }
+  }
+  if (trouble) {
+    yield {
+      tone: cluster.unfit_leaders.includes(id) ? "bad" : "warning",
+      title: `node ${id} is unfit to lead`,
+      detail: sentence(trouble),
+      advice: "Free disk space or correct the clock. The node recovers without a restart.",
+    }
+  }
+}
+
+const REPLICA_PROBLEMS = {
+  damaged: ["is damaged", "Weir repairs it from another replica. Check the disk, then run `weir cluster scrub`."],
+  "disk-full": ["is out of disk space", "Enlarge the disk, or trim or delete streams."],
+  lagging: ["lags behind", "Other replicas serve its reads. Check the node’s disk, CPU and network."],
+} as const
+
+function replicaFinding({ node, group, kind, file, stream, cause, repair_error }: ReplicaProblem): Finding {
+  const [state, advice] = REPLICA_PROBLEMS[kind]
+  const details = [
+    cause,
+    stream && `Stream: ${stream}`,
+    file && `File: ${file}`,
+    repair_error && `The repair failed: ${repair_error}`,
+  ]
+  const unrepaired = kind === "damaged" && repair_error
+  return {
+    tone: unrepaired ? "bad" : "warning",
+    title: `the replica of group ${group} on node ${node} ${state}`,
+    detail: details.flatMap((text) => (text ? sentence(text) : [])).join(" "),
+    advice: unrepaired
+      ? "Bring back a node with an intact replica. Without one, delete the stream or restore a backup."
+      : advice,
+  }
+}
+
+/** `explained` says whether other findings already account for a cluster that is not settled. */
+function* layoutFindings(cluster: Cluster, explained: boolean): Iterable<Finding> {
+  if (cluster.missing_nodes > 0) {
+    yield {
+      tone: "warning",
+      title: `${plural(cluster.missing_nodes, "configured node")} never joined`,
+      advice: "Start every node that the setting `nodes` lists, and check that they reach each other’s peer port.",
+    }
+  } else if (cluster.moves > 0 || (!cluster.settled && !explained)) {
+    yield {
+      tone: "info",
+      title: "replicas are being rebalanced",
+      advice: "Let it finish before you stop a node: `weir cluster status --wait` returns then.",
+    }
+  }
+  for (const warning of cluster.warnings) {
+    yield {
+      tone: "info",
+      title: "the layout has a risk",
+      detail: sentence(warning),
+      advice: "Aim for three or more zones, a spare node, and no more nodes than groups.",
+    }
+  }
+  if (cluster.nodes.every((node) => (node.cluster_versions?.newest ?? 0) > cluster.cluster_version)) {
+    yield {
+      tone: "info",
+      title: "all nodes support a newer cluster version",
+      advice: "Wait for `upgrade_after`, or run `weir cluster upgrade`. Older binaries are refused afterwards.",
+    }
+  }
+}
+
+/** Gauges that indicate a problem unless they are 0. */
+const ALARMS: Record<string, Finding> = {
+  weir_refuses_writes: {
+    tone: "bad",
+    title: "this node refuses writes for lack of disk space",
+    advice: "Enlarge the disk, or trim or delete streams.",
+    view: "usage",
+  },
+  weir_quotas_exceeded: {
+    tone: "warning",
+    title: "a quota is used up",
+    advice: "Writes below its prefix get 413. Raise the quota, or trim or delete streams.",
+    view: "policies",
+  },
+  weir_tls_files_refused: {
+    tone: "warning",
+    title: "this node cannot use its new TLS files",
+    advice: "The previous certificate stays in use. The node’s log says what to correct.",
+  },
+  weir_auth_source_refused: {
+    tone: "warning",
+    title: "this node cannot load its secrets or JWKS",
+    advice: "The previous keys stay in force. The node’s log says what to correct.",
+  },
+}
+
+function* metricFindings(metrics: Metrics): Iterable<Finding> {
+  for (const [name, finding] of Object.entries(ALARMS)) {
+    if (metrics.sum(name) > 0) yield finding
+  }
+  for (const { labels, value } of metrics.series("weir_tls_certificate_expiry_timestamp_seconds")) {
+    const left = value - metrics.atSeconds
+    if (left >= CERTIFICATE_WARNING_SECONDS) continue
+    yield {
+      tone: left > 0 ? "warning" : "bad",
+      title: `the certificate for ${labels.purpose} ${left > 0 ? `expires in ${formatDuration(left)}` : "has expired"}`,
+      advice: "Replace the certificate’s files. The node reloads them without a restart.",
+    }
+  }
+}
+
+const STUCK_SUBSCRIPTIONS = {
+  failing: {
+    title: "subscriptions are failing",
+    advice: "Check the receiver’s last response. Deliveries are retried.",
+  },
+  unclaimed: { title: "subscriptions wait for a worker", advice: "Start a worker that claims their wakes." },
+}
+
+/** The list is one page, and the metric covers the groups that this node leads, so each may see what the other misses. */
+function* subscriptionFindings(subscriptions: Subscription[], metrics?: Metrics): Iterable<Finding> {
+  for (const [condition, finding] of Object.entries(STUCK_SUBSCRIPTIONS)) {
+    const ids = subscriptions.filter((each) => each.condition === condition).map(({ id }) => id)
+    if (ids.length > 0 || metrics?.sum("weir_subscriptions", (labels) => labels.condition === condition)) {
+      const detail = ids.slice(0, 5).join(", ") + (ids.length > 5 ? " and more" : "")
+      yield { ...finding, tone: "warning", detail, view: "subscriptions" }
+    }
+  }
+}

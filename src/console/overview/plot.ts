@@ -1,0 +1,68 @@
+import uPlot from "uplot"
+import type { Measure } from "./samples"
+
+const HEIGHT = 160
+const MIN_SPAN_SECONDS = 30
+const clock = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" })
+
+export interface ChartSpec {
+  title: string
+  format: (value: number) => string
+  /** The top of the axis while all values are lower. */
+  minTop: number
+  series: { label: string; measure: Measure; color: "teal" | "violet" | "amber" | "red" }[]
+}
+
+/** Draws an empty chart that follows the width of `element`. Its colours come from the style sheet. */
+export function createPlot(element: HTMLElement, spec: ChartSpec, onHover: (index: number | null) => void): uPlot {
+  const style = getComputedStyle(element)
+  const color = (name: string) => style.getPropertyValue(`--chart-${name}`).trim()
+  const axis = { stroke: () => style.color, font: `11px ${style.fontFamily}`, ticks: { show: false } }
+  const observer = new ResizeObserver(() => plot.setSize({ width: element.clientWidth, height: HEIGHT }))
+  const options: uPlot.Options = {
+    width: element.clientWidth,
+    height: HEIGHT,
+    padding: [14, 26, 0, 0],
+    legend: { show: false },
+    cursor: { y: false, drag: { x: false } },
+    scales: {
+      x: { range: (_, min, max) => [Math.min(min, max - MIN_SPAN_SECONDS), max] },
+      y: { range: (_, _min, max) => [0, Math.max(spec.minTop, max * 1.15)] },
+    },
+    axes: [
+      {
+        ...axis,
+        size: 30,
+        space: 90,
+        grid: { show: false },
+        values: (_, ticks) => ticks.map((at) => clock.format(at * 1000)),
+      },
+      {
+        ...axis,
+        size: 64,
+        space: 26,
+        grid: { stroke: color("grid"), width: 1 },
+        values: (_, ticks) => ticks.map(spec.format),
+      },
+    ],
+    series: [
+      {},
+      ...spec.series.map((series, index) => ({
+        stroke: color(series.color),
+        fill: index === 0 ? `${color(series.color)}1f` : undefined,
+        width: 1.75,
+        points: { show: false, size: 5, fill: color(series.color), filter: isolatedPoints },
+      })),
+    ],
+    hooks: { setCursor: [({ cursor }) => onHover(cursor.idx ?? null)], destroy: [() => observer.disconnect()] },
+  }
+  const plot = new uPlot(options, [[], ...spec.series.map(() => [])], element)
+  observer.observe(element)
+  return plot
+}
+
+/** A value between two gaps has no line, and needs a dot. */
+function isolatedPoints(plot: uPlot, series: number): number[] {
+  const has = (index: number) => typeof plot.data[series]?.[index] === "number"
+  return [...plot.data[0].keys()].filter((index) => has(index) && !has(index - 1) && !has(index + 1))
+}

@@ -1,0 +1,62 @@
+import { useState } from "preact/hooks"
+import type { Policy } from "../api/retention"
+import { BYTES, COUNT, formatQuantity, parseQuantity, SECONDS } from "../lib/quantity"
+import { Dialog } from "../ui/Dialog"
+import { Field } from "../ui/Field"
+
+interface Props {
+  /** A new policy has an empty prefix. */
+  policy: Policy
+  onReview: (policy: Policy) => void
+  onClose: () => void
+}
+
+export function PolicyDialog({ policy, onReview, onClose }: Props) {
+  const [prefix, setPrefix] = useState(policy.prefix)
+  const [retainAll, setRetainAll] = useState(policy.retain_all ?? false)
+  const [size, setSize] = useState(formatQuantity(policy.retain_bytes, BYTES))
+  const [age, setAge] = useState(formatQuantity(policy.retain_seconds, SECONDS))
+  const [maxBytes, setMaxBytes] = useState(formatQuantity(policy.max_bytes, BYTES))
+  const [maxStreams, setMaxStreams] = useState(formatQuantity(policy.max_streams, COUNT))
+  const review = async () => {
+    const limits = {
+      ...(retainAll
+        ? { retain_all: true }
+        : { retain_bytes: parseQuantity(size, BYTES), retain_seconds: parseQuantity(age, SECONDS) }),
+      max_bytes: parseQuantity(maxBytes, BYTES),
+      max_streams: parseQuantity(maxStreams, COUNT),
+    }
+    if (Object.values(limits).every((limit) => limit === undefined)) throw new Error("Set a retention or a quota.")
+    onReview({ prefix: policy.prefix || prefix.trim(), ...limits })
+  }
+  return (
+    <Dialog title={policy.prefix ? "Edit policy" : "New policy"} action="Review" onSubmit={review} onClose={onClose}>
+      <Field
+        label="Prefix"
+        hint="“chat” covers chat and chat/1, but not chatter. “/” covers all streams."
+        required
+        disabled={!!policy.prefix}
+        value={prefix}
+        onValue={setPrefix}
+      />
+      <div class="field-row">
+        <Field
+          label="Retain size"
+          hint="Per stream, such as 100 MB"
+          disabled={retainAll}
+          value={size}
+          onValue={setSize}
+        />
+        <Field label="Retain age" hint="Such as 12 h or 30 d" disabled={retainAll} value={age} onValue={setAge} />
+      </div>
+      <label class="with-icon">
+        <input type="checkbox" checked={retainAll} onChange={() => setRetainAll(!retainAll)} />
+        Retain everything, whatever a shorter prefix says
+      </label>
+      <div class="field-row">
+        <Field label="Size quota" hint="In all, such as 50 GB" value={maxBytes} onValue={setMaxBytes} />
+        <Field label="Stream quota" hint="Such as 10000" value={maxStreams} onValue={setMaxStreams} />
+      </div>
+    </Dialog>
+  )
+}

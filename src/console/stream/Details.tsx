@@ -1,0 +1,32 @@
+import { parseOffset } from "../api/offset"
+import { getStreamEntry, type Stream } from "../api/streams"
+import { formatBytes, formatCount } from "../lib/format"
+import { formatQuantity, formatRetention, SECONDS } from "../lib/quantity"
+import { useQuery } from "../lib/useQuery"
+import { Card } from "../ui/Card"
+import { Facts } from "../ui/Facts"
+import { StreamLink } from "../ui/StreamLink"
+import { Time } from "../ui/Time"
+
+export function Details({ stream }: { stream: Stream }) {
+  const entry = useQuery(getStreamEntry, [stream.name], 2000).data
+  const facts = {
+    Type: stream.contentType,
+    Size: formatBytes(stream.tail - stream.earliest),
+    "Messages appended": entry && formatCount(entry.message_count),
+    "Trimmed before": stream.earliest > 0 && stream.earliest,
+    "Tail offset": stream.tail,
+    Source: entry?.forked_from && <StreamLink name={entry.forked_from} />,
+    "Forked at": entry?.fork_offset && parseOffset(entry.fork_offset),
+    Retains: formatRetention(stream.retainBytes, stream.retainSeconds) || "Everything",
+    TTL: formatQuantity(stream.ttlSeconds, SECONDS),
+    Expires: entry?.expires_at && <Time at={entry.expires_at} />,
+    Created: entry && <Time at={entry.created_at} />,
+    Updated: entry && <Time at={entry.updated_at} />,
+  }
+  return (
+    <Card title="Details">
+      <Facts facts={facts} />
+    </Card>
+  )
+}

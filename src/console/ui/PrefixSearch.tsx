@@ -1,0 +1,57 @@
+import { Search } from "lucide-preact"
+import { useLayoutEffect, useRef } from "preact/hooks"
+import { href, type View } from "../lib/route"
+
+const DEBOUNCE_MS = 200
+
+/** Edits the URL's `prefix`. The key `/` focuses it. */
+export function PrefixSearch({ view, prefix }: { view: View; prefix: string }) {
+  const input = useRef<HTMLInputElement>(null)
+  const timer = useRef(0)
+  const searched = useRef<string | null>(null)
+
+  // The URL lags behind the typing, so only a prefix that came from elsewhere replaces the text.
+  useLayoutEffect(() => {
+    if (input.current && prefix !== searched.current) {
+      clearTimeout(timer.current)
+      input.current.value = prefix
+    }
+    searched.current = null
+  }, [prefix])
+
+  useLayoutEffect(() => {
+    const focus = (event: KeyboardEvent) => {
+      if (event.key !== "/" || (event.target as Element).closest("input, dialog")) return
+      event.preventDefault()
+      input.current?.focus()
+    }
+    addEventListener("keydown", focus)
+    return () => {
+      removeEventListener("keydown", focus)
+      clearTimeout(timer.current)
+    }
+  }, [])
+
+  const search = (text: string) => {
+    clearTimeout(timer.current)
+    timer.current = window.setTimeout(() => {
+      searched.current = text.replace(/^\/(v1\/stream\/)?/, "")
+      location.replace(href(view, { prefix: searched.current }))
+    }, DEBOUNCE_MS)
+  }
+  return (
+    <div class="search" role="search">
+      <Search />
+      <input
+        ref={input}
+        type="search"
+        aria-label="Search by prefix"
+        placeholder="Search by prefix"
+        spellcheck={false}
+        autocapitalize="off"
+        onInput={(event) => search(event.currentTarget.value)}
+      />
+      <kbd aria-hidden="true">/</kbd>
+    </div>
+  )
+}
