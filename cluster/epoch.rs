@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use weir_meta::{MetaCommand, MetaState};
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, HeadError, Incarnation,
-    ListError, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, ReadResult, Retention,
-    StreamMetadata, StreamName, Streams, TailWatch, TrimError, Unmet, Windowed, WriteError, WriteResult,
+    ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, ReadResult,
+    Retention, StreamMetadata, StreamName, Streams, TailWatch, TrimError, Unmet, Windowed, WriteError, WriteResult,
 };
 
 use crate::streams::ClusterStreams;
@@ -136,7 +136,16 @@ impl Streams for EpochStreams {
     }
 
     async fn list(&self, request: ListRequest, consistency: Consistency) -> Result<ListPage, ListError> {
-        let mut page = self.streams.list(request, consistency).await?;
+        self.list_filtered(request, &ListFilter::All, consistency).await
+    }
+
+    async fn list_filtered(
+        &self,
+        request: ListRequest,
+        filter: &ListFilter,
+        consistency: Consistency,
+    ) -> Result<ListPage, ListError> {
+        let mut page = self.streams.list_filtered(request, filter, consistency).await?;
         for stream in &mut page.streams {
             self.publish(&mut stream.metadata.incarnation);
         }

@@ -26,6 +26,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `streams`, `write` | the trait `Streams`; writes and their preconditions |
+//! | `list` | lists of streams across groups |
 //! | `epoch` | new incarnations for all streams after a restore or a forced new cluster |
 //! | `router`, `routing` | finding a stream's group; the routing table |
 //! | `group/` | one group: batching writes, read barrier, TTL renewals, watches, the replicated state machine |
@@ -76,6 +77,7 @@ mod failure_detector;
 mod fork;
 mod group;
 mod limits;
+mod list;
 mod memory_disk;
 mod node;
 mod peer;

@@ -8,8 +8,8 @@ use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError, ListError,
-    ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, ReadResult, Retention, StreamMetadata,
-    StreamName, Streams, TailWatch, TrimError, Window, Windowed, WriteResult,
+    ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, ReadResult, Retention,
+    StreamMetadata, StreamName, Streams, TailWatch, TrimError, Window, Windowed, WriteResult,
 };
 use weir_storage::Op;
 
@@ -18,8 +18,8 @@ use crate::fork::Forks;
 use crate::group::{Group, read_reply};
 use crate::peer::{MemoryPermit, Status};
 use crate::retention::{self, Quotas};
-use crate::router::{NO_GROUP, Router};
-use crate::write;
+use crate::router::Router;
+use crate::{list, write};
 
 /// The streams of all groups.
 pub(crate) struct ClusterStreams {
@@ -187,26 +187,16 @@ impl Streams for ClusterStreams {
         Ok(self.router.group(name)?.watch(name))
     }
 
-    /// Lists streams of all groups, ordered by name. Reads a whole page from every group, and returns the first ones of
-    /// all.
     async fn list(&self, request: ListRequest, consistency: Consistency) -> Result<ListPage, ListError> {
-        let groups = self.router.groups();
-        if groups.is_empty() {
-            return Err(NO_GROUP.into());
-        }
-        let pages = groups.iter().map(async |group| {
-            group
-                .list(request.clone(), consistency, &mut MemoryPermit::default())
-                .await
-        });
-        let mut all = ListPage::default();
-        for page in futures_util::future::try_join_all(pages).await? {
-            all.more |= page.more;
-            all.streams.extend(page.streams);
-        }
-        all.streams.sort_by(|left, right| left.name.cmp(&right.name));
-        all.more |= all.streams.len() > request.limit;
-        all.streams.truncate(request.limit);
-        Ok(all)
+        self.list_filtered(request, &ListFilter::All, consistency).await
+    }
+
+    async fn list_filtered(
+        &self,
+        request: ListRequest,
+        filter: &ListFilter,
+        consistency: Consistency,
+    ) -> Result<ListPage, ListError> {
+        list::page(&self.router, request, filter, consistency).await
     }
 }

@@ -20,8 +20,8 @@ pub(crate) use failure::{fault_from_pb, fault_to_pb};
 pub(crate) use fork::{fetch_from_pb, fetch_to_pb, fetched_from_pb, fetched_to_pb};
 pub(crate) use outcome::{outcome_from_pb, outcome_to_pb};
 pub(crate) use read::{
-    consistency, head_response_from_pb, head_response_to_pb, list_response_from_pb, list_response_to_pb, read_from_pb,
-    read_response_from_pb, read_response_to_pb, read_to_pb,
+    consistency, head_response_from_pb, head_response_to_pb, list_from_pb, list_response_from_pb, list_response_to_pb,
+    list_to_pb, read_from_pb, read_response_from_pb, read_response_to_pb, read_to_pb,
 };
 
 use weir_proto::entry as pb;

@@ -2,8 +2,8 @@
 
 use weir_proto::entry as pb;
 use weir_protocol::{
-    Consistency, HeadError, Incarnation, Lengths, ListError, ListPage, Read, ReadError, ReadFrom, ReadResult, Run,
-    StreamMetadata, StreamName, StreamSummary, Timestamp, Windowed,
+    Consistency, HeadError, Incarnation, Lengths, ListError, ListPage, ListRequest, Read, ReadError, ReadFrom,
+    ReadResult, Run, StreamMetadata, StreamName, StreamSummary, Timestamp, Windowed,
 };
 
 use super::failure::{Failure as _, maybe_offset};
@@ -200,6 +200,26 @@ pub(crate) fn list_response_to_pb(response: Result<ListPage, ListError>) -> pb::
             ..pb::ListReply::default()
         },
     }
+}
+
+pub(crate) fn list_to_pb(request: &ListRequest, consistency: Consistency) -> pb::ListRequest {
+    pb::ListRequest {
+        prefix: request.prefix.clone(),
+        after: request.after.clone(),
+        limit: request.limit as u64,
+        eventual: consistency == Consistency::Eventual,
+        with_expired: request.with_expired,
+    }
+}
+
+pub(crate) fn list_from_pb(request: pb::ListRequest) -> Result<(ListRequest, Consistency), Malformed> {
+    let list = ListRequest {
+        prefix: request.prefix,
+        after: request.after,
+        limit: usize::try_from(request.limit).map_err(|_| Malformed)?,
+        with_expired: request.with_expired,
+    };
+    Ok((list, consistency(request.eventual)))
 }
 
 fn summary_to_pb(summary: &StreamSummary) -> pb::Summary {

@@ -225,6 +225,8 @@ impl Dispatcher {
             | Method::Fetch
             | Method::Policies
             | Method::Usage
+            | Method::ListLevel
+            | Method::ForkNames
             | Method::Subscription => self.roomy_request(method, frame, permit).await,
         }
     }

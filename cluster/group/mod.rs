@@ -6,6 +6,7 @@
 //! | `fast_path` | a write with no others in flight, sent without the batching task |
 //! | `attempt`, `leader_hint` | sending a batch to the leader, and retries; where a refusal says the leader is |
 //! | `read`, `read_barrier` | reads; the read index that makes them linearizable |
+//! | `list` | one level of the hierarchy of names; a stream's forks |
 //! | `renew` | TTL renewals caused by reads |
 //! | `watch` | waking subscribers when a stream changes |
 //! | `remote` | reads and watches of a group without a local replica |
@@ -34,6 +35,7 @@ mod health;
 mod housekeeping;
 mod lag;
 mod leader_hint;
+mod list;
 #[cfg(feature = "mutants")]
 mod mutant;
 mod propose;

@@ -14,7 +14,9 @@ use weir_protocol::{
 };
 
 use super::Group;
-use crate::codec::{fault_from_pb, head_response_from_pb, list_response_from_pb, read_response_from_pb, read_to_pb};
+use crate::codec::{
+    fault_from_pb, head_response_from_pb, list_response_from_pb, list_to_pb, read_response_from_pb, read_to_pb,
+};
 use crate::limits::{LEADER_CHECK_INTERVAL, LEADER_PAUSE, READ_TIMEOUT, WAIT_TIMEOUT};
 use crate::peer::{Address, CallError, Method, Status, TrafficClass};
 
@@ -44,13 +46,7 @@ impl Group {
         request: &ListRequest,
         consistency: Consistency,
     ) -> Result<ListPage, ListError> {
-        let request = pb::ListRequest {
-            prefix: request.prefix.clone(),
-            after: request.after.clone(),
-            limit: request.limit as u64,
-            eventual: consistency == Consistency::Eventual,
-            with_expired: request.with_expired,
-        };
+        let request = list_to_pb(request, consistency);
         let reply: pb::ListReply = self.ask(Method::List, &request, READ_TIMEOUT).await?;
         list_response_from_pb(reply).map_err(|_| NOBODY)?
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use weir_proto::{entry as pb, raft};
-use weir_protocol::{HeadError, ListRequest, StreamName, TailEvent, TailWatch as _, Timestamp};
+use weir_protocol::{HeadError, StreamName, TailEvent, TailWatch as _, Timestamp};
 
 use super::attempt::AttemptError;
 use super::copy::serve_copy;
@@ -14,7 +14,9 @@ use super::failover::read_reply;
 use super::leader_hint::encode_hint;
 use super::{Group, LocalReplica};
 use crate::blocking::by_size;
-use crate::codec::{Malformed, consistency, head_response_to_pb, list_response_to_pb, op_from_pb, outcome_to_pb};
+use crate::codec::{
+    Malformed, consistency, head_response_to_pb, list_from_pb, list_response_to_pb, op_from_pb, outcome_to_pb,
+};
 use crate::limits::{WAIT_TIMEOUT, WRITE_TIMEOUT};
 use crate::peer::{MemoryPermit, Method, Status};
 use crate::raft::{ApplyResult, LeaderHint, WriteError};
@@ -45,6 +47,8 @@ impl Group {
             Method::Head => self.serve_head(body).await,
             Method::Wait => self.serve_wait(body).await,
             Method::List => self.serve_list(body, permit).await,
+            Method::ListLevel => self.serve_list_level(body, permit).await,
+            Method::ForkNames => self.serve_fork_names(body, permit).await,
             Method::Fetch => self.serve_fetch(body, permit).await,
             Method::Subscription => self.serve_subscription(body).await,
             Method::Policies => Ok(self.serve_policies().await),
@@ -98,14 +102,7 @@ impl Group {
     }
 
     async fn serve_list(&self, body: Bytes, permit: &mut MemoryPermit) -> Result<Reply, Malformed> {
-        let request = pb::ListRequest::decode(body)?;
-        let consistency = consistency(request.eventual);
-        let request = ListRequest {
-            prefix: request.prefix,
-            after: request.after,
-            limit: usize::try_from(request.limit).map_err(|_| Malformed)?,
-            with_expired: request.with_expired,
-        };
+        let (request, consistency) = list_from_pb(pb::ListRequest::decode(body)?)?;
         Ok(read_reply(
             self.list_local(request, consistency, permit).await,
             list_response_to_pb,

@@ -10,7 +10,7 @@ use prost::Message as _;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use weir_proto::entry as pb;
-use weir_protocol::{Consistency, Fault};
+use weir_protocol::{Consistency, Fault, StreamName};
 use weir_storage::subscriptions::{self, Links, Queue, QueueEntry};
 use weir_storage::{Op, Outcome, Storage, StorageError};
 use weir_subscription::{Action, Command, Notification, Notifications, Page, Refusal, Response, Secrets, Subscription};
@@ -66,9 +66,13 @@ pub(super) async fn keep_count(group: Weak<Group>) {
     }
 }
 
-fn list(storage: &dyn Storage, request: &pb::ListRequest) -> Result<Option<Page>, StorageError> {
+fn list(
+    storage: &dyn Storage,
+    request: &pb::ListRequest,
+    linked_to: Option<&str>,
+) -> Result<Option<Page>, StorageError> {
     let limit = usize::try_from(request.limit).unwrap_or(usize::MAX);
-    subscriptions::list(storage, &request.prefix, request.after.as_deref(), limit).map(Some)
+    subscriptions::list_linked(storage, &request.prefix, request.after.as_deref(), limit, linked_to).map(Some)
 }
 
 fn read_for_peer(storage: &dyn Storage, request: pb::SubscriptionRequest) -> Result<Option<Bytes>, StorageError> {
@@ -77,7 +81,7 @@ fn read_for_peer(storage: &dyn Storage, request: pb::SubscriptionRequest) -> Res
     }
     let load = |links| subscriptions::load(storage, &request.id, &links).map(encoded);
     match &request.list {
-        Some(page) => list(storage, page).map(encoded),
+        Some(page) => list(storage, page, request.linked_to.as_deref()).map(encoded),
         None if request.secrets => subscriptions::secrets(storage).map(encoded),
         None if request.notes => subscriptions::notes_for(storage, &request.id).map(encoded),
         None if request.without_quiet_links => load(Links::Active),
@@ -162,13 +166,25 @@ impl Group {
     }
 
     /// One page of this group's subscriptions.
-    pub(crate) async fn list_subscriptions(&self, request: pb::ListRequest) -> Result<Page, Fault> {
+    pub(crate) async fn list_subscriptions(
+        &self,
+        request: pb::ListRequest,
+        linked_to: Option<&StreamName>,
+    ) -> Result<Page, Fault> {
+        let linked_to = linked_to.map(ToString::to_string);
         let asked = pb::SubscriptionRequest {
             list: Some(request.clone()),
+            linked_to: linked_to.clone(),
             ..pb::SubscriptionRequest::default()
         };
-        let page = self.read_linearizable(asked, move |storage| list(storage, &request));
-        Ok(page.await?.unwrap_or_default())
+        let is_local = request.eventual && self.serving().is_some();
+        let read = move |storage: &dyn Storage| list(storage, &request, linked_to.as_deref());
+        let page = if is_local {
+            self.read_replica(read).await
+        } else {
+            self.read_linearizable(asked, read).await
+        };
+        Ok(page?.unwrap_or_default())
     }
 
     async fn read_linearizable<T: prost::Message + Default + 'static>(

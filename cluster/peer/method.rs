@@ -53,6 +53,10 @@ pub(crate) enum Method {
     Policies = 22,
     /// Add up a page of a group's streams.
     Usage = 23,
+    /// List one level of a group's streams. This and the next method need cluster version 5.
+    ListLevel = 26,
+    /// Get the names of a stream's forks.
+    ForkNames = 27,
 }
 
 impl Method {
@@ -81,6 +85,8 @@ impl Method {
             21 => Self::Scrub,
             22 => Self::Policies,
             23 => Self::Usage,
+            26 => Self::ListLevel,
+            27 => Self::ForkNames,
             _ => return None,
         })
     }
@@ -89,7 +95,15 @@ impl Method {
     pub(crate) fn is_read(self) -> bool {
         matches!(
             self,
-            Self::Read | Self::Head | Self::List | Self::Fetch | Self::Subscription | Self::Policies | Self::Usage
+            Self::Read
+                | Self::Head
+                | Self::List
+                | Self::ListLevel
+                | Self::ForkNames
+                | Self::Fetch
+                | Self::Subscription
+                | Self::Policies
+                | Self::Usage
         )
     }
 

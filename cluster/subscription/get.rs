@@ -4,41 +4,59 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
 use weir_proto::entry as pb;
+use weir_protocol::Consistency;
 use weir_storage::subscriptions::Links;
-use weir_subscription::{Page, Refusal, StreamPosition, Subscription};
+use weir_subscription::{ListOptions, Page, Refusal, StreamPosition, Subscription};
 
 use super::Service;
 use super::positions::Policy;
+use super::service::EXTENDED_FROM;
 
 impl Service {
     pub(super) async fn get(&self, id: &str) -> Result<Subscription, Refusal> {
         let mut subscription = self.load(id, Links::All).await?;
-        self.describe(std::slice::from_mut(&mut subscription)).await;
+        self.describe(std::slice::from_mut(&mut subscription), Consistency::Linearizable)
+            .await;
         Ok(subscription)
     }
 
-    pub(super) async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, Refusal> {
+    pub(super) async fn list_with(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+        options: &ListOptions,
+    ) -> Result<Page, Refusal> {
         self.check("list")?;
+        if options.linked_to.is_some() {
+            self.require_version(EXTENDED_FROM, "lists by stream")?;
+        }
         let request = pb::ListRequest {
             prefix: prefix.to_owned(),
             after: after.map(ToOwned::to_owned),
             limit: limit as u64,
-            eventual: false,
+            eventual: options.consistency == Consistency::Eventual,
             with_expired: false,
         };
         let groups = self.router().groups();
-        let pages = groups.iter().map(|group| group.list_subscriptions(request.clone()));
+        let pages = groups
+            .iter()
+            .map(|group| group.list_subscriptions(request.clone(), options.linked_to.as_ref()));
         let mut all = Page::merged(try_join_all(pages).await?, limit);
-        self.describe(&mut all.subscriptions).await;
+        self.describe(&mut all.subscriptions, options.consistency).await;
         Ok(all)
     }
 
     /// Finds out what is not stored: whether a subscription is suspended, and how far streams have grown during a wake,
     /// as their subscription is told only after it.
-    async fn describe(&self, subscriptions: &mut [Subscription]) {
+    async fn describe(&self, subscriptions: &mut [Subscription], consistency: Consistency) {
         for subscription in &mut *subscriptions {
             subscription.suspended = self.suspended(subscription);
             self.correct_root(subscription);
+        }
+        // The positions of streams need a quorum.
+        if consistency == Consistency::Eventual {
+            return;
         }
         let links = subscriptions.iter().flat_map(|subscription| &subscription.links);
         let stale = links.filter(|(_, link)| link.seen.exists() && !link.watched);

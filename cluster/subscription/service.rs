@@ -6,10 +6,10 @@ use async_trait::async_trait;
 use serde_json::Value;
 use tokio::sync::watch;
 use weir_meta::MetaState;
-use weir_protocol::{Consistency, StreamName};
+use weir_protocol::{Consistency, StreamName, Timestamp};
 use weir_storage::subscriptions::Links;
 use weir_subscription::{
-    Acknowledgement, Action, Claimed, Code, Config, Created, MAX_ID_BYTES, Owner, Page, Refusal, Response,
+    Acknowledgement, Action, Claimed, Code, Config, Created, ListOptions, MAX_ID_BYTES, Owner, Page, Refusal, Response,
     StreamPositions, Subscription, Subscriptions, Transport, Update,
 };
 
@@ -178,7 +178,25 @@ impl Subscriptions for Service {
     }
 
     async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, Refusal> {
-        self.list(prefix, after, limit).await
+        self.list_with(prefix, after, limit, &ListOptions::default()).await
+    }
+
+    async fn list_with(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+        options: &ListOptions,
+    ) -> Result<Page, Refusal> {
+        self.list_with(prefix, after, limit, options).await
+    }
+
+    fn time_of_day(&self, steady_ms: u64) -> Option<Timestamp> {
+        let now = self.router().context().time.now();
+        let wall_ms = steady_ms
+            .saturating_add(now.wall.as_millis())
+            .checked_sub(now.steady.as_millis());
+        wall_ms.map(Timestamp::from_millis)
     }
 
     async fn update(&self, id: &str, update: Update) -> Result<Subscription, Refusal> {

@@ -9,8 +9,8 @@ use serde_json::json;
 use weir_protocol::StreamName;
 use weir_protocol::name::STREAM_ROOT;
 use weir_subscription::{
-    Acknowledgement, Code, Config, Created, Owner, Refusal, Subscription, Subscriptions, Update, claimed, described,
-    parse_claim, parse_streams,
+    Acknowledgement, Code, Config, Created, Owner, Refusal, Subscription, Subscriptions, Update, claimed, parse_claim,
+    parse_streams,
 };
 
 use crate::app::App;
@@ -184,8 +184,14 @@ impl Call<'_> {
             true => self.subscriptions.keys().await?,
             false => Vec::new(),
         };
-        let key_id = keys.first().and_then(|key| key["kid"].as_str()).unwrap_or_default();
-        Ok(response(status, &described(subscription, key_id)))
+        // A write has taken effect, so its query must not make it fail.
+        let max_streams = if self.parts.method.is_safe() {
+            subscription_list::max_streams(&self.parts.uri)?
+        } else {
+            usize::MAX
+        };
+        let described = subscription_list::describe(self.subscriptions, subscription, &keys, max_streams);
+        Ok(response(status, &described))
     }
 
     async fn claim(&self, id: &str, body: &mut Incoming) -> Result<Response, ControlError> {

@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use weir_auth::{LiveRead, Range, Right, Use};
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError, ListError,
-    ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, ReadResult, Retention, StreamMetadata,
-    StreamName, Streams, TailEvent, TailWatch, TrimError, Windowed, WriteResult,
+    ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, ReadResult, Retention,
+    StreamMetadata, StreamName, Streams, TailEvent, TailWatch, TrimError, Windowed, WriteResult,
 };
 
 use crate::login::Session;
@@ -145,9 +145,21 @@ impl Streams for Guard {
         }))
     }
 
+    async fn list(&self, request: ListRequest, consistency: Consistency) -> Result<ListPage, ListError> {
+        self.list_filtered(request, &ListFilter::All, consistency).await
+    }
+
     /// Lists only what the login may read, range by range, so that a page costs the same however many other streams there
     /// are.
-    async fn list(&self, request: ListRequest, consistency: Consistency) -> Result<ListPage, ListError> {
+    async fn list_filtered(
+        &self,
+        mut request: ListRequest,
+        filter: &ListFilter,
+        consistency: Consistency,
+    ) -> Result<ListPage, ListError> {
+        if let ListFilter::ForksOf(source) = filter {
+            self.session.require(Right::Read, source.as_str())?;
+        }
         let ranges = self.session.ranges(Right::Read)?;
         let grants = &self.session.login().grants;
         let mut page = ListPage::default();
@@ -156,7 +168,7 @@ impl Streams for Guard {
             let Some(part) = within(&request, &range, left.max(1)) else {
                 continue;
             };
-            let mut found = self.streams.list(part, consistency).await?;
+            let mut found = self.streams.list_filtered(part, filter, consistency).await?;
             if let Range::Name(name) = &range {
                 found.streams.retain(|stream| stream.name.as_str() == name);
                 found.more = false;
@@ -167,6 +179,10 @@ impl Streams for Guard {
             }
             if page.more {
                 break;
+            }
+            // The next range may lie in the same folder.
+            if let Some(last) = page.streams.last() {
+                request.after = Some(filter.skip(last.name.as_str()));
             }
         }
         for stream in &mut page.streams {

@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use http::HeaderValue;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, VARY};
 use serde::Serialize;
-use weir_protocol::{Lifetime, ListRequest, StreamSummary};
+use weir_protocol::{Lifetime, ListFilter, ListPage, ListRequest, StreamName, StreamSummary};
 
 use crate::app::State;
 use crate::limits::{DEFAULT_LIST_LIMIT, MAX_LIST_LIMIT};
@@ -16,7 +16,26 @@ use crate::{admission, compression};
 #[derive(Serialize)]
 struct Page {
     streams: Vec<Line>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prefixes: Option<Vec<String>>,
     more: bool,
+}
+
+impl Page {
+    fn new(page: ListPage, filter: &ListFilter) -> Self {
+        let (mut streams, mut prefixes) = (Vec::new(), Vec::new());
+        for stream in page.streams {
+            match filter.folder(stream.name.as_str()) {
+                Some(folder) => prefixes.push(folder.to_owned()),
+                None => streams.push(stream.into()),
+            }
+        }
+        Self {
+            streams,
+            prefixes: matches!(filter, ListFilter::Level(_)).then_some(prefixes),
+            more: page.more,
+        }
+    }
 }
 
 #[derive(Serialize)]
@@ -71,11 +90,8 @@ pub(crate) async fn handle(State(app): State, request: Request) -> Result<Respon
     let query = Query::of(&parts.uri);
     let consistency = request::consistency(&parts.headers, &query)?;
     app.check_bytes()?;
-    let page = app.streams.list(parse(&query)?, consistency).await?;
-    let page = Page {
-        more: page.more,
-        streams: page.streams.into_iter().map(Line::from).collect(),
-    };
+    let (request, filter) = parse(&query)?;
+    let page = Page::new(app.streams.list_filtered(request, &filter, consistency).await?, &filter);
     // Serialising plain structs to memory cannot fail.
     let mut response = serde_json::to_vec(&page).unwrap_or_default().into_response();
     let headers = response.headers_mut();
@@ -86,7 +102,7 @@ pub(crate) async fn handle(State(app): State, request: Request) -> Result<Respon
     admission::respond(&app, &parts, response).await
 }
 
-fn parse(query: &Query<'_>) -> Result<ListRequest, Problem> {
+fn parse(query: &Query<'_>) -> Result<(ListRequest, ListFilter), Problem> {
     let limit = match query.one("limit")? {
         None => DEFAULT_LIST_LIMIT,
         Some(text) => text
@@ -95,10 +111,28 @@ fn parse(query: &Query<'_>) -> Result<ListRequest, Problem> {
             .filter(|limit| (1..=MAX_LIST_LIMIT).contains(limit))
             .ok_or_else(|| Problem::new(Code::InvalidQuery, format!("limit must be from 1 to {MAX_LIST_LIMIT}")))?,
     };
-    Ok(ListRequest {
-        prefix: query.one("prefix")?.unwrap_or_default().to_owned(),
-        after: query.one("after")?.map(ToOwned::to_owned),
+    let prefix = query.one("prefix")?.unwrap_or_default();
+    let filter = parse_filter(query, prefix)?;
+    let request = ListRequest {
+        prefix: prefix.to_owned(),
+        after: query.one("after")?.map(|name| filter.skip(name)),
         limit,
         with_expired: false,
-    })
+    };
+    Ok((request, filter))
+}
+
+fn parse_filter(query: &Query<'_>, prefix: &str) -> Result<ListFilter, Problem> {
+    match (query.one("delimiter")?, query.one("forked_from")?) {
+        (None, None) => Ok(ListFilter::All),
+        (Some("/"), None) => Ok(ListFilter::Level(prefix.len())),
+        (Some(_), None) => Err(Problem::new(Code::InvalidQuery, "delimiter must be '/'")),
+        (None, Some(source)) => StreamName::new(source)
+            .map(ListFilter::ForksOf)
+            .map_err(|error| Problem::new(Code::InvalidQuery, format!("forked_from: {error}"))),
+        (Some(_), Some(_)) => Err(Problem::new(
+            Code::InvalidQuery,
+            "send delimiter or forked_from, not both",
+        )),
+    }
 }

@@ -32,6 +32,10 @@ pub(crate) struct ReadRequest {
     pub(crate) from: ReadFrom,
     /// Begin this many messages before the tail. Only with [`ReadFrom::Start`].
     tail: Option<u64>,
+    /// Count `tail` back from this offset, and end there.
+    pub(crate) before: Option<Offset>,
+    /// The client's limit of stored bytes. A larger first message is sent whole.
+    pub(crate) max_bytes: u64,
     pub(crate) range: Range,
     /// Whether a browser's `EventSource` resumes after its last event. That event's offset overrides the URL's.
     pub(crate) resumes: bool,
@@ -45,12 +49,13 @@ pub(crate) struct ReadRequest {
 impl ReadRequest {
     /// Executes the request's first read, which renews the stream's TTL, and checks the precondition.
     pub(crate) async fn first_read(&self, app: &App, max_bytes: u64) -> Result<Windowed<ReadResult>, Problem> {
+        let max_bytes = max_bytes.min(self.max_bytes);
         let Some(messages) = self.tail else {
             return self.checked_read(app, self.from, max_bytes).await;
         };
         for _ in 0..TAIL_ATTEMPTS {
             match self.read_last(app, messages, max_bytes).await {
-                Err(problem) if problem.is(Code::OffsetTrimmed) => {}
+                Err(problem) if problem.is(Code::OffsetTrimmed) && self.before.is_none() => {}
                 result => return result,
             }
         }
@@ -58,12 +63,18 @@ impl ReadRequest {
     }
 
     async fn read_last(&self, app: &App, messages: u64, max_bytes: u64) -> Result<Windowed<ReadResult>, Problem> {
-        let end = self.checked_read(app, ReadFrom::Now, max_bytes).await?;
+        let mut end = self.checked_read(app, ReadFrom::Now, max_bytes).await?;
         let history = History {
             app,
             name: &self.name,
             incarnation: end.incarnation,
         };
+        if let Some(before) = self.before {
+            let before = ReadFrom::At(before).resolve(end.window.earliest, end.next_offset)?;
+            let before = history.round_down(before, end.window.earliest).await?;
+            end.at_tail = before == end.next_offset;
+            (end.start, end.next_offset) = (before, before);
+        }
         // A message has at least one byte.
         let start = if messages >= end.next_offset.position() {
             end.window.earliest
@@ -84,7 +95,7 @@ impl ReadRequest {
         }
         let mut first = history.read(start.position(), max_bytes.min(bytes)).await?;
         // Report the stream as it was when the messages were counted: later appends would make them more than requested.
-        (first.at_tail, first.closed) = (first.next_offset == end.next_offset, end.closed);
+        (first.at_tail, first.closed) = (end.at_tail && first.next_offset == end.next_offset, end.closed);
         Ok(Windowed { value: first, ..end })
     }
 
@@ -163,11 +174,17 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
         Mode::CatchUp | Mode::LongPoll => None,
     };
     let from = last_event.map_or(from, ReadFrom::At);
-    let tail = query
-        .one("tail")?
-        .map(parse_tail)
-        .transpose()?
-        .filter(|_| from == ReadFrom::Start);
+    let tail = positive(&query, "tail")?.filter(|_| from == ReadFrom::Start);
+    // As `tail`, it is ignored on later pages, for which clients only change the offset.
+    let before = query
+        .one("before")?
+        .filter(|_| tail.is_some())
+        .map(Offset::parse)
+        .transpose();
+    let before = before.map_err(|error| Problem::new(Code::InvalidOffset, format!("before: {error}")))?;
+    if before.is_some() && mode != Mode::CatchUp {
+        return Err(Problem::new(Code::InvalidQuery, "a live read cannot have before"));
+    }
     let range = match (offset, from) {
         _ if tail.is_some() => Range::Whole,
         (None, _) => Range::Whole,
@@ -178,6 +195,10 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
         name,
         from,
         tail,
+        before,
+        max_bytes: positive(&query, "max_bytes")?
+            .filter(|_| mode != Mode::Sse)
+            .unwrap_or(u64::MAX),
         range,
         resumes: last_event.is_some(),
         consistency: request::consistency(&parts.headers, &query)?,
@@ -200,11 +221,15 @@ fn last_event(headers: &HeaderMap) -> Result<Option<Offset>, Problem> {
         .transpose()
 }
 
-/// Parses `tail`. A number beyond 64 bits means all messages, as does any other that exceeds the stream.
-fn parse_tail(text: &str) -> Result<u64, Problem> {
+/// Parses a count. A number beyond 64 bits means everything, as does any other that exceeds the stream.
+fn positive(query: &Query<'_>, name: &'static str) -> Result<Option<u64>, Problem> {
+    let Some(text) = query.one(name)? else { return Ok(None) };
     if text.bytes().all(|byte| byte.is_ascii_digit()) && text.bytes().any(|byte| byte != b'0') {
-        Ok(text.parse().unwrap_or(u64::MAX))
+        Ok(Some(text.parse().unwrap_or(u64::MAX)))
     } else {
-        Err(Problem::new(Code::InvalidQuery, "tail must be a positive integer"))
+        Err(Problem::new(
+            Code::InvalidQuery,
+            format!("{name} must be a positive integer"),
+        ))
     }
 }

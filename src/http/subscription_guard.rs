@@ -8,9 +8,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use serde_json::Value;
 use weir_auth::{Principal, Range, Right};
-use weir_protocol::{Fault, ListRequest, StreamName};
+use weir_protocol::{Fault, ListRequest, StreamName, Timestamp};
 use weir_subscription::{
-    Acknowledgement, Claimed, Config, Created, Owner, Page, Reach, Refusal, StreamPositions, Subscription,
+    Acknowledgement, Claimed, Config, Created, ListOptions, Owner, Page, Reach, Refusal, StreamPositions, Subscription,
     Subscriptions, Update,
 };
 
@@ -131,6 +131,16 @@ impl Subscriptions for SubscriptionGuard {
     }
 
     async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, Refusal> {
+        self.list_with(prefix, after, limit, &ListOptions::default()).await
+    }
+
+    async fn list_with(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+        options: &ListOptions,
+    ) -> Result<Page, Refusal> {
         let ranges = self.session.ranges(Right::Subscribe)?;
         let request = ListRequest {
             prefix: prefix.to_owned(),
@@ -144,7 +154,9 @@ impl Subscriptions for SubscriptionGuard {
             let Some(part) = within(&request, &range, left.max(1)) else {
                 continue;
             };
-            let found = self.subscriptions.list(&part.prefix, part.after.as_deref(), part.limit);
+            let found = self
+                .subscriptions
+                .list_with(&part.prefix, part.after.as_deref(), part.limit, options);
             let mut found = found.await?;
             if let Range::Name(name) = &range {
                 found.subscriptions.retain(|subscription| subscription.id == *name);
@@ -159,6 +171,10 @@ impl Subscriptions for SubscriptionGuard {
             }
         }
         Ok(page)
+    }
+
+    fn time_of_day(&self, steady_ms: u64) -> Option<Timestamp> {
+        self.subscriptions.time_of_day(steady_ms)
     }
 
     /// They are public.

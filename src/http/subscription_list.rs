@@ -1,11 +1,13 @@
 //! The list of subscriptions. This is Weir's own extension of the protocol, on the clients' port and on the admin port.
 
-use http::Uri;
+use http::{HeaderMap, Uri};
 use serde_json::{Value, json};
-use weir_subscription::{Code, Refusal, Subscriptions, described};
+use weir_protocol::{Consistency, StreamName};
+use weir_subscription::{Code, ListOptions, Refusal, Subscription, Subscriptions, described_within};
 
 use crate::limits::{DEFAULT_LIST_LIMIT, MAX_LIST_LIMIT};
-use crate::request::Query;
+use crate::problem::Problem;
+use crate::request::{self, Query};
 
 /// The list's path, beside that of the streams.
 pub(crate) const PATH: &str = "/v1/subscriptions";
@@ -16,16 +18,52 @@ pub(crate) const PATH: &str = "/v1/subscriptions";
 /// [`Refusal`] if the query is invalid, or the subscriptions cannot be read.
 pub async fn page(subscriptions: &dyn Subscriptions, uri: &Uri) -> Result<Value, Refusal> {
     let query = Query::of(uri);
-    let invalid = |text| Refusal::new(Code::InvalidRequest, text);
-    let one = |name| query.one(name).map_err(|_| invalid(format!("{name} came twice")));
+    let one = |name| query.one(name).map_err(malformed);
     let limit = one("limit")?.map_or(Some(DEFAULT_LIST_LIMIT), |text| text.parse().ok());
     let limit = limit.filter(|limit| (1..=MAX_LIST_LIMIT).contains(limit));
     let limit = limit.ok_or_else(|| invalid(format!("limit must be from 1 to {MAX_LIST_LIMIT}")))?;
-    let prefix = one("prefix")?.unwrap_or_default();
-    let page = subscriptions.list(prefix, one("after")?, limit).await?;
-    let keys = subscriptions.keys().await?;
+    let (prefix, max_streams) = (one("prefix")?.unwrap_or_default(), max_streams(uri)?);
+    let mut options = ListOptions::default();
+    let stream = one("stream")?.map(StreamName::new).transpose();
+    options.linked_to = stream.map_err(|error| invalid(format!("stream: {error}")))?;
+    options.consistency = request::consistency(&HeaderMap::new(), &query).map_err(malformed)?;
+    let page = subscriptions.list_with(prefix, one("after")?, limit, &options).await?;
+    let keys = match options.consistency {
+        Consistency::Linearizable => subscriptions.keys().await?,
+        // Reading the keys may need a quorum.
+        Consistency::Eventual => Vec::new(),
+    };
+    let described = page
+        .subscriptions
+        .iter()
+        .map(|each| describe(subscriptions, each, &keys, max_streams));
+    Ok(json!({"subscriptions": described.collect::<Value>(), "more": page.more}))
+}
+
+/// How many streams of each subscription the query asks for.
+pub(crate) fn max_streams(uri: &Uri) -> Result<usize, Refusal> {
+    let number = Query::of(uri)
+        .one("max_streams")
+        .map_err(malformed)?
+        .map_or(Ok(usize::MAX), str::parse);
+    number.map_err(|_| invalid("max_streams must be 0 or a positive integer".to_owned()))
+}
+
+/// The JSON of a subscription. The first of `keys` signs its webhooks.
+pub(crate) fn describe(
+    subscriptions: &dyn Subscriptions,
+    subscription: &Subscription,
+    keys: &[Value],
+    max_streams: usize,
+) -> Value {
     let key_id = keys.first().and_then(|key| key["kid"].as_str()).unwrap_or_default();
-    let subscriptions = page.subscriptions.iter().map(|each| described(each, key_id));
-    let subscriptions: Vec<Value> = subscriptions.collect();
-    Ok(json!({"subscriptions": subscriptions, "more": page.more}))
+    described_within(subscription, key_id, max_streams, |at| subscriptions.time_of_day(at))
+}
+
+fn invalid(text: String) -> Refusal {
+    Refusal::new(Code::InvalidRequest, text)
+}
+
+fn malformed(problem: Problem) -> Refusal {
+    invalid(problem.message())
 }

@@ -13,6 +13,7 @@
 //! | `lengths` | how long those are, packed |
 //! | `json` | JSON mode: flatten, validate, frame (section 9.1) |
 //! | `lifetime` | TTL and expiry, with the fork table (sections 4.2, 5.1) |
+//! | `list_filter` | lists of one folder, or of a stream's forks |
 //! | `producer` | idempotent producers (section 5.2.1) |
 //! | `stream_seq` | `Stream-Seq` (section 5.2) |
 //! | `cursor` | CDN cursors (section 10.1) |
@@ -36,6 +37,7 @@ pub mod headers;
 pub mod json;
 pub mod lengths;
 pub mod lifetime;
+pub mod list_filter;
 pub mod name;
 pub mod offset;
 pub mod operation;
@@ -53,6 +55,7 @@ pub use error::{AppendError, AsFault, CreateError, DeleteError, Fault, HeadError
 pub use etag::{ETag, Incarnation, Reach};
 pub use lengths::Lengths;
 pub use lifetime::Lifetime;
+pub use list_filter::ListFilter;
 pub use name::StreamName;
 pub use offset::{Offset, ReadFrom};
 pub use operation::{

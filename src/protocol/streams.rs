@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 
 use crate::error::{AppendError, CreateError, DeleteError, Fault, HeadError, ListError, ReadError, TrimError};
+use crate::list_filter::ListFilter;
 use crate::name::StreamName;
 use crate::offset::{Offset, ReadFrom};
 use crate::operation::{
@@ -93,6 +94,19 @@ pub trait Streams: Send + Sync + 'static {
 
     /// Lists streams by name.
     async fn list(&self, request: ListRequest, consistency: Consistency) -> Result<ListPage, ListError>;
+
+    /// As [`Streams::list`], with a filter. The default implementation supports only [`ListFilter::All`].
+    async fn list_filtered(
+        &self,
+        request: ListRequest,
+        filter: &ListFilter,
+        consistency: Consistency,
+    ) -> Result<ListPage, ListError> {
+        match filter {
+            ListFilter::All => self.list(request, consistency).await,
+            _ => Err(Fault::Unsupported("this server does not filter lists").into()),
+        }
+    }
 }
 
 /// An event of a [`TailWatch`].

@@ -152,6 +152,15 @@ pub trait Storage: Send + Sync + 'static {
     /// [`ListError`].
     fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError>;
 
+    /// The names of the forks that `source` is kept for, in order, as far as `request` selects them. Some may no longer
+    /// exist. Reads the key of every fork of `source`.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    fn fork_names(&self, _source: &StreamName, _request: &ListRequest) -> Result<Vec<StreamName>, StorageError> {
+        Err(StorageError::Io("this backend does not list forks".to_owned()))
+    }
+
     /// The last value of [`Batch::applied`]; `None` in a new store.
     ///
     /// # Errors

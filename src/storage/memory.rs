@@ -85,6 +85,10 @@ impl Storage for MemoryStorage {
         usage::usage(&*self.tables()?, query, now)
     }
 
+    fn fork_names(&self, source: &StreamName, request: &ListRequest) -> Result<Vec<StreamName>, StorageError> {
+        rules::fork_names(&*self.tables()?, source, request)
+    }
+
     fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
         let tables = self.tables().map_err(weir_protocol::Fault::from)?;
         rules::list(&*tables, request, now)

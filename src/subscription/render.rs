@@ -1,5 +1,7 @@
 //! The JSON that clients and receivers get.
 
+use std::cmp::Reverse;
+
 use serde_json::{Map, Value, json};
 use weir_protocol::{Offset, StreamName, Timestamp};
 
@@ -37,10 +39,24 @@ fn with_trimmed_bytes(mut fields: Value, link: &Linked) -> Value {
 /// The subscription, as it is described to clients. `key_id` names the key that signs its webhooks.
 #[must_use]
 pub fn described(subscription: &Subscription, key_id: &str) -> Value {
+    described_within(subscription, key_id, MAX_TOLD, |_| None)
+}
+
+/// As [`described`], with at most `max_streams` streams, and with the times that `time_of_day` can convert from the steady
+/// clock.
+#[must_use]
+pub fn described_within(
+    subscription: &Subscription,
+    key_id: &str,
+    max_streams: usize,
+    time_of_day: impl Fn(u64) -> Option<Timestamp>,
+) -> Value {
     let Subscription {
         id, config, base_url, ..
     } = subscription;
-    let streams = subscription.links.iter().take(MAX_TOLD).map(|(stream, link)| {
+    let links = most_pending(subscription, max_streams.min(MAX_TOLD));
+    let more = subscription.link_count() - links.len();
+    let streams = links.into_iter().map(|(stream, link)| {
         let mut fields = json!({
             "path": linked_path(subscription, stream),
             "link_type": link_type(link),
@@ -85,12 +101,41 @@ pub fn described(subscription: &Subscription, key_id: &str) -> Value {
     if let Some(description) = &config.description {
         put("description", json!(description));
     }
-    extensions(subscription, put);
+    if more > 0 {
+        put("more_streams", json!(more));
+    }
+    totals(subscription, &mut put);
+    extensions(subscription, |steady| Some(time_of_day(steady?)?.to_rfc3339()), put);
     Value::Object(fields)
 }
 
+/// All links by name, or if they are more than `limit`, those that lag most.
+fn most_pending(subscription: &Subscription, limit: usize) -> Vec<(&String, &Linked)> {
+    let mut links: Vec<_> = subscription.links.iter().collect();
+    if links.len() > limit {
+        links.sort_by_key(|(_, link)| Reverse(link.pending_bytes()));
+        links.truncate(limit);
+    }
+    links
+}
+
+/// Links that were not loaded are quiet, so the totals are complete.
+fn totals(subscription: &Subscription, mut put: impl FnMut(&str, Value)) {
+    let pending = || subscription.links.values().filter(|link| link.is_pending());
+    put("linked_streams", json!(subscription.link_count()));
+    put("pending_streams", json!(pending().count()));
+    put(
+        "pending_bytes",
+        json!(pending().map(Linked::pending_bytes).sum::<u64>()),
+    );
+}
+
 /// The fields of a description that the protocol does not have.
-fn extensions(subscription: &Subscription, mut put: impl FnMut(&str, Value)) {
+fn extensions(
+    subscription: &Subscription,
+    time: impl Fn(Option<u64>) -> Option<String>,
+    mut put: impl FnMut(&str, Value),
+) {
     if subscription.is_pending_only() {
         put("pending_only", json!(true));
     }
@@ -107,11 +152,18 @@ fn extensions(subscription: &Subscription, mut put: impl FnMut(&str, Value)) {
         if let Some(holder) = &wake.holder {
             fields["holder"] = json!(holder);
         }
+        if let Some(at) = time(wake.lease_until) {
+            fields["lease_expires_at"] = json!(at);
+        }
         put("wake", fields);
     }
     if subscription.failures > 0 {
         let (failures, last_failure) = (subscription.failures, &subscription.last_failure);
-        put("delivery", json!({"failures": failures, "last_failure": last_failure}));
+        let mut fields = json!({"failures": failures, "last_failure": last_failure});
+        if let Some(at) = time(subscription.wake.as_ref().and_then(|wake| wake.deliver_at)) {
+            fields["next_attempt_at"] = json!(at);
+        }
+        put("delivery", fields);
     }
     if let Some(Answer { status, at, failure }) = &subscription.last_answer {
         let mut fields = json!({"at": Timestamp::from_millis(*at).to_rfc3339()});
@@ -135,10 +187,6 @@ fn extensions(subscription: &Subscription, mut put: impl FnMut(&str, Value)) {
     }
     if subscription.is_full || (subscription.catches_up && subscription.match_at.is_some()) {
         put("streams_left_out", json!(true));
-    }
-    let more = subscription.link_count() - subscription.links.len().min(MAX_TOLD);
-    if more > 0 {
-        put("more_streams", json!(more));
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use serde_json::Value;
-use weir_protocol::{Offset, StreamName};
+use weir_protocol::{Consistency, Offset, StreamName, Timestamp};
 
 use crate::command::{StreamPositions, Update};
 use crate::config::Config;
@@ -42,6 +42,16 @@ pub struct Acknowledgement {
     pub acks: Vec<(StreamName, Offset)>,
     /// Whether the wake is over.
     pub done: bool,
+}
+
+/// Options of a list.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ListOptions {
+    /// Only subscriptions that are linked to this stream.
+    pub linked_to: Option<StreamName>,
+    /// An eventually consistent list needs no quorum.
+    pub consistency: Consistency,
 }
 
 /// All operations on subscriptions.
@@ -116,6 +126,28 @@ pub trait Subscriptions: Send + Sync + 'static {
 
     /// Up to `limit` subscriptions after the id `after` that begin with `prefix`, in the order of their ids.
     async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, Refusal>;
+
+    /// As [`Subscriptions::list`], with options. The default implementation cannot select by stream.
+    async fn list_with(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+        options: &ListOptions,
+    ) -> Result<Page, Refusal> {
+        if options.linked_to.is_some() {
+            return Err(Refusal::new(
+                Code::NotSupported,
+                "these subscriptions cannot be listed by stream",
+            ));
+        }
+        self.list(prefix, after, limit).await
+    }
+
+    /// Converts a time of a [`crate::Wake`] from the steady clock, if that is known here.
+    fn time_of_day(&self, _steady_ms: u64) -> Option<Timestamp> {
+        None
+    }
 
     /// The public keys of webhooks' signatures, as JWKs. The first is the one that signs.
     async fn keys(&self) -> Result<Vec<Value>, Refusal>;

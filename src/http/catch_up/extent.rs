@@ -38,7 +38,11 @@ pub(super) async fn of(
         first.next_offset.position(),
         stream.next_offset.position(),
     );
-    let limit = start.saturating_add(max_bytes).clamp(read, tail);
+    let limit = start.saturating_add(max_bytes.min(request.max_bytes));
+    let limit = request
+        .before
+        .map_or(limit, |before| limit.min(before.position()))
+        .clamp(read, tail);
     let uncounted = start.saturating_add(app.settings.max_read_bytes);
     // The metadata does not count inherited messages.
     let inherits = stream.fork.as_ref().is_some_and(|(_, base)| first.start < *base);

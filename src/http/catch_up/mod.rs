@@ -59,7 +59,7 @@ pub(crate) async fn respond(
     app.spend(first.stored_bytes())?;
     let chunk_bytes = permit.bytes();
     permit.resize(first.stored_bytes())?;
-    let extent = if first.at_tail {
+    let extent = if first.at_tail || first.is_empty() {
         None
     } else {
         Some(extent::of(app, request, &first, chunk_bytes).await?)

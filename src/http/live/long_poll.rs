@@ -80,6 +80,9 @@ pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -
     match outcome {
         // The official client stops at a 401. After a 204 it polls again, with a new login.
         _ if app.login_has_expired() => Ok(nothing(app, request, &place, false)),
+        Outcome::Data(batch) if batch.result.stored_bytes() > request.max_bytes => {
+            look_again(app, request, &place, parts).await
+        }
         Outcome::Data(batch) => shared_data(app, request, parts, batch, place.window).await,
         Outcome::NoRoom => Err(OverBudget.into()),
         Outcome::Closed => Ok(nothing(app, request, &place, true)),
@@ -137,7 +140,7 @@ async fn look_again(
     let permit = ResponsePermit::for_read(&app.response_budget, &parts.extensions, app.settings.max_read_bytes);
     let read = Read {
         from: ReadFrom::At(place.position),
-        max_bytes: permit.bytes(),
+        max_bytes: permit.bytes().min(request.max_bytes),
         consistency: request.consistency,
         renews: false,
     };

@@ -197,6 +197,10 @@ impl Storage for FileStorage {
         usage::usage(&self.view(&*writer::read(&self.tables)?), query, now)
     }
 
+    fn fork_names(&self, source: &StreamName, request: &ListRequest) -> Result<Vec<StreamName>, StorageError> {
+        rules::fork_names(&self.view(&*writer::read(&self.tables)?), source, request)
+    }
+
     fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
         let tables = self.tables()?;
         rules::list(&self.view(&tables), request, now)

@@ -326,6 +326,10 @@ impl Storage for RedbStorage {
         self.with_view(|view| usage::usage(view, query, now))
     }
 
+    fn fork_names(&self, source: &StreamName, request: &ListRequest) -> Result<Vec<StreamName>, StorageError> {
+        self.with_view(|view| rules::fork_names(view, source, request))
+    }
+
     fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
         self.serve(None, |view| rules::list(view, request, now))
     }

@@ -1,11 +1,14 @@
 //! Lists streams by name.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use weir_protocol::{Fault, ListError, ListPage, ListRequest, StreamSummary};
+use weir_protocol::{Fault, ListError, ListPage, ListRequest, StreamName, StreamSummary};
 
+use crate::error::StorageError;
 use crate::moment::Moment;
 use crate::record::State;
+use crate::reference::ForkKey;
 use crate::rows::Rows;
 use crate::rules::head::describe;
 
@@ -27,4 +30,30 @@ pub(crate) fn list<R: Rows>(rows: &R, request: &ListRequest, now: Moment) -> Res
     })
     .map_err(Fault::from)?;
     Ok(page)
+}
+
+pub(crate) fn fork_names<R: Rows>(
+    rows: &R,
+    source: &StreamName,
+    request: &ListRequest,
+) -> Result<Vec<StreamName>, StorageError> {
+    let Some(source) = rows.stream(source)? else {
+        return Ok(Vec::new());
+    };
+    // Forks in other groups are not stored in the order of their names.
+    let mut first = BTreeSet::new();
+    rows.forks(source.id, &mut |fork| {
+        let name = match fork {
+            ForkKey::Local(name) => name,
+            ForkKey::Remote(reference) => reference.fork,
+        };
+        if name.as_str().starts_with(&request.prefix) && Some(name.as_str()) > request.after.as_deref() {
+            first.insert(name);
+        }
+        if first.len() > request.limit {
+            first.pop_last();
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(first.into_iter().collect())
 }

@@ -40,7 +40,7 @@ use crate::version::RulesVersion;
 
 pub(crate) use crate::entry::entries_of;
 pub(crate) use head::head;
-pub(crate) use list::list;
+pub(crate) use list::{fork_names, list};
 pub(crate) use producers::unmarked;
 pub(crate) use read::{fetch, inherited, read};
 

@@ -95,6 +95,26 @@ pub fn linked(storage: &dyn Storage, id: &str) -> Result<Vec<String>, StorageErr
 /// # Errors
 /// [`StorageError`].
 pub fn list(storage: &dyn Storage, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, StorageError> {
+    list_linked(storage, prefix, after, limit, None)
+}
+
+fn is_linked(storage: &dyn Storage, id: &str, stream: &str) -> Result<bool, StorageError> {
+    let [active, quiet] =
+        [EntryKey::ActiveLink { id, stream }, EntryKey::QuietLink { id, stream }].map(EntryKey::range);
+    Ok(!storage.entries_of(&active, &quiet, 1)?.is_empty())
+}
+
+/// As [`list`], and with `stream` only those that are linked to it. That takes a lookup for each subscription.
+///
+/// # Errors
+/// [`StorageError`].
+pub fn list_linked(
+    storage: &dyn Storage,
+    prefix: &str,
+    after: Option<&str>,
+    limit: usize,
+    stream: Option<&str>,
+) -> Result<Page, StorageError> {
     let mut from = match after.filter(|after| *after >= prefix) {
         Some(after) => Kind::Subscription.range_of(after).1,
         None => EntryKey::Subscription { id: prefix }.encode(),
@@ -107,6 +127,12 @@ pub fn list(storage: &dyn Storage, prefix: &str, after: Option<&str>, limit: usi
             EntryKey::Subscription { id } | EntryKey::ActiveLink { id, .. } if id.starts_with(prefix) => id,
             _ => break,
         };
+        from = Kind::Subscription.range_of(id).1;
+        if let Some(stream) = stream
+            && !is_linked(storage, id, stream)?
+        {
+            continue;
+        }
         if page.subscriptions.len() == limit || links >= MAX_TOLD {
             page.more = true;
             break;
@@ -115,7 +141,6 @@ pub fn list(storage: &dyn Storage, prefix: &str, after: Option<&str>, limit: usi
             links += subscription.links.len();
             page.subscriptions.push(subscription);
         }
-        from = Kind::Subscription.range_of(id).1;
     }
     Ok(page)
 }

@@ -1,0 +1,138 @@
+//! Filtered lists in one group: a level of the hierarchy, and the forks of a stream.
+
+use bytes::Bytes;
+use prost::Message as _;
+use weir_proto::entry as pb;
+use weir_protocol::{Consistency, Fault, ListError, ListFilter, ListPage, ListRequest, StreamName};
+use weir_storage::{Moment, Storage};
+
+use super::Group;
+use super::failover::{NOT_SERVING, plain_reply, read_reply};
+use super::remote::NOBODY;
+use crate::codec::{Malformed, list_from_pb, list_response_from_pb, list_response_to_pb, list_to_pb};
+use crate::limits::{LISTED_BYTES, READ_TIMEOUT};
+use crate::peer::{MemoryPermit, Method, Status};
+
+/// Seeks past each folder, so that its size does not matter.
+fn level(storage: &dyn Storage, request: ListRequest, bytes: usize, now: Moment) -> Result<ListPage, ListError> {
+    let (mut page, limit) = (ListPage::default(), request.limit);
+    let mut next = ListRequest { limit: 1, ..request };
+    while let Some(stream) = storage.list_streams(&next, now)?.streams.pop() {
+        if page.streams.len() == limit {
+            page.more = true;
+            break;
+        }
+        next.after = Some(ListFilter::Level(bytes).skip(stream.name.as_str()));
+        page.streams.push(stream);
+    }
+    Ok(page)
+}
+
+impl Group {
+    /// One page with [`ListFilter::Level`].
+    pub(crate) async fn list_level(
+        &self,
+        request: &ListRequest,
+        bytes: usize,
+        consistency: Consistency,
+    ) -> Result<ListPage, ListError> {
+        let result = self
+            .list_level_local(request.clone(), bytes, consistency, &mut MemoryPermit::default())
+            .await;
+        let remote = |consistency| async move {
+            let request = pb::ListLevelRequest {
+                list: Some(list_to_pb(request, consistency)),
+                bytes: bytes as u64,
+            };
+            list_response_from_pb(self.ask(Method::ListLevel, &request, READ_TIMEOUT).await?).map_err(|_| NOBODY)?
+        };
+        self.with_failover(result, consistency, remote).await
+    }
+
+    async fn list_level_local(
+        &self,
+        request: ListRequest,
+        bytes: usize,
+        consistency: Consistency,
+        permit: &mut MemoryPermit,
+    ) -> Result<ListPage, ListError> {
+        let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
+        permit
+            .acquire(LISTED_BYTES.saturating_mul(request.limit as u64))
+            .await?;
+        let now = local.now(&self.context.time);
+        self.with_storage(&local, move |storage| level(storage, request, bytes, now))
+            .await?
+    }
+
+    pub(super) async fn serve_list_level(
+        &self,
+        body: Bytes,
+        permit: &mut MemoryPermit,
+    ) -> Result<(Status, Bytes), Malformed> {
+        let pb::ListLevelRequest { list, bytes } = pb::ListLevelRequest::decode(body)?;
+        let (request, consistency) = list_from_pb(list.ok_or(Malformed)?)?;
+        let bytes = usize::try_from(bytes).map_err(|_| Malformed)?;
+        let page = self.list_level_local(request, bytes, consistency, permit).await;
+        Ok(read_reply(page, list_response_to_pb))
+    }
+
+    /// See [`Storage::fork_names`].
+    pub(crate) async fn fork_names(
+        &self,
+        source: &StreamName,
+        request: &ListRequest,
+        consistency: Consistency,
+    ) -> Result<Vec<StreamName>, Fault> {
+        let result = self
+            .fork_names_local(
+                source.clone(),
+                request.clone(),
+                consistency,
+                &mut MemoryPermit::default(),
+            )
+            .await;
+        let remote = |consistency| async move {
+            let request = pb::ForkNamesRequest {
+                list: Some(list_to_pb(request, consistency)),
+                source: source.to_string(),
+            };
+            let pb::ForkNamesReply { names } = self.ask(Method::ForkNames, &request, READ_TIMEOUT).await?;
+            names
+                .iter()
+                .map(|name| StreamName::new(name).map_err(|_| NOBODY))
+                .collect()
+        };
+        self.with_failover(result, consistency, remote).await
+    }
+
+    async fn fork_names_local(
+        &self,
+        source: StreamName,
+        request: ListRequest,
+        consistency: Consistency,
+        permit: &mut MemoryPermit,
+    ) -> Result<Vec<StreamName>, Fault> {
+        let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
+        permit
+            .acquire(LISTED_BYTES.saturating_mul(request.limit as u64))
+            .await?;
+        Ok(self
+            .with_storage(&local, move |storage| storage.fork_names(&source, &request))
+            .await??)
+    }
+
+    pub(super) async fn serve_fork_names(
+        &self,
+        body: Bytes,
+        permit: &mut MemoryPermit,
+    ) -> Result<(Status, Bytes), Malformed> {
+        let pb::ForkNamesRequest { list, source } = pb::ForkNamesRequest::decode(body)?;
+        let (request, consistency) = list_from_pb(list.ok_or(Malformed)?)?;
+        let source = StreamName::new(&source).map_err(|_| Malformed)?;
+        let names = self.fork_names_local(source, request, consistency, permit).await;
+        Ok(plain_reply(names.map(|names| pb::ForkNamesReply {
+            names: names.iter().map(ToString::to_string).collect(),
+        })))
+    }
+}

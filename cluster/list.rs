@@ -1,0 +1,101 @@
+//! Lists streams across groups, ordered by name.
+
+use futures_util::future::try_join_all;
+use futures_util::{StreamExt as _, stream};
+use weir_protocol::{
+    Consistency, Fault, HeadError, ListError, ListFilter, ListPage, ListRequest, StreamName, StreamSummary,
+};
+
+use crate::peer::MemoryPermit;
+use crate::router::{NO_GROUP, Router};
+
+/// The cluster version that brought filters.
+const FILTERED_FROM: u32 = 5;
+
+/// How many forks of one page are looked up at a time.
+const CONCURRENT_LOOKUPS: usize = 16;
+
+/// Reads a whole page from every group, and returns the first streams of all.
+pub(crate) async fn page(
+    router: &Router,
+    request: ListRequest,
+    filter: &ListFilter,
+    consistency: Consistency,
+) -> Result<ListPage, ListError> {
+    let groups = router.groups();
+    if groups.is_empty() {
+        return Err(NO_GROUP.into());
+    }
+    if *filter != ListFilter::All && router.context().versions.running() < FILTERED_FROM {
+        return Err(Fault::Unsupported("delimiter and forked_from need cluster version 5: finish the upgrade").into());
+    }
+    if let ListFilter::ForksOf(source) = filter {
+        return forks(router, source, request, consistency).await;
+    }
+    let pages = groups.iter().map(async |group| match filter {
+        ListFilter::Level(bytes) => group.list_level(&request, *bytes, consistency).await,
+        _ => {
+            group
+                .list(request.clone(), consistency, &mut MemoryPermit::default())
+                .await
+        }
+    });
+    let mut all = ListPage::default();
+    for page in try_join_all(pages).await? {
+        all.more |= page.more;
+        all.streams.extend(page.streams);
+    }
+    all.streams.sort_by(|left, right| left.name.cmp(&right.name));
+    // A folder's streams are spread over the groups.
+    all.streams.dedup_by(|next, first| {
+        filter
+            .folder(first.name.as_str())
+            .is_some_and(|folder| next.name.as_str().starts_with(folder))
+    });
+    all.more |= all.streams.len() > request.limit;
+    all.streams.truncate(request.limit);
+    Ok(all)
+}
+
+/// The source's group knows the names of its forks. Only a fork's own group knows whether it still exists.
+async fn forks(
+    router: &Router,
+    source: &StreamName,
+    mut request: ListRequest,
+    consistency: Consistency,
+) -> Result<ListPage, ListError> {
+    let (mut page, limit) = (ListPage::default(), request.limit);
+    request.limit = limit.saturating_add(CONCURRENT_LOOKUPS);
+    loop {
+        let names = router.group(source)?.fork_names(source, &request, consistency).await?;
+        request.after = names.get(request.limit - 1).map(ToString::to_string);
+        let lookups = stream::iter(names).map(|name| fork(router, source, name, consistency));
+        let mut lookups = lookups.buffered(CONCURRENT_LOOKUPS);
+        while let Some(found) = lookups.next().await {
+            let Some(found) = found? else { continue };
+            if page.streams.len() == limit {
+                return Ok(ListPage { more: true, ..page });
+            }
+            page.streams.push(found);
+        }
+        if request.after.is_none() {
+            return Ok(page);
+        }
+    }
+}
+
+/// The stream `name`, if it is a fork of `source`.
+async fn fork(
+    router: &Router,
+    source: &StreamName,
+    name: StreamName,
+    consistency: Consistency,
+) -> Result<Option<StreamSummary>, Fault> {
+    let metadata = match router.group(&name)?.head(&name, consistency).await {
+        Ok(found) => found.value,
+        Err(HeadError::NotFound | HeadError::Gone) => return Ok(None),
+        Err(HeadError::Fault(fault)) => return Err(fault),
+    };
+    let is_fork = metadata.fork.as_ref().is_some_and(|(forked, _)| forked == source);
+    Ok(is_fork.then_some(StreamSummary { name, metadata }))
+}
