@@ -208,6 +208,16 @@ impl Login {
         }
     }
 
+    /// The name of the token, the subject of the JWT, or `operator`. `None` without credentials.
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
+        match &self.principal {
+            Principal::Anonymous => None,
+            Principal::Operator(_) => Some("operator"),
+            Principal::Token(name, _) | Principal::Subject(name, _) => Some(name),
+        }
+    }
+
     /// Whether the request had credentials.
     #[must_use]
     pub fn is_known(&self) -> bool {

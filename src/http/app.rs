@@ -47,6 +47,10 @@ pub(crate) struct Common {
     all_subscriptions: OnceLock<Arc<dyn Subscriptions>>,
     /// Unset if simple tokens may be stale for any time.
     pub(crate) token_lease: OnceLock<TokenLease>,
+    /// Set on the admin port, which has no CORS and is not counted in the request metrics.
+    pub(crate) on_admin_port: OnceLock<()>,
+    /// The address of the console, if the welcome page may link to it.
+    pub(crate) console_url: OnceLock<String>,
     reads: OnceLock<(ResponseLimit, Compat)>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) settings: Settings,
@@ -101,6 +105,8 @@ impl App {
             all_streams: Arc::clone(&streams),
             all_subscriptions: OnceLock::new(),
             damaged_streams: DamagedStreams::new(),
+            on_admin_port: OnceLock::new(),
+            console_url: OnceLock::new(),
             reads: OnceLock::new(),
             token_lease: OnceLock::new(),
             clock,

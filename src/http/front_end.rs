@@ -29,11 +29,12 @@ use crate::compat::Compat;
 use crate::connection::shutdown::ShutdownSignal;
 use crate::envelope::ControlError;
 use crate::login::{self, Caller, Logins, Session};
+use crate::observe::note_login;
 use crate::route::{Access, Route};
 use crate::router::routes;
 use crate::settings::Settings;
 use crate::token_lease::TokenLease;
-use crate::{alias, append, control, middleware, openapi, request_metrics};
+use crate::{alias, append, control, middleware, openapi, request_metrics, welcome};
 
 /// Serves the whole protocol over [`Streams`]. Pass it to [`crate::serve()`].
 #[derive(Clone)]
@@ -91,6 +92,20 @@ impl FrontEnd {
         self
     }
 
+    /// Sends no CORS headers, and leaves the requests out of the metrics, which describe the clients' load.
+    #[must_use]
+    pub fn on_admin_port(self) -> Self {
+        let _ = self.app.on_admin_port.set(());
+        self
+    }
+
+    /// Links the page at `/` to the console. Anybody can read that page.
+    #[must_use]
+    pub fn with_console_url(self, url: String) -> Self {
+        let _ = self.app.console_url.set(url);
+        self
+    }
+
     async fn serve(&self, route: &Route, request: Request) -> Response {
         let (parts, body) = request.into_parts();
         let app = match self.admit(route, &parts).await {
@@ -130,6 +145,7 @@ impl FrontEnd {
             (Access::Login, Some(logins)) => {
                 let login = login::authenticate(&logins.policies, &*self.app.clock, request);
                 login
+                    .inspect(|login| note_login(&request.extensions, login))
                     .map(if is_producer(route, request) {
                         Caller::Producer
                     } else {
@@ -169,6 +185,7 @@ impl FrontEnd {
             // Boxed, so that it does not enlarge the future of every other request.
             Route::Control(resource) => Box::pin(control::handle(app, resource, request)).await,
             Route::OpenApi => openapi::handle(request.method()),
+            Route::Welcome => welcome::handle(app),
             Route::Streams => {
                 if app.session().is_some() {
                     request.extensions_mut().insert(Shared::clone(app));

@@ -42,9 +42,11 @@
 //! | `subscription_list` | their list |
 //! | `reserved` | the same where they are not served |
 //! | `openapi` | serves `openapi.json`, the description of all routes |
+//! | `welcome` | serves `welcome.html` to a browser at `/` |
+//! | `observe/` | request ids, the access log and the spans of requests, for both ports |
 //! | `cors` | pages of other origins |
 //! | `public_url` | the address under which clients know the server |
-//! | `middleware` | around every request: limits, CORS, security headers, metrics, the span |
+//! | `middleware` | around every request: limits, CORS, security headers, metrics |
 //! | `request_metrics` | the metrics of every request |
 //! | `compression` | which answers may be compressed |
 //!
@@ -89,6 +91,7 @@ mod live;
 mod login;
 mod message_boundary;
 mod middleware;
+mod observe;
 mod openapi;
 mod problem;
 mod public_url;
@@ -105,6 +108,7 @@ mod subscription_guard;
 mod subscription_list;
 mod token_lease;
 mod trim;
+mod welcome;
 
 pub use bearer::{Challenge, bearer_token};
 pub use caching::CacheControl;
@@ -115,6 +119,7 @@ pub use connection::shutdown::{ShutdownSignal, Trigger};
 pub use front_end::FrontEnd;
 pub use limits::STALL_TIMEOUT;
 pub use login::{Logins, Policies};
+pub use observe::{ACCESS_LOG_TARGET, Observed, Observer, note_login};
 pub use settings::{Settings, SettingsError};
 pub use subscription_list::page as subscription_page;
 pub use token_lease::TokenLease;

@@ -5,7 +5,6 @@ use axum::response::{IntoResponse, Response};
 use http::header::{ALLOW, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
 use tokio::time::Instant;
-use tracing::Instrument as _;
 
 use crate::app::App;
 use crate::body::Incoming;
@@ -14,7 +13,7 @@ use crate::connection::serve::Excess;
 use crate::limits::MAX_TARGET_BYTES;
 use crate::problem::{Code, Problem};
 use crate::request_metrics::Operation;
-use crate::{chunks, cors, response};
+use crate::{chunks, cors, observe, response};
 
 /// The methods of a stream.
 pub(crate) const STREAM_METHODS: &str = "GET, HEAD, PUT, POST, DELETE, OPTIONS";
@@ -28,7 +27,7 @@ pub(crate) async fn pass<F: Future<Output = Response>>(
     let started = Instant::now();
     let operation = Operation::of(&request);
     let is_head = request.method() == Method::HEAD;
-    let span = tracing::debug_span!("request", method = %request.method(), operation = operation.label());
+    observe::note_operation(&request, operation);
     let origin = app.cors.allows(request.headers());
     let mut response = match refuse(&request) {
         Some(problem) => {
@@ -37,20 +36,27 @@ pub(crate) async fn pass<F: Future<Output = Response>>(
             problem.into_response()
         }
         None if request.method() == Method::OPTIONS => preflight(request.headers()),
-        None => inner(request).instrument(span.clone()).await,
+        None => inner(request).await,
     };
     if is_head || matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED) {
         *response.body_mut() = chunks::none();
         // The router has set the length of the dropped body.
         response.headers_mut().remove(CONTENT_LENGTH);
     }
-    app.cors.guard(origin, response.headers_mut());
     // Keeps browsers from guessing another content type.
     let nosniff = HeaderValue::from_static("nosniff");
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, nosniff);
     let (status, elapsed) = (response.status(), started.elapsed());
-    span.in_scope(|| tracing::debug!(status = status.as_u16(), ?elapsed, "answered"));
-    app.meters.answered(operation, status, elapsed);
+    tracing::debug!(
+        operation = operation.label(),
+        status = status.as_u16(),
+        ?elapsed,
+        "answered"
+    );
+    if app.on_admin_port.get().is_none() {
+        app.cors.guard(origin, response.headers_mut());
+        app.meters.answered(operation, status, elapsed);
+    }
     response
 }
 

@@ -7,7 +7,7 @@ use weir_protocol::name::STREAM_ROOT;
 
 use crate::envelope::ControlError;
 use crate::problem::Problem;
-use crate::{openapi, reserved, subscription_list};
+use crate::{openapi, reserved, subscription_list, welcome};
 
 /// The handler of a request.
 pub(crate) enum Route {
@@ -17,6 +17,8 @@ pub(crate) enum Route {
     Control(Resource),
     /// The OpenAPI document.
     OpenApi,
+    /// The page that a browser gets at `/`.
+    Welcome,
     /// Everything that `router` has.
     Streams,
 }
@@ -57,6 +59,7 @@ impl Route {
             Some(name) if request.method() == Method::POST && !name.is_empty() => Self::Append,
             None if path == subscription_list::PATH => Self::Control(Resource::List),
             None if path == openapi::PATH => Self::OpenApi,
+            None if welcome::is_requested(request) => Self::Welcome,
             _ => Self::Streams,
         }
     }
@@ -66,7 +69,7 @@ impl Route {
         match self {
             Self::Control(Ack(id) | Callback(id) | Release(id)) if method == Method::POST => Access::Wake(id),
             // With any other method, a worker's paths only answer 405.
-            Self::Control(Keys | Ack(_) | Callback(_) | Release(_)) | Self::OpenApi => Access::Public,
+            Self::Control(Keys | Ack(_) | Callback(_) | Release(_)) | Self::OpenApi | Self::Welcome => Access::Public,
             _ => Access::Login,
         }
     }
@@ -75,7 +78,7 @@ impl Route {
     pub(crate) fn refuse(&self, problem: Problem) -> Response {
         match self {
             Self::Control(_) => ControlError::from(problem).into_response(),
-            Self::Append | Self::OpenApi | Self::Streams => problem.into_response(),
+            Self::Append | Self::OpenApi | Self::Welcome | Self::Streams => problem.into_response(),
         }
     }
 }

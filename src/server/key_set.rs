@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use weir_tls::{ClientFiles, TlsError};
+use weir_tls::ClientFiles;
 
-use crate::loopback::is_this_machine;
+use crate::http_client::{client, describe};
 
 /// How often it is read again.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -47,37 +47,18 @@ impl KeySet {
     }
 
     async fn fetch(&self) -> Result<Vec<u8>, String> {
-        // The error may contain the whole URL, which may contain a secret.
-        let failed = |error: reqwest::Error| causes(&error.without_url());
         let url: reqwest::Url = self.place.parse().map_err(|_| "it is no URL".to_owned())?;
-        let is_encrypted = url.scheme() == "https";
         let files = ClientFiles {
             authorities: self.authorities.clone(),
             identity: None,
         };
-        let tls = match files.config(&["h2", "http/1.1"]) {
-            Ok(tls) => tls,
-            // A plain address needs no CA, unless it redirects to an encrypted one.
-            Err(TlsError::NoSystemRoots) if !is_encrypted => weir_tls::trust_nobody(),
-            Err(error) => return Err(error.to_string()),
-        };
-        let builder = reqwest::Client::builder()
-            // Firewalls in front of some providers refuse requests without it.
-            .user_agent(concat!("weir/", env!("CARGO_PKG_VERSION")))
-            .tls_backend_preconfigured(tls)
-            // A redirect must not take the encryption away.
-            .https_only(is_encrypted)
-            .timeout(TIMEOUT);
-        let builder = if is_this_machine(&url) {
-            builder.no_proxy()
-        } else {
-            builder
-        };
-        let client = builder.build().map_err(failed)?;
+        let client = client(&url, &files, TIMEOUT)?;
         let response = client.get(url).send().await;
-        let mut response = response.and_then(reqwest::Response::error_for_status).map_err(failed)?;
+        let mut response = response
+            .and_then(reqwest::Response::error_for_status)
+            .map_err(describe)?;
         let mut text = Vec::new();
-        while let Some(piece) = response.chunk().await.map_err(failed)? {
+        while let Some(piece) = response.chunk().await.map_err(describe)? {
             text.extend_from_slice(&piece);
             if text.len() > MAX_BYTES {
                 return Err(format!("it has more than {MAX_BYTES} bytes"));
@@ -85,15 +66,4 @@ impl KeySet {
         }
         Ok(text)
     }
-}
-
-/// An error with all its causes. reqwest's own text does not tell a wrong certificate from a server that is away.
-fn causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut next = error.source();
-    while let Some(cause) = next {
-        text = format!("{text}: {cause}");
-        next = cause.source();
-    }
-    text
 }

@@ -5,7 +5,7 @@
 //! | `config/` | the configuration and its layers |
 //! | `run` | a server process: ports, storage, front end, graceful shutdown |
 //! | `drain` | closing clients' connections before shutdown |
-//! | `admin/` | the admin port: health, metrics and the admin API |
+//! | `admin/` | the admin port: the console, health, metrics and the admin API |
 //! | `peer_tls` | encrypted connections between nodes |
 //! | `failure_log` | logging failures that repeat |
 //! | `exposure` | who reaches the ports: warnings of those that let anybody do everything |
@@ -13,6 +13,8 @@
 //! | `secret_files` | the operator's token and the secret that signs JWTs |
 //! | `key_set` | the public keys that sign JWTs |
 //! | `telemetry` | logs and metrics |
+//! | `traces` | exporting spans by OTLP |
+//! | `http_client` | requests to configured services |
 //! | `text` | cleaning up values that people and programs wrote |
 //! | `data_dir` | locking and checking the data directory |
 //! | `open_files` | limits of open files and connections |
@@ -31,6 +33,7 @@ mod drain;
 pub mod exit;
 mod exposure;
 mod failure_log;
+mod http_client;
 mod key_set;
 mod logins;
 mod loopback;
@@ -41,6 +44,7 @@ mod secret_files;
 pub mod signals;
 mod telemetry;
 pub mod text;
+mod traces;
 
 pub use logins::LoginsError;
 pub use loopback::is_this_machine;

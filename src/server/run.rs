@@ -9,14 +9,15 @@ use thiserror::Error;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tower::util::BoxCloneService;
 use weir_auth::Limits;
 use weir_cluster::{Node, NodeOptions, OpenError, PeerListener, Platform, StorageKind, SystemClock, Versions};
-use weir_http::{ConnectionLimits, FrontEnd, STALL_TIMEOUT, ShutdownSignal, Trigger};
+use weir_http::{ConnectionLimits, FrontEnd, Observer, STALL_TIMEOUT, ShutdownSignal, Trigger};
 use weir_tls::{ClientsTls, ServerFiles, TlsError};
 use weir_webhook::{Poster, SystemResolver};
 
-use crate::admin::{self, Phase, Readiness};
-use crate::config::{Advertised, Bound, Config, Mode, Storage, Unreachable, Wanted};
+use crate::admin::{self, Hosts, Phase, Readiness};
+use crate::config::{Advertised, Bound, Config, Mode, Storage, Switch, Unreachable, Wanted};
 use crate::data_dir::{self, DataDir, DataDirError};
 use crate::drain::Drain;
 use crate::exit::Exit;
@@ -26,6 +27,7 @@ use crate::open_files;
 use crate::peer_tls;
 use crate::signals::{Parent, Signals};
 use crate::telemetry::{self, Metrics};
+use crate::traces::Traces;
 
 /// Time limit for flushing the storage on shutdown, after requests had their `drain_timeout`.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -144,9 +146,11 @@ pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl Fn
     #[cfg(feature = "mutants")]
     tracing::warn!(active = ?weir_mutant::chosen(), "this build has planted bugs");
     let mut signals = Signals::install(parent).map_err(|cause| RunError::Setup(cause.to_string()))?;
-    let process = Process::prepare(config, mode)?;
+    let mut process = Process::prepare(config, mode)?;
     let ports = Ports::bind(config, mode).await?;
-    let _admin = process.serve_admin(ports.admin);
+    process.traces = Traces::start(&ports.advertised.peer);
+    let client_url = config.client_url(&ports.advertised);
+    let _admin = process.serve_admin(ports.admin, &ports.advertised);
     let node = tokio::select! {
         node = process.open_node(ports.peer, ports.advertised) => node?,
         (signal, _) = signals.next() => {
@@ -171,9 +175,11 @@ pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl Fn
             return closed.map_err(|cause| RunError::Close(cause.to_string()));
         }
     }
-    let clients = process.serve_clients(&node, ports.client, &ports.bound)?;
+    let clients = process.serve_clients(&node, ports.client, &ports.bound, client_url)?;
     started(&ports.bound);
-    process.run(node, clients, signals).await
+    process.run(node, clients, signals).await?;
+    process.traces.flush().await;
+    Ok(())
 }
 
 /// What the process holds from before the node opens until after it has closed.
@@ -182,6 +188,7 @@ struct Process<'a> {
     mode: Mode,
     max_connections: usize,
     metrics: Metrics,
+    traces: Traces,
     tls: Option<ClientsTls>,
     logins: Option<Arc<Logins>>,
     poster: Arc<Poster>,
@@ -235,6 +242,7 @@ impl<'a> Process<'a> {
             mode,
             max_connections: open_files::max_connections(open_files::raise_limit(), config.max_connections),
             metrics: Metrics::install().map_err(|cause| RunError::Setup(cause.to_string()))?,
+            traces: Traces::default(),
             tls: clients_tls(config)?,
             logins: Logins::new(config)?.map(Arc::new),
             poster: Arc::new(poster(config, mode)?),
@@ -243,17 +251,39 @@ impl<'a> Process<'a> {
         })
     }
 
+    fn observer(&self, port: &'static str, quiet_paths: &'static [&'static str]) -> Observer {
+        let mut observer = Observer::default();
+        (observer.port, observer.quiet_paths) = (port, quiet_paths);
+        observer.access_log = self.config.access_log == Switch::On;
+        observer.traces = self.traces.are_exported();
+        observer
+    }
+
+    /// Whether limits or logs need the addresses of clients.
+    fn needs_addresses(&self) -> bool {
+        self.config.limits() != Limits::default() || self.config.access_log == Switch::On
+    }
+
     /// Serves the admin port until the returned trigger is dropped.
-    fn serve_admin(&self, listener: TcpListener) -> Trigger {
+    fn serve_admin(&self, listener: TcpListener, advertised: &Advertised) -> Trigger {
         let metrics = self.metrics.clone();
         let (trigger, shutdown) = ShutdownSignal::new();
-        let router = admin::router(self.readiness.clone(), metrics.clone(), self.logins.clone());
+        let router = admin::router(
+            self.readiness.clone(),
+            metrics.clone(),
+            self.logins.clone(),
+            Hosts::new(self.config, &advertised.admin),
+            &self.config.client_url(advertised),
+        );
+        let router = self
+            .observer("admin", admin::POLLED_PATHS)
+            .over(BoxCloneService::new(router));
         let limits = ConnectionLimits {
             max_connections: MAX_ADMIN_CONNECTIONS,
             header_timeout: self.config.header_timeout,
             stall_timeout: STALL_TIMEOUT,
             drain_timeout: ADMIN_DRAIN_TIMEOUT,
-            tells_address: false,
+            tells_address: self.needs_addresses(),
         };
         let serve = weir_http::serve(listener, self.tls.clone(), router, shutdown, limits);
         tokio::spawn(async move {
@@ -300,7 +330,31 @@ impl<'a> Process<'a> {
         }
     }
 
-    fn serve_clients(&self, node: &Node, socket: TcpSocket, bound: &Bound) -> Result<Clients, RunError> {
+    fn front_end(
+        &self,
+        node: &Node,
+        settings: weir_http::Settings,
+        logins: Option<weir_http::Logins>,
+        shutdown: ShutdownSignal,
+    ) -> FrontEnd {
+        let mut front_end =
+            FrontEnd::new(node.streams(), node.clock(), settings, shutdown).with_subscriptions(node.subscriptions());
+        if let Some(logins) = logins {
+            front_end = front_end.with_logins(logins);
+        }
+        if let Some(lease) = self.logins.as_deref().and_then(Logins::token_lease) {
+            front_end = front_end.with_token_lease(lease);
+        }
+        front_end
+    }
+
+    fn serve_clients(
+        &self,
+        node: &Node,
+        socket: TcpSocket,
+        bound: &Bound,
+        client_url: String,
+    ) -> Result<Clients, RunError> {
         let config = self.config;
         let Bound { peer, client, admin } = *bound;
         let listener = socket.listen(BACKLOG).map_err(|cause| RunError::Listen {
@@ -314,30 +368,26 @@ impl<'a> Process<'a> {
         if let Some(base_url) = config.http().base_url() {
             node.name_root(base_url);
         }
-        let front_end = FrontEnd::new(node.streams(), node.clock(), config.http(), shutdown.clone());
-        let front_end = front_end
-            .with_subscriptions(node.subscriptions())
-            .with_reads(config.response_limit(), config.compat);
-        let front_end = match logins::for_clients(self.logins.as_deref(), config.limits()) {
-            Some(logins) => front_end.with_logins(logins),
-            None => front_end,
-        };
-        let front_end = match self.logins.as_deref().and_then(Logins::token_lease) {
-            Some(lease) => front_end.with_token_lease(lease),
-            None => front_end,
-        };
+        // One limiter for both ports, so that a client cannot double its limits.
+        let logins = logins::for_clients(self.logins.as_deref(), config.limits());
+        let front_end = |settings| self.front_end(node, settings, logins.clone(), shutdown.clone());
+        self.readiness.serve_streams(front_end(config.admin_http(client_url)));
+        let mut front_end = front_end(config.http()).with_reads(config.response_limit(), config.compat);
+        if client.ip().is_loopback() && admin.ip().is_loopback() && config.http().base_url().is_none() {
+            front_end = front_end.with_console_url(format!("{}://{admin}/", config.scheme()));
+        }
         let limits = ConnectionLimits {
             max_connections: self.max_connections,
             header_timeout: config.header_timeout,
             stall_timeout: STALL_TIMEOUT,
             drain_timeout: config.drain_timeout,
-            tells_address: config.limits() != Limits::default(),
+            tells_address: self.needs_addresses(),
         };
         let drain = Drain::default();
         let server = tokio::spawn(weir_http::serve(
             listener,
             self.tls.clone(),
-            drain.over(front_end),
+            self.observer("client", &[]).over(drain.over(front_end)),
             shutdown,
             limits,
         ));

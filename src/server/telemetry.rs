@@ -7,7 +7,7 @@ use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, Promet
 use metrics_process::Collector;
 use tracing_subscriber::EnvFilter;
 
-use crate::config::{self, Config, LogFormat};
+use crate::config::{self, Config, LogFormat, Switch};
 
 /// Histogram buckets for durations, in seconds: from a read of cached bytes to a long-poll that timed out.
 const DURATION_BUCKETS: [f64; 16] = [
@@ -33,8 +33,12 @@ const COUNT_BUCKETS: [f64; 13] = [
 
 /// Starts logging to stderr, as stdout is for the results of commands. Panics are logged in the same format.
 pub(crate) fn start_logs(config: &Config) {
+    let mut directives = config::without_noise(&config.log_filter);
+    if config.access_log == Switch::On {
+        directives = format!("{directives},{}=info", weir_http::ACCESS_LOG_TARGET).into();
+    }
     // The configuration was checked already, so this filter can be parsed.
-    let filter = EnvFilter::try_new(config::without_noise(&config.log_filter)).unwrap_or_default();
+    let filter = EnvFilter::try_new(directives).unwrap_or_default();
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(io::stderr)

@@ -210,6 +210,7 @@ fn announce(out: &mut impl Write, config: &Config, nodes: &[Announced]) -> io::R
     }
     writeln!(out, "Streams are kept in {}/node-*.", config.data_dir.display())?;
     if let Some(first) = nodes.first() {
+        writeln!(out, "The console is at {}/", first.admin)?;
         let access = Access::new(config);
         writeln!(
             out,

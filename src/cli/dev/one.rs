@@ -28,6 +28,7 @@ fn announce(out: &mut impl Write, config: &Config, bound: &Bound) -> io::Result<
         Storage::Memory => writeln!(out, "Streams are kept in memory and gone when this process ends.")?,
         Storage::File | Storage::Redb => writeln!(out, "Streams are kept in {}.", config.data_dir.display())?,
     }
+    writeln!(out, "The console is at {}://{}/", config.scheme(), bound.admin)?;
     let access = Access::new(config);
     writeln!(
         out,

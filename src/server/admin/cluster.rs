@@ -9,6 +9,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use serde::Serialize;
 use serde_json::json;
+use weir_cluster::meta::GroupId;
 use weir_cluster::{ClusterStatus, Health};
 
 use super::Admin;
@@ -62,9 +63,21 @@ async fn nodes(State(admin): State<Admin>) -> Result<Response, Problem> {
 }
 
 async fn groups(State(admin): State<Admin>) -> Result<Response, Problem> {
+    let state = node(&admin)?.states().borrow().clone();
+    let groups = node(&admin)?.groups().await.into_iter().map(|group| {
+        let mut fields = json!(group);
+        if let Some(info) = state.groups().get(&GroupId(group.id))
+            && let Some(change) = info.change
+        {
+            let from = info.replicas.iter().find(|replica| Some(replica.id) == change.from);
+            let (from, to) = (from.map(|from| from.node.0), change.to.map(|to| to.node.0));
+            fields["move"] = json!({"from_node": from, "to_node": to});
+        }
+        fields
+    });
     Ok(response(
         StatusCode::OK,
-        &json!({ "groups": node(&admin)?.groups().await }),
+        &json!({ "groups": groups.collect::<Vec<_>>() }),
     ))
 }
 
@@ -89,8 +102,7 @@ async fn backup(State(admin): State<Admin>, Path(group): Path<String>) -> Result
 
 /// The node, once there is one to ask.
 pub(super) fn node(admin: &Admin) -> Result<&weir_cluster::Admin, Problem> {
-    let starting = || Problem::new(Code::Unavailable, "this node recovers, or waits for the others");
-    admin.readiness.node().ok_or_else(starting)
+    admin.readiness.node().ok_or_else(Problem::starting)
 }
 
 /// Parses a number in a path.

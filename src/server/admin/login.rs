@@ -8,9 +8,10 @@ use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
 use weir_auth::{Credentials, Login};
-use weir_http::{Challenge, bearer_token};
+use weir_http::{Challenge, bearer_token, note_login};
 
 use super::problem::{Code, Problem};
+use super::{console, streams};
 use crate::logins::Logins;
 
 /// Paths without a login: probes and API browsers cannot always send one, and learn nothing.
@@ -18,6 +19,9 @@ const OPEN: [&str; 3] = ["/livez", "/readyz", "/openapi.json"];
 
 /// A path for every valid login. Scrapers should not have to administer.
 const METRICS: &str = "/metrics";
+
+/// A path that describes the login, or its absence.
+const WHOAMI: &str = "/v1/whoami";
 
 /// Marks a request whose sender may administer. `/metrics` is open to other logins as well.
 #[derive(Debug, Clone, Copy)]
@@ -32,8 +36,13 @@ pub(super) async fn check(
     let (mut parts, body) = request.into_parts();
     let administers = match logins {
         None => true,
-        Some(_) if OPEN.contains(&parts.uri.path()) => false,
-        Some(logins) => authorize(&logins, &parts).await?.grants.allow_administration(),
+        Some(_) if OPEN.contains(&parts.uri.path()) || console::serves(parts.uri.path()) => false,
+        Some(logins) => {
+            let login = authorize(&logins, &parts).await?;
+            let administers = login.grants.allow_administration();
+            parts.extensions.insert(login);
+            administers
+        }
     };
     if administers {
         parts.extensions.insert(Administrator);
@@ -52,14 +61,20 @@ async fn authorize(logins: &Logins, request: &Parts) -> Result<Login, Problem> {
         login.map_err(|error| Problem::challenge(Challenge::InvalidToken, error.to_string()))
     };
     let mut login = authenticate()?;
+    note_login(&request.extensions, &login);
+    let path = request.uri.path();
+    // Anonymous grants do not apply: this port may face another network than the clients' port.
     if !login.is_known() {
+        if path == WHOAMI {
+            return Ok(Login::of_nobody());
+        }
         return Err(Problem::challenge(
             Challenge::Missing,
             "send a token as Authorization: Bearer",
         ));
     }
-    // Metrics need no lease: they matter most while a node is cut off.
-    if request.uri.path() == METRICS {
+    // Metrics need no lease: they matter most while a node is cut off. The front end checks the lease itself.
+    if path == METRICS || path == WHOAMI || streams::serves(path) {
         return Ok(login);
     }
     if let Some(lease) = logins.token_lease().filter(|_| login.grants.allow_administration()) {

@@ -8,21 +8,28 @@
 //! | `subscriptions` | the list of subscriptions |
 //! | `policies`, `usage` | retention and quotas; bytes and streams by prefix |
 //! | `keys` | the key that signs webhooks |
-//! | `login` | logins on this port |
+//! | `console` | the files of the web console |
+//! | `streams` | the clients' API, for the console |
+//! | `browser` | protection from other sites |
+//! | `login`, `whoami` | logins on this port; what the viewer's allows |
 //! | `metrics` | `/metrics` |
 //! | `openapi.json` | the description of all routes |
 //! | `problem` | error responses of the admin API |
 
+mod browser;
 mod cluster;
+mod console;
 mod keys;
 mod login;
 mod metrics;
 mod orders;
 mod policies;
 mod problem;
+mod streams;
 mod subscriptions;
 mod tokens;
 mod usage;
+mod whoami;
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -36,10 +43,15 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
 use weir_cluster::NotReady;
+use weir_http::FrontEnd;
 
 use crate::logins::Logins;
 use crate::telemetry::Metrics;
+pub(crate) use browser::Hosts;
 use problem::{Code, Problem};
+
+/// Paths that monitoring polls.
+pub(crate) const POLLED_PATHS: &[&str] = &["/livez", "/readyz", "/metrics"];
 
 /// The phase of the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,6 +70,7 @@ pub(crate) enum Phase {
 pub(crate) struct Readiness {
     phase: Arc<AtomicU8>,
     node: Arc<OnceLock<(weir_cluster::Admin, usize)>>,
+    front_end: Arc<OnceLock<FrontEnd>>,
 }
 
 impl Readiness {
@@ -70,6 +83,11 @@ impl Readiness {
     pub(crate) fn opened(&self, node: weir_cluster::Admin, named: usize) {
         // Only called once.
         let _ = self.node.set((node, named));
+    }
+
+    /// Makes the clients' API available.
+    pub(crate) fn serve_streams(&self, front_end: FrontEnd) {
+        self.front_end.get_or_init(|| front_end.on_admin_port());
     }
 
     /// How many nodes the configuration lists.
@@ -95,6 +113,8 @@ impl Readiness {
 struct Admin {
     readiness: Readiness,
     metrics: Metrics,
+    /// Where clients reach this node.
+    client_url: Arc<str>,
 }
 
 impl Admin {
@@ -107,7 +127,18 @@ impl Admin {
 
 /// `/livez`, `/readyz`, `/metrics`, `/v1/cluster`, `/v1/subscriptions`, and with `logins` also `/v1/tokens`. Without
 /// them no login is needed, and nobody may leave a token for the day when logins are turned on.
-pub(crate) fn router(readiness: Readiness, metrics: Metrics, logins: Option<Arc<Logins>>) -> Router {
+pub(crate) fn router(
+    readiness: Readiness,
+    metrics: Metrics,
+    logins: Option<Arc<Logins>>,
+    hosts: Hosts,
+    client_url: &str,
+) -> Router {
+    let admin = Admin {
+        readiness,
+        metrics,
+        client_url: client_url.into(),
+    };
     let (tokens, paths) = match logins {
         Some(_) => (
             tokens::routes(),
@@ -130,6 +161,8 @@ pub(crate) fn router(readiness: Readiness, metrics: Metrics, logins: Option<Arc<
         .merge(policies::routes())
         .merge(usage::routes())
         .merge(tokens)
+        .merge(console::routes())
+        .merge(whoami::routes())
         .method_not_allowed_fallback(async || {
             Problem::new(
                 Code::MethodNotAllowed,
@@ -137,8 +170,10 @@ pub(crate) fn router(readiness: Readiness, metrics: Metrics, logins: Option<Arc<
             )
         })
         .fallback(async move || Problem::new(Code::UnknownPath, paths))
+        .layer(from_fn_with_state(admin.clone(), streams::divert))
         .layer(from_fn_with_state(logins, login::check))
-        .with_state(Admin { readiness, metrics })
+        .layer(from_fn_with_state(hosts, browser::guard))
+        .with_state(admin)
 }
 
 async fn openapi() -> Response {

@@ -1,15 +1,14 @@
 //! Changes the cluster. Any node accepts an order and forwards it to the node that carries it out.
 //!
-//! The port may have no login, so it must be protected against cross-site requests from an operator's browser. An order needs a
-//! content type that a web page cannot send to other origins without a preflight request. Orders with an `Origin` header
-//! are refused.
+//! An order needs a content type that a web page cannot send to other origins without a preflight request. That backs up the
+//! checks in `browser`.
 
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, State};
-use axum::http::header::{CONTENT_TYPE, ORIGIN};
+use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::post;
@@ -203,12 +202,6 @@ async fn replace(
 
 /// Checks and parses an order. An empty body counts as an empty object.
 pub(super) async fn parse<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result<T, Problem> {
-    if headers.contains_key(ORIGIN) {
-        return Err(Problem::new(
-            Code::CrossSite,
-            "requests with an Origin header are refused",
-        ));
-    }
     let content_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let essence = content_type.and_then(|text| text.split(';').next()).unwrap_or_default();
     if !essence.trim().eq_ignore_ascii_case("application/json") {

@@ -17,8 +17,10 @@ pub(super) enum Code {
     LoginNeeded,
     /// The login may not administer.
     Forbidden,
-    /// The request comes from a web page.
+    /// The request comes from a page of another origin.
     CrossSite,
+    /// A browser uses a host name that another site may control.
+    UnknownHost,
     /// The order's content type is not JSON.
     NotJson,
     /// The order cannot be parsed.
@@ -43,10 +45,11 @@ const RETRY_AFTER_SECONDS: u32 = 2;
 impl Code {
     /// All kinds, for the test that compares them with the README.
     #[cfg(test)]
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::LoginNeeded,
         Self::Forbidden,
         Self::CrossSite,
+        Self::UnknownHost,
         Self::NotJson,
         Self::InvalidOrder,
         Self::UnknownPath,
@@ -61,7 +64,12 @@ impl Code {
         match self {
             Self::LoginNeeded => (StatusCode::UNAUTHORIZED, "login-needed", "This needs a valid login"),
             Self::Forbidden => (StatusCode::FORBIDDEN, "forbidden", "This login does not allow it"),
-            Self::CrossSite => (StatusCode::FORBIDDEN, "cross-site", "Web pages may not give orders"),
+            Self::CrossSite => (StatusCode::FORBIDDEN, "cross-site", "Other sites may not use this port"),
+            Self::UnknownHost => (
+                StatusCode::FORBIDDEN,
+                "unknown-host",
+                "Browsers may not use this host name",
+            ),
             Self::NotJson => (
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 "not-json",
@@ -117,6 +125,11 @@ impl Problem {
             reasons: Vec::new(),
             challenge: None,
         }
+    }
+
+    /// The node cannot serve requests yet.
+    pub(super) fn starting() -> Self {
+        Self::new(Code::Unavailable, "this node recovers, or waits for the others")
     }
 
     /// The problem of a request that names a policy.

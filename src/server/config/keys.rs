@@ -76,7 +76,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "admin_listen",
         kind: Kind::Address,
         default: "127.0.0.1:4439",
-        help: "Where health, metrics and the admin API are served",
+        help: "Where the console, health, metrics and the admin API are served",
     },
     Key {
         name: "peer_listen",
@@ -101,6 +101,12 @@ pub(crate) const KEYS: &[Key] = &[
         kind: Kind::HostPort,
         default: "",
         help: "Where operators reach this node; by default the bound address of admin_listen",
+    },
+    Key {
+        name: "admin_hosts",
+        kind: Kind::DnsNames,
+        default: "",
+        help: "The host names under which browsers may open the console while auth is off, besides IP addresses, localhost and the host of admin_advertise",
     },
     Key {
         name: "tls_cert",
@@ -489,5 +495,11 @@ pub(crate) const KEYS: &[Key] = &[
         kind: Kind::OneOf(&["text", "json"]),
         default: "text",
         help: "How log lines are written",
+    },
+    Key {
+        name: "access_log",
+        kind: Kind::OneOf(&["off", "on"]),
+        default: "off",
+        help: "Whether each request is logged, with its id, stream, login name, status and duration",
     },
 ];

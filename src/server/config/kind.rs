@@ -33,6 +33,8 @@ pub(crate) enum Kind {
     File,
     /// A DNS name.
     DnsName,
+    /// Any number of these.
+    DnsNames,
     /// The path of a file or the address of a web resource, or nothing.
     FileOrUrl,
     /// Any number of grants: rights below a path.
@@ -86,6 +88,7 @@ impl Kind {
             Self::Directory => "a directory's path, such as /var/lib/weir or ~/weir".to_owned(),
             Self::File => "a file's path".to_owned(),
             Self::DnsName => "a DNS name, such as weir-node or nodes.weir.example".to_owned(),
+            Self::DnsNames => "a DNS name, such as weir.example, without a port; several with commas between them".to_owned(),
             Self::FileOrUrl => "a file's path, or an address such as https://example.org/jwks.json".to_owned(),
             Self::Grants => {
                 "grants such as read:public or read+append:chat/lobby; several with commas between them".to_owned()
@@ -133,6 +136,10 @@ impl Kind {
             Self::File | Self::FileOrUrl if value.is_empty() => same(true),
             Self::File => directory::read(written, value),
             Self::DnsName => same(weir_tls::is_dns_name(value)),
+            Self::DnsNames => {
+                let value = value.strip_suffix(',').unwrap_or(value);
+                items(value).all(weir_tls::is_dns_name).then(|| value.to_owned())
+            }
             Self::FileOrUrl if value.contains("://") => {
                 let url = Url::parse(value).ok();
                 same(url.is_some_and(|url| matches!(url.scheme(), "http" | "https")))
@@ -184,7 +191,7 @@ impl Kind {
             (Self::Integer { .. } | Self::Bytes { .. }, ValueKind::Float(number)) => {
                 units::whole(*number).map(|number| number.to_string())
             }
-            (Self::HostPorts | Self::Grants | Self::GrantTemplates, ValueKind::Array(values)) => {
+            (Self::HostPorts | Self::DnsNames | Self::Grants | Self::GrantTemplates, ValueKind::Array(values)) => {
                 let texts = values.iter().map(|value| match &value.kind {
                     ValueKind::String(text) if !text.trim().is_empty() => Some(text.as_str()),
                     _ => None,
@@ -203,7 +210,7 @@ impl Kind {
             Self::Integer { .. } | Self::Bytes { .. } => text
                 .parse()
                 .map_or_else(|_| toml::Value::from(text), toml::Value::Integer),
-            Self::HostPorts | Self::Grants | Self::GrantTemplates => {
+            Self::HostPorts | Self::DnsNames | Self::Grants | Self::GrantTemplates => {
                 toml::Value::Array(items(text).map(toml::Value::from).collect())
             }
             _ => toml::Value::from(text),

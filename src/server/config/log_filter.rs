@@ -7,9 +7,10 @@ use tracing_subscriber::EnvFilter;
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
 /// Weir's crates, without the prefix `weir_`.
-const OWN_CRATES: [&str; 13] = [
+const OWN_CRATES: [&str; 14] = [
     "auth",
     "cluster",
+    "console",
     "http",
     "journal",
     "meta",

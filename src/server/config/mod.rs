@@ -138,6 +138,8 @@ pub struct Config {
     client_advertise: Option<String>,
     #[serde(deserialize_with = "optional")]
     admin_advertise: Option<String>,
+    #[serde(deserialize_with = "list")]
+    pub(crate) admin_hosts: Vec<String>,
     /// The certificate of the client port and the admin port.
     #[serde(deserialize_with = "optional")]
     pub tls_cert: Option<PathBuf>,
@@ -231,6 +233,7 @@ pub struct Config {
     pub(crate) webhook_ca_file: Option<PathBuf>,
     pub(crate) log_filter: String,
     pub(crate) log_format: LogFormat,
+    pub(crate) access_log: Switch,
 }
 
 impl Config {
@@ -281,6 +284,27 @@ impl Config {
             cache_control: self.cache_control,
             public_url: self.public_url.clone(),
             is_encrypted: self.tls_cert.is_some(),
+        }
+    }
+
+    /// The settings of the admin port's front end. It serves a few people, so its budgets are small. URLs in
+    /// its responses, and the callbacks of subscriptions that it creates, lead to `client_url`.
+    pub(crate) fn admin_http(&self, client_url: String) -> weir_http::Settings {
+        let clients = self.http();
+        let response_bytes = 2 * clients.max_body_bytes.max(clients.max_read_bytes);
+        weir_http::Settings {
+            max_inflight_body_bytes: clients.max_inflight_body_bytes.min(2 * clients.max_body_bytes),
+            max_inflight_answer_bytes: clients.max_inflight_answer_bytes.min(response_bytes),
+            public_url: client_url,
+            ..clients
+        }
+    }
+
+    /// Where clients reach this node, without a final slash.
+    pub(crate) fn client_url(&self, advertised: &Advertised) -> String {
+        match self.public_url.trim_end_matches('/') {
+            "" => format!("{}://{}", self.scheme(), advertised.client),
+            url => url.to_owned(),
         }
     }
 

@@ -27,7 +27,7 @@ fn with_token(token: &str, args: &[&str]) -> Done {
     Done::of(command.env("WEIR_TOKEN", token).output().unwrap())
 }
 
-fn create(admin: &str, name: &str, allow: &str) -> String {
+pub(crate) fn create(admin: &str, name: &str, allow: &str) -> String {
     let args = ["token", "create", name, "--allow", allow, "--admin-url", admin];
     with_token(OPERATOR, &args).ok().trim().to_owned()
 }
@@ -196,7 +196,7 @@ fn every_route_of_the_admin_port_needs_its_right() {
             };
             let refused = ["", &others, &administer].map(|token| matches!(send(token), 401 | 403));
             let expected = match path.as_str() {
-                "/livez" | "/readyz" | "/openapi.json" => [false, false, false],
+                "/livez" | "/readyz" | "/openapi.json" | "/" | "/console/999" | "/v1/whoami" => [false, false, false],
                 "/metrics" => [true, false, false],
                 _ => [true, true, false],
             };

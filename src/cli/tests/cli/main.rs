@@ -4,6 +4,8 @@
 
 mod backup;
 mod bench;
+mod browse;
+mod browser;
 mod cert;
 mod client;
 mod cluster;
@@ -31,4 +33,5 @@ mod serve;
 mod subscription;
 mod support;
 mod tail;
+mod traces;
 mod typed;

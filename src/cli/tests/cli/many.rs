@@ -50,9 +50,14 @@ impl Ports {
 
 /// Starts three nodes, and waits until they are ready.
 pub(crate) fn three(ports: &Ports, dir: &Path, args: &[&str]) -> Running {
+    three_with(ports, dir, args, &[])
+}
+
+/// As [`three`], with environment variables.
+pub(crate) fn three_with(ports: &Ports, dir: &Path, args: &[&str], variables: &[(&str, &str)]) -> Running {
     let base = ports.base.to_string();
     let mut command = weir(&["dev", "--nodes", "3", "--base-port", &base, "--data-dir"]);
-    command.arg(dir).args(args);
+    command.arg(dir).args(args).envs(variables.iter().copied());
     let nodes = Running::start(command);
     for node in 1..=3 {
         for expected in [

@@ -41,7 +41,7 @@ pub(crate) fn clean(mut command: Command) -> Command {
     command.stdin(Stdio::null());
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy().to_ascii_lowercase();
-        if text.starts_with("weir_") || text.ends_with("_proxy") {
+        if text.starts_with("weir_") || text.starts_with("otel_") || text.ends_with("_proxy") {
             command.env_remove(name);
         }
     }

@@ -1,0 +1,174 @@
+//! What is logged and exported of one request. That never includes its query, which may have a link's signature.
+
+use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use http::{Extensions, HeaderValue, Method, Request, StatusCode};
+use opentelemetry::trace::{SpanBuilder, SpanKind, Status, TraceContextExt as _};
+use opentelemetry::{Context, ContextGuard, KeyValue, global};
+use opentelemetry_http::HeaderExtractor;
+use tracing::span::Entered;
+use weir_auth::{Login, link};
+use weir_protocol::StreamName;
+
+use super::Observer;
+use crate::login::ClientAddress;
+use crate::request;
+use crate::request_metrics::Operation;
+
+/// The `tracing` target of the access log.
+pub const ACCESS_LOG_TARGET: &str = "weir_http::access";
+
+/// Recorded paths are cut to this length.
+const MAX_PATH_CHARS: usize = 1024;
+
+/// What only the handlers know. A request has this extension if it is recorded.
+#[derive(Default)]
+struct Notes {
+    login: OnceLock<String>,
+    operation: OnceLock<Operation>,
+    stream: OnceLock<StreamName>,
+}
+
+/// Names the sender of a request in the access log and in its span.
+pub fn note_login(request: &Extensions, login: &Login) {
+    if let (Some(notes), Some(name)) = (request.get::<Arc<Notes>>(), login.name()) {
+        notes.login.get_or_init(|| name.to_owned());
+    }
+}
+
+/// Notes the operation and its stream. Aliases in the path must be resolved.
+pub(crate) fn note_operation<B>(request: &Request<B>, operation: Operation) {
+    if let Some(notes) = request.extensions().get::<Arc<Notes>>()
+        && operation != Operation::Other
+    {
+        notes.operation.get_or_init(|| operation);
+        if operation != Operation::List
+            && let Ok(stream) = request::stream_name(request.uri())
+        {
+            notes.stream.get_or_init(|| stream);
+        }
+    }
+}
+
+/// A request in progress. It is written when it is dropped, so that cancelled requests are recorded as well.
+pub(super) struct Record {
+    observer: Observer,
+    id: String,
+    method: Method,
+    path: String,
+    client: Option<IpAddr>,
+    started: Instant,
+    notes: Arc<Notes>,
+    trace: Context,
+    log_span: tracing::Span,
+    pub(super) status: Option<StatusCode>,
+}
+
+impl Record {
+    #[cold]
+    pub(super) fn begin<B>(observer: Observer, id: &HeaderValue, request: &mut Request<B>) -> Box<Self> {
+        let (id, method) = (id.to_str().unwrap_or_default(), request.method().clone());
+        let notes = Arc::<Notes>::default();
+        request.extensions_mut().insert(Arc::clone(&notes));
+        let mut trace = global::get_text_map_propagator(|format| format.extract(&HeaderExtractor(request.headers())));
+        if observer.traces {
+            let span = SpanBuilder::from_name(method.to_string()).with_kind(SpanKind::Server);
+            trace = trace.with_span(span.start_with_context(&global::tracer("weir"), &trace));
+        }
+        Box::new(Self {
+            observer,
+            // At this level, lines of every level carry the id.
+            log_span: tracing::error_span!("request", request_id = id, %method),
+            id: id.to_owned(),
+            method,
+            path: without_link(request.uri().path())
+                .chars()
+                .take(MAX_PATH_CHARS)
+                .collect(),
+            client: request
+                .extensions()
+                .get()
+                .map(|ClientAddress(address)| address.to_canonical()),
+            started: Instant::now(),
+            notes,
+            trace,
+            status: None,
+        })
+    }
+
+    /// Attributes this thread's log lines and spans to the request, until the result is dropped.
+    pub(super) fn enter(&self) -> (Entered<'_>, ContextGuard) {
+        (self.log_span.enter(), self.trace.clone().attach())
+    }
+
+    fn stream(&self) -> Option<&str> {
+        self.notes.stream.get().map(|name| without_link(name.as_str()))
+    }
+
+    fn log(&self) {
+        let span = self.trace.span();
+        let trace = Some(span.span_context()).filter(|trace| trace.is_valid());
+        tracing::info!(
+            target: ACCESS_LOG_TARGET,
+            request_id = self.id,
+            port = self.observer.port,
+            method = self.method.as_str(),
+            path = self.path,
+            operation = self.notes.operation.get().map(|operation| operation.label()),
+            stream = self.stream(),
+            login = self.notes.login.get(),
+            client = self.client.map(tracing::field::display),
+            status = self.status.map(|status| status.as_u16()),
+            duration_ms = self.started.elapsed().as_micros() as f64 / 1000.0,
+            trace_id = trace.map(|trace| tracing::field::display(trace.trace_id())),
+            "request"
+        );
+    }
+
+    fn end_span(&self) {
+        let span = self.trace.span();
+        if let Some(operation) = self.notes.operation.get() {
+            span.update_name(operation.label());
+        }
+        let texts = [
+            ("http.request.method", Some(self.method.as_str())),
+            ("url.path", Some(&*self.path)),
+            ("user.name", self.notes.login.get().map(String::as_str)),
+            ("weir.port", Some(self.observer.port)),
+            ("weir.request_id", Some(&*self.id)),
+            ("weir.stream", self.stream()),
+        ];
+        span.set_attributes(
+            texts
+                .into_iter()
+                .filter_map(|(key, text)| Some(KeyValue::new(key, text?.to_owned()))),
+        );
+        if let Some(status) = self.status {
+            span.set_attribute(KeyValue::new("http.response.status_code", i64::from(status.as_u16())));
+            if status.is_server_error() {
+                span.set_status(Status::error(status.to_string()));
+            }
+        }
+        span.end();
+    }
+}
+
+impl Drop for Record {
+    fn drop(&mut self) {
+        if self.observer.access_log {
+            self.log();
+        }
+        if self.trace.span().is_recording() {
+            self.end_span();
+        }
+    }
+}
+
+/// Cuts off a link that became part of the path, because a client escaped the `?` or wrote `&` for it.
+fn without_link(path: &str) -> &str {
+    let mut ends = path.match_indices(link::PARAMETER).map(|(at, name)| at + name.len());
+    let end = ends.find(|end| ["=", "%3D", "%3d"].iter().any(|sign| path[*end..].starts_with(sign)));
+    end.map_or(path, |end| &path[..end])
+}

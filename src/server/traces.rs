@@ -1,0 +1,177 @@
+//! Exports spans by OTLP over HTTP, as the standard `OTEL_*` variables configure it.
+//!
+//! The SDK batches spans on a thread of its own and drops them when its queue is full, so requests never wait for the collector.
+
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{fmt, io};
+
+use async_trait::async_trait;
+use opentelemetry::{KeyValue, global};
+use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
+use opentelemetry_otlp::{SpanExporter, WithExportConfig as _, WithHttpConfig as _};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::propagation::TraceContextPropagator;
+use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
+use opentelemetry_sdk::trace::SdkTracerProvider;
+use reqwest::Url;
+use tokio::runtime::Handle;
+use weir_tls::ClientFiles;
+
+use crate::failure_log::FailureLog;
+use crate::http_client;
+
+/// Defaults of the OTLP specification.
+const DEFAULT_ENDPOINT: &str = "http://localhost:4318";
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long the last spans may delay a shutdown.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The process's exporter, if there is one.
+#[derive(Default)]
+pub(crate) struct Traces(Option<SdkTracerProvider>);
+
+impl Traces {
+    /// Installs the global tracer. Unusable variables only cause a warning: platforms set them for all their programs.
+    pub(crate) fn start(instance: &str) -> Self {
+        if variable("OTEL_PROPAGATORS").is_none_or(|names| lists(&names, "tracecontext")) {
+            global::set_text_map_propagator(TraceContextPropagator::new());
+        }
+        let exporter = endpoint().and_then(|url| url.map(exporter).transpose());
+        let exporter = exporter.inspect_err(|cause| tracing::warn!(%cause, "traces are not exported"));
+        Self(exporter.ok().flatten().map(|exporter| {
+            let provider = SdkTracerProvider::builder()
+                .with_resource(resource(instance))
+                .with_batch_exporter(exporter)
+                .build();
+            global::set_tracer_provider(provider.clone());
+            provider
+        }))
+    }
+
+    pub(crate) fn are_exported(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Exports the remaining spans. [`Collector`] logs failures.
+    pub(crate) async fn flush(&self) {
+        if let Some(provider) = self.0.clone() {
+            let _ = tokio::task::spawn_blocking(move || provider.shutdown_with_timeout(FLUSH_TIMEOUT)).await;
+        }
+    }
+}
+
+/// An empty variable counts as unset.
+fn variable(name: &str) -> Option<String> {
+    Some(std::env::var(name).ok()?.trim().to_owned()).filter(|value| !value.is_empty())
+}
+
+/// An option of the exporter: that for traces, or else that for all signals.
+fn option(name: &str) -> Option<String> {
+    variable(&format!("OTEL_EXPORTER_OTLP_TRACES_{name}")).or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{name}")))
+}
+
+fn lists(names: &str, wanted: &str) -> bool {
+    names.split(',').any(|name| name.trim().eq_ignore_ascii_case(wanted))
+}
+
+/// Where spans are posted. `None` if traces are off.
+fn endpoint() -> Result<Option<Url>, String> {
+    match variable("OTEL_TRACES_EXPORTER") {
+        _ if variable("OTEL_SDK_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true")) => return Ok(None),
+        None if option("ENDPOINT").is_none() => return Ok(None),
+        Some(names) if lists(&names, "none") => return Ok(None),
+        Some(names) if !lists(&names, "otlp") => return Err("OTEL_TRACES_EXPORTER must be otlp or none".to_owned()),
+        _ => {}
+    }
+    if option("PROTOCOL").is_some_and(|protocol| !protocol.eq_ignore_ascii_case("http/protobuf")) {
+        return Err("the OTLP protocol must be http/protobuf, which collectors serve on port 4318".to_owned());
+    }
+    let url = Url::parse(option("ENDPOINT").as_deref().unwrap_or(DEFAULT_ENDPOINT)).ok();
+    let url = url.filter(|url| matches!(url.scheme(), "http" | "https"));
+    let mut url = url.ok_or_else(|| format!("the OTLP endpoint must be a URL such as {DEFAULT_ENDPOINT}"))?;
+    if variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").is_none() {
+        url.set_path(&format!("{}/v1/traces", url.path().trim_end_matches('/')));
+    }
+    Ok(Some(url))
+}
+
+fn exporter(url: Url) -> Result<SpanExporter, String> {
+    let file = |name| option(name).map(PathBuf::from);
+    let files = ClientFiles {
+        authorities: file("CERTIFICATE"),
+        identity: file("CLIENT_CERTIFICATE").zip(file("CLIENT_KEY")),
+    };
+    let timeout_ms = option("TIMEOUT")
+        .and_then(|text| text.parse().ok())
+        .filter(|ms| *ms > 0);
+    let timeout = timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
+    let origin = url.origin().ascii_serialization();
+    let collector = Collector {
+        client: http_client::client(&url, &files, timeout)?,
+        origin: origin.clone(),
+        runtime: Handle::current(),
+        failures: FailureLog::default(),
+    };
+    let exporter = SpanExporter::builder()
+        .with_http()
+        .with_endpoint(url)
+        .with_timeout(timeout);
+    let exporter = exporter
+        .with_http_client(collector)
+        .build()
+        .map_err(|error| error.to_string())?;
+    tracing::info!(collector = origin, "exporting traces");
+    Ok(exporter)
+}
+
+/// Later attributes override earlier ones.
+fn resource(instance: &str) -> Resource {
+    Resource::builder_empty()
+        .with_service_name("weir")
+        .with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
+        .with_attribute(KeyValue::new("service.instance.id", instance.to_owned()))
+        .with_detector(Box::new(TelemetryResourceDetector))
+        .with_detector(Box::new(EnvResourceDetector::new()))
+        .with_attributes(variable("OTEL_SERVICE_NAME").map(|name| KeyValue::new("service.name", name)))
+        .build()
+}
+
+/// Posts for the SDK's thread, which has no async runtime.
+struct Collector {
+    client: reqwest::Client,
+    /// The endpoint without its path and credentials, for logs.
+    origin: String,
+    runtime: Handle,
+    failures: FailureLog,
+}
+
+impl Collector {
+    fn failed(&self, cause: String) -> io::Error {
+        let error = io::Error::other(cause);
+        self.failures.note("spans could not be exported", &self.origin, &error);
+        error
+    }
+}
+
+impl fmt::Debug for Collector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.origin)
+    }
+}
+
+#[async_trait]
+impl HttpClient for Collector {
+    async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        let (head, body) = request.into_parts();
+        let request = self.client.post(head.uri.to_string()).headers(head.headers).body(body);
+        let response = self.runtime.spawn(async move { request.send().await }).await?;
+        let response = response.map_err(|error| self.failed(http_client::describe(error)))?;
+        if !response.status().is_success() {
+            self.failed(format!("the collector responded with {}", response.status()));
+        }
+        // Status and headers decide about a retry.
+        Ok(Response::from(response).map(|_| Bytes::new()))
+    }
+}
