@@ -12,6 +12,7 @@ export class ApiError extends Error {
     readonly status: number,
     readonly code: string,
     message: string,
+    readonly detail?: string,
   ) {
     super(message)
   }
@@ -25,8 +26,13 @@ export class ApiError extends Error {
     // Responses to HEAD have no body, and a proxy's may not be JSON.
     const body = (await response.json().catch(() => null)) as ErrorBody | null
     const code = body?.error?.code ?? body?.type?.replace("urn:weir:problem:", "") ?? ""
-    const message = body?.error?.message ?? body?.detail ?? body?.title
-    return new ApiError(response.status, code, message ?? `The server responded with status ${response.status}.`)
+    const message = body?.error?.message ?? body?.title
+    return new ApiError(
+      response.status,
+      code,
+      message ?? `The server responded with status ${response.status}.`,
+      body?.detail,
+    )
   }
 
   /** Whether the same request may succeed later. */

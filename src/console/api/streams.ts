@@ -65,8 +65,8 @@ export async function listStreams(
   }
 }
 
-export async function listForks(name: string, signal: AbortSignal): Promise<StreamList> {
-  return jsonOf(await send(eventual({ path: "v1/streams", query: { forked_from: name, limit: 50 } }), signal))
+export function listForks(name: string, signal: AbortSignal): Promise<MaybeStale<StreamList>> {
+  return readAvailable({ path: "v1/streams", query: { forked_from: name, limit: 50 } }, jsonOf<StreamList>, signal)
 }
 
 export async function getStreamEntry(name: string, signal: AbortSignal): Promise<StreamEntry | undefined> {

@@ -1,5 +1,5 @@
 import type { Cluster, ClusterNode, Group } from "../api/cluster"
-import { sentence } from "../lib/format"
+import { formatReasons } from "../lib/format"
 import { Badge } from "../ui/Badge"
 import { Card } from "../ui/Card"
 import { type Column, Table } from "../ui/Table"
@@ -12,6 +12,8 @@ interface Props {
 }
 
 export function NodeTable({ cluster, groups, onChange }: Props) {
+  // By default every machine has the same loopback address, which would lead to the wrong node.
+  const isUnique = (address: string) => cluster.nodes.filter((node) => node.admin_address === address).length === 1
   const columns: Column<ClusterNode>[] = [
     {
       title: "Node",
@@ -22,15 +24,17 @@ export function NodeTable({ cluster, groups, onChange }: Props) {
       ),
     },
     { title: "State", cell: (node) => <State {...node} /> },
-    { title: "Zone", class: "secondary", cell: ({ zone }) => zone || "–" },
+    { title: "Zone", cell: ({ zone }) => zone || "–" },
     {
-      title: "Console",
-      class: "secondary",
-      cell: ({ admin_address }) => (
-        <a href={`//${admin_address}/`} rel="noreferrer">
-          {admin_address}
-        </a>
-      ),
+      title: "Address",
+      cell: ({ admin_address, client_address }) =>
+        isUnique(admin_address) ? (
+          <a href={`//${admin_address}/`} title="Open its console">
+            {client_address}
+          </a>
+        ) : (
+          client_address
+        ),
     },
     {
       title: "Version",
@@ -47,7 +51,7 @@ export function NodeTable({ cluster, groups, onChange }: Props) {
     },
     {
       title: "Leads",
-      class: "end secondary",
+      class: "end",
       cell: ({ id, replicas }) => `${groups.filter((group) => group.leader_node === id).length} of ${replicas}`,
     },
     {
@@ -63,7 +67,7 @@ export function NodeTable({ cluster, groups, onChange }: Props) {
   ]
   return (
     <Card title="Nodes">
-      <Table label="Nodes" columns={columns} rows={cluster.nodes} rowKey={({ id }) => String(id)} />
+      <Table stacked label="Nodes" columns={columns} rows={cluster.nodes} rowKey={({ id }) => String(id)} />
     </Card>
   )
 }
@@ -80,7 +84,7 @@ function State({ state, answers, trouble, in_the_way }: ClusterNode) {
         {answers && state === "active" && <Badge tone={trouble ? "warning" : "good"}>Active</Badge>}
         {state === "draining" && <Badge tone="warning">Draining</Badge>}
       </div>
-      {notes.length > 0 && <small class="note">{notes.map(sentence).join(" ")}</small>}
+      {notes.length > 0 && <small class="note">{formatReasons(notes)}</small>}
     </>
   )
 }

@@ -30,3 +30,7 @@ export function formatDuration(seconds: number): string {
 /** Turns one of the server's lower-case details into a sentence. */
 export const sentence = (text: string): string =>
   text.replace(/^[a-z](?=[a-z']* )/, (first) => first.toUpperCase()).replace(/[^.!?]$/, "$&.")
+
+/** The first two of the server's reasons as sentences, and how many follow. */
+export const formatReasons = (reasons: string[]): string =>
+  reasons.slice(0, 2).map(sentence).join(" ") + (reasons.length > 2 ? ` And ${reasons.length - 2} more.` : "")

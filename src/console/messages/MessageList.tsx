@@ -9,7 +9,7 @@ interface Props {
   format: Format
   /** Which end of new rows is scrolled into view. */
   edge: "top" | "bottom"
-  /** Called when the viewer scrolls up or unfolds a message, which new rows would disturb. */
+  /** Called when the viewer scrolls up or selects a row, which new rows would disturb. */
   onInspect: () => void
   onAction: RowAction
 }
@@ -47,10 +47,11 @@ export function MessageList({ span, format, edge, onInspect, onAction }: Props) 
       aria-label="Messages"
       tabindex={0}
       onScroll={(event) => scrolled(event.currentTarget)}
+      onPointerDown={onInspect}
       onKeyDown={moveFocus}
     >
       {rows.map((row) => (
-        <MessageRow key={row.start} row={row} format={format} onOpen={onInspect} onAction={onAction} />
+        <MessageRow key={row.start} row={row} format={format} onAction={onAction} />
       ))}
     </ol>
   )

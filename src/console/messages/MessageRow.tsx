@@ -15,7 +15,6 @@ export type RowAction = (kind: "fork" | "trim", position: number) => void
 interface Props {
   row: Span
   format: Format
-  onOpen: () => void
   onAction: RowAction
 }
 
@@ -37,23 +36,23 @@ function hexDump({ start, bytes }: Span): string {
   return `${hex.slice(0, 8).join(" ")}  ${hex.slice(8).join(" ")}   ${ascii.join("")}`
 }
 
-function JsonRow({ row: { start, bytes }, onOpen, onAction }: Props) {
+function reveal(details: HTMLElement | null): void {
+  details?.parentElement?.scrollIntoView({ block: "nearest" })
+}
+
+function JsonRow({ row: { start, bytes }, onAction }: Props) {
   const [open, setOpen] = useState(false)
   const source = useMemo(() => decoder.decode(bytes.subarray(0, -1)), [bytes])
   const preview = useMemo(() => <JsonText source={source} limit={PREVIEW_CHARACTERS} />, [source])
-  const toggle = () => {
-    if (!open) onOpen()
-    setOpen(!open)
-  }
   return (
     <li>
-      <button class="line fold" tabindex={-1} aria-expanded={open} onClick={toggle}>
+      <button class="line fold" tabindex={-1} aria-expanded={open} onClick={() => setOpen(!open)}>
         <span class="offset">{start}</span>
         <ChevronRight />
         <span class="clipped">{preview}</span>
       </button>
       {open && (
-        <div class="unfolded">
+        <div class="unfolded" ref={reveal}>
           <JsonTree source={source} />
           <div class="row">
             <CopyButton label="Copy message" text={source} />

@@ -27,7 +27,9 @@ export function Messages({ stream, anchor, onAction }: Props) {
   const { name, closed } = stream
   const live = !anchor.offset && !anchor.before
   const { span: loaded, error } = useMessages(stream, anchor)
-  const span = useMemo(() => loaded && slice(loaded, stream.earliest), [loaded, stream.earliest])
+  // A paused view keeps its rows when retention overtakes them.
+  const earliest = live ? stream.earliest : 0
+  const span = useMemo(() => loaded && slice(loaded, earliest), [loaded, earliest])
   const newerBytes = span && !live ? stream.tail - endOf(span) : 0
 
   const follow = () => location.assign(href("stream", { name }))

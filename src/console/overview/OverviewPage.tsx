@@ -29,7 +29,7 @@ export function OverviewPage() {
               facts={{
                 "Nodes responding": `${cluster.nodes.filter(({ answers }) => answers).length} of ${cluster.nodes.length}`,
                 "Groups with a leader": `${cluster.groups - cluster.groups_without_leader.length} of ${cluster.groups}`,
-                [`Live readers on ${node}`]: metrics && formatCount(metrics.sum("weir_http_live_subscribers")),
+                [`Readers on ${node}`]: metrics && formatCount(metrics.sum("weir_http_live_subscribers")),
                 [`Free disk on ${node}`]: freeBytes !== undefined && formatBytes(freeBytes),
               }}
             />

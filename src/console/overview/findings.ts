@@ -2,7 +2,7 @@
 import type { Cluster, ClusterNode, ReplicaProblem } from "../api/cluster"
 import type { Metrics } from "../api/metrics"
 import type { Subscription } from "../api/subscriptions"
-import { formatDuration, plural, sentence } from "../lib/format"
+import { formatDuration, formatReasons, plural, sentence } from "../lib/format"
 import type { View } from "../lib/route"
 
 const CERTIFICATE_WARNING_SECONDS = 14 * 86_400
@@ -69,7 +69,7 @@ function* nodeFindings(cluster: Cluster, { id, state, answers, trouble, in_the_w
     yield {
       tone: answers ? "info" : "warning",
       title: `node ${id} is ${state}`,
-      detail: in_the_way?.map(sentence).join(" "),
+      detail: formatReasons(in_the_way ?? []),
       advice: in_the_way?.length
         ? "Wait for its replicas to move. If no other node can take them, add one with `weir serve --join`."
         : `Shut it down, and run \`weir cluster remove ${id}\`.`,
@@ -208,7 +208,8 @@ function* subscriptionFindings(subscriptions: Subscription[], metrics?: Metrics)
   for (const [condition, finding] of Object.entries(STUCK_SUBSCRIPTIONS)) {
     const ids = subscriptions.filter((each) => each.condition === condition).map(({ id }) => id)
     if (ids.length > 0 || metrics?.sum("weir_subscriptions", (labels) => labels.condition === condition)) {
-      const detail = ids.slice(0, 5).join(", ") + (ids.length > 5 ? " and more" : "")
+      const detail =
+        ids.length > 0 ? `Affected: ${ids.slice(0, 5).join(", ")}${ids.length > 5 ? " and more" : ""}` : undefined
       yield { ...finding, tone: "warning", detail, view: "subscriptions" }
     }
   }

@@ -52,7 +52,7 @@ export function PolicyTable({ policies, onEdit, onDelete }: Props) {
       ),
     },
   ]
-  return <Table label="Policies" columns={columns} rows={policies} rowKey={({ prefix }) => prefix} />
+  return <Table stacked label="Policies" columns={columns} rows={policies} rowKey={({ prefix }) => prefix} />
 }
 
 function Quota({ used, max, format }: { used: number; max?: number | null; format: (value: number) => string }) {

@@ -51,6 +51,8 @@ interface Props<T> {
 
 function Relations<T extends { more: boolean }>({ title, query, children }: Props<T>) {
   if (query.error?.status === 401 || query.error?.status === 403) return null
+  // The page already warns of a missing quorum.
+  const data = query.data && { more: query.data.more }
   const items = query.data ? children(query.data) : []
   const refresh = (
     <button class="icon-button" title="Refresh" aria-label={`Refresh ${title}`} onClick={query.reload}>
@@ -59,7 +61,7 @@ function Relations<T extends { more: boolean }>({ title, query, children }: Prop
   )
   return (
     <Card title={title} aside={refresh}>
-      <Loaded query={query}>
+      <Loaded query={{ ...query, data }}>
         {({ more }) => (
           <ul class="list">
             {items}

@@ -42,6 +42,11 @@ function Name({ name, entry, label }: Row & { label: string }) {
         {entry.forked_from ? <GitFork /> : <Rows3 />}
         {label}
       </a>
+      {entry.forked_from && (
+        <span title="Messages and size leave out what it inherited">
+          <Badge>Fork</Badge>
+        </span>
+      )}
       {entry.closed && <Badge>Closed</Badge>}
       {entry.expires_at && (
         <Badge>

@@ -45,7 +45,7 @@ const COLUMNS: Column<Link>[] = [
 export function Links({ streams, linked_streams }: Subscription) {
   const partial = linked_streams > streams.length && (
     <small>
-      {streams.length} of {formatCount(linked_streams)}, pending ones first
+      {streams.length} of {formatCount(linked_streams)}, those that lag most
     </small>
   )
   return (

@@ -26,8 +26,10 @@ export function Dialog({ title, action, destructive, disabled, footer, onSubmit,
     // Closing it before its removal returns the focus to the button that opened it.
     return () => element?.close()
   }, [])
+  // A request that was sent cannot be cancelled, so the dialog stays to show its result.
+  const cancel = (event: Event) => (busy && event.cancelable ? event.preventDefault() : onClose())
   return (
-    <dialog ref={dialog} aria-label={title} onCancel={onClose}>
+    <dialog ref={dialog} aria-label={title} onCancel={cancel}>
       <form class="form" onSubmit={submit}>
         <h2>{title}</h2>
         {children}
@@ -35,7 +37,7 @@ export function Dialog({ title, action, destructive, disabled, footer, onSubmit,
         <footer class="spread">
           <div>{footer}</div>
           <div class="row">
-            <button type="button" class="button" autofocus={destructive} onClick={onClose}>
+            <button type="button" class="button" autofocus={destructive} aria-disabled={busy} onClick={cancel}>
               Cancel
             </button>
             <button

@@ -11,13 +11,15 @@ interface Props<Row> {
   label: string
   columns: Column<Row>[]
   rows: Row[]
+  /** Whether narrow windows show each row as a list of its cells. */
+  stacked?: boolean
   rowKey: (row: Row) => string
 }
 
-export function Table<Row>({ label, columns, rows, rowKey }: Props<Row>) {
+export function Table<Row>({ label, columns, rows, stacked, rowKey }: Props<Row>) {
   return (
     <div class="table">
-      <table aria-label={label}>
+      <table class={stacked ? "stacked" : undefined} aria-label={label}>
         <thead>
           <tr>
             {columns.map((column) => (
@@ -31,7 +33,7 @@ export function Table<Row>({ label, columns, rows, rowKey }: Props<Row>) {
           {rows.map((row) => (
             <tr key={rowKey(row)}>
               {columns.map((column) => (
-                <td key={column.title} class={column.class}>
+                <td key={column.title} data-title={column.title} class={column.class}>
                   {column.cell(row)}
                 </td>
               ))}
