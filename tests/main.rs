@@ -5,6 +5,7 @@
 //! | `harness` | Starts, kills and restarts servers; runs nginx, Node and Python; raw sockets |
 //! | `conformance` | The official test suite: on each storage backend, each node of a cluster, and a proxy over the nodes |
 //! | `clients` | The official clients, unmodified, across restarts of the server, and a real browser |
+//! | `console` | The web console in Chromium, against three nodes |
 //! | `examples` | The manual's examples and snippets, started by the manual's own commands |
 //! | `bad_requests` | Malformed requests: the exact response to each, and that none changes the store |
 //! | `deploy` | The Kubernetes manifests and the Dockerfile, checked against each other and against the program |
@@ -25,6 +26,8 @@ mod clients;
 mod cluster;
 #[cfg(test)]
 mod conformance;
+#[cfg(test)]
+mod console;
 #[cfg(test)]
 mod crash;
 #[cfg(test)]

@@ -1,0 +1,124 @@
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import {
+  button,
+  card,
+  confirm,
+  dialog,
+  link,
+  MARKUP,
+  open,
+  page,
+  row,
+  shows,
+  showsMessages,
+} from "./support/browser.mjs"
+import { admin, append, create, nodes, read, subscribe } from "./support/cluster.mjs"
+import { eventually } from "./support/options.mjs"
+
+const groups = async () => (await admin("cluster/groups")).groups
+const nodeRow = ({ id }) => row(`Node ${id}`, card("Nodes"))
+
+test("the overview charts traffic", async () => {
+  await create("traffic")
+  await open("")
+  await eventually(async () => {
+    await append("traffic", "1")
+    await read("traffic")
+    const legends = (await page.locator(".legend").allTextContents()).join()
+    assert.match(legends, /Accepted [0.]*[1-9].*Catch-up [0.]*[1-9].*p50 \d.*Read p99 \d.*Journal [1-9]/)
+  })
+  const colouredPixels = (canvas) => {
+    const { data } = canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height)
+    return data.filter((red, index) => index % 4 === 0 && data[index + 2] - red > 100 && data[index + 3] > 200).length
+  }
+  assert.ok((await card("Appends").locator("canvas").evaluate(colouredPixels)) > 0)
+})
+
+test("the cluster page transfers a group and decommissions a node", async () => {
+  await open("cluster")
+  await shows("zone-a zone-b zone-c", card("Groups"))
+  const [before] = await groups()
+  const { id } = nodes.find(({ id }) => id !== before.leader_node)
+  await page.getByTitle(`Transfer group 1 to node ${id}`).click()
+  const [request] = await Promise.all([page.waitForRequest("**/groups/1/transfer"), confirm("Transfer")])
+  assert.deepEqual(request.postDataJSON(), { node: id })
+  // The balancer may move the leader back at any time, but the term stays raised.
+  await eventually(async () => assert.ok((await groups())[0].term > before.term))
+
+  await button("Decommission", nodeRow(nodes[2])).click()
+  await shows("No other node can take its replicas", dialog)
+  await confirm("Decommission")
+  await shows("Draining", nodeRow(nodes[2]))
+  await button("Activate").click()
+  await confirm("Activate")
+  await shows("Active", nodeRow(nodes[2]))
+})
+
+// Real damage and moves are over too soon to be seen reliably, so they are added to real responses.
+test("damage, lag and moves are shown", async (t) => {
+  const [cluster, [group]] = [await admin("cluster"), await groups()]
+  cluster.problems = [
+    { node: 2, group: 1, kind: "damaged", file: "1.redb", stream: MARKUP, cause: "bad checksum", repair_error: null },
+  ]
+  Object.assign(group, { leader_node: 1, move: { from_node: 2, to_node: 3 } })
+  Object.assign(
+    group.replicas.find(({ node }) => node === 3),
+    { answers: true, lag: 1234 },
+  )
+  await page.route("**/v1/cluster", (route) => route.fulfill({ json: cluster }))
+  await page.route("**/v1/cluster/groups", (route) => route.fulfill({ json: { groups: [group] } }))
+  t.after(() => page.unrouteAll({ behavior: "wait" }))
+  await open("")
+  await shows(`group 1 on node 2 is damaged Bad checksum. Stream: ${MARKUP}. File: 1.redb. Weir repairs it`)
+  await open("cluster")
+  for (const text of ["Damaged", "Joining · 1,234 behind", "Moving from node 2 to node 3"])
+    await shows(text, row("Group 1"))
+})
+
+test("the console works through a killed leader, a lost quorum and a restart of its node", async () => {
+  const [own, leader, third] = nodes
+  const name = "failover/log"
+  const produce = (seq) =>
+    eventually(() => append(name, String(seq), { "Producer-Id": "test", "Producer-Epoch": 0, "Producer-Seq": seq }))
+  await create(name)
+  await create("failover/wakes")
+  await subscribe("failover", { type: "pull-wake", pattern: "quiet/*", wake_stream: "failover/wakes" })
+  await produce(0)
+  await open("stream", { name })
+  await showsMessages([0])
+  await eventually(async () => {
+    const others = (await groups()).filter(({ leader_node }) => leader_node !== leader.id)
+    await Promise.all(others.map(({ id }) => admin(`cluster/groups/${id}/transfer`, { node: leader.id })))
+    assert.deepEqual(others, [])
+  })
+
+  await leader.kill()
+  await produce(1)
+  await showsMessages([0, 1])
+  await open("")
+  await shows(new RegExp(`serving, but node ${leader.id} does not respond.*Start it`))
+  await open("cluster")
+  await shows("Unreachable", nodeRow(leader))
+  await shows(/Down.*Available/, row("Group 1"))
+
+  await third.kill()
+  await page.reload()
+  await shows("Waiting Down Down No leader", row("Group 1"))
+  await open("")
+  await shows("The cluster is unhealthy: 3 of 3 groups have no leader.")
+  await open("subscriptions")
+  await shows(/No quorum responded.*failover/)
+  await open("streams", { prefix: "failover/" })
+  await shows(/No quorum responded.*log/)
+  await link("log").click()
+  await showsMessages([0, 1])
+
+  await own.kill()
+  await shows(/No response from.*Showing the last known state/)
+  for (const node of nodes) node.start()
+  await produce(2)
+  await showsMessages([0, 1, 2])
+  await open("")
+  await shows("The cluster is healthy: all 3 nodes respond")
+})

@@ -1,0 +1,40 @@
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { button, card, confirm, dialog, fill, link, MARKUP, open, row, shows } from "./support/browser.mjs"
+import { admin, create } from "./support/cluster.mjs"
+
+test("usage leads to a prefix, whose policy is previewed, set, edited and deleted", async () => {
+  const prefix = `tenants/${MARKUP}`
+  await create(`${prefix}/log`, JSON.stringify(Array(1000).fill(1)))
+  await open("usage", { prefix: "tenants/" })
+  await shows(`${prefix} 2 kB in 1 stream`, card("Largest prefixes"))
+  await shows(`${prefix}/log 2 kB`, card("Largest streams"))
+
+  await link("Policies").click()
+  await button("New policy").click()
+  await fill("Prefix", prefix)
+  await fill("Retain size", "0.5 kB")
+  await fill("Retain age", "30")
+  await button("Review").click()
+  await shows("“30” is not a duration", dialog)
+  await fill("Retain age", "30d")
+  await button("Review").click()
+  await shows("drops up to 1.5 kB from 1 stream")
+  assert.deepEqual(await admin("policies"), { policies: [] })
+  await confirm("Apply policy")
+
+  await button("Edit", row(prefix)).click()
+  await fill("Stream quota", "1")
+  await button("Review").click()
+  await confirm("Apply policy")
+  await shows("500 B or 30 d – 1 of 1 Used up", row(prefix))
+  const [policy] = (await admin("policies")).policies
+  assert.deepEqual([policy.retain_bytes, policy.retain_seconds, policy.max_streams], [500, 2_592_000, 1])
+
+  await open("")
+  await shows("A quota is used up")
+  await link("View policies").click()
+  await button("Delete").click()
+  await confirm("Delete policy")
+  await shows("No policies yet")
+})

@@ -1,0 +1,124 @@
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import {
+  button,
+  card,
+  confirm,
+  dialog,
+  fill,
+  link,
+  MARKUP,
+  open,
+  page,
+  row,
+  runCurl,
+  shows,
+  showsMessages,
+} from "./support/browser.mjs"
+import { create, head, read, remove } from "./support/cluster.mjs"
+
+test("empty and unknown pages say what to do", async () => {
+  for (const [text, ...route] of [
+    ["No streams yet", "streams"],
+    ["No policies yet", "policies"],
+    ["No subscriptions yet", "subscriptions"],
+    ["This stream does not exist", "stream", { name: "missing" }],
+    ["This subscription does not exist", "subscription", { id: "missing" }],
+    ["name cannot have", "stream", { name: "../cluster" }],
+    ["There is no such page", "nowhere%"],
+  ]) {
+    await open(...route)
+    await shows(text)
+  }
+})
+
+test("a stream with markup is created, appended to, forked, trimmed, closed and deleted", async () => {
+  const name = `odd/${MARKUP}`
+  const message = JSON.stringify(MARKUP)
+  await open("streams")
+  await button("New stream").click()
+  await fill("Name", name)
+  await confirm("Create")
+  await shows("No messages")
+  assert.equal(await page.locator("h1").textContent(), name)
+
+  await button("Append").click()
+  await fill("Message", "{broken")
+  await button("Append", dialog).click()
+  await shows("not valid JSON", dialog)
+  await fill("Message", `[${message}, 2]`)
+  await runCurl(dialog)
+  await fill("Message", "3")
+  await confirm("Append")
+  await showsMessages([message, 2, 3])
+
+  await page.locator(".line").nth(1).click()
+  await button("Fork after").click()
+  await confirm("Fork")
+  await showsMessages([message, 2])
+  await link(name, card("Details")).click()
+  await shows(`${name}-fork`, card("Forks"))
+
+  await page.locator(".line").nth(1).click()
+  await button("Trim before").click()
+  await confirm("Trim stream")
+  await showsMessages([2, 3])
+
+  await button("Close").click()
+  await confirm("Close stream")
+  await shows("Closed")
+  assert.ok(await button("Append").isDisabled())
+  assert.equal((await runCurl(card("Messages"))).stdout, "[2,3]")
+
+  await button("Delete").click()
+  await confirm("Delete stream")
+  await link(`${MARKUP}-fork`).waitFor()
+  assert.equal((await head(name)).status, 410)
+  await page.goBack()
+  await shows("This stream was deleted")
+})
+
+test("streams are browsed by folder, page and prefix", async () => {
+  // The first page ends with a folder.
+  const names = Array.from({ length: 49 }, (_, index) => `tree/a${index}`)
+  await Promise.all([...names, "tree/b/1", "tree/b/2", "tree/c"].map((name) => create(name, "[1,2]")))
+  await open("streams")
+  await link("tree/").click()
+  await link("Next page").click()
+  await shows("c application/json 2 4 B")
+  assert.equal(await row().count(), 1)
+  await fill("Search by prefix", "tree/b")
+  await link("b/").click()
+  await link("2").waitFor()
+  await page.reload()
+  await link("2").waitFor()
+  assert.equal(await page.getByRole("searchbox").inputValue(), "tree/b/")
+  await fill("Search by prefix", "tree/z")
+  await shows("No streams match")
+})
+
+test("a confirmation does not apply to a stream that was re-created meanwhile", async () => {
+  await create("again", "[1,2,3]")
+  await open("stream", { name: "again" })
+  await showsMessages([1, 2, 3])
+  await button("Delete").click()
+  await remove("again")
+  await create("again", "new", { "Content-Type": "text/plain" })
+  await shows("deleted and created again")
+  await showsMessages(["new"])
+  await button("Delete stream").click()
+  await shows("Nothing was changed", dialog)
+  await button("Cancel").click()
+  assert.equal(await read("again"), "new")
+})
+
+test("a stream with a TTL is read only on request", async () => {
+  await create("expiring", "1", { "Stream-TTL": "3600" })
+  const methods = new Set()
+  page.on("request", (request) => request.url().includes("/v1/stream/expiring") && methods.add(request.method()))
+  await open("stream", { name: "expiring" })
+  await shows(/Reading renews.*TTL 1 h Expires in/)
+  assert.deepEqual([...methods], ["HEAD"])
+  await button("Show messages").click()
+  await showsMessages([1])
+})

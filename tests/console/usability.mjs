@@ -1,0 +1,74 @@
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { button, dialog, link, MARKUP, open, page, shows, showsMessages } from "./support/browser.mjs"
+import { create, read, remove, subscribe } from "./support/cluster.mjs"
+
+const hasFocus = (locator) => locator.evaluate((element) => element === document.activeElement)
+
+async function tabTo(locator) {
+  for (let presses = 0; !(await hasFocus(locator)); presses++) {
+    assert.ok(presses < 40, `Tab does not reach ${locator}`)
+    await page.keyboard.press("Tab")
+  }
+}
+
+test("the keyboard finds a stream, cancels its deletion and unfolds a message", async () => {
+  const { keyboard } = page
+  await create("keys/one", '[{"a":1},{"b":2}]')
+  await open("streams")
+  await link("keys/").waitFor()
+  await keyboard.type("/keys/o")
+  await tabTo(link("one"))
+  await keyboard.press("Enter")
+  await showsMessages(['{"a": 1}', '{"b": 2}'])
+
+  await tabTo(button("Delete"))
+  for (const cancel of ["Escape", "Enter"]) {
+    await keyboard.press("Enter")
+    assert.ok(await hasFocus(button("Cancel")))
+    await keyboard.press(cancel)
+    await dialog.waitFor({ state: "detached" })
+    assert.ok(await hasFocus(button("Delete")))
+  }
+  assert.equal(await read("keys/one"), '[{"a":1},{"b":2}]')
+
+  await tabTo(page.getByRole("list", { name: "Messages" }))
+  for (const key of ["ArrowUp", "ArrowUp", "Enter"]) await keyboard.press(key)
+  await shows('"a": 1', page.locator(".unfolded"))
+})
+
+test("no page is wider than a narrow window", async (t) => {
+  const word = "w".repeat(200)
+  const name = `wide/${word}/${word}`
+  await create(name, JSON.stringify([word, MARKUP]))
+  await create("wakes")
+  await subscribe(word, { type: "pull-wake", streams: [name], wake_stream: "wakes" })
+  const size = page.viewportSize()
+  t.after(() => Promise.all([page.setViewportSize(size), remove(`__ds/subscriptions/${word}`)]))
+  await page.setViewportSize({ width: 360, height: 700 })
+  for (const [text, ...route] of [
+    ["Nodes responding", ""],
+    ["Updated", "streams", { prefix: name }],
+    [MARKUP.slice(0, 10), "stream", { name }],
+    ["Largest streams", "usage", { prefix: "wide/" }],
+    ["No policies", "policies"],
+    [word, "subscriptions"],
+    [name, "subscription", { id: word }],
+    ["Group 3", "cluster"],
+  ]) {
+    await open(...route)
+    await shows(text)
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360, page.url())
+  }
+})
+
+test("the theme follows the system until one is chosen", async () => {
+  const isDark = () => page.evaluate(() => getComputedStyle(document.body).backgroundColor.match(/\d+/)[0] < 128)
+  await open("policies")
+  assert.equal(await isDark(), false)
+  await page.emulateMedia({ colorScheme: "dark" })
+  assert.equal(await isDark(), true)
+  await button("Light theme").click()
+  await page.reload()
+  assert.equal(await isDark(), false)
+})
