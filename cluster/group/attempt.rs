@@ -18,6 +18,7 @@ use weir_protocol::Fault;
 use weir_storage::Outcome;
 
 use super::batch::{Batch, NO_LEADER, RequestIds, batch_needs_room};
+use super::trace::{Commit, Spans};
 use super::{Group, LocalReplica};
 use crate::blocking::encoded;
 use crate::codec::outcome_from_pb;
@@ -54,7 +55,7 @@ impl Group {
         let local = self.local();
         let leads = local.filter(|local| local.replica.is_leader());
         if let Some(local) = leads {
-            return match self.propose_here(&local, &mut batch.message).await {
+            return match self.propose_here(&local, &mut batch.message, &batch.spans).await {
                 Ok(response) => Attempt::Local(Box::pin(response)),
                 Err(failure) => Attempt::Ended(failure),
             };
@@ -72,8 +73,9 @@ impl Group {
                 };
                 let left = batch.deadline.saturating_duration_since(Instant::now());
                 let peers = &self.context.peers;
-                let call = peers.start(address, TrafficClass::Client, Method::Propose, body, left);
-                Attempt::Remote(replica, Box::pin(call))
+                let spans = batch.spans.forward(&address);
+                let call = peers.start(address, TrafficClass::Client, Method::Propose, spans.inject(body), left);
+                Attempt::Remote(replica, spans.during(Box::pin(call)))
             }
             _ => Attempt::Ended(AttemptError::NotLeader(LeaderHint::default())),
         }
@@ -85,6 +87,7 @@ impl Group {
         &self,
         local: &LocalReplica,
         batch: &mut pb::Batch,
+        spans: &Spans,
     ) -> Result<impl Future<Output = Result<ApplyResult, WriteError>> + Send + use<>, AttemptError> {
         let has_space = match batch_needs_room(batch) {
             true => self.has_space() && !self.is_majority_full(),
@@ -98,8 +101,9 @@ impl Group {
         local.stamp(&self.context.time, batch);
         let replica = &local.replica;
         let term = replica.leads_in();
+        let commit = local.machine.commits.begin(self.id, batch, spans);
         let response = replica.propose(batch).await.map_err(|error| failure(&error))?;
-        Ok(while_leading(Arc::downgrade(replica), term, response))
+        Ok(while_leading(Arc::downgrade(replica), term, response, commit))
     }
 
     /// Retries a batch until it has a response or reaches its deadline.
@@ -220,6 +224,7 @@ async fn while_leading(
     replica: Weak<Replica>,
     term: Option<u64>,
     response: impl Future<Output = Result<ApplyResult, WriteError>>,
+    _commit: Option<Arc<Commit>>,
 ) -> Result<ApplyResult, WriteError> {
     let mut response = std::pin::pin!(response);
     loop {

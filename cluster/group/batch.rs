@@ -15,6 +15,7 @@ use weir_protocol::{Fault, Payload, Timestamp};
 use weir_storage::{Op, Outcome};
 
 use super::fast_path::InFlightGuard;
+use super::trace::Spans;
 use crate::codec::op_to_pb;
 use crate::limits::{BATCHES_UNDER_WAY, LARGE_BATCHES_UNDER_WAY, MAX_BATCH_BYTES, MAX_BATCH_COMMANDS};
 
@@ -25,6 +26,7 @@ pub(super) struct Proposal {
     pub(super) at: Option<Timestamp>,
     pub(super) response: oneshot::Sender<Result<Outcome, Fault>>,
     pub(super) deadline: Instant,
+    pub(super) spans: Spans,
 }
 
 impl Proposal {
@@ -83,6 +85,7 @@ pub(super) struct Batch {
     /// Size of all payloads.
     pub(super) bytes: u64,
     pub(super) deadline: Instant,
+    pub(super) spans: Spans,
 }
 
 impl Batch {
@@ -96,6 +99,7 @@ impl Batch {
             responses: Vec::new(),
             bytes: 0,
             deadline: first.deadline,
+            spans: Spans::default(),
         }
     }
 
@@ -108,6 +112,7 @@ impl Batch {
             at: proposal.at.map(Timestamp::as_millis),
             op: Some(op_to_pb(&proposal.op)),
         });
+        self.spans.add(proposal.spans);
         self.responses.push(proposal.response);
         self.deadline = self.deadline.max(proposal.deadline);
     }

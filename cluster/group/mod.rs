@@ -20,6 +20,7 @@
 //! | `streams_state`, `dedup_table` | the replicated state machine: the streams, and recent results for retries |
 //! | `snapshot`, `staging` | sending and receiving snapshots; the files of those being received |
 //! | `housekeeping`, `upgrade` | checkpoints, expiry, store maintenance; switching to a new version |
+//! | `trace` | spans of forwarding, commit and apply |
 //! | `mutant` | a planted bug, in builds for fault tests only |
 //! | `reclaim` | returning the store's free space to the disk |
 //! | `tests/` | groups with a simulated leader or a stalled disk |
@@ -52,6 +53,7 @@ mod streams_state;
 mod subscription;
 #[cfg(test)]
 mod tests;
+mod trace;
 mod upgrade;
 mod watch;
 

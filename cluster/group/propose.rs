@@ -17,6 +17,7 @@ use super::Group;
 use super::batch::{Batches, Limits, Proposal, RequestIds, encoded_bytes, gather};
 use super::fast_path::{self, InFlightWrites};
 use super::read_barrier::NO_MAJORITY;
+use super::trace::Spans;
 use crate::limits::{
     BATCH_OVERHEAD_BYTES, LEADER_CHECK_INTERVAL, MAX_BATCH_BYTES, MAX_WAITING_PROPOSALS, WRITE_TIMEOUT,
 };
@@ -122,6 +123,7 @@ impl Proposer {
             at,
             response,
             deadline: Instant::now() + WRITE_TIMEOUT,
+            spans: Spans::current(),
         };
         if let Some(proposal) = fast_path::send(group, proposal, &queue, &self.request_ids, &self.in_flight).await {
             queue.try_send(proposal).map_err(|error| match error {

@@ -13,6 +13,7 @@ use weir_proto::raft as pb;
 use weir_protocol::{Fault, Timestamp};
 
 use super::failover::NOT_SERVING;
+use super::trace::Spans;
 use super::{Group, LocalReplica};
 use crate::limits::{LEADER_CHECK_INTERVAL, LEADER_PAUSE, MAX_READ_LAG, MAX_WAITING_READS, READ_TIMEOUT};
 use crate::peer::{Address, CallError, Method, Status, TrafficClass};
@@ -60,6 +61,7 @@ impl Group {
     /// replica, as another may have replaced it meanwhile.
     pub(super) async fn barrier(&self) -> Result<Arc<LocalReplica>, Fault> {
         let (waiter, passed) = oneshot::channel();
+        let _spans = Spans::current().step("read barrier", self.id);
         self.barrier.0.try_send(waiter).map_err(|_| Fault::Overloaded)?;
         match tokio::time::timeout(READ_TIMEOUT, passed).await {
             Ok(Ok(result)) => result,

@@ -14,6 +14,7 @@ use weir_protocol::{
 };
 
 use super::Group;
+use super::trace::Spans;
 use crate::codec::{
     fault_from_pb, head_response_from_pb, list_response_from_pb, list_to_pb, read_response_from_pb, read_to_pb,
 };
@@ -78,6 +79,7 @@ impl Group {
                     to: replica,
                 };
                 let left = deadline.saturating_duration_since(Instant::now());
+                let spans = Spans::current().forward(&address);
                 let call = self.context.peers.call(address, class, method, body.clone(), left);
                 let response = tokio::select! {
                     biased;
@@ -85,7 +87,7 @@ impl Group {
                     // The node may be paused, or its connection cut.
                     () = self.falls_silent(node) => Err(CallError::Timeout),
                 };
-                match response {
+                match response.inspect_err(|error| spans.fail(error)) {
                     Ok(response) => return R::decode(response).map_err(|_| NOBODY),
                     Err(CallError::Refused {
                         status: Status::Damaged,

@@ -12,6 +12,7 @@ use super::attempt::AttemptError;
 use super::copy::serve_copy;
 use super::failover::read_reply;
 use super::leader_hint::encode_hint;
+use super::trace::Spans;
 use super::{Group, LocalReplica};
 use crate::blocking::by_size;
 use crate::codec::{
@@ -58,7 +59,8 @@ impl Group {
         response.unwrap_or_else(|Malformed| (Status::Malformed, Bytes::new()))
     }
 
-    async fn serve_propose(&self, local: &LocalReplica, body: Bytes) -> Result<Reply, Malformed> {
+    async fn serve_propose(&self, local: &LocalReplica, mut body: Bytes) -> Result<Reply, Malformed> {
+        let spans = Spans::extract(&mut body, self.id)?;
         // The entry also gets a time, a first byte and a header.
         if weir_journal::append_bytes([body.len() + 64]) > self.context.journal.max_append_bytes() {
             return Err(Malformed);
@@ -71,7 +73,7 @@ impl Group {
         if !local.replica.is_leader() {
             return Ok((Status::NotLeader, encode_hint(local.replica.leader())));
         }
-        let response = match self.propose_here(local, &mut batch).await {
+        let response = match self.propose_here(local, &mut batch, &spans).await {
             Ok(response) => response,
             Err(AttemptError::NotLeader(hint)) => return Ok((Status::NotLeader, encode_hint(hint))),
             Err(AttemptError::NotDone) => return Ok((Status::Unavailable, Bytes::new())),

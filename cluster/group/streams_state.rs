@@ -23,6 +23,7 @@ use super::dedup_table::{DedupTable, Lookup};
 use super::snapshot::{Outgoing, Sink, UnsupportedSnapshot};
 use super::staging::{StagedFile, Staging};
 use super::subscription::Work;
+use super::trace::{Commits, Spans};
 use super::watch::Watchers;
 use crate::codec::{Malformed, op_from_pb};
 use crate::raft::{
@@ -62,6 +63,7 @@ pub(crate) struct StreamsState {
     /// Version of the rules in force, and the steady clock at the last command: copies that are read without a lock.
     rules: AtomicU32,
     steady: AtomicU64,
+    pub(super) commits: Commits,
 }
 
 /// Replicated state besides the streams.
@@ -80,6 +82,8 @@ struct PendingCommands {
     slots: Vec<Vec<ProposalResult>>,
     /// Proposals that are not applied yet, by client and request id, with the number of their command.
     pending: HashMap<(u64, u64), usize>,
+    /// The `apply` spans, which end with the chunk.
+    spans: Spans,
 }
 
 impl PendingCommands {
@@ -155,6 +159,7 @@ impl StreamsState {
             newest: RulesVersion::NEWEST,
             rules: AtomicU32::default(),
             steady: AtomicU64::default(),
+            commits: Commits::default(),
         };
         machine.tell(&replicated);
         *machine.replicated() = replicated;
@@ -297,6 +302,7 @@ impl StreamsState {
     /// Adds an entry's proposals to the chunk.
     fn add(&self, replicated: &mut Replicated, chunk: &mut PendingCommands, entry: Bytes) -> io::Result<()> {
         let batch = pb::Batch::decode(entry).map_err(|error| malformed(error.into()))?;
+        chunk.spans.add(self.commits.apply(&batch));
         let (at, client) = (replicated.dedup_table.advance(batch.at), batch.client);
         if client != 0 && replicated.dedup_table.heard_of(client) {
             chunk.forget(client);

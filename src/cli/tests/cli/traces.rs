@@ -2,11 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;
+use std::sync::mpsc::{Receiver, channel};
 
+use axum::body::Bytes;
+use axum::http::HeaderMap;
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::trace::v1::Span;
+use prost::Message as _;
 use serde_json::{Value, json};
+use tokio::runtime::Runtime;
 
 use crate::http::{header, send, succeed};
 use crate::logins::{client, create, token_file};
+use crate::many::{Ports, three_with};
 use crate::support::{ANY, LONG, Server, eventually, weir};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
@@ -124,4 +132,82 @@ fn a_silent_collector_or_wrong_variables_stop_nothing() {
         assert!(log_of(server).contains(logged), "{variable}");
         assert!(collector.accept().is_err(), "{variable}");
     }
+}
+
+/// Starts a collector. Returns its URL, and each span with the node that sent it.
+fn collector(runtime: &Runtime) -> (String, Receiver<(String, Span)>) {
+    let (sender, spans) = channel();
+    let receive = move |headers: HeaderMap, body: Bytes| async move {
+        assert_eq!(headers["x-key"], "a b");
+        for batch in ExportTraceServiceRequest::decode(body).unwrap().resource_spans {
+            let attributes = batch.resource.unwrap().attributes;
+            let node = attributes
+                .iter()
+                .find(|pair| pair.key == "service.instance.id")
+                .unwrap();
+            for span in batch.scope_spans.into_iter().flat_map(|scope| scope.spans) {
+                let _ = sender.send((format!("{node:?}"), span));
+            }
+        }
+    };
+    let listener = runtime.block_on(tokio::net::TcpListener::bind(ANY)).unwrap();
+    let url = format!("http://{}/otlp/?tenant=1", listener.local_addr().unwrap());
+    let routes = axum::Router::new().route("/otlp/v1/traces", axum::routing::post(receive));
+    runtime.spawn(axum::serve(listener, routes).into_future());
+    (url, spans)
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// The spans from the caller's child down to `span`, once all have arrived.
+fn path_to<'a>(spans: &'a [(String, Span)], span: &'a (String, Span)) -> Option<Vec<&'a (String, Span)>> {
+    let mut path = vec![span];
+    while hex(&path[0].1.parent_span_id) != PARENT {
+        path.insert(
+            0,
+            spans
+                .iter()
+                .find(|(_, other)| other.span_id == path[0].1.parent_span_id)?,
+        );
+    }
+    Some(path)
+}
+
+#[test]
+fn one_trace_follows_an_append_to_the_leader() {
+    let (home, ports, runtime) = (tempfile::tempdir().unwrap(), Ports::choose(), Runtime::new().unwrap());
+    let (endpoint, received) = collector(&runtime);
+    let variables = [
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", &*endpoint),
+        ("OTEL_EXPORTER_OTLP_HEADERS", "x-key=a%20b"),
+        ("OTEL_BSP_SCHEDULE_DELAY", "20"),
+    ];
+    let _nodes = three_with(&ports, home.path(), &["--groups=1"], &variables);
+    let url = |node| format!("{}/v1/stream/a", ports.client(node));
+    let unsampled = format!("00-{}-{PARENT}-00", "1".repeat(32));
+    for node in 1..=3 {
+        succeed("PUT", &url(node), &[("traceparent", &unsampled)], "");
+        succeed(
+            "POST",
+            &url(node),
+            &[("traceparent", &format!("00-{TRACE}-{PARENT}-01"))],
+            "1",
+        );
+    }
+    let mut spans = Vec::new();
+    for step in ["commit", "apply"] {
+        eventually(&format!("the {step} of a forwarded append is traced"), || {
+            spans.extend(received.try_iter());
+            spans.iter().filter_map(|span| path_to(&spans, span)).any(|path| {
+                let names = path.iter().map(|(_, span)| span.name.as_str());
+                let succeeded = path
+                    .iter()
+                    .all(|(_, span)| span.status.as_ref().is_none_or(|status| status.code == 0));
+                names.eq(["append", "forward", "propose", step]) && path[0].0 != path[3].0 && succeeded
+            })
+        });
+    }
+    assert!(spans.iter().all(|(_, span)| hex(&span.trace_id) == TRACE), "{spans:?}");
 }
