@@ -46,6 +46,12 @@ pub trait DiskFile: Send + Sync {
         let _ = (pages, offset);
         Ok(false)
     }
+    /// Extends the file with zeros to `bytes` and reserves their space, without writing them. Returns `false` where
+    /// that is not possible.
+    fn allocate(&self, bytes: u64) -> io::Result<bool> {
+        let _ = bytes;
+        Ok(false)
+    }
     /// Drops the file from the page cache, so that the next read comes from the disk. A read during a direct write may
     /// have left an old page there.
     fn forget_cached(&self) {}
@@ -170,6 +176,16 @@ impl DiskFile for RealFile {
             // The device has larger blocks, or the file system allows opening for direct I/O but not writing.
             Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => Ok(false),
             Err(error) => Err(error),
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    fn allocate(&self, bytes: u64) -> io::Result<bool> {
+        match rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), 0, bytes).map_err(io::Error::from)
+        {
+            Err(error) if crate::error::is_space(&error) => Err(error),
+            // Writing zeros reports any other failure that matters.
+            result => Ok(result.is_ok()),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::{
     disk::DiskFile,
     error::{Failure, is_open_files, is_space},
     format::header::SegmentHeader,
-    limits::{PREWRITE_BYTES, PREWRITE_PIECE_BYTES},
+    limits::{LARGE_FRAME_BYTES, PREWRITE_BYTES, PREWRITE_PIECE_BYTES},
     pages::aligned_zeros,
     segment::{self, Segment},
 };
@@ -139,13 +139,18 @@ impl Drop for Preparer {
     }
 }
 
-/// Creates a segment and fills it with zeros, so that later writes to it change no metadata and need no space.
+/// Creates a segment and fills it with zeros, so that later writes to it change no metadata and need no space. Under a
+/// load of large frames, only its space is reserved.
 pub(crate) fn create(context: &Context, number: u32, bytes: u64) -> io::Result<Segment> {
     let spare = segment::spare_path_of(&context.dir, number);
     let file = context.disk.create(&spare)?;
     let (memory, start) = aligned_zeros(PREWRITE_BYTES.min(bytes as usize));
     let mut offset = 0;
     while offset < bytes {
+        let has_large_frames = context.counters.recent_frame_bytes.load(Ordering::Relaxed) >= LARGE_FRAME_BYTES;
+        if has_large_frames && file.allocate(bytes)? {
+            break;
+        }
         let length = (bytes - offset).min(PREWRITE_BYTES as u64);
         let zeros = &memory[start..start + length as usize];
         // Direct I/O keeps the zeros out of the page cache. Otherwise, each later direct write would first have to

@@ -1,9 +1,11 @@
 //! Segments are freed and recycled, and idle replicas do not prevent that.
 
-use bytes::Bytes;
-use weir_journal::{LogId, Options};
+use std::sync::Arc;
 
-use crate::support::{SEGMENT, all, entry, ignore, key, open, power_loss, put, settle, sim_disk, small};
+use bytes::Bytes;
+use weir_journal::{Journal, LogId, Options, RealDisk};
+
+use crate::support::{SEGMENT, all, entry, identity, ignore, key, open, power_loss, put, settle, sim_disk, small};
 
 #[test]
 fn purged_segments_are_used_again() {
@@ -119,4 +121,31 @@ fn an_entry_may_fill_a_segment_and_no_more() {
     drop((journal, stepper));
     let (journal, _, _stepper) = open(&disk, small());
     assert_eq!(all(&journal, 1)[1].payload.len() as u64, most);
+}
+
+#[test]
+fn segments_that_were_only_allocated_have_their_size_and_keep_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = Options {
+        segment_bytes: 2 << 20,
+        ..Options::new(identity())
+    };
+    let open = || Journal::open_stepped(dir.path(), options.clone(), Arc::new(RealDisk)).unwrap();
+    let (journal, _, mut stepper) = open();
+    // Large frames, and then small ones in the segments that were prepared for large ones.
+    let payload = |index: u64| vec![index as u8; if index < 60 { 200_000 } else { 100 }];
+    for index in 0..70 {
+        put(&journal, &mut stepper, 1, index, payload(index));
+    }
+    drop((journal, stepper));
+    for file in std::fs::read_dir(dir.path()).unwrap() {
+        let size = file.unwrap().metadata().unwrap().len();
+        assert!([2 << 20, 256 << 10].contains(&size), "{size}");
+    }
+    let (journal, _, _stepper) = open();
+    assert!(
+        all(&journal, 1)
+            .into_iter()
+            .eq((0..70).map(|index| entry(index, payload(index))))
+    );
 }
