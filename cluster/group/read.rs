@@ -45,12 +45,16 @@ impl Group {
         let local = self.readable(read.consistency).await?.ok_or(NOT_SERVING)?;
         permit.acquire(read.max_bytes).await?;
         let now = local.now(&self.context.time);
-        let wanted = name.clone();
-        let result = self
-            .with_storage(&local, move |storage| {
-                storage.read_windowed(&wanted, read.from, read.max_bytes, now)
+        let cached = local.machine.store().try_read(name, read.from, read.max_bytes, now);
+        let result = if let Some(result) = cached {
+            result?
+        } else {
+            let name = name.clone();
+            self.with_storage(&local, move |storage| {
+                storage.read_windowed(&name, read.from, read.max_bytes, now)
             })
-            .await??;
+            .await??
+        };
         // Renewing may take a while, so excess memory is returned first.
         permit.resize(response_bytes(&result));
         renew::renew(self, name, read, (now, result.ttl_deadline)).await?;
@@ -74,6 +78,9 @@ impl Group {
     ) -> Result<Windowed<StreamMetadata>, HeadError> {
         let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
         let now = local.now(&self.context.time);
+        if let Some(result) = local.machine.store().try_head(name, now) {
+            return result;
+        }
         let name = name.clone();
         self.with_storage(&local, move |storage| storage.head_windowed(&name, now))
             .await?

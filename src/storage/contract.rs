@@ -1,6 +1,7 @@
 //! The trait that every backend implements.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use crate::damage::{Damage, Phase, RowRange, ScrubCursor, Scrubbed};
 use crate::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
+use crate::memtable_budget::MemtableBudget;
 use crate::moment::Moment;
 use crate::reference::{Fetched, ForkOf, Reference, ReferenceCursor, ReferencePage, RemoteRange};
 use crate::retention::{Usage, UsageQuery};
@@ -55,6 +57,23 @@ pub trait Storage: Send + Sync + 'static {
     /// [`ReadError`]; [`ReadError::Elsewhere`] where the read begins in the part that a fork inherited from another group.
     /// [`Storage::inherited`] names the stream that has it.
     fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64, now: Moment) -> Result<ReadResult, ReadError>;
+
+    /// Like [`Storage::read_windowed`], for a thread that must not block. Returns `None` unless the read is short and
+    /// needs only memory.
+    fn try_read(
+        &self,
+        _name: &StreamName,
+        _from: ReadFrom,
+        _max_bytes: u64,
+        _now: Moment,
+    ) -> Option<Result<Windowed<ReadResult>, ReadError>> {
+        None
+    }
+
+    /// Like [`Storage::head_windowed`], for a thread that must not block. Returns `None` unless it needs only memory.
+    fn try_head(&self, _name: &StreamName, _now: Moment) -> Option<Result<Windowed<StreamMetadata>, HeadError>> {
+        None
+    }
 
     /// Describes a stream whose inherited beginning is stored in another group.
     ///
@@ -205,6 +224,18 @@ pub trait Storage: Send + Sync + 'static {
             durable: true,
         })?;
         Ok(Box::new(|| Ok(())))
+    }
+
+    /// Counts this store's memtables against `budget` from now on.
+    fn share_budget(&self, _budget: Arc<MemtableBudget>) {}
+
+    /// Frees the memtable by writing it to the file, without making it durable. Batches are applied meanwhile. Returns
+    /// `false` if the file is busy or the disk has no room.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    fn flush(&self) -> Result<bool, StorageError> {
+        Ok(false)
     }
 
     /// About how much memory the changes take that a checkpoint would write, in bytes.

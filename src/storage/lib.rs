@@ -22,6 +22,7 @@
 //! | `memory` | backend: maps in memory |
 //! | `file/` | backend: an append log per stream |
 //! | `redb/` | backend: a copy-on-write B-tree, with a memtable |
+//! | `memtable_budget` | the memory that the memtables of several stores share |
 //! | `read_buffers` | reuses the buffers of large reads |
 //! | `limits` | sizes that are not configurable |
 //! | `tests/` | behaviour of all backends, a comparison with a model, damaged files, crashes |
@@ -45,6 +46,7 @@ mod error;
 mod file;
 mod limits;
 mod memory;
+mod memtable_budget;
 mod meta;
 mod moment;
 mod overlay;
@@ -68,6 +70,7 @@ pub use error::StorageError;
 pub use file::{FileOptions, FileStorage};
 pub use limits::{LATE_FORK, MAX_FORK_DEPTH, UNSETTLED_END};
 pub use memory::MemoryStorage;
+pub use memtable_budget::MemtableBudget;
 pub use moment::Moment;
 pub use redb::{ExportVerifier, RealFiles, RedbOptions, RedbStorage, SparseFile, StoreFiles};
 pub use reference::{

@@ -7,6 +7,9 @@ pub(crate) const MAX_ROW_BYTES: usize = 128 * 1024 - 256;
 /// Rows with fewer encoded bytes than this count as small. Housekeeping joins them into larger ones.
 pub(crate) const SMALL_ROW_BYTES: usize = MAX_ROW_BYTES / 2;
 
+/// When a store's active memtable reaches this size, the batch that filled it also flushes it.
+pub(crate) const MAX_MEMTABLE_BYTES: u64 = 32 << 20;
+
 /// Error text for a fork that is created after its source's retention ran out ([`crate::RETAINED_FOR_MS`]).
 pub const LATE_FORK: &str = "the fork's source was kept for it for too long";
 

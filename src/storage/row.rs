@@ -270,6 +270,11 @@ impl Packer {
         self.rows.push(row);
     }
 
+    /// Removes the rows that are complete so far.
+    pub(crate) fn take_full(&mut self) -> Vec<Row> {
+        std::mem::take(&mut self.rows)
+    }
+
     /// The rows.
     pub(crate) fn finish(mut self) -> Vec<Row> {
         self.cut();

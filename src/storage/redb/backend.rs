@@ -1,4 +1,4 @@
-//! The file under redb, with four changes to redb's behaviour.
+//! The file under redb, with five changes to redb's behaviour.
 //!
 //! - Dropping a store undoes what was not durable. On close, redb would make it durable, but it may be ahead of the owner's
 //!   log, and lack what the owner writes only with checkpoints.
@@ -6,6 +6,7 @@
 //!   the file is opened again.
 //! - Each page is verified when it is read (`pages`).
 //! - Free pages can become holes (`reclaim`).
+//! - Large transactions are synced in pieces, so that the owner's log never queues behind all of one.
 
 use std::io;
 use std::ops::{Bound, Range};
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 use ::redb::{BackendError, Builder, Database, StorageBackend};
 
+use super::cached_read;
 use super::containment::{contain, reject};
 use super::fault;
 use super::files::{SparseFile, StoreFiles};
@@ -30,6 +32,9 @@ use crate::error::StorageError;
 
 /// Pause between two attempts of a write that waits for space.
 const SPACE_PAUSE: Duration = Duration::from_millis(100);
+
+/// The file is synced whenever this much was written to it.
+const BYTES_PER_SYNC: u64 = 2 << 20;
 
 /// The state that a store shares with its file.
 #[derive(Debug, Default)]
@@ -180,6 +185,7 @@ pub(super) fn open(
     let backend = Backend {
         file: Arc::clone(file),
         control: Arc::clone(control),
+        unsynced_bytes: Mutex::default(),
     };
     let database = builder.create_with_backend(backend).map_err(fault)?;
     if needs_recovery && let Some(header) = read_header(&**file)? {
@@ -204,15 +210,36 @@ pub(super) fn read_header(file: &dyn StorageBackend) -> io::Result<Option<Header
 struct Backend {
     file: Arc<dyn StorageBackend>,
     control: Arc<Control>,
+    /// Locked during a sync. The system reports a failure only once, so a concurrent sync could miss it.
+    unsynced_bytes: Mutex<u64>,
 }
 
 impl Backend {
+    fn unsynced_bytes(&self) -> MutexGuard<'_, u64> {
+        self.unsynced_bytes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Never retried: after a failed sync, pages in the page cache may look clean without being on disk. redb ignores the
+    /// errors of some writes, so the failure is recorded here.
+    fn sync(&self, unsynced_bytes: &mut u64) -> io::Result<()> {
+        self.check_usable()?;
+        *unsynced_bytes = 0;
+        self.file.sync_data().inspect_err(|_| self.control.abandon())
+    }
+
+    fn check_usable(&self) -> io::Result<()> {
+        if self.control.is_abandoned.load(Ordering::Acquire) {
+            return Err(io::Error::other(
+                "the store was dropped, or a sync failed, before this was durable",
+            ));
+        }
+        Ok(())
+    }
+
     fn write_with(&self, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
         let mut is_told = false;
         loop {
-            if self.control.is_abandoned.load(Ordering::Acquire) {
-                return Err(io::Error::other("the store was dropped before this was durable"));
-            }
+            self.check_usable()?;
             match write() {
                 Err(error) if is_space(&error) && self.control.waits_for_space.load(Ordering::Acquire) => {
                     if !is_told {
@@ -242,6 +269,7 @@ impl StorageBackend for Backend {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        cached_read::abort_attempt();
         let verified = match self.file.read(offset, out) {
             Ok(()) => self.control.pages.verify(offset, out),
             Err(error) if is_unreadable(&error) => Err(DamagedPage::at(offset)),
@@ -260,12 +288,8 @@ impl StorageBackend for Backend {
         Ok(())
     }
 
-    /// Never retried: after a failed sync, pages in the page cache may look clean without being on disk.
     fn sync_data(&self) -> io::Result<()> {
-        if self.control.is_abandoned.load(Ordering::Acquire) {
-            return Err(io::Error::other("the store was dropped before this was durable"));
-        }
-        self.file.sync_data()
+        self.sync(&mut self.unsynced_bytes())
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
@@ -276,6 +300,11 @@ impl StorageBackend for Backend {
         self.write_with(|| self.file.write(offset, data))?;
         self.control.pages.record(offset, data);
         self.control.written_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let mut unsynced_bytes = self.unsynced_bytes();
+        *unsynced_bytes += bytes;
+        if *unsynced_bytes >= BYTES_PER_SYNC {
+            self.sync(&mut unsynced_bytes)?;
+        }
         Ok(())
     }
 

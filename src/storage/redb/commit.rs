@@ -58,6 +58,8 @@ fn write(transaction: &WriteTransaction, memtable: &Memtable) -> Result<(), Stor
             let mut packer = Packer::default();
             for row in rows.values() {
                 packer.add(row.start, row.continues, row.lengths.iter().copied(), &row.payload);
+                // Packing copies the payload. Writing each row at once keeps that copy small, and in the CPU's cache.
+                insert_rows(&mut table, *id, &packer.take_full())?;
             }
             insert_rows(&mut table, *id, &packer.finish())?;
         }
@@ -175,13 +177,8 @@ pub(super) fn write_rows(transaction: &WriteTransaction, id: u64, rows: &[Row]) 
 pub(super) fn insert_rows(table: &mut Table<'_, &[u8; 16], &[u8]>, id: u64, rows: &[Row]) -> Result<(), StorageError> {
     for row in rows {
         let key = row_key(id, row.start);
-        let head = row_head(&key, row);
-        let mut value = table
-            .insert_reserve(&key, head.len() + row.payload.len())
-            .map_err(fault)?;
-        let (head_part, payload_part) = value.as_mut().split_at_mut(head.len());
-        head_part.copy_from_slice(&head);
-        payload_part.copy_from_slice(&row.payload);
+        let value = [&row_head(&key, row), &row.payload[..]].concat();
+        table.insert(&key, value.as_slice()).map_err(fault)?;
     }
     Ok(())
 }

@@ -160,6 +160,7 @@ mod tests {
 
     use super::*;
     use crate::contract::Storage as _;
+    use crate::redb::tests::may_block::{append_bytes, create};
     use crate::redb::{RedbOptions, RedbStorage};
 
     /// What a power loss leaves of a file's unsynced changes.
@@ -272,6 +273,36 @@ mod tests {
             let offset = usize::try_from(offset).unwrap();
             self.change(|content| content.now[offset..offset + data.len()].copy_from_slice(data))
         }
+    }
+
+    #[test]
+    fn a_large_transaction_is_synced_in_pieces_and_stays_atomic() {
+        let options = RedbOptions {
+            path: PathBuf::from("/streams.redb"),
+            cache_bytes: 1 << 20,
+            waits_for_space: false,
+        };
+        let files = Failing::default();
+        files.restart(Left::Nothing);
+        let store = RedbStorage::open_in(&options, Arc::new(files.clone())).unwrap();
+        create(&store);
+        store.checkpoint().unwrap();
+        let digest = |store: &RedbStorage| store.export().unwrap().unwrap().digest().unwrap();
+        let before = digest(&store);
+        append_bytes(&store, 15 << 20);
+        assert_eq!(store.flush(), Ok(true));
+        let Content { now, synced } = files.0.lock().unwrap().files[&options.path].clone();
+        let unsynced_pages = now
+            .chunks(4096)
+            .zip(synced.chunks(4096))
+            .filter(|(now, synced)| now != synced);
+        assert!(unsynced_pages.count() <= 512);
+        drop(store);
+        files.restart(Left::Nothing);
+        assert_eq!(
+            digest(&RedbStorage::open_in(&options, Arc::new(files)).unwrap()),
+            before
+        );
     }
 
     #[test]

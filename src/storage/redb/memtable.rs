@@ -19,6 +19,10 @@ use crate::version::RulesVersion;
 /// Estimated memory of one change, beside its payload.
 const OVERHEAD_BYTES: u64 = 256;
 
+/// Shorter payloads are copied. They may be slices of a large message from another node, and would keep all of it in
+/// memory without being counted.
+const COPIED_BELOW_BYTES: usize = 16 * 1024;
+
 /// The merged [`Mutations`] of many batches, with the same fields.
 #[derive(Clone, Default)]
 pub(super) struct Memtable {
@@ -53,7 +57,10 @@ impl Memtable {
         }
         for (id, rows) in mutations.rows {
             let of_stream = self.rows.entry(id).or_default();
-            for row in rows {
+            for mut row in rows {
+                if row.payload.len() < COPIED_BELOW_BYTES {
+                    row.payload = Bytes::copy_from_slice(&row.payload);
+                }
                 self.bytes += OVERHEAD_BYTES + row.payload.len() as u64;
                 self.payload_bytes += row.payload.len() as u64;
                 of_stream.insert(row.start, Arc::new(row));

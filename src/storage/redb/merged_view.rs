@@ -19,11 +19,11 @@ use crate::rows::{Lookup, Rows, VisitFork, VisitProducer, VisitRow, VisitStream,
 
 /// `memtable` over `lower`. While a memtable is being written to the file, `lower` may have its changes already.
 pub(super) struct MergedView<R> {
-    pub(super) memtable: Memtable,
+    pub(super) memtable: Arc<Memtable>,
     pub(super) lower: R,
 }
 
-impl<R: Rows> Lookup for MergedView<R> {
+impl<R: Lookup> Lookup for MergedView<R> {
     fn stream(&self, name: &StreamName) -> Result<Option<StreamRecord>, StorageError> {
         match self.memtable.streams.get(name) {
             Some(record) => Ok(record.as_deref().cloned()),
@@ -139,7 +139,7 @@ impl<R: Rows> Rows for MergedView<R> {
     }
 }
 
-impl MergedView<MergedView<View>> {
+impl MergedView<MergedView<Arc<View>>> {
     /// See [`crate::Storage::outbox`].
     pub(super) fn outbox(&self, limit: usize) -> Result<Vec<Reference>, StorageError> {
         let (newer, older) = (&self.memtable.outbox, &self.lower.memtable.outbox);

@@ -18,12 +18,14 @@
 //! | `digest` | the hash of a store |
 //! | `pages`, `page_format` | verifying each page that redb reads |
 //! | `containment` | failing only the read that meets a damaged page |
+//! | `cached_read` | reads that must not wait for the disk |
 //! | `scrub`, `patch` | verifying a whole store; replacing damaged rows |
 //! | `backend`, `files` | the file under redb; the file system behind a trait |
-//! | `tests/` | a store whose locks are held; reclaiming, with crashes |
+//! | `tests/` | a store whose locks are held; the shared budget; cached reads; reclaiming, with crashes |
 
 mod allocator;
 mod backend;
+mod cached_read;
 mod chunk;
 mod commit;
 mod compaction_candidates;
@@ -62,6 +64,7 @@ use weir_protocol::{
     StreamMetadata, StreamName, Windowed,
 };
 
+use self::cached_read::CachedView;
 pub use self::chunk::ExportVerifier;
 use self::commit::End;
 use self::containment::contain;
@@ -78,6 +81,7 @@ use crate::damage::{Damage, RowRange, ScrubCursor, Scrubbed};
 use crate::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
+use crate::memtable_budget::MemtableBudget;
 use crate::moment::Moment;
 use crate::reference::{Fetched, Reference, ReferenceCursor, ReferencePage, RemoteRange};
 use crate::retention::{Usage, UsageQuery, usage};
@@ -196,6 +200,15 @@ impl RedbStorage {
             })
     }
 
+    /// Like [`Self::serve`], but never waits for the disk. Faults are left to `serve`, which records damage.
+    fn try_serve<T, E: AsFault>(
+        &self,
+        read: impl FnOnce(&Snapshot<CachedView>) -> Option<Result<T, E>>,
+    ) -> Option<Result<T, E>> {
+        let result = self.store.try_read(read)?;
+        result.as_ref().err().and_then(E::as_fault).is_none().then_some(result)
+    }
+
     /// Runs optional work. If it meets damage, it is rolled back, and the store keeps serving.
     fn housekeeping<T: Default>(&self, work: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
         self.store.latch(|| match work() {
@@ -291,6 +304,20 @@ impl Storage for RedbStorage {
         self.serve(Some(name), |view| rules::read(view, name, from, max_bytes, now))
     }
 
+    fn try_read(
+        &self,
+        name: &StreamName,
+        from: ReadFrom,
+        max_bytes: u64,
+        now: Moment,
+    ) -> Option<Result<Windowed<ReadResult>, ReadError>> {
+        self.try_serve(|view| rules::read_if_short(view, name, from, max_bytes, now))
+    }
+
+    fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Windowed<StreamMetadata>, HeadError>> {
+        self.try_serve(|view| Some(rules::head(view, name, now)))
+    }
+
     fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
         Ok(self.head_windowed(name, now)?.value)
     }
@@ -379,6 +406,14 @@ impl Storage for RedbStorage {
 
     fn reusable_bytes(&self) -> u64 {
         self.store.reusable_bytes()
+    }
+
+    fn share_budget(&self, budget: Arc<MemtableBudget>) {
+        self.store.share_budget(budget);
+    }
+
+    fn flush(&self) -> Result<bool, StorageError> {
+        self.store.flush_in_background()
     }
 
     fn memtable_bytes(&self) -> u64 {

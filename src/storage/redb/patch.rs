@@ -40,7 +40,7 @@ pub(super) fn export_rows(view: &impl Lookup, range: &RowRange) -> Result<Option
 impl Store {
     /// See [`crate::Storage::patch_rows`].
     pub(super) fn patch_rows(&self, range: &RowRange, mut chunk: Bytes) -> Result<(), StorageError> {
-        let _file = self.lock_file()?;
+        let mut file = self.lock_file()?;
         let (open, id) = (self.open(), range.stream_id);
         // Rows of a stream that was removed meanwhile would never be collected.
         if stream_name(&open, id).is_none() {
@@ -63,6 +63,7 @@ impl Store {
             ));
         }
         drop(rows);
+        file.is_maintained = true;
         transaction.commit().map_err(fault)
     }
 }

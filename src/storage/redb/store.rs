@@ -3,15 +3,16 @@
 //! A batch changes only the active memtable. [`Store::freeze`] makes that immutable, and [`Store::write_immutable`] writes
 //! it to the file. So many batches share one transaction, and others are applied and read during the write.
 //!
-//! Lock order: `writer`, `file`, `layers`. Readers take only `layers`, which is never held for longer than it takes to
+//! Lock order: `writer`, `file`, `layers`. Readers wait only for `layers`, which is never held for longer than it takes to
 //! merge a batch or to take a view.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockWriteGuard};
 
 use ::redb::{Database, ReadTransaction, ReadableDatabase as _};
 
 use super::backend::Control;
+use super::cached_read::{CachedReads, CachedView};
 use super::commit::{self, End};
 use super::compaction_candidates::CompactionCandidates;
 use super::memtable::Memtable;
@@ -21,23 +22,24 @@ use super::space::{Headroom, Space};
 use super::view::View;
 use super::{fault, latched};
 use crate::error::StorageError;
-use crate::limits::MAX_REMOVED_FORKS;
+use crate::limits::{MAX_MEMTABLE_BYTES, MAX_REMOVED_FORKS};
+use crate::memtable_budget::{BudgetShare, MemtableBudget};
 use crate::rows::Mutations;
 use crate::version::RulesVersion;
-
-/// When the active memtable reaches this size, the batch that filled it also flushes it.
-const MAX_MEMTABLE_BYTES: u64 = 32 << 20;
 
 /// Upper bound of what a small batch adds to the memtable: two thousand renewals, or as many short appends of producers,
 /// add less than 3 MiB.
 const SMALL_BATCH_BYTES: u64 = 4 << 20;
+
+/// Upper bound of a small batch's payload.
+const SMALL_BATCH_PAYLOAD_BYTES: u64 = 256 << 10;
 
 /// The memtables' limit while the disk has no space. A node that starts on a full disk replays its log, which takes memory
 /// but no space. The limit is more than what is applied between two checkpoints.
 const MAX_MEMTABLE_BYTES_WITHOUT_SPACE: u64 = 256 << 20;
 
 /// Everything applied: the active memtable over the immutable one over the file.
-pub(super) type Snapshot = MergedView<MergedView<View>>;
+pub(super) type Snapshot<V = Arc<View>> = MergedView<MergedView<V>>;
 
 /// An open redb file. Readers hold a reference, as redb ends reads when it is closed.
 pub(super) struct Open {
@@ -59,11 +61,12 @@ pub(super) struct Store {
     pub(super) space: Space,
     /// Held while a batch is applied or a checkpoint begins.
     writer: Mutex<Writer>,
-    /// Held while the file is written.
-    pub(super) file: Mutex<File>,
+    /// Held exclusively while the file is written.
+    file: RwLock<File>,
+    cached_reads: CachedReads,
     layers: Mutex<Layers>,
-    /// Size of `layers.active`, readable without the lock.
-    active_bytes: AtomicU64,
+    /// Size of both memtables, readable without the lock.
+    memtable_bytes: AtomicU64,
     /// Bytes removed from the file since it was opened, less those written.
     reusable_bytes: AtomicU64,
     /// Bytes that were ever removed from it.
@@ -78,16 +81,20 @@ pub(super) struct Writer {
     pub(super) is_dirty: bool,
     /// The version of the rules in force.
     pub(super) rules: RulesVersion,
+    /// Whether the last batch exceeded the shared budget.
+    is_over_budget: bool,
 }
 
 /// State under the file lock.
 #[derive(Default)]
 pub(super) struct File {
+    /// The read transaction that all reads and batches share until the file changes.
+    view: OnceLock<Arc<View>>,
     pub(super) candidates: CompactionCandidates,
     /// Whether the last commit was not durable. Its [`crate::Batch::applied`] may lack what the owner adds for checkpoints,
     /// so only a checkpoint may make it durable.
     pub(super) is_dirty: bool,
-    /// Whether `maintain` has committed since the last checkpoint.
+    /// Whether `maintain` or `patch_rows` has committed since the last checkpoint.
     pub(super) is_maintained: bool,
     /// Counts the owner's checkpoints.
     pub(super) checkpoints: u64,
@@ -99,16 +106,35 @@ pub(super) struct File {
 
 #[derive(Default)]
 struct Layers {
-    active: Memtable,
+    active: Arc<Memtable>,
     immutable: Option<ImmutableMemtable>,
     /// Payload in commits that are not durable yet.
     lazy_bytes: u64,
+    share: Option<BudgetShare>,
+    /// Takes the place of a missing immutable memtable in views.
+    empty: Arc<Memtable>,
+}
+
+impl Layers {
+    fn over<V>(&self, file: V) -> Snapshot<V> {
+        let immutable = self
+            .immutable
+            .as_ref()
+            .map_or(&self.empty, |immutable| &immutable.memtable);
+        MergedView {
+            memtable: Arc::clone(&self.active),
+            lower: MergedView {
+                memtable: Arc::clone(immutable),
+                lower: file,
+            },
+        }
+    }
 }
 
 /// A memtable that is being written to the file.
 #[derive(Clone)]
 struct ImmutableMemtable {
-    memtable: Memtable,
+    memtable: Arc<Memtable>,
     end: End,
 }
 
@@ -117,10 +143,15 @@ impl Store {
         Self {
             open: RwLock::new(Arc::new(Open { database, control })),
             space,
-            writer: Mutex::new(Writer { is_dirty: false, rules }),
-            file: Mutex::default(),
+            writer: Mutex::new(Writer {
+                is_dirty: false,
+                rules,
+                is_over_budget: false,
+            }),
+            file: RwLock::default(),
+            cached_reads: CachedReads::default(),
             layers: Mutex::default(),
-            active_bytes: AtomicU64::new(0),
+            memtable_bytes: AtomicU64::new(0),
             reusable_bytes: AtomicU64::new(0),
             freed_bytes: AtomicU64::new(0),
             failure: OnceLock::new(),
@@ -152,20 +183,53 @@ impl Store {
 
     /// A coherent view of everything applied.
     pub(super) fn snapshot(&self) -> Result<Snapshot, StorageError> {
+        if let Ok(file) = self.file.try_read() {
+            let view = self.shared_view(&file)?;
+            return Ok(self.layers().over(view));
+        }
         let layers = self.layers();
         // Begun under the lock: what is no longer frozen is in the file.
-        let lower = View::begin(&self.open())?;
-        Ok(MergedView {
-            memtable: layers.active.clone(),
-            lower: MergedView {
-                memtable: layers
-                    .immutable
-                    .as_ref()
-                    .map(|immutable| immutable.memtable.clone())
-                    .unwrap_or_default(),
-                lower,
-            },
-        })
+        Ok(layers.over(View::begin(&self.open())?))
+    }
+
+    fn shared_view(&self, file: &File) -> Result<Arc<View>, StorageError> {
+        if let Some(view) = file.view.get() {
+            return Ok(Arc::clone(view));
+        }
+        let view = View::begin(&self.open())?;
+        Ok(Arc::clone(file.view.get_or_init(|| view)))
+    }
+
+    /// Runs `read` on a view of everything applied, unless it would wait for the disk.
+    pub(super) fn try_read<T>(&self, read: impl FnOnce(&Snapshot<CachedView>) -> Option<T>) -> Option<T> {
+        // redb holds locks that readers need while it writes pages. After a commit that is not durable, other readers
+        // write pages too.
+        let file = self.file.try_read().ok();
+        let view = file
+            .as_ref()
+            .filter(|file| !file.is_dirty && !file.is_maintained && self.cached_reads.admit())
+            .and_then(|file| file.view.get().cloned());
+        let snapshot = self.layers.try_lock().ok()?.over(CachedView(view));
+        self.cached_reads.attempt(|| read(&snapshot))
+    }
+
+    /// See [`crate::Storage::share_budget`].
+    pub(super) fn share_budget(&self, budget: Arc<MemtableBudget>) {
+        let mut layers = self.layers();
+        layers.share = Some(BudgetShare::new(budget));
+        self.publish_size(&mut layers);
+    }
+
+    fn publish_size(&self, layers: &mut Layers) {
+        let immutable = layers
+            .immutable
+            .as_ref()
+            .map_or(0, |immutable| immutable.memtable.bytes());
+        let bytes = layers.active.bytes() + immutable;
+        self.memtable_bytes.store(bytes, Ordering::Relaxed);
+        if let Some(share) = &mut layers.share {
+            share.resize(bytes);
+        }
     }
 
     /// Runs `write` under the writer lock, unless an earlier write failed.
@@ -233,14 +297,19 @@ impl Store {
         }
         writer.is_dirty = true;
         writer.rules = mutations.rules.unwrap_or(writer.rules);
-        let (memtable_bytes, removed_forks) = {
+        let is_much = {
             let mut layers = self.layers();
-            layers.active.merge(mutations);
-            (layers.active.bytes(), layers.active.removed_forks())
+            let before = layers.active.payload_bytes();
+            Arc::make_mut(&mut layers.active).merge(mutations);
+            self.publish_size(&mut layers);
+            // Other stores can exhaust the budget at any time, so a small batch waits only if `may_block` has said so.
+            let may_wait = writer.is_over_budget || layers.active.payload_bytes() - before > SMALL_BATCH_PAYLOAD_BYTES;
+            writer.is_over_budget = layers.share.as_ref().is_some_and(BudgetShare::is_exceeded);
+            (writer.is_over_budget && may_wait)
+                || layers.active.bytes() >= MAX_MEMTABLE_BYTES
+                || layers.active.removed_forks() >= MAX_REMOVED_FORKS
         };
-        self.active_bytes.store(memtable_bytes, Ordering::Relaxed);
         // A flush that waits for space would block all batches, and with them all reads.
-        let is_much = memtable_bytes >= MAX_MEMTABLE_BYTES || removed_forks >= MAX_REMOVED_FORKS;
         if is_much && (!self.open().control.waits() || self.space.has_room(self.unsynced_bytes())?) {
             self.flush()?;
         }
@@ -248,18 +317,28 @@ impl Store {
     }
 
     /// Whether applying a small batch might block now: another batch or checkpoint holds the writer lock, the memtable is
-    /// nearly full, or the file is being written. When a write makes the file grow, redb syncs it and begins no read before
-    /// that is done.
+    /// nearly full or over the budget, or the file is being written. When a write makes the file grow, redb syncs it and
+    /// begins no read before that is done.
     pub(super) fn may_block(&self) -> bool {
-        self.active_bytes.load(Ordering::Relaxed) + SMALL_BATCH_BYTES >= MAX_MEMTABLE_BYTES
-            || self.writer.try_lock().is_err()
-            || self.file.try_lock().is_err()
+        self.memtable_bytes() + SMALL_BATCH_BYTES >= MAX_MEMTABLE_BYTES
+            || !self.writer.try_lock().is_ok_and(|writer| !writer.is_over_budget)
+            || self.file.try_read().is_err()
     }
 
     /// Writes everything applied to the file, without making it durable. Needs the writer lock.
     pub(super) fn flush(&self) -> Result<(), StorageError> {
         self.freeze(End::Lazy)?;
         self.write_immutable()
+    }
+
+    /// See [`crate::Storage::flush`].
+    pub(super) fn flush_in_background(&self) -> Result<bool, StorageError> {
+        if self.file.try_read().is_err() || !self.space.has_room(self.unsynced_bytes())? {
+            return Ok(false);
+        }
+        self.write(|_| self.freeze(End::Lazy))?;
+        self.latch(|| self.write_immutable())?;
+        Ok(true)
     }
 
     /// See [`crate::Storage::reusable_bytes`]. Half of the removed bytes: pages are never quite full, and some are copied
@@ -279,17 +358,15 @@ impl Store {
 
     /// See [`crate::Storage::memtable_bytes`].
     pub(super) fn memtable_bytes(&self) -> u64 {
-        let layers = self.layers();
-        layers.active.bytes()
-            + layers
-                .immutable
-                .as_ref()
-                .map_or(0, |immutable| immutable.memtable.bytes())
+        self.memtable_bytes.load(Ordering::Relaxed)
     }
 
     /// Waits until no other thread writes to the file.
-    pub(super) fn lock_file(&self) -> Result<MutexGuard<'_, File>, StorageError> {
-        self.file.lock().map_err(|_| StorageError::panicked())
+    pub(super) fn lock_file(&self) -> Result<RwLockWriteGuard<'_, File>, StorageError> {
+        let mut file = self.file.write().map_err(|_| StorageError::panicked())?;
+        // The view would become stale, and keep redb from reusing pages.
+        file.view.take();
+        Ok(file)
     }
 
     /// Makes the active memtable immutable, to be written with this `end`. Needs the writer lock.
@@ -299,7 +376,6 @@ impl Store {
         self.write_to(&mut file)?;
         let mut layers = self.layers();
         let memtable = std::mem::take(&mut layers.active);
-        self.active_bytes.store(0, Ordering::Relaxed);
         if end != End::Lazy || !memtable.is_empty() {
             layers.immutable = Some(ImmutableMemtable { memtable, end });
         }
@@ -330,6 +406,7 @@ impl Store {
         }
         let mut layers = self.layers();
         layers.immutable = None;
+        self.publish_size(&mut layers);
         layers.lazy_bytes = match end {
             End::Lazy => layers.lazy_bytes + memtable.payload_bytes(),
             End::Durable | End::Checkpoint => 0,

@@ -1,8 +1,7 @@
 //! A coherent view of the file: one read transaction.
 
-use std::cell::OnceCell;
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use ::redb::{Key, ReadOnlyTable, ReadTransaction, TableDefinition, Value};
 use weir_protocol::producer::ProducerState;
@@ -25,29 +24,29 @@ type Producers = ReadOnlyTable<(u64, &'static str), (u64, u64)>;
 /// Opens each table on first use, as most reads need only two.
 pub(super) struct View {
     transaction: ReadTransaction,
-    streams: OnceCell<ReadOnlyTable<&'static str, &'static [u8]>>,
-    rows: OnceCell<ReadOnlyTable<&'static [u8; 16], &'static [u8]>>,
-    producers: OnceCell<Producers>,
-    forks: OnceCell<ReadOnlyTable<(u64, &'static str), ()>>,
+    streams: OnceLock<ReadOnlyTable<&'static str, &'static [u8]>>,
+    rows: OnceLock<ReadOnlyTable<&'static [u8; 16], &'static [u8]>>,
+    producers: OnceLock<Producers>,
+    forks: OnceLock<ReadOnlyTable<(u64, &'static str), ()>>,
     /// After what reads it.
     _file: Arc<Open>,
 }
 
 impl View {
-    pub(super) fn begin(file: &Arc<Open>) -> Result<Self, StorageError> {
-        Ok(Self {
+    pub(super) fn begin(file: &Arc<Open>) -> Result<Arc<Self>, StorageError> {
+        Ok(Arc::new(Self {
             transaction: file.begin_read()?,
-            streams: OnceCell::new(),
-            rows: OnceCell::new(),
-            producers: OnceCell::new(),
-            forks: OnceCell::new(),
+            streams: OnceLock::new(),
+            rows: OnceLock::new(),
+            producers: OnceLock::new(),
+            forks: OnceLock::new(),
             _file: Arc::clone(file),
-        })
+        }))
     }
 
     fn open<'a, K: Key + 'static, V: Value + 'static>(
         &'a self,
-        cell: &'a OnceCell<ReadOnlyTable<K, V>>,
+        cell: &'a OnceLock<ReadOnlyTable<K, V>>,
         definition: TableDefinition<'_, K, V>,
     ) -> Result<&'a ReadOnlyTable<K, V>, StorageError> {
         if let Some(table) = cell.get() {
@@ -112,7 +111,7 @@ impl View {
     }
 }
 
-impl Lookup for View {
+impl Lookup for Arc<View> {
     fn stream(&self, name: &StreamName) -> Result<Option<StreamRecord>, StorageError> {
         let streams = self.open(&self.streams, STREAMS)?;
         let value = streams.get(name.as_str()).map_err(fault)?;
@@ -144,7 +143,7 @@ impl Lookup for View {
     }
 }
 
-impl Rows for View {
+impl Rows for Arc<View> {
     fn producer(&self, id: u64, producer: &str) -> Result<Option<ProducerState>, StorageError> {
         let producers = self.open(&self.producers, PRODUCERS)?;
         let value = producers.get((id, producer)).map_err(fault)?;

@@ -42,7 +42,7 @@ pub(crate) use crate::entry::entries_of;
 pub(crate) use head::head;
 pub(crate) use list::{fork_names, list};
 pub(crate) use producers::unmarked;
-pub(crate) use read::{fetch, inherited, read};
+pub(crate) use read::{fetch, inherited, read, read_if_short};
 
 /// Why an operation stopped: the rules refuse it, or the store failed.
 pub(crate) enum Stop<E> {

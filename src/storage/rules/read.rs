@@ -21,6 +21,9 @@ use crate::rules::chain::{self, Piece};
 /// a reader does not get many small runs.
 const SHARED_FROM_BYTES: usize = 16 * 1024;
 
+/// Verifying and copying this much takes about as long as handing the read to another thread.
+const SHORT_READ_BYTES: u64 = 256 * 1024;
+
 pub(crate) fn read<L: Lookup>(
     lookup: &L,
     name: &StreamName,
@@ -29,6 +32,33 @@ pub(crate) fn read<L: Lookup>(
     now: Moment,
 ) -> Result<Windowed<ReadResult>, ReadError> {
     let record = lookup.stream(name).map_err(Fault::from)?;
+    read_record(lookup, record, from, max_bytes, now)
+}
+
+/// Like [`read`], but `None` if the read may be long: far from the tail, where one message can have any size, or through a
+/// chain of forks.
+pub(crate) fn read_if_short<L: Lookup>(
+    lookup: &L,
+    name: &StreamName,
+    from: ReadFrom,
+    max_bytes: u64,
+    now: Moment,
+) -> Option<Result<Windowed<ReadResult>, ReadError>> {
+    let record = lookup.stream(name).ok()?;
+    let is_long = record.as_ref().is_some_and(|record| {
+        from.resolve(record.history.window().earliest, record.tail)
+            .is_ok_and(|start| start < record.base || record.tail.position() - start.position() > SHORT_READ_BYTES)
+    });
+    (!is_long).then(|| read_record(lookup, record, from, max_bytes, now))
+}
+
+fn read_record<L: Lookup>(
+    lookup: &L,
+    record: Option<StreamRecord>,
+    from: ReadFrom,
+    max_bytes: u64,
+    now: Moment,
+) -> Result<Windowed<ReadResult>, ReadError> {
     let record = record
         .filter(|record| !record.is_expired(now))
         .ok_or(ReadError::NotFound)?;

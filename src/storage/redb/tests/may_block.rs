@@ -9,7 +9,7 @@ use crate::redb::{RedbOptions, RedbStorage};
 
 const APPENDED_BYTES: usize = 1 << 20;
 
-fn open(dir: &tempfile::TempDir) -> RedbStorage {
+pub(super) fn open(dir: &tempfile::TempDir) -> RedbStorage {
     let options = RedbOptions {
         path: dir.path().join("store.redb"),
         cache_bytes: 1 << 20,
@@ -30,7 +30,7 @@ pub(super) fn apply(storage: &RedbStorage, op: Op) {
     storage.apply(batch).unwrap();
 }
 
-pub(super) fn create(storage: &RedbStorage) {
+pub(crate) fn create(storage: &RedbStorage) {
     let create = Create {
         content_type: Some(ContentType::parse("text/plain").unwrap()),
         lifetime: Lifetime::Forever,
@@ -42,9 +42,13 @@ pub(super) fn create(storage: &RedbStorage) {
 }
 
 pub(super) fn append(storage: &RedbStorage) {
+    append_bytes(storage, APPENDED_BYTES);
+}
+
+pub(crate) fn append_bytes(storage: &RedbStorage, bytes: usize) {
     let append = Append {
         content_type: Some(ContentType::parse("text/plain").unwrap()),
-        payload: Payload::single(Bytes::from(vec![b'x'; APPENDED_BYTES])).unwrap(),
+        payload: Payload::single(Bytes::from(vec![b'x'; bytes])).unwrap(),
         close: false,
         stream_seq: None,
         producer: None,
@@ -66,7 +70,7 @@ fn flushes_and_compactions_may_block() {
         })
         .unwrap();
     assert!(!storage.may_block());
-    let file = storage.store.file.lock().unwrap();
+    let file = storage.store.lock_file().unwrap();
     assert!(storage.may_block());
     drop(file);
     assert!(!storage.may_block());

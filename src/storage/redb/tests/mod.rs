@@ -1,6 +1,8 @@
 //! Stores whose locks are held, or whose disk is slow or nearly full.
 
-mod may_block;
+mod budget;
+mod cached_read;
+pub(super) mod may_block;
 mod measured;
 #[cfg(target_os = "linux")]
 mod reclaim;
