@@ -105,7 +105,7 @@ pub use backup::{
 };
 pub use clock::SystemClock;
 pub use control::{BootstrapError, CommandError, DiskError, IdentityError, StorageKind, UpgradeError};
-pub use node::{CloseError, Node, NodeOptions, OpenError};
+pub use node::{CloseError, MemoryBudget, Node, NodeOptions, NodeSetup, OpenError};
 pub use platform::{Connect, Connection, Network, PeerListener, Platform, StepJournal, Threads};
 pub use probe::{Done, Probe, Replay, SubscriptionWork};
 pub use raft::ReplicaView;

@@ -14,7 +14,8 @@ use tokio::sync::oneshot;
 use weir_journal::{Disk, ReplicaKey, SubmitError};
 use weir_meta::{GroupId, MetaState, NodeId};
 use weir_storage::{
-    Damage, FileOptions, FileStorage, MemoryStorage, RedbOptions, RedbStorage, Storage, StorageError, StoreFiles,
+    Damage, FileOptions, FileStorage, MemoryStorage, MemtableBudget, RedbOptions, RedbStorage, Storage, StorageError,
+    StoreFiles,
 };
 
 use super::first_election::first_election;
@@ -60,6 +61,7 @@ pub(crate) struct StoreOptions {
     pub(crate) dir: PathBuf,
     /// Shared by all stores.
     pub(crate) cache_bytes: usize,
+    pub(crate) memtables: Arc<MemtableBudget>,
     pub(crate) settings: RaftSettings,
     pub(crate) keep_log_bytes: u64,
     pub(crate) versions: Versions,
@@ -161,19 +163,6 @@ impl ReplicaManager {
 
     pub(crate) fn group(&self, id: u64) -> Option<Arc<Group>> {
         self.groups.read().get(&id).cloned()
-    }
-
-    /// What the memtables of all stores hold, in bytes.
-    fn memtable_bytes(&self) -> u64 {
-        let local = self.groups().into_iter().filter_map(|group| group.local());
-        local.map(|local| local.machine.store().memtable_bytes()).sum()
-    }
-
-    /// Has admission count the memtables as space that the disk still has to give.
-    pub(crate) fn count_memtables(self: &Arc<Self>) {
-        let counted = Arc::downgrade(self);
-        let bytes = move || counted.upgrade().map_or(0, |manager| manager.memtable_bytes());
-        self.context().disk.count_memtables(bytes);
     }
 
     /// Whether all groups accept writes that need space.
@@ -448,6 +437,7 @@ fn open_machine(
         }
     };
     let opened = StreamsState::open(store, kind, watchers).and_then(|machine| machine.knowing(options.versions));
+    let opened = opened.map(|machine| machine.sharing(Arc::clone(&options.memtables)));
     opened.map_err(|source| HostError::State {
         path: dir.to_owned(),
         source,

@@ -68,6 +68,8 @@ pub(crate) struct Dispatcher {
     /// This node's id in the cluster.
     pub(crate) node: AtomicU64,
     pub(crate) process: Process,
+    /// See [`Dispatch::response_bytes`].
+    pub(crate) response_bytes: u32,
     pub(crate) versions: Arc<Compatibility>,
     pub(crate) time: Arc<ClusterTime>,
     pub(crate) fitness: Arc<Fitness>,
@@ -100,6 +102,10 @@ struct Stream {
 pub(crate) struct SharedDispatcher(pub(crate) Arc<Dispatcher>);
 
 impl Dispatch for SharedDispatcher {
+    fn response_bytes(&self) -> u32 {
+        self.0.response_bytes
+    }
+
     fn accept(&self, node: u64, class: TrafficClass) -> Box<dyn Incoming> {
         Box::new(Stream {
             dispatcher: Arc::clone(&self.0),

@@ -1,4 +1,4 @@
-//! Background work of a group: checkpoints, expiry, and store maintenance.
+//! Background work of a group: checkpoints, flushes, expiry, and store maintenance.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -14,11 +14,17 @@ use crate::limits::{
     MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE, STEADY_NOTE_INTERVAL,
 };
 
+/// At how many points of an interval the groups' rounds begin.
+const PHASES: u32 = 4;
+
 /// Makes checkpoints periodically, until the group is dropped.
 pub(super) async fn make_checkpoints(group: Weak<Group>) {
     let mut checkpointed_at = None;
-    for round in 1_u64.. {
-        tokio::time::sleep(HOUSEKEEPING_INTERVAL).await;
+    // Groups start together. Staggering them keeps their checkpoints from filling the disk's queue all at once.
+    let id = group.upgrade().map_or(0, |group| group.id);
+    let mut pause = HOUSEKEEPING_INTERVAL - HOUSEKEEPING_INTERVAL / PHASES * (id as u32 % PHASES);
+    for round in 1 + id / u64::from(PHASES).. {
+        tokio::time::sleep(std::mem::replace(&mut pause, HOUSEKEEPING_INTERVAL)).await;
         let Some(group) = group.upgrade() else {
             return;
         };
@@ -33,6 +39,7 @@ pub(super) async fn make_checkpoints(group: Weak<Group>) {
         if has_space && checkpointed_at == Some(state) && !round.is_multiple_of(LOOK_ANYWAY_EVERY) {
             continue;
         }
+        let _flushing = local.flushing.lock().await;
         if let Err(error) = local.replica.checkpoint(is_due).await {
             if group.fail(&local, "a checkpoint failed", &error.to_string()) {
                 return;
@@ -87,6 +94,22 @@ pub(super) async fn maintain_store(group: Weak<Group>) {
 }
 
 impl Group {
+    /// Flushes the local store's memtable, unless the store is being written. Returns whether it did.
+    pub(crate) async fn flush(&self) -> bool {
+        let Some(local) = self.local().filter(|local| !local.has_failed.load(Ordering::Relaxed)) else {
+            return false;
+        };
+        let Ok(_flushing) = local.flushing.try_lock() else {
+            return false;
+        };
+        let storage = local.machine.store();
+        let flushed = blocking(move || storage.flush().map_err(std::io::Error::other)).await;
+        flushed.flatten().unwrap_or_else(|error| {
+            self.fail(&local, "a flush failed", &error.to_string());
+            false
+        })
+    }
+
     /// Stops the node because a store failed. Returns `false`, and leaves the node running, if the replica was
     /// removed meanwhile or will be rebuilt.
     fn fail(&self, local: &Arc<LocalReplica>, what: &str, error: &str) -> bool {

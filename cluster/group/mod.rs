@@ -151,6 +151,8 @@ pub(crate) struct LocalReplica {
     caught_up: AtomicBool,
     /// Signalled after each checkpoint.
     checkpointed: Arc<Notify>,
+    /// Held during a checkpoint or a flush. One that began during the other would hold up all batches.
+    flushing: tokio::sync::Mutex<()>,
     lag: Lag,
     /// Whether a checkpoint or maintenance has failed.
     has_failed: AtomicBool,
@@ -164,6 +166,7 @@ impl LocalReplica {
             machine,
             caught_up: AtomicBool::new(false),
             checkpointed: Arc::default(),
+            flushing: tokio::sync::Mutex::default(),
             lag: Lag::default(),
             has_failed: AtomicBool::new(false),
             copies: CopySessions::default(),

@@ -14,8 +14,8 @@ use weir_proto::entry::{self as pb, proposal};
 use weir_proto::raft;
 use weir_protocol::Timestamp;
 use weir_storage::{
-    Applied, Batch, Command, Export, Moment, Outcome, ProducerTable, RedbOptions, RedbStorage, RulesVersion, Storage,
-    StorageError, StoreFiles,
+    Applied, Batch, Command, Export, MemtableBudget, Moment, Outcome, ProducerTable, RedbOptions, RedbStorage,
+    RulesVersion, Storage, StorageError, StoreFiles,
 };
 use xxhash_rust::xxh3::Xxh3;
 
@@ -45,6 +45,8 @@ pub(crate) enum StoreKind {
 pub(crate) struct StreamsState {
     store: RwLock<Arc<dyn Storage>>,
     kind: StoreKind,
+    /// Shared by the store, and by those that snapshots put in its place.
+    memtables: Option<Arc<MemtableBudget>>,
     replicated: Mutex<Replicated>,
     /// Only for a store that snapshots can replace, as is `staging`.
     mark: Option<Arc<SnapshotMark>>,
@@ -148,6 +150,7 @@ impl StreamsState {
         let machine = Self {
             store: RwLock::new(store),
             kind,
+            memtables: None,
             replicated: Mutex::new(Replicated::default()),
             mark,
             staging,
@@ -176,6 +179,15 @@ impl StreamsState {
         match rules > newest {
             true => Err(io_error(StorageError::Newer(rules.number()))),
             false => Ok(Self { newest, ..self }),
+        }
+    }
+
+    /// Counts the store's memtables against the node's budget.
+    pub(crate) fn sharing(self, budget: Arc<MemtableBudget>) -> Self {
+        self.store().share_budget(Arc::clone(&budget));
+        Self {
+            memtables: Some(budget),
+            ..self
         }
     }
 
@@ -523,6 +535,9 @@ impl ReplicatedState for StreamsState {
         self.mark.as_ref().map_or(Ok(()), |mark| mark.set())?;
         files.replace(staged.path(), &options.path)?;
         let store = RedbStorage::open_in(options, Arc::clone(files)).map_err(io_error)?;
+        if let Some(budget) = &self.memtables {
+            store.share_budget(Arc::clone(budget));
+        }
         *self.store.write() = Arc::new(store);
         self.tell(&loaded);
         *replicated = loaded;

@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use weir_journal::{Disk, Identity as Owner, Journal, Options};
 
+use super::memory::MemoryBudget;
 use super::options::OpenError;
 use crate::blocking::blocking;
 use crate::control::{Identity, Member};
 use crate::disk_space::{DiskSpace, SparingDisk};
-use crate::limits::JOURNAL_CACHE_BYTES;
 use crate::memory_disk::MemoryDisk;
 use crate::platform::Threads;
 
@@ -30,6 +30,7 @@ pub(super) async fn open_journal(
     member: &Member,
     (in_memory, disk, space): (bool, &Arc<dyn Disk>, &Arc<DiskSpace>),
     threads: Threads,
+    memory: MemoryBudget,
 ) -> Result<Arc<Journal>, OpenError> {
     let path = dir.join("journal");
     // Checked before a new journal is created in its place, which the next start would take for the old one.
@@ -40,7 +41,8 @@ pub(super) async fn open_journal(
         cluster: member.cluster.0.to_be_bytes(),
         node: identity.uuid.0.to_be_bytes(),
     });
-    options.cache_bytes = JOURNAL_CACHE_BYTES;
+    options.cache_bytes = memory.journal_cache_bytes();
+    options.queue_bytes = memory.journal_queue_bytes();
     options.max_segments = MAX_SEGMENTS;
     // Entries are appended on the runtime's own threads, which must not block.
     options.waits_for_room = false;

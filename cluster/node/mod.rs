@@ -8,6 +8,8 @@
 //! | `peer_endpoint` | The endpoint for other nodes |
 //! | `bootstrap` | Bootstraps a cluster, or waits until an existing one registers the node |
 //! | `journal` | Opens the journal |
+//! | `memory` | Divides the node's memory among caches and queues |
+//! | `flush` | Flushes memtables in the background |
 //! | `tasks` | Background tasks |
 //! | `announce` | Reports the node's addresses to the cluster |
 //! | `force_new_cluster` | Continues as a new cluster after the loss of a majority of the disks |
@@ -15,8 +17,10 @@
 mod announce;
 mod bootstrap;
 mod data_directory;
+mod flush;
 mod force_new_cluster;
 mod journal;
+mod memory;
 mod open;
 mod options;
 mod peer_endpoint;
@@ -43,7 +47,8 @@ use crate::streams::ClusterStreams;
 use crate::subscription::Service;
 use crate::time::ClusterTime;
 
-pub use options::{CloseError, NodeOptions, OpenError};
+pub use memory::MemoryBudget;
+pub use options::{CloseError, NodeOptions, NodeSetup, OpenError};
 
 /// A running node.
 pub struct Node {

@@ -3,14 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, watch as signal};
+use tokio::sync::{Notify, Semaphore, watch as signal};
 use weir_journal::Journal;
 use weir_meta::MetaState;
+use weir_storage::MemtableBudget;
 
 use super::bootstrap::{bootstrap_cluster, complete_restored, introduce, wait_for_state};
 use super::data_directory::DataDirectory;
+use super::flush::flush_memtables;
 use super::journal::open_journal;
-use super::options::{NodeOptions, OpenError};
+use super::memory::MemoryBudget;
+use super::options::{NodeOptions, NodeSetup, OpenError};
 use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
 use super::tasks::{Tasks, first_failure, spawn_until};
 use super::{Node, force_new_cluster};
@@ -40,8 +43,8 @@ impl Node {
     ///
     /// # Errors
     /// [`OpenError`].
-    pub async fn open(options: NodeOptions) -> Result<Self, OpenError> {
-        Self::open_as(options, false).await
+    pub async fn open(options: impl Into<NodeSetup>) -> Result<Self, OpenError> {
+        Self::open_as(options.into(), false).await
     }
 
     /// Opens a node as a new cluster of its own, after the other nodes lost their disks for good. Writes that this node had
@@ -49,12 +52,12 @@ impl Node {
     ///
     /// # Errors
     /// [`OpenError`]; also when another node of the cluster responds.
-    pub async fn open_as_new_cluster(options: NodeOptions) -> Result<Self, OpenError> {
-        Self::open_as(options, true).await
+    pub async fn open_as_new_cluster(options: impl Into<NodeSetup>) -> Result<Self, OpenError> {
+        Self::open_as(options.into(), true).await
     }
 
-    async fn open_as(options: NodeOptions, forces_new_cluster: bool) -> Result<Self, OpenError> {
-        let mut opening = Opening::join(options, forces_new_cluster).await?;
+    async fn open_as(setup: NodeSetup, forces_new_cluster: bool) -> Result<Self, OpenError> {
+        let mut opening = Opening::join(setup, forces_new_cluster).await?;
         let recovered = opening.recover().await?;
         let services = opening.serve_peers(&recovered);
         let states = opening.open_replicas(&recovered, &services).await?;
@@ -71,6 +74,8 @@ struct Opening {
     endpoint: PeerEndpoint,
     peers: Peered,
     stores: StoreOptions,
+    memory: MemoryBudget,
+    flush_requested: Arc<Notify>,
     space: Arc<DiskSpace>,
     threads: Threads,
     peer_address: String,
@@ -99,7 +104,7 @@ struct Services {
 
 impl Opening {
     /// Opens the data directory and the peer port. On the first start, finds or forms a cluster.
-    async fn join(options: NodeOptions, forces_new_cluster: bool) -> Result<Self, OpenError> {
+    async fn join(NodeSetup { options, memory }: NodeSetup, forces_new_cluster: bool) -> Result<Self, OpenError> {
         if options.storage != StorageKind::Redb && !(options.nodes.is_empty() && options.join.is_empty()) {
             return Err(OpenError::NotReplicated);
         }
@@ -111,7 +116,8 @@ impl Opening {
         let introduced = introduce(&options, &data_dir.identity)?;
         let forces_new_cluster = force_new_cluster::is_due(&data_dir, forces_new_cluster)?;
         let comes_back = data_dir.identity.member.is_some();
-        let stores = store_options(&options, &data_dir);
+        let flush_requested = Arc::default();
+        let stores = store_options(&options, &data_dir, memory, Arc::clone(&flush_requested));
         let (stop, stopped) = signal::channel(false);
         let space = Arc::new(data_dir.space());
         spawn_until(&stopped, Arc::clone(&space).run());
@@ -123,14 +129,19 @@ impl Opening {
             process: Process::default(),
         };
         let versions = &known.versions;
-        let endpoint = PeerEndpoint::of(hello(&options, &data_dir.identity), &data_dir.identity, known.clone());
+        let endpoint = PeerEndpoint::of(
+            hello(&options, &data_dir.identity),
+            &data_dir.identity,
+            known.clone(),
+            memory,
+        );
         endpoint.open(options.peer_listener, &stopped);
         let member = data_dir
             .belong(&introduced, &options.platform.network, versions)
             .await?;
         endpoint.name(&member);
         tracing::info!(cluster = %member.cluster, node = %member.node, "this node belongs to a cluster");
-        let peers = Peered::with(&member, &options.platform.network, versions);
+        let peers = Peered::with(&member, &options.platform.network, versions, memory);
         Ok(Self {
             data_dir,
             introduced,
@@ -139,6 +150,8 @@ impl Opening {
             endpoint,
             peers,
             stores,
+            memory,
+            flush_requested,
             space,
             threads,
             peer_address: options.peer_address,
@@ -171,7 +184,14 @@ impl Opening {
                 false => Ok(()),
             }
         };
-        let journal = open_journal(&data_dir.dir, &data_dir.identity, member, disk, self.threads.clone());
+        let journal = open_journal(
+            &data_dir.dir,
+            &data_dir.identity,
+            member,
+            disk,
+            self.threads.clone(),
+            self.memory,
+        );
         let (checked, journal) = tokio::join!(checked, journal);
         checked?;
         let journal = journal?;
@@ -218,7 +238,12 @@ impl Opening {
             failed: fail,
         };
         let manager = Arc::new(ReplicaManager::new(Arc::new(context), self.stores.clone()));
-        manager.count_memtables();
+        let memtables = Arc::clone(&self.stores.memtables);
+        self.space.count_memtables(move || memtables.used_bytes());
+        spawn_until(
+            &self.stop.subscribe(),
+            flush_memtables(Arc::clone(&manager), Arc::clone(&self.flush_requested)),
+        );
         let streams = Arc::new(ClusterStreams::new(Router::new(routing, Arc::clone(&manager))));
         let survey = Arc::new(Survey::new(Arc::clone(&peers.peers), Arc::clone(time), member.node.0));
         let repairs = Arc::new(Repairs::new(
@@ -324,11 +349,17 @@ impl Opening {
     }
 }
 
-fn store_options(options: &NodeOptions, data_dir: &DataDirectory) -> StoreOptions {
+fn store_options(
+    options: &NodeOptions,
+    data_dir: &DataDirectory,
+    memory: MemoryBudget,
+    flush_requested: Arc<Notify>,
+) -> StoreOptions {
     StoreOptions {
         kind: options.storage,
         dir: data_dir.dir.join(control::GROUPS_DIR),
         cache_bytes: options.cache_bytes,
+        memtables: MemtableBudget::new(memory.memtable_bytes(), move || flush_requested.notify_one()),
         settings: RaftSettings {
             heartbeat: options.heartbeat,
             election_timeout: options.election_timeout,
@@ -347,18 +378,21 @@ struct Peered {
 }
 
 impl Peered {
-    fn with(member: &Member, network: &Network, versions: &Arc<Compatibility>) -> Self {
+    fn with(member: &Member, network: &Network, versions: &Arc<Compatibility>, memory: MemoryBudget) -> Self {
         let addresses = Arc::new(Addresses::default());
         addresses.update(member.peers.clone());
         let cluster = member.cluster.to_string();
         Self {
-            peers: Arc::new(Peers::new(
-                cluster,
-                member.node.0,
-                Arc::clone(&addresses),
-                network.clone(),
-                Arc::clone(versions),
-            )),
+            peers: Arc::new(
+                Peers::new(
+                    cluster,
+                    member.node.0,
+                    Arc::clone(&addresses),
+                    network.clone(),
+                    Arc::clone(versions),
+                )
+                .with_link_bytes(memory.peer_request_bytes()),
+            ),
             addresses,
         }
     }

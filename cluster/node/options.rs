@@ -7,6 +7,7 @@ use std::time::Duration;
 use thiserror::Error;
 use weir_protocol::Clock;
 
+use super::memory::MemoryBudget;
 use crate::control::{BootstrapError, DiskError, IdentityError, StorageKind};
 use crate::damaged_files::ADVICE;
 use crate::platform::{PeerListener, Platform};
@@ -54,6 +55,26 @@ pub struct NodeOptions {
     pub versions: Versions,
     /// The disk, the network and the threads.
     pub platform: Platform,
+}
+
+impl NodeOptions {
+    /// Sizes the node's memtables, journal and peer buffers for `memory`.
+    #[must_use]
+    pub fn with_memory(self, memory: MemoryBudget) -> NodeSetup {
+        NodeSetup { options: self, memory }
+    }
+}
+
+/// [`NodeOptions`] with a memory budget.
+pub struct NodeSetup {
+    pub(super) options: NodeOptions,
+    pub(super) memory: MemoryBudget,
+}
+
+impl From<NodeOptions> for NodeSetup {
+    fn from(options: NodeOptions) -> Self {
+        options.with_memory(MemoryBudget::UNLIMITED)
+    }
 }
 
 /// Why a node did not open.

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::sync::watch as signal;
 
+use super::memory::MemoryBudget;
 use super::options::NodeOptions;
 use crate::control::{Dispatcher, Fitness, Hello, Identity, Member, MemberParts, Process, SharedDispatcher};
 use crate::peer::{ClusterName, serve};
@@ -40,7 +41,7 @@ pub(super) struct PeerEndpoint {
 impl PeerEndpoint {
     /// Names the node's cluster from the start, if it belongs to one. It may take long until the rest of the node is open,
     /// and a node that finds no cluster may found another one.
-    pub(super) fn of(hello: Hello, identity: &Identity, state: NodeState) -> Self {
+    pub(super) fn of(hello: Hello, identity: &Identity, state: NodeState, memory: MemoryBudget) -> Self {
         let endpoint = Self {
             dispatcher: Arc::new(Dispatcher {
                 hello,
@@ -50,6 +51,7 @@ impl PeerEndpoint {
                 versions: state.versions,
                 time: state.time,
                 fitness: state.fitness,
+                response_bytes: memory.peer_response_bytes(),
                 member: OnceLock::new(),
             }),
         };
@@ -107,7 +109,7 @@ mod tests {
             process: Process::default(),
         };
         let told = |identity: &Identity| {
-            let endpoint = PeerEndpoint::of(Hello::default(), identity, state.clone());
+            let endpoint = PeerEndpoint::of(Hello::default(), identity, state.clone(), MemoryBudget::UNLIMITED);
             endpoint.dispatcher.hello(0).cluster
         };
         assert_eq!(told(&identity), "");

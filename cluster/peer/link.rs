@@ -18,7 +18,7 @@ use super::custom_connection::Connector;
 use super::method::{CallError, Status, TrafficClass};
 use crate::limits::{
     CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_FRAMES_UNDER_WAY,
-    MAX_MESSAGE_BYTES, MAX_WAITING_FRAME_BYTES, RECONNECT_PAUSE,
+    MAX_MESSAGE_BYTES, RECONNECT_PAUSE,
 };
 use crate::platform::Network;
 use crate::version::Compatibility;
@@ -56,23 +56,25 @@ struct Outgoing {
 pub(super) struct Link {
     queue: mpsc::Sender<Outgoing>,
     permit: Arc<Semaphore>,
+    max_bytes: usize,
 }
 
 impl Link {
-    /// Opens a link. Must be called within a runtime.
-    pub(super) fn open(location: &str, class: TrafficClass, introduction: Introduction) -> Self {
+    /// Opens a link for up to `max_bytes` of unanswered requests. Must be called within a runtime.
+    pub(super) fn open(location: &str, class: TrafficClass, introduction: Introduction, max_bytes: usize) -> Self {
         let (queue, outgoing) = mpsc::channel(class.slots());
         let uri = format!("http://{location}");
         tokio::spawn(run(uri, class, introduction, outgoing));
         Self {
             queue,
-            permit: Arc::new(Semaphore::new(MAX_WAITING_FRAME_BYTES)),
+            permit: Arc::new(Semaphore::new(max_bytes)),
+            max_bytes,
         }
     }
 
     /// Queues a request. Returns the receiver of its response.
     pub(super) fn start(&self, frame: Frame) -> Result<oneshot::Receiver<Result<Bytes, CallError>>, CallError> {
-        let bytes = u32::try_from(frame.body.len().clamp(1, MAX_WAITING_FRAME_BYTES)).unwrap_or(u32::MAX);
+        let bytes = u32::try_from(frame.body.len().clamp(1, self.max_bytes)).unwrap_or(u32::MAX);
         let permit = Arc::clone(&self.permit).try_acquire_many_owned(bytes);
         let permit = permit.map_err(|_| CallError::Overloaded)?;
         let (response, answered) = oneshot::channel();

@@ -6,7 +6,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use weir_protocol::Fault;
 
 use super::method::Method;
-use crate::limits::{MAX_RESPONSE_BYTES, PERMIT_TIMEOUT, RESPONSE_OVERHEAD_BYTES};
+use crate::limits::{PERMIT_TIMEOUT, RESPONSE_OVERHEAD_BYTES};
 
 /// Memory budgets for the responses of one stream.
 ///
@@ -17,15 +17,18 @@ use crate::limits::{MAX_RESPONSE_BYTES, PERMIT_TIMEOUT, RESPONSE_OVERHEAD_BYTES}
 ///   from each other could deadlock.
 /// - `reads` is for all other reads, which must not wait for a group that does not respond.
 pub(super) struct Budgets {
+    /// The size of each.
+    bytes: u32,
     reads: Arc<Semaphore>,
     forks: Arc<Semaphore>,
     fetches: Arc<Semaphore>,
 }
 
 impl Budgets {
-    pub(super) fn new() -> Self {
-        let budget = || Arc::new(Semaphore::new(MAX_RESPONSE_BYTES as usize));
+    pub(super) fn new(bytes: u32) -> Self {
+        let budget = || Arc::new(Semaphore::new(bytes as usize));
         Self {
+            bytes,
             reads: budget(),
             forks: budget(),
             fetches: budget(),
@@ -41,6 +44,7 @@ impl Budgets {
                 _ => None,
             },
             forks: (method == Method::Read).then(|| Arc::clone(&self.forks)),
+            budget_bytes: self.bytes,
             ..MemoryPermit::default()
         }
     }
@@ -50,18 +54,19 @@ impl Budgets {
 #[derive(Default)]
 pub(crate) struct MemoryPermit {
     budget: Option<Arc<Semaphore>>,
+    budget_bytes: u32,
     /// The budget to switch to if the read turns out to need data from another group.
     forks: Option<Arc<Semaphore>>,
     permits: Option<OwnedSemaphorePermit>,
     is_refused: bool,
 }
 
-/// Permits for this many bytes. More than the whole budget counts as the whole budget.
-fn counted(bytes: u64) -> u32 {
-    u32::try_from(bytes).unwrap_or(u32::MAX).clamp(1, MAX_RESPONSE_BYTES)
-}
-
 impl MemoryPermit {
+    /// Permits for this many bytes. More than the whole budget counts as the whole budget.
+    fn counted(&self, bytes: u64) -> u32 {
+        u32::try_from(bytes).unwrap_or(u32::MAX).min(self.budget_bytes).max(1)
+    }
+
     /// Like [`MemoryPermit::acquire`], but from the budget for reads that need data from another group.
     ///
     /// # Errors
@@ -82,7 +87,7 @@ impl MemoryPermit {
         let Some(budget) = self.budget.clone() else {
             return Ok(());
         };
-        let bytes = counted(payload_bytes.saturating_add(payload_bytes / 8 + RESPONSE_OVERHEAD_BYTES));
+        let bytes = self.counted(payload_bytes.saturating_add(payload_bytes / 8 + RESPONSE_OVERHEAD_BYTES));
         if self.bytes() >= bytes {
             return Ok(());
         }
@@ -106,7 +111,7 @@ impl MemoryPermit {
         let Some(budget) = &self.budget else {
             return true;
         };
-        let (bytes, has) = (counted(bytes), self.bytes());
+        let (bytes, has) = (self.counted(bytes), self.bytes());
         match &mut self.permits {
             Some(permits) if bytes <= has => {
                 drop(permits.split((has - bytes) as usize));

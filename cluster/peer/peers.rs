@@ -13,6 +13,7 @@ use super::addresses::Addresses;
 use super::link::{Introduction, Link};
 use super::method::{CallError, Method, TrafficClass};
 use super::reachability::Reachability;
+use crate::limits::MAX_WAITING_FRAME_BYTES;
 use crate::platform::Network;
 use crate::version::Compatibility;
 
@@ -34,6 +35,7 @@ pub(crate) struct Peers {
     introduction: Introduction,
     addresses: Arc<Addresses>,
     links: Mutex<HashMap<(String, TrafficClass), Arc<Link>>>,
+    link_bytes: usize,
     reachability: Reachability,
 }
 
@@ -57,8 +59,14 @@ impl Peers {
             },
             addresses,
             links: Mutex::default(),
+            link_bytes: MAX_WAITING_FRAME_BYTES,
             reachability,
         }
+    }
+
+    /// Limits the bytes of unanswered requests on each link.
+    pub(crate) fn with_link_bytes(self, link_bytes: usize) -> Self {
+        Self { link_bytes, ..self }
     }
 
     /// Which nodes respond.
@@ -128,7 +136,7 @@ impl Peers {
         let mut links = self.links.lock();
         let link = links
             .entry((location.to_owned(), class))
-            .or_insert_with(|| Arc::new(Link::open(location, class, self.introduction.clone())));
+            .or_insert_with(|| Arc::new(Link::open(location, class, self.introduction.clone(), self.link_bytes)));
         Arc::clone(link)
     }
 }

@@ -21,7 +21,8 @@ use super::link::{CLUSTER_HEADER, NODE_HEADER, RUNNING_HEADER, TRAFFIC_CLASS_HEA
 use super::memory_permit::{Budgets, MemoryPermit};
 use super::method::{Method, Status, TrafficClass};
 use crate::limits::{
-    KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_MESSAGE_BYTES, MAX_WAITING_REFUSALS,
+    KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES,
+    MAX_WAITING_REFUSALS,
 };
 use crate::platform::PeerListener;
 use crate::version::{Compatibility, Introduced};
@@ -30,6 +31,11 @@ use crate::version::{Compatibility, Introduced};
 pub(crate) trait Dispatch: Send + Sync + 'static {
     /// Accepts a stream from `node`, which is 0 if that belongs to no cluster yet.
     fn accept(&self, node: u64, class: TrafficClass) -> Box<dyn Incoming>;
+
+    /// The size of each of a stream's memory budgets for responses.
+    fn response_bytes(&self) -> u32 {
+        MAX_RESPONSE_BYTES
+    }
 }
 
 /// Handles the requests of one stream, in order.
@@ -184,7 +190,7 @@ impl<D: Dispatch> Peer for Service<D> {
         // A later version may have more traffic classes.
         let class = TrafficClass::from_name(class).unwrap_or(TrafficClass::Bulk);
         let incoming = self.dispatch.accept(node, class);
-        let (admission, ready) = Admission::of(class.slots());
+        let (admission, ready) = Admission::of(class.slots(), self.dispatch.response_bytes());
         let (packed, out) = mpsc::channel(4);
         let caller = Caller {
             cluster: theirs,
@@ -228,13 +234,13 @@ struct Admission {
 }
 
 impl Admission {
-    fn of(slots: usize) -> (Self, mpsc::Receiver<QueuedReply>) {
+    fn of(slots: usize, response_bytes: u32) -> (Self, mpsc::Receiver<QueuedReply>) {
         let (responses, ready) = mpsc::channel(slots + MAX_WAITING_REFUSALS);
         let admission = Self {
             responses,
             slots: Arc::new(Semaphore::new(slots)),
             refusals: Arc::new(Semaphore::new(MAX_WAITING_REFUSALS)),
-            budgets: Budgets::new(),
+            budgets: Budgets::new(response_bytes),
         };
         (admission, ready)
     }

@@ -31,7 +31,7 @@ const SPACE_PAUSE: Duration = Duration::from_millis(100);
 /// Chunks of up to this payload size are applied on the calling thread, unless the state says that this may block.
 /// Applying them changes memory and reads a few pages at most. Handing them to another thread and back takes a third of
 /// the time of a single write.
-const MAX_INLINE_BYTES: u64 = 64 * 1024;
+const MAX_INLINE_BYTES: u64 = 80 * 1024;
 
 /// A snapshot, as openraft passes it around: to be sent, or received.
 pub(super) enum SnapshotData {

@@ -21,10 +21,8 @@ storage:
 # Weir's settings, by their keys in src/docs/reference/configuration.md. A change restarts the pods one at a time.
 config:
   log_format: json
-  # Chosen to fit resources.limits.memory: change them together.
+  # Chosen to fit resources.limits.memory. Caches and queues follow that limit by themselves.
   max_connections: 10000
-  max_inflight_body_bytes: 268435456
-  max_inflight_answer_bytes: 268435456
 
 # There is no CPU limit, because a throttled node misses heartbeats.
 resources:

@@ -100,7 +100,7 @@ pub(crate) const JSON_SPLITS: usize = 4;
 /// sent whole.
 pub(crate) const LIVE_READ_BYTES: u64 = 256 * 1024;
 
-/// The capacity of the read cache over all streams, in bytes.
+/// The capacity of the read cache over all streams, in bytes. It is at most half the memory for responses.
 pub(crate) const READ_CACHE_BYTES: u64 = 64 * 1024 * 1024;
 /// How long the cache keeps a read: long enough for all clients that the same append woke.
 pub(crate) const READ_CACHE_RETENTION: Duration = Duration::from_secs(2);

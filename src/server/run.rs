@@ -313,6 +313,7 @@ impl<'a> Process<'a> {
         let (network, peer_listener) = peer_tls::open(config, peer_listener)?;
         let mut options = node_options(config, mode, peer_listener, advertised);
         options.platform.network = network;
+        let options = options.with_memory(config.announce_memory());
         Ok(match config.force_new_cluster {
             Wanted::Yes => Node::open_as_new_cluster(options).await?,
             Wanted::No => Node::open(options).await?,

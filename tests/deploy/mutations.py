@@ -300,7 +300,7 @@ WORKLOAD = [
     (
         "a memory limit that is just the sum",
         "the_memory_limit_holds_what_the_settings_allow",
-        lambda w: put(w.container["resources"]["limits"], "memory", "2Gi"),
+        lambda w: put(w.container["resources"]["limits"], "memory", "640Mi"),
     ),
     (
         "another user than the image's",

@@ -231,16 +231,18 @@ def the_memory_limit_holds_what_the_settings_allow(world):
         return int(world.environment(0).get(key, default))
 
     mib = 1 << 20
-    allowed = (
-        setting("WEIR_CACHE_BYTES", 256 * mib)
-        + setting("WEIR_MAX_INFLIGHT_BODY_BYTES", 512 * mib)
-        + setting("WEIR_MAX_INFLIGHT_ANSWER_BYTES", 512 * mib)
-        + setting("WEIR_GROUPS", 16) * 64 * mib
-        + setting("WEIR_MAX_CONNECTIONS", 0) * 20 * 1024
-    )
     text = str(world.container.get("resources", {}).get("limits", {}).get("memory", "0"))
     units = {"Gi": 1 << 30, "Mi": mib}
     limit = int(text[:-2]) * units[text[-2:]] if text[-2:] in units else int(text)
+    # The shares of src/docs/memory.md; the fourth term is all that have no setting.
+    budget = setting("WEIR_MEMORY_BYTES", 0) or limit
+    allowed = (
+        setting("WEIR_CACHE_BYTES", min(budget // 8, 256 * mib))
+        + setting("WEIR_MAX_INFLIGHT_BODY_BYTES", min(budget // 16, 512 * mib))
+        + setting("WEIR_MAX_INFLIGHT_ANSWER_BYTES", min(budget // 16, 512 * mib))
+        + min(budget * 7 // 16, 1008 * mib)
+        + setting("WEIR_MAX_CONNECTIONS", 0) * 20 * 1024
+    )
     if limit * 4 < allowed * 5:
         yield f"the settings allow {allowed // mib} MiB and a quarter more is needed: the limit is {limit // mib} MiB"
 

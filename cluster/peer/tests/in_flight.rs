@@ -68,7 +68,7 @@ impl World {
             broken: Arc::default(),
         };
         Self {
-            link: Link::open(&location, class, introduction),
+            link: Link::open(&location, class, introduction, crate::limits::MAX_WAITING_FRAME_BYTES),
             parked: parking.0,
             _stop: stop,
         }

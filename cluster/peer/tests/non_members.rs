@@ -46,7 +46,12 @@ async fn only_nodes_of_this_cluster_and_of_this_version_are_answered() {
             network: Network::Tcp,
             broken: Arc::default(),
         };
-        let link = Link::open(&location, TrafficClass::Client, introduction);
+        let link = Link::open(
+            &location,
+            TrafficClass::Client,
+            introduction,
+            crate::limits::MAX_WAITING_FRAME_BYTES,
+        );
         let frame = Frame {
             method: method as u32,
             ..Frame::default()

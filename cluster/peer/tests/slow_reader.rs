@@ -114,7 +114,7 @@ async fn is_waiting<T>(future: impl Future<Output = T>) -> bool {
 
 #[tokio::test]
 async fn room_is_waited_for_and_given_back() {
-    let budgets = Budgets::new();
+    let budgets = Budgets::new(MAX_RESPONSE_BYTES);
     let most = u64::from(MAX_RESPONSE_BYTES);
     let (mut first, mut second) = (budgets.permit(Method::Read), budgets.permit(Method::Read));
     first.acquire(most / 2).await.unwrap();

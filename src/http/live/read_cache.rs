@@ -186,7 +186,7 @@ pub(crate) struct ReadCache {
 impl ReadCache {
     pub(crate) fn new(streams: Arc<dyn Streams>, response_budget: Arc<Budget>) -> Self {
         let batches = Cache::builder()
-            .max_capacity(READ_CACHE_BYTES)
+            .max_capacity(READ_CACHE_BYTES.min(response_budget.limit() / 2))
             .weigher(|_: &Key, batch: &Arc<SharedRead>| batch.weight())
             .time_to_live(READ_CACHE_RETENTION)
             .build();

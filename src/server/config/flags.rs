@@ -47,6 +47,7 @@ impl ConfigArgs {
         layers::apply_environment(&mut settings, std::env::vars_os())?;
         layers::apply_flags(&mut settings, &self.flags)?;
         layers::apply_compat(&mut settings);
+        super::memory::apply_budget(&mut settings);
         Ok((Config::new(&settings)?, settings))
     }
 }

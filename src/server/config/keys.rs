@@ -256,13 +256,22 @@ pub(crate) const KEYS: &[Key] = &[
         help: "How streams are kept; memory forgets them when the process ends",
     },
     Key {
+        name: "memory_bytes",
+        kind: Kind::Bytes {
+            min: 0,
+            max: 1024 * GIB,
+        },
+        default: "0",
+        help: "The memory that this node sizes its caches and queues for, at least 128MiB; 0 is the limit of its container or machine",
+    },
+    Key {
         name: "cache_bytes",
         kind: Kind::Bytes {
             min: MIB,
             max: 1024 * GIB,
         },
         default: "268435456",
-        help: "How much memory the storage may use as a cache, in bytes",
+        help: "How much memory the storage may use as a cache, in bytes; the default shrinks with memory_bytes",
     },
     Key {
         name: "keep_log_bytes",
@@ -293,7 +302,7 @@ pub(crate) const KEYS: &[Key] = &[
             max: 1024 * GIB,
         },
         default: "536870912",
-        help: "The memory for all request bodies in flight, in bytes; at least max_body_bytes",
+        help: "The memory for all request bodies in flight, in bytes; at least max_body_bytes; the default shrinks with memory_bytes",
     },
     Key {
         name: "max_inflight_answer_bytes",
@@ -302,7 +311,7 @@ pub(crate) const KEYS: &[Key] = &[
             max: 1024 * GIB,
         },
         default: "536870912",
-        help: "The memory for all responses in flight, in bytes; at least max_read_bytes. They are read in smaller chunks as it fills up",
+        help: "The memory for all responses in flight, in bytes; at least max_read_bytes; the default shrinks with memory_bytes. They are read in smaller chunks as it fills up",
     },
     Key {
         name: "max_read_bytes",

@@ -8,6 +8,7 @@
 //! | `layers` | the layers, each checked by itself |
 //! | `flags` | command-line flags, generated from the keys |
 //! | `advertise` | the addresses that a node advertises |
+//! | `memory`, `memory_limit` | the memory budget; the limit of the container or machine |
 //! | `print` | `weir config` |
 
 mod advertise;
@@ -17,6 +18,8 @@ mod keys;
 mod kind;
 mod layers;
 mod log_filter;
+mod memory;
+mod memory_limit;
 mod print;
 #[cfg(test)]
 mod tests;
@@ -177,6 +180,7 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// The storage backend.
     pub storage: Storage,
+    memory_bytes: u64,
     pub(crate) cache_bytes: u64,
     pub(crate) keep_log_bytes: u64,
     pub(crate) max_connections: u64,
@@ -338,6 +342,9 @@ impl Config {
         let config: Self = Layered::try_deserialize(builder.build()?)?;
         if let Err(error) = config.http().validate() {
             return Err(conflict(settings, error.key, error.allowed));
+        }
+        if (1..memory::MIN_MEMORY_BYTES).contains(&config.memory_bytes) {
+            return Err(conflict(settings, "memory_bytes", "0, or at least 128MiB"));
         }
         if config.election_timeout < config.heartbeat_interval * ELECTION_HEARTBEATS {
             return Err(conflict(

@@ -1,0 +1,77 @@
+//! Divides a node's memory among its caches and queues.
+//!
+//! The shares add up to about two thirds of the budget. The rest is for copies in flight, connections, indexes and memory
+//! that the allocator has not returned yet. Each share has a ceiling, beyond which memory serves better as the operating
+//! system's page cache.
+
+use crate::limits::{JOURNAL_CACHE_BYTES, MAX_RESPONSE_BYTES, MAX_WAITING_FRAME_BYTES};
+
+const MIB: u64 = 1 << 20;
+
+/// The memory of one node, whatever its number of groups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemoryBudget {
+    bytes: u64,
+}
+
+impl MemoryBudget {
+    /// Every share is at its ceiling.
+    pub const UNLIMITED: Self = Self::new(u64::MAX);
+
+    /// A budget of this many bytes.
+    #[must_use]
+    pub const fn new(bytes: u64) -> Self {
+        Self { bytes }
+    }
+
+    /// The whole budget.
+    #[must_use]
+    pub fn bytes(self) -> u64 {
+        self.bytes
+    }
+
+    /// The share for [`NodeOptions::cache_bytes`](super::NodeOptions::cache_bytes).
+    #[must_use]
+    pub fn cache_bytes(self) -> u64 {
+        self.share(8, 256 * MIB)
+    }
+
+    /// The share for request bodies. It is small because a body is copied into a log entry and into messages to peers.
+    #[must_use]
+    pub fn body_bytes(self) -> u64 {
+        self.share(16, 512 * MIB)
+    }
+
+    /// The share for responses to clients.
+    #[must_use]
+    pub fn response_bytes(self) -> u64 {
+        self.share(16, 512 * MIB)
+    }
+
+    pub(super) fn memtable_bytes(self) -> u64 {
+        self.share(8, 256 * MIB)
+    }
+
+    pub(super) fn journal_cache_bytes(self) -> u64 {
+        self.share(32, JOURNAL_CACHE_BYTES)
+    }
+
+    /// Votes and purges block once twice this much is queued, which one large entry must not cause.
+    pub(super) fn journal_queue_bytes(self) -> u64 {
+        self.share(32, 32 * MIB).max(16 * MIB)
+    }
+
+    /// For the requests on one link to a peer.
+    pub(super) fn peer_request_bytes(self) -> usize {
+        self.share(16, MAX_WAITING_FRAME_BYTES as u64) as usize
+    }
+
+    /// For one kind of responses to one peer.
+    pub(super) fn peer_response_bytes(self) -> u32 {
+        self.share(64, MAX_RESPONSE_BYTES.into()) as u32
+    }
+
+    fn share(self, parts: u64, ceiling_bytes: u64) -> u64 {
+        (self.bytes / parts).clamp(MIB, ceiling_bytes)
+    }
+}

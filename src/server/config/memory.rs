@@ -1,0 +1,106 @@
+//! The memory budget, and the defaults that follow it.
+
+use weir_cluster::MemoryBudget;
+
+use super::{Config, Settings, Source, memory_limit};
+
+/// The smallest `memory_bytes`. An idle node takes about half of it.
+pub(super) const MIN_MEMORY_BYTES: u64 = 128 << 20;
+
+/// The budget for a value of `memory_bytes`.
+fn budget(memory_bytes: u64) -> MemoryBudget {
+    let bytes = Some(memory_bytes)
+        .filter(|bytes| *bytes > 0)
+        .or_else(memory_limit::detect);
+    bytes.map_or(MemoryBudget::UNLIMITED, MemoryBudget::new)
+}
+
+/// Lowers the defaults of the memory settings to their shares of the budget. The largest request and response still fit.
+pub(super) fn apply_budget(settings: &mut Settings) {
+    let number = |name| {
+        settings
+            .get(name)
+            .and_then(|setting| setting.text.parse().ok())
+            .unwrap_or(0)
+    };
+    let budget = budget(number("memory_bytes"));
+    let read_bytes = number("max_read_bytes").max(weir_http::Settings::default().max_read_bytes);
+    for (name, bytes) in [
+        ("cache_bytes", budget.cache_bytes()),
+        (
+            "max_inflight_body_bytes",
+            budget.body_bytes().max(number("max_body_bytes")),
+        ),
+        ("max_inflight_answer_bytes", budget.response_bytes().max(read_bytes)),
+    ] {
+        if let Some(setting) = settings
+            .get_mut(name)
+            .filter(|setting| setting.source == Source::Default)
+        {
+            setting.text = bytes.to_string();
+        }
+    }
+}
+
+impl Config {
+    /// The node's budget. Also reports it in the log and the metrics.
+    pub(crate) fn announce_memory(&self) -> MemoryBudget {
+        const GAUGE: &str = "weir_memory_budget_bytes";
+        let budget = budget(self.memory_bytes);
+        let memory_bytes = budget.bytes();
+        if budget != MemoryBudget::UNLIMITED {
+            tracing::info!(memory_bytes, "sizing caches and queues for the memory budget");
+            metrics::describe_gauge!(GAUGE, "the memory for which this node sizes its caches and queues");
+            metrics::gauge!(GAUGE).set(memory_bytes as f64);
+        }
+        if self.cache_bytes + self.max_inflight_body_bytes + self.max_inflight_answer_bytes > memory_bytes / 2 {
+            tracing::warn!(
+                memory_bytes,
+                "cache_bytes, max_inflight_body_bytes and max_inflight_answer_bytes take over half of the memory budget: \
+                 the node may run out of memory under load"
+            );
+        }
+        budget
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::ConfigError;
+    use super::super::layers::{apply_flags, defaults};
+    use super::*;
+
+    /// The memory for the cache, bodies and responses, in MiB.
+    fn shares(flags: &[(&'static str, &str)]) -> Result<[u64; 3], ConfigError> {
+        let mut settings = defaults();
+        let flags: Vec<_> = flags.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
+        apply_flags(&mut settings, &flags)?;
+        apply_budget(&mut settings);
+        let config = Config::new(&settings)?;
+        Ok([
+            config.cache_bytes,
+            config.max_inflight_body_bytes,
+            config.max_inflight_answer_bytes,
+        ]
+        .map(|bytes| bytes >> 20))
+    }
+
+    #[test]
+    fn defaults_follow_the_budget_and_explicit_values_win() {
+        let small = ("memory_bytes", "512MiB");
+        assert_eq!(shares(&[small]).unwrap(), [64, 32, 32]);
+        assert_eq!(shares(&[("memory_bytes", "64GiB")]).unwrap(), [256, 512, 512]);
+        assert_eq!(shares(&[small, ("cache_bytes", "256MiB")]).unwrap(), [256, 32, 32]);
+        let large_messages = [small, ("max_body_bytes", "40MiB"), ("max_read_bytes", "64MiB")];
+        assert_eq!(shares(&large_messages).unwrap(), [64, 40, 64]);
+    }
+
+    #[test]
+    fn a_budget_without_its_unit_is_refused() {
+        let refusal = shares(&[("memory_bytes", "512")]).unwrap_err().to_string();
+        assert!(
+            refusal.ends_with("--memory-bytes; allowed: 0, or at least 128MiB"),
+            "{refusal}"
+        );
+    }
+}
