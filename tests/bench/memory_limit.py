@@ -36,6 +36,9 @@ def limited(options: Namespace, workload: Workload, name: str) -> list[Figure]:
             for port in server.ports:
                 bench(options, "append", server, "--count=1", "--streams=1", "--connections=1", urls=[server.url(port)])
         except Failure as failure:
+            # A load that could not begin says nothing about the limit, unless the limit ended a node.
+            if not runs and not any(cgroup.oom_kills() for cgroup in cgroups):
+                raise
             say(f"  {failure}")
             survived = False
         more = {

@@ -56,7 +56,7 @@ def table(header: str, rows: list[list[str]]) -> str:
 
 
 def counts(named: dict[str, int]) -> str:
-    return ", ".join(f"{count:,} x {name}" for name, count in named.items()) or "none"
+    return ", ".join(f"{count:,} x {name}" for name, count in sorted(named.items())) or "none"
 
 
 def label(result: Result, side: str) -> str:
@@ -156,6 +156,8 @@ def render(results: list[Result]) -> tuple[str, str]:
 def load(file: Path, preview: bool) -> list[Result]:
     try:
         results = merge(json.loads(file.read_bytes()))
+        # Finds missing and mistyped values while the file is still known.
+        render(results)
         if not preview:
             for result in results:
                 check(result)

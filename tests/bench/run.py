@@ -46,7 +46,7 @@ def arguments(args: list[str]) -> argparse.Namespace:
     add("--before", type=program, help="an earlier build of Weir, as one more side")
     add("--before-name", default="before", help="its name in the results, such as its commit")
     add("--memory-limit", type=positive, metavar="MIB", help="run Weir alone, each node in a cgroup with this limit")
-    add("--token-streams", type=positive, default=500, help="streams of tokens under a limit (default: %(default)s)")
+    add("--token-streams", type=positive, default=100, help="streams of tokens under a limit (default: %(default)s)")
     add("--json", type=Path, help="write all runs and figures to this file, which report.py reads")
     options: argparse.Namespace = parse(parser, lines, "what to measure; everything when absent", args=args)
     if options.memory_limit and any(name in alone.LINES or name.startswith("tls-") for name in options.lines):

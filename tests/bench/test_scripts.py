@@ -44,11 +44,11 @@ class Scripts(unittest.TestCase):
     def test_the_search_finds_the_last_step_under_the_limit(self) -> None:
         self.assertEqual(capacity(lambda streams, _: run(streams, streams // 10)), 450)
         self.assertEqual(capacity(lambda streams, _: run(streams, 50)), 0)
-        self.assertEqual(capacity(lambda streams, _: run(streams, 49)), 5000)
+        self.assertEqual(capacity(lambda streams, _: run(streams, 49)), 3700)
 
     def test_a_lucky_run_or_a_lost_token_does_not_hold(self) -> None:
-        self.assertEqual(capacity(lambda streams, again: run(streams, streams // (4 if again else 10))), 175)
-        self.assertEqual(capacity(lambda streams, again: run(streams, lost=streams > 300 and again == 2)), 300)
+        self.assertEqual(capacity(lambda streams, again: run(streams, streams // (4 if again else 10))), 190)
+        self.assertEqual(capacity(lambda streams, again: run(streams, lost=streams > 300 and again == 2)), 280)
 
     def test_each_side_takes_each_position(self) -> None:
         self.assertEqual("".join(turns("abc", 3)), "abcbcacab")

@@ -8,9 +8,8 @@ from sides import running
 from usage import measure, wait_until_idle
 
 LIMIT_MS = 50
-# 31 steps, which five runs bisect.
-STEPS = [10, *range(25, 200, 25), *range(200, 500, 50), *range(500, 1000, 100), *range(1000, 2000, 200)]
-STEPS += range(2000, 5001, 500)
+# From 10 to 3,700, about 10 % apart and rounded to two digits. Six runs bisect them.
+STEPS = [int(float(f"{10 * 1.1**step:.2g}")) for step in range(63)]
 
 
 def runs_at(runs: list[Run], streams: int) -> list[Run]:
