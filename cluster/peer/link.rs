@@ -164,9 +164,15 @@ async fn converse(
 ) -> Result<(), String> {
     let mut waiting = Waiting::default();
     let mut next = Some(first);
+    let mut was_shared = false;
     loop {
         if let Some(first) = next.take() {
+            // On a busy link, other groups are about to send as well. Yielding lets them share the message.
+            if was_shared || !waiting.calls.is_empty() {
+                tokio::task::yield_now().await;
+            }
             let packed = waiting.pack(first, outgoing);
+            was_shared = packed.frames.len() > 1;
             tokio::select! {
                 sent = frames.send(packed) => sent.map_err(|_| "the stream ended".to_owned())?,
                 // Receive responses even while sending is blocked. If both sides only waited to send, neither would

@@ -305,6 +305,10 @@ async fn receive(
 /// Packs responses that are ready at the same time into one message.
 async fn pack(mut ready: mpsc::Receiver<QueuedReply>, packed: mpsc::Sender<Packed>) {
     while let Some(first) = ready.recv().await {
+        // Each unanswered request holds a sender, as does `Admission`. Yielding lets those that are nearly done join in.
+        if ready.sender_strong_count() > 1 {
+            tokio::task::yield_now().await;
+        }
         let (mut frames, mut permits, mut bytes) = (Vec::new(), Vec::new(), 0);
         let mut next = Some(first);
         while let Some(QueuedReply { frame, permit, .. }) = next {
