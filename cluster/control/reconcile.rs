@@ -91,7 +91,7 @@ impl Reconciler {
     async fn is_confirmed(&self) -> bool {
         let replica = self.commands.replica();
         let confirmed = async {
-            let index = replica.read_index().await.ok()?;
+            let index = replica.read_index(None).await.ok()?;
             replica.applied(index).await.ok()
         };
         matches!(tokio::time::timeout(CONFIRM_TIMEOUT, confirmed).await, Ok(Some(())))

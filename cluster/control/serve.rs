@@ -205,10 +205,12 @@ impl Dispatcher {
             },
             Method::Copy => self.group_request(method, frame, permit).await,
             Method::Snapshot if frame.group != 0 => self.group_request(method, frame, permit).await,
-            Method::Vote | Method::PreVote | Method::TransferLeader | Method::Snapshot => match self.replica(&frame) {
-                Some(replica) => replica.handle(method, frame.body).await,
-                None => (Status::WrongReplica, NOTHING),
-            },
+            Method::Vote | Method::PreVote | Method::CurrentVote | Method::TransferLeader | Method::Snapshot => {
+                match self.replica(&frame) {
+                    Some(replica) => replica.handle(method, frame.body).await,
+                    None => (Status::WrongReplica, NOTHING),
+                }
+            }
             Method::GroupStatus => match self.replica(&frame) {
                 Some(replica) => (Status::Done, status_to_pb(&replica.status()).encode_to_vec().into()),
                 None => (Status::WrongReplica, NOTHING),

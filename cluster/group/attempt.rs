@@ -102,7 +102,10 @@ impl Group {
         let replica = &local.replica;
         let term = replica.leads_in();
         let commit = local.machine.commits.begin(self.id, batch, spans);
-        let response = replica.propose(batch).await.map_err(|error| failure(&error))?;
+        let response = replica
+            .propose(batch, Some(&self.context.rounds))
+            .await
+            .map_err(|error| failure(&error))?;
         Ok(while_leading(Arc::downgrade(replica), term, response, commit))
     }
 
@@ -113,7 +116,7 @@ impl Group {
             let finished = tokio::select! {
                 biased;
                 finished = self.finish(attempt, &batch) => finished,
-                () = self.given_up() => Err(AttemptError::Unknown),
+                () = self.given_up(batch.deadline) => Err(AttemptError::Unknown),
             };
             let failure = match finished {
                 Ok(outcomes) => break Ok(outcomes),
@@ -131,8 +134,12 @@ impl Group {
                     false => NO_LEADER,
                 });
             }
-            self.wait_for_leader().await;
-            attempt = self.attempt(&mut batch, request_ids).await;
+            // Boxed, so that retries do not enlarge the future of every write.
+            attempt = Box::pin(async {
+                self.wait_for_leader().await;
+                self.attempt(&mut batch, request_ids).await
+            })
+            .await;
         };
         request_ids.lock().end(&batch.message.proposals);
         if batch_needs_room(&batch.message) {
@@ -157,9 +164,9 @@ impl Group {
     async fn finish(&self, attempt: Attempt, batch: &Batch) -> Result<Outcomes, AttemptError> {
         let outcomes = match attempt {
             Attempt::Ended(failure) => return Err(failure),
-            Attempt::Local(response) => match tokio::time::timeout_at(batch.deadline, response).await {
-                Ok(Ok(ApplyResult::Streams(outcomes))) => outcomes,
-                Ok(Err(error)) => return Err(failure(&error)),
+            Attempt::Local(response) => match response.await {
+                Ok(ApplyResult::Streams(outcomes)) => outcomes,
+                Err(error) => return Err(failure(&error)),
                 _ => return Err(AttemptError::Unknown),
             },
             Attempt::Remote(asked, call) => remote_outcomes(self.response_of(asked, call).await)?,

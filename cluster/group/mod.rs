@@ -76,7 +76,7 @@ use self::renew::Renewals;
 use crate::disk_space::DiskSpace;
 use crate::limits::{LEADER_PAUSE, MAX_GROUP_REMOTE_READS, MIN_REUSABLE_BYTES};
 use crate::peer::Peers;
-use crate::raft::{LeaderHint, Replica};
+use crate::raft::{LeaderHint, Replica, Rounds};
 use crate::routing::Routing;
 use crate::time::ClusterTime;
 use crate::version::Compatibility;
@@ -97,6 +97,7 @@ pub(crate) struct NodeContext {
     pub(crate) versions: Arc<Compatibility>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) routing: Routing,
+    pub(crate) rounds: Rounds,
     pub(crate) journal: Arc<Journal>,
     pub(crate) disk: Arc<DiskSpace>,
     /// This node's id.

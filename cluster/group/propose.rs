@@ -81,10 +81,13 @@ impl Group {
         self.proposer.end_by.get().is_some_and(is_over) || self.lacks_majority()
     }
 
-    /// Waits until [`Group::gives_up`] returns true.
-    pub(super) async fn given_up(&self) {
-        while !self.gives_up() {
-            tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+    /// Waits until [`Group::gives_up`] returns true, or until `deadline`.
+    pub(super) async fn given_up(&self, deadline: Instant) {
+        loop {
+            tokio::time::sleep_until(deadline.min(Instant::now() + LEADER_CHECK_INTERVAL)).await;
+            if Instant::now() >= deadline || self.gives_up() {
+                return;
+            }
         }
     }
 }

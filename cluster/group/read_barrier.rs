@@ -60,6 +60,11 @@ impl Group {
     /// Waits until the local replica has applied everything that was acknowledged before this call. Returns that
     /// replica, as another may have replaced it meanwhile.
     pub(super) async fn barrier(&self) -> Result<Arc<LocalReplica>, Fault> {
+        let forwarded = self.forwarded.count();
+        if let Some(local) = self.local().filter(|local| local.replica.is_up_to_date()) {
+            self.pass(&local, forwarded).await;
+            return Ok(local);
+        }
         let (waiter, passed) = oneshot::channel();
         let _spans = Spans::current().step("read barrier", self.id);
         self.barrier.0.try_send(waiter).map_err(|_| Fault::Overloaded)?;
@@ -132,11 +137,7 @@ impl Group {
                 };
                 match tokio::time::timeout_at(limit, applied).await {
                     Ok(Some(Ok(()))) => {
-                        local.caught_up.store(true, Ordering::Relaxed);
-                        local.lag.end();
-                        self.forwarded.cover(forwarded);
-                        // The read's time of day must not be this machine's alone, which may be wrong.
-                        self.context.time.compared().await;
+                        self.pass(local, forwarded).await;
                         return Ok(());
                     }
                     // The index may be that of an entry that the new leader does not have. It would then never be
@@ -161,10 +162,19 @@ impl Group {
         Err(NO_LEADER)
     }
 
+    /// Records that `local` has reached a read index, which was requested after `forwarded` reads had gone to other nodes.
+    async fn pass(&self, local: &LocalReplica, forwarded: u64) {
+        local.caught_up.store(true, Ordering::Relaxed);
+        local.lag.end();
+        self.forwarded.cover(forwarded);
+        // The read's time of day must not be this machine's alone, which may be wrong.
+        self.context.time.compared().await;
+    }
+
     /// Gets a read index from the leader. Returns `None` if there is no leader, or it just lost its leadership.
     async fn read_index(&self, local: &LocalReplica) -> Option<u64> {
         if local.replica.is_leader() {
-            return match tokio::time::timeout(READ_TIMEOUT, local.replica.read_index()).await {
+            return match tokio::time::timeout(READ_TIMEOUT, local.replica.read_index(None)).await {
                 Ok(Ok(index)) => Some(index),
                 Ok(Err(WriteError::NotLeader(hint))) => {
                     self.note_leader(hint);
@@ -184,7 +194,7 @@ impl Group {
             address,
             TrafficClass::Control,
             Method::ReadIndex,
-            bytes::Bytes::new(),
+            local.replica.current_vote().encode_to_vec().into(),
             READ_TIMEOUT / 4,
         );
         match self.response_of(replica, call).await {

@@ -42,7 +42,7 @@ impl Group {
         let GroupRequest { method, body } = request;
         let response = match method {
             Method::Propose => self.serve_propose(local, body).await,
-            Method::ReadIndex => Ok(self.serve_read_index(local).await),
+            Method::ReadIndex => self.serve_read_index(local, body).await,
             Method::Snapshot => Ok(self.serve_snapshot(local, body).await),
             Method::Copy => serve_copy(local, body).await,
             Method::Head => self.serve_head(body).await,
@@ -143,8 +143,9 @@ impl Group {
 }
 
 impl Group {
-    async fn serve_read_index(&self, local: &LocalReplica) -> Reply {
-        match local.replica.read_index().await {
+    async fn serve_read_index(&self, local: &LocalReplica, body: Bytes) -> Result<Reply, Malformed> {
+        let asker = raft::CurrentVote::decode(body)?;
+        Ok(match local.replica.read_index(Some(asker)).await {
             Ok(index) => {
                 let steady = local.machine.steady().map(|_| local.now(&self.context.time).steady);
                 let reply = raft::ReadIndex {
@@ -156,7 +157,7 @@ impl Group {
             }
             Err(WriteError::NotLeader(hint)) => (Status::NotLeader, encode_hint(hint)),
             Err(_) => (Status::Unavailable, Bytes::new()),
-        }
+        })
     }
 }
 

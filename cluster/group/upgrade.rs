@@ -16,6 +16,11 @@ impl Group {
         if local.machine.rules() >= version {
             return Ok(());
         }
+        // Boxed, so that it does not enlarge the future of every write.
+        Box::pin(self.switch(local, version)).await
+    }
+
+    async fn switch(&self, local: &LocalReplica, version: u32) -> Result<(), AttemptError> {
         let _turn = self.upgrading.lock().await;
         if local.machine.rules() >= version {
             return Ok(());
@@ -23,7 +28,7 @@ impl Group {
         // After a restart, the log may have the switch and later times beyond what is applied. Stamped by the time of day,
         // another switch would move the steady clock.
         let catch_up = async {
-            let index = local.replica.read_index().await?;
+            let index = local.replica.read_index(None).await?;
             local.replica.applied(index).await
         };
         match tokio::time::timeout(COMMAND_ATTEMPT_TIMEOUT, catch_up).await {

@@ -28,7 +28,7 @@ use crate::group::NodeContext;
 use crate::limits::READS_UNDER_WAY;
 use crate::peer::{Addresses, Peers};
 use crate::platform::{Network, Threads};
-use crate::raft::{RaftSettings, Replica, ReplicaOptions};
+use crate::raft::{RaftSettings, Replica, ReplicaOptions, Rounds};
 use crate::repair::Repairs;
 use crate::router::Router;
 use crate::routing::{Routing, RoutingTable};
@@ -222,6 +222,7 @@ impl Opening {
         let (fail, failed) = signal::channel(None);
         let routing = Routing::new(RoutingTable::default());
         let context = NodeContext {
+            rounds: Rounds::start(),
             time: Arc::clone(time),
             versions: Arc::clone(versions),
             peers: Arc::clone(&peers.peers),

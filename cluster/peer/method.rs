@@ -53,6 +53,8 @@ pub(crate) enum Method {
     Policies = 22,
     /// Add up a page of a group's streams.
     Usage = 23,
+    /// Get a replica's vote, to confirm a read index. Releases up to cluster version 4 refuse this.
+    CurrentVote = 24,
     /// List one level of a group's streams. This and the next method need cluster version 5.
     ListLevel = 26,
     /// Get the names of a stream's forks.
@@ -85,6 +87,7 @@ impl Method {
             21 => Self::Scrub,
             22 => Self::Policies,
             23 => Self::Usage,
+            24 => Self::CurrentVote,
             26 => Self::ListLevel,
             27 => Self::ForkNames,
             _ => return None,

@@ -20,7 +20,9 @@ use weir_journal::{Callback, Journal, ReadError, ReplicaKey, SpaceStatus, Submit
 use weir_mutant::Mutant;
 use weir_proto::raft as pb;
 
+use super::backlog::Backlog;
 use super::encode;
+use super::read_index::Standing;
 use super::replicated_state::ReplicatedState;
 use super::types::{Entry, LeaderId, LogId, Member, Membership, TypeConfig, Vote};
 use crate::blocking::blocking;
@@ -41,6 +43,8 @@ pub(super) struct LogStore {
     key: ReplicaKey,
     /// See [`LogStore::omit_commands`].
     omits_commands: Arc<AtomicBool>,
+    standing: Arc<Standing>,
+    backlog: Arc<Backlog>,
 }
 
 impl LogStore {
@@ -49,7 +53,17 @@ impl LogStore {
             journal,
             key,
             omits_commands: Arc::default(),
+            standing: Arc::default(),
+            backlog: Arc::default(),
         }
+    }
+
+    pub(super) fn standing(&self) -> &Standing {
+        &self.standing
+    }
+
+    pub(super) fn backlog(&self) -> &Arc<Backlog> {
+        &self.backlog
     }
 
     /// While this is set, `try_get_log_entries` returns uncommitted commands as blank entries. On opening, openraft searches
@@ -296,7 +310,9 @@ impl RaftLogReader<TypeConfig> for LogStore {
             return Ok(None);
         };
         let vote = pb::Vote::decode(bytes).map_err(encode::Malformed::from)?;
-        Ok(Some(encode::vote_from_pb(Some(&vote))?))
+        let vote = encode::vote_from_pb(Some(&vote))?;
+        self.standing.note_vote(vote.leader_id);
+        Ok(Some(vote))
     }
 }
 
@@ -316,6 +332,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        self.standing.note_vote(vote.leader_id);
         let bytes = encode::vote_to_pb(vote).encode_to_vec();
         let (done, durable) = callback();
         self.journal
@@ -325,6 +342,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
+        self.standing.note_committed(committed);
         let committed = committed.as_ref().map(journal_id);
         self.journal.save_committed(self.key, committed).map_err(submit_error)
     }
@@ -351,11 +369,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         {
             last.payload = encode::payload_to_bytes(EntryPayload::Blank);
         }
+        let last = left.last().map(|entry| entry.id.index);
         while let Some(rest) = self.split(&mut left) {
             self.submit(left, &Flushed::default()).await?;
             left = rest;
         }
-        self.submit(left, &Arc::new(Mutex::new(Some(done)))).await
+        self.submit(left, &Arc::new(Mutex::new(Some(done)))).await?;
+        self.backlog.note_appended(last);
+        Ok(())
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {

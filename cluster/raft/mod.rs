@@ -2,7 +2,10 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `replica` | one replica: open, propose, read index, leadership transfer, checkpoint, close |
+//! | `replica` | one replica: open, propose, leadership transfer, checkpoint, close |
+//! | `rounds` | group commit: gathering the commands of busy leaders |
+//! | `backlog` | commit indexes that ride on the next entries |
+//! | `read_index` | confirming that a leader still leads, for linearizable reads |
 //! | `members` | membership changes |
 //! | `replicated_state` | the trait for what a replica replicates |
 //! | `state_machine` | openraft's adapter: feeds committed entries to a [`ReplicatedState`] |
@@ -20,14 +23,17 @@
 //!
 //! `README.md` explains what it takes to build on openraft.
 
+mod backlog;
 mod encode;
 mod log_store;
 mod mark;
 mod members;
 mod network;
 mod pipeline;
+mod read_index;
 mod replica;
 mod replicated_state;
+mod rounds;
 mod runtime;
 mod serve;
 mod settings;
@@ -47,6 +53,7 @@ pub(crate) use replicated_state::{
     ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotSink, SnapshotSource, Staged,
     StateHash,
 };
+pub(crate) use rounds::Rounds;
 pub(crate) use serve::Appends;
 pub(crate) use settings::RaftSettings;
 pub(crate) use snapshot::{BYTES_PER_SECOND as SNAPSHOT_BYTES_PER_SECOND, CHUNK_BYTES as SNAPSHOT_CHUNK_BYTES};

@@ -22,6 +22,7 @@ use weir_mutant::Mutant;
 use weir_proto::raft as pb;
 
 use super::encode::{self, Malformed};
+use super::log_store::LogStore;
 use super::pipeline::{Responses, Sent};
 use super::snapshot;
 use super::state_machine::SnapshotData;
@@ -39,6 +40,7 @@ const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Creates connections from one replica to the others of its group.
 pub(super) struct Network {
+    pub(super) log: LogStore,
     pub(super) peers: Arc<Peers>,
     pub(super) group: u64,
     pub(super) replica: u64,
@@ -47,6 +49,7 @@ pub(super) struct Network {
 impl Network {
     fn connect(&self, target: u64, member: &Member, class: TrafficClass) -> Connection {
         Connection {
+            log: self.log.clone(),
             peers: Arc::clone(&self.peers),
             class,
             address: Address {
@@ -77,6 +80,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
 /// A connection to another replica. The underlying links are shared by all replicas of a node.
 pub(super) struct Connection {
+    log: LogStore,
     peers: Arc<Peers>,
     class: TrafficClass,
     address: Address,
@@ -128,7 +132,7 @@ impl Connection {
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         let presumed = weir_mutant::is(Mutant::AnswerBeforeQuorum) && !request.entries.is_empty();
-        let body = Bytes::from(append_to_pb(request).encode_to_vec());
+        let body = Bytes::from(self.append_to_pb(request).encode_to_vec());
         let response = self
             .peers
             .start(self.address, self.class, Method::Append, body, timeout);
@@ -144,14 +148,16 @@ impl Connection {
             Ok(response.into_stream_result(prev, last))
         }
     }
-}
 
-fn append_to_pb(request: AppendEntriesRequest<TypeConfig>) -> pb::AppendRequest {
-    pb::AppendRequest {
-        vote: Some(encode::vote_to_pb(&request.vote)),
-        prev_log_id: request.prev_log_id.as_ref().map(encode::log_id_to_pb),
-        leader_commit: request.leader_commit.as_ref().map(encode::log_id_to_pb),
-        entries: request.entries.into_iter().map(encode::entry_to_pb).collect(),
+    fn append_to_pb(&self, request: AppendEntriesRequest<TypeConfig>) -> pb::AppendRequest {
+        // The follower may serve these entries before openraft tells the leader's own log that they are committed.
+        self.log.standing().note_committed(request.leader_commit);
+        pb::AppendRequest {
+            vote: Some(encode::vote_to_pb(&request.vote)),
+            prev_log_id: request.prev_log_id.as_ref().map(encode::log_id_to_pb),
+            leader_commit: request.leader_commit.as_ref().map(encode::log_id_to_pb),
+            entries: request.entries.into_iter().map(encode::entry_to_pb).collect(),
+        }
     }
 }
 
@@ -201,7 +207,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
-        let request = append_to_pb(rpc);
+        let request = self.append_to_pb(rpc);
         let reply = self
             .call(Method::Append, self.class, &request, option.hard_ttl())
             .await?;
@@ -221,7 +227,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         // detect a broken connection.
         let timeout = option.hard_ttl().max(APPEND_TIMEOUT);
         let connection = &*self;
-        let requests = input.map(move |request| Sent {
+        let requests = self.log.backlog().defer_commits(input).map(move |request| Sent {
             has_entries: !request.entries.is_empty(),
             response: connection.start_append(request, timeout),
         });

@@ -10,10 +10,9 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
-use futures_util::Stream;
-use futures_util::stream::{FuturesOrdered, StreamExt as _};
+use futures_util::{Stream, StreamExt as _};
 
 /// Most append requests in flight to one replica.
 const PIPELINE: usize = 32;
@@ -32,9 +31,8 @@ pub(super) struct Responses<I, F: Future> {
     /// Sends a request whenever it is polled for one.
     requests: I,
     is_all_sent: bool,
-    under_way: FuturesOrdered<F>,
-    /// For each request in flight, whether it has entries.
-    have_entries: VecDeque<bool>,
+    /// Only the first is polled. (`FuturesOrdered` wakes its own task, which makes the runtime wake another thread.)
+    under_way: VecDeque<Sent<Pin<Box<F>>>>,
     /// A withheld response. It waits for those to requests without entries.
     held: Option<F::Output>,
     has_ended: bool,
@@ -45,8 +43,7 @@ impl<I, F: Future> Responses<I, F> {
         Self {
             requests,
             is_all_sent: false,
-            under_way: FuturesOrdered::new(),
-            have_entries: VecDeque::new(),
+            under_way: VecDeque::new(),
             held: None,
             has_ended: false,
         }
@@ -71,30 +68,32 @@ where
         loop {
             while !this.is_all_sent && this.under_way.len() < PIPELINE {
                 match this.requests.poll_next_unpin(cx) {
-                    Poll::Ready(Some(sent)) => {
-                        this.under_way.push_back(sent.response);
-                        this.have_entries.push_back(sent.has_entries);
-                    }
+                    Poll::Ready(Some(sent)) => this.under_way.push_back(Sent {
+                        has_entries: sent.has_entries,
+                        response: Box::pin(sent.response),
+                    }),
                     Poll::Ready(None) => this.is_all_sent = true,
                     Poll::Pending => break,
                 }
             }
-            let is_covered = this.have_entries.front().copied().unwrap_or(true);
+            let is_covered = this.under_way.front().is_none_or(|sent| sent.has_entries);
             if is_covered && let Some(response) = this.held.take() {
                 return Poll::Ready(Some(response));
             }
-            match this.under_way.poll_next_unpin(cx) {
-                Poll::Ready(Some(response)) => {
-                    this.have_entries.pop_front();
-                    if !matches!(response, Ok(Ok(_))) {
-                        this.has_ended = true;
-                        return Poll::Ready(Some(response));
-                    }
-                    this.held = Some(response);
-                }
-                Poll::Ready(None) if this.is_all_sent => return Poll::Ready(None),
-                Poll::Ready(None) | Poll::Pending => return Poll::Pending,
+            let Some(first) = this.under_way.front_mut() else {
+                return if this.is_all_sent {
+                    Poll::Ready(None)
+                } else {
+                    Poll::Pending
+                };
+            };
+            let response = ready!(first.response.as_mut().poll(cx));
+            this.under_way.pop_front();
+            if !matches!(response, Ok(Ok(_))) {
+                this.has_ended = true;
+                return Poll::Ready(Some(response));
             }
+            this.held = Some(response);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! One replica: open, propose, read index, leadership transfer, checkpoint, close.
+//! One replica: open, propose, leadership transfer, checkpoint, close.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::errors::{ClientWriteError, Fatal, ForwardToLeader, LinearizableReadError, RaftError};
+use openraft::errors::{ClientWriteError, Fatal, ForwardToLeader, RaftError};
+use openraft::metrics::{RaftDataMetrics, RaftServerMetrics};
 use openraft::raft::TransferLeaderRequest;
+use openraft::type_config::alias::WatchReceiverOf;
 use openraft::vote::RaftLeaderId as _;
-use openraft::{Raft, RaftState, ReadPolicy};
+use openraft::{Raft, RaftState};
 use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
 use weir_journal::{Journal, ReplicaKey};
@@ -19,6 +21,7 @@ use super::encode;
 use super::log_store::LogStore;
 use super::network::Network;
 use super::replicated_state::{ApplyResult, ReplicatedState};
+use super::rounds::Rounds;
 use super::runtime;
 use super::settings::RaftSettings;
 use super::snapshot::SnapshotReceiver;
@@ -127,8 +130,10 @@ pub(crate) struct Replica {
     group: u64,
     id: u64,
     raft: WeirRaft,
+    pub(super) server_metrics: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    data_metrics: WatchReceiverOf<TypeConfig, RaftDataMetrics<TypeConfig>>,
     log: LogStore,
-    peers: Arc<Peers>,
+    pub(super) peers: Arc<Peers>,
     machine: Arc<dyn ReplicatedState>,
     receiving: Arc<Mutex<SnapshotReceiver>>,
     keep_log_bytes: u64,
@@ -175,6 +180,7 @@ impl Replica {
         state.catch_up().await.map_err(|error| failed(error.to_string()))?;
         let has_begun = log.bounds().1 > 0 || state.index() > 0 || options.initial_members.is_some();
         let network = Network {
+            log: log.clone(),
             peers: Arc::clone(&options.peers),
             group,
             replica,
@@ -202,6 +208,8 @@ impl Replica {
         Ok(Arc::new(Self {
             group,
             id: replica,
+            server_metrics: raft.server_metrics(),
+            data_metrics: raft.data_metrics(),
             raft,
             log,
             peers: options.peers,
@@ -266,8 +274,7 @@ impl Replica {
 
     /// The term in which this replica leads, if it does.
     pub(crate) fn leads_in(&self) -> Option<u64> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.server_metrics.borrow_watched();
         metrics.state.is_leader().then(|| metrics.vote.leader_id.term())
     }
 
@@ -277,15 +284,13 @@ impl Replica {
         if self.is_alone() {
             return true;
         }
-        let metrics = self.raft.data_metrics();
-        let acknowledged = metrics.borrow_watched().last_quorum_acked;
+        let acknowledged = self.data_metrics.borrow_watched().last_quorum_acked;
         acknowledged.is_none_or(|at| at.elapsed() < self.settings.election_timeout)
     }
 
     /// Whether it is the only voter.
     fn is_alone(&self) -> bool {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.server_metrics.borrow_watched();
         let sets = metrics.membership_config.membership().get_joint_config();
         sets.iter().all(|voters| voters.len() == 1 && voters.contains(&self.id))
     }
@@ -293,8 +298,7 @@ impl Replica {
     /// Whether this replica is a voter, as far as it knows. Also true while it is being opened and its membership is
     /// not known yet.
     pub(crate) fn is_voter(&self) -> bool {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.server_metrics.borrow_watched();
         let members = &metrics.membership_config;
         if members.log_id().is_none() && self.has_begun {
             return true;
@@ -305,8 +309,7 @@ impl Replica {
 
     /// The leader, as far as this replica knows.
     pub(crate) fn leader(&self) -> LeaderHint {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.server_metrics.borrow_watched();
         let node = |id: u64| metrics.membership_config.get_node(&id).map(|member| (id, member.node));
         LeaderHint {
             leader: metrics.current_leader.and_then(node),
@@ -330,24 +333,34 @@ impl Replica {
     }
 
     /// Appends a command to the log, in the order of the calls unless one is large. The returned future waits until it
-    /// is applied.
+    /// is applied. With `rounds`, the command may wait briefly for others.
     pub(crate) async fn propose<M: prost::Message + Clone + 'static>(
         &self,
         command: &M,
+        rounds: Option<&Rounds>,
     ) -> Result<impl Future<Output = WriteOutcome> + Send + use<M>, WriteError> {
         let command = encode::command(command).await;
         let command = command.map_err(|error| WriteError::Refused(error.to_string()))?;
         let (responder, committed, applied) = openraft::impls::ProgressResponder::new();
-        self.raft
-            .client_write_ff(command, Some(responder))
-            .await
-            .map_err(|fatal| WriteError::Stopped(fatal.to_string()))?;
+        let ticket = match rounds {
+            Some(rounds) => Some(rounds.propose(self, command, responder).await),
+            None => {
+                let sent = Box::pin(self.raft.client_write_ff(command, Some(responder))).await;
+                sent.map_err(|fatal| WriteError::Stopped(fatal.to_string()))?;
+                None
+            }
+        };
+        let backlog = Arc::clone(self.log.backlog());
         Ok(async move {
             // Unused, but openraft logs a warning if it is dropped.
             let _committed = committed;
+            let _ticket = ticket;
             match applied.await {
                 Ok(Ok(response)) => Ok(response.data),
-                Ok(Err(error)) => Err(client_write_error(error)),
+                Ok(Err(error)) => {
+                    backlog.resume();
+                    Err(client_write_error(error))
+                }
                 Err(_) => Err(WriteError::Stopped("its task ended".to_owned())),
             }
         })
@@ -355,38 +368,24 @@ impl Replica {
 
     /// Appends a command to the log, and waits until it is applied.
     pub(crate) async fn write<M: prost::Message + Clone + 'static>(&self, command: &M) -> WriteOutcome {
-        self.propose(command).await?.await
+        self.propose(command, None).await?.await
     }
 
-    /// The read index. A read that has applied the log up to it sees every write acknowledged before this call. Works
-    /// on the leader only: a majority confirms during the call that this replica still leads (Raft thesis, section
-    /// 6.4).
-    pub(crate) async fn read_index(&self) -> Result<u64, WriteError> {
-        match self.raft.get_read_log_id(ReadPolicy::ReadIndex).await {
-            Ok((read, _applied)) => Ok(read.index()),
-            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
-                Err(WriteError::NotLeader(leader_hint(&forward)))
-            }
-            Err(RaftError::APIError(other)) => Err(WriteError::Refused(other.to_string())),
-            Err(RaftError::Fatal(fatal)) => Err(WriteError::Stopped(fatal.to_string())),
-        }
+    /// Whether the log is applied up to `index`.
+    pub(super) fn has_applied(&self, index: u64) -> bool {
+        let applied = self.data_metrics.borrow_watched().last_applied;
+        applied.map_or(0, |log_id| log_id.index) >= index
     }
 
     /// Waits until the log is applied up to `index`.
     pub(crate) async fn applied(&self, index: u64) -> Result<(), WriteError> {
-        let mut metrics = self.raft.data_metrics();
-        loop {
-            let applied = metrics
-                .borrow_and_update()
-                .last_applied
-                .map_or(0, |log_id| log_id.index);
-            if applied >= index {
-                return Ok(());
-            }
+        let mut metrics = self.data_metrics.clone();
+        while !self.has_applied(index) {
             if metrics.changed().await.is_err() {
                 return Err(WriteError::Stopped("its task ended".to_owned()));
             }
         }
+        Ok(())
     }
 
     /// Starts a leadership transfer to `to`. Whether it succeeds shows later.
@@ -586,7 +585,7 @@ fn compare(machine: &dyn ReplicatedState, applied: u64, begin: u64, end: u64) ->
 /// The result of a write.
 pub(crate) type WriteOutcome = Result<ApplyResult, WriteError>;
 
-fn leader_hint(forward: &ForwardToLeader<TypeConfig>) -> LeaderHint {
+pub(super) fn leader_hint(forward: &ForwardToLeader<TypeConfig>) -> LeaderHint {
     let node = forward.leader_node.map(|member| member.node);
     LeaderHint {
         leader: forward.leader_id.zip(node),

@@ -228,6 +228,7 @@ impl Replica {
         let response = match method {
             Method::Vote => self.respond_to_vote(body, false).await,
             Method::PreVote => self.respond_to_vote(body, true).await,
+            Method::CurrentVote => Ok((Status::Done, self.current_vote().encode_to_vec().into())),
             Method::TransferLeader => self.respond_to_transfer(body).await,
             Method::Snapshot => self.respond_to_snapshot(body).await,
             _ => Err(Malformed),

@@ -21,6 +21,7 @@ use crate::group::{Group, NodeContext};
 use crate::limits::{LEADER_CHECK_INTERVAL, MAX_GROUP_REMOTE_READS};
 use crate::peer::{Addresses, Dispatch, Incoming, Method, Peers, Reply, Status, TrafficClass, serve};
 use crate::platform::Network;
+use crate::raft::Rounds;
 use crate::routing::{Routing, RoutingTable};
 use crate::time::ClusterTime;
 
@@ -113,6 +114,7 @@ pub(crate) fn journal_options() -> Options {
 /// The context of node 1.
 pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContext {
     NodeContext {
+        rounds: Rounds::start(),
         time: Arc::new(ClusterTime::new(Arc::new(SystemClock))),
         versions: Arc::default(),
         peers: Arc::new(Peers::new(

@@ -162,14 +162,19 @@ async fn start(is_holding: &Arc<AtomicBool>) -> (String, Held) {
 /// The first of three replicas, which finds the others at `addresses`. Periodic heartbeats, elections and read timeouts
 /// are far away.
 pub(super) async fn open_calm(journal: Arc<Journal>, addresses: Addresses) -> Arc<Replica> {
+    open_calm_as(KEY.replica, journal, addresses).await
+}
+
+/// As [`open_calm`], for any of the three.
+pub(super) async fn open_calm_as(replica: u64, journal: Arc<Journal>, addresses: Addresses) -> Arc<Replica> {
     let machine = StreamsState::open(Arc::new(MemoryStorage::new()), StoreKind::Fixed, Arc::default()).unwrap();
     let opened = Replica::open(ReplicaOptions {
         group: KEY.group,
-        replica: KEY.replica,
+        replica,
         journal,
         peers: Arc::new(Peers::new(
             CLUSTER.to_owned(),
-            1,
+            replica,
             Arc::new(addresses),
             Network::Tcp,
             Arc::default(),
@@ -204,7 +209,10 @@ async fn answers_to_what_was_sent_before_a_read_do_not_confirm_it() {
     };
     timeout(PATIENCE, first).await.unwrap();
     // With nothing in flight, heartbeats confirm the read.
-    let committed = timeout(PATIENCE, replica.read_index()).await.unwrap().unwrap();
+    let committed = timeout(PATIENCE, replica.read_index_by_heartbeats())
+        .await
+        .unwrap()
+        .unwrap();
     // Later heartbeats than those of that read have a higher commit index.
     replica.write(&entry::Batch::default()).await.unwrap();
     let everywhere = async {
@@ -215,13 +223,13 @@ async fn answers_to_what_was_sent_before_a_read_do_not_confirm_it() {
     timeout(PATIENCE, everywhere).await.unwrap();
 
     is_holding.store(true, Ordering::SeqCst);
-    let writing = replica.propose(&entry::Batch::default()).await.unwrap();
+    let writing = replica.propose(&entry::Batch::default(), None).await.unwrap();
     let index = committed + 2;
     let to_second = on_second.up_to(|asked| asked.last == Some(index)).await;
     let mut to_third = on_third.up_to(|asked| asked.last == Some(index)).await;
 
     let asked = Arc::clone(&replica);
-    let mut read = tokio::spawn(async move { asked.read_index().await });
+    let mut read = tokio::spawn(async move { asked.read_index_by_heartbeats().await });
     while timeout(PATIENCE, on_second.heartbeats.recv()).await.unwrap().unwrap() <= committed {}
 
     response(to_second).await;

@@ -7,8 +7,11 @@ pub(super) mod initial_members;
 mod large_entries;
 pub(crate) mod lost_files;
 mod openraft_suite;
+mod read_index;
+mod rounds;
 mod skipped_snapshot;
 pub(crate) mod stalled_disk;
+mod trio;
 mod two_snapshots;
 
 use std::sync::Arc;

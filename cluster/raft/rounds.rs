@@ -1,0 +1,157 @@
+//! Group commit across all groups that a node leads.
+//!
+//! Replicating entries costs about the same for one as for many, and several times as much as the rest of a small write.
+//! So a busy node proposes in rounds: commands wait for the previous round, and then share its successor's append requests,
+//! packets and syncs.
+//!
+//! Waiting only pays while CPU time is short. It is therefore limited in proportion to how long a ready task waits for its
+//! turn. A node with CPU time to spare does not wait, however slow its disk or network is.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use openraft::type_config::alias::WriteResponderOf;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout};
+
+use super::replica::{Replica, WeirRaft};
+use super::types::{Command, TypeConfig};
+use crate::blocking::has_threads;
+
+/// The limit on waiting, as a multiple of the scheduling delay.
+const DELAYS_PER_ROUND: u32 = 40;
+
+/// tokio has no shorter timer.
+const MIN_WAIT: Duration = Duration::from_millis(1);
+
+/// The longest that a slow group, or one without a quorum, delays the next round.
+const MAX_WAIT: Duration = Duration::from_millis(20);
+
+/// The cost of a command of this size is in its bytes, so it gains nothing from sharing a round.
+const LARGE_COMMAND_BYTES: usize = 32 * 1024;
+
+/// The rounds of one node.
+pub(crate) struct Rounds {
+    /// Bounded by the batches that each node may have in flight.
+    queue: mpsc::UnboundedSender<Queued>,
+    /// Has one more reference for each command in flight.
+    in_flight: Arc<()>,
+    /// Whether the last round had several commands.
+    is_dense: Arc<AtomicBool>,
+}
+
+struct Queued {
+    group: u64,
+    raft: WeirRaft,
+    command: Command,
+    responder: WriteResponderOf<TypeConfig>,
+    /// Closed with the command's [`Ticket`].
+    done: oneshot::Receiver<()>,
+}
+
+/// Counts a command as in flight until it is dropped.
+pub(super) struct Ticket {
+    _in_flight: Arc<()>,
+    _done: Option<oneshot::Sender<()>>,
+}
+
+impl Rounds {
+    /// Starts the task, which ends when the result is dropped. Must be called within a runtime.
+    pub(crate) fn start() -> Self {
+        let (queue, queued) = mpsc::unbounded_channel();
+        let is_dense = Arc::default();
+        tokio::spawn(run(queued, Arc::clone(&is_dense)));
+        Self {
+            queue,
+            in_flight: Arc::default(),
+            is_dense,
+        }
+    }
+
+    /// Proposes a command with the next round, or at once if it is alone. If the replica has stopped, `responder` is
+    /// dropped, which tells the caller.
+    pub(super) async fn propose(
+        &self,
+        replica: &Replica,
+        command: Command,
+        responder: WriteResponderOf<TypeConfig>,
+    ) -> Ticket {
+        let is_alone = Arc::strong_count(&self.in_flight) == 1 && !self.is_dense.load(Ordering::Relaxed);
+        let _in_flight = Arc::clone(&self.in_flight);
+        if is_alone {
+            // Boxed, so that it does not enlarge the future of every write.
+            let _ = Box::pin(replica.raft().client_write_ff(command, Some(responder))).await;
+            return Ticket {
+                _in_flight,
+                _done: None,
+            };
+        }
+        let (sender, done) = oneshot::channel();
+        replica.log().backlog().expect_entries();
+        let _ = self.queue.send(Queued {
+            group: replica.group(),
+            raft: replica.raft().clone(),
+            command,
+            responder,
+            done,
+        });
+        Ticket {
+            _in_flight,
+            _done: Some(sender),
+        }
+    }
+}
+
+async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBool>) {
+    let mut scheduling_delay = Duration::ZERO;
+    while let Some(first) = queue.recv().await {
+        let yielded_at = Instant::now();
+        tokio::task::yield_now().await;
+        scheduling_delay = (scheduling_delay * 7 + yielded_at.elapsed().min(MAX_WAIT)) / 8;
+        let mut round = vec![first];
+        round.extend(std::iter::from_fn(|| queue.try_recv().ok()));
+        is_dense.store(round.len() > 1, Ordering::Relaxed);
+        let is_large = round.iter().any(|queued| queued.command.0.len() >= LARGE_COMMAND_BYTES);
+        // openraft merges the commands that it finds in its queue together. The sort is stable.
+        round.sort_by_key(|queued| queued.group);
+        let mut in_flight = Vec::with_capacity(round.len());
+        for queued in round {
+            let _ = queued
+                .raft
+                .client_write_ff(queued.command, Some(queued.responder))
+                .await;
+            in_flight.push(queued.done);
+        }
+        if let Some(limit) = wait_limit(scheduling_delay).filter(|_| !is_large) {
+            let all_done = async {
+                for done in in_flight.into_iter().rev() {
+                    let _ = done.await;
+                }
+            };
+            let _ = timeout(limit, all_done).await;
+        }
+    }
+}
+
+/// How long the next round may wait for the current one.
+fn wait_limit(scheduling_delay: Duration) -> Option<Duration> {
+    // Simulated tasks take no time, and waiting must be simulated, too.
+    let limit = if has_threads() {
+        scheduling_delay * DELAYS_PER_ROUND
+    } else {
+        MIN_WAIT
+    };
+    (limit >= MIN_WAIT).then(|| limit.min(MAX_WAIT))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_busy_node_waits_and_not_for_long() {
+        assert_eq!(wait_limit(Duration::from_micros(5)), None);
+        assert_eq!(wait_limit(Duration::from_millis(10)), Some(MAX_WAIT));
+    }
+}
