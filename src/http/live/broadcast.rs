@@ -17,7 +17,6 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::thread::available_parallelism;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use http::Extensions;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
 use weir_protocol::sse::Control;
@@ -88,11 +87,17 @@ pub(crate) struct GroupMembership {
     app: Shared,
     group: Arc<SubscriberGroup>,
     shard: usize,
-    writer: Arc<SocketWriter>,
+    /// `None` if the connection allows no broadcasts.
+    writer: Option<Arc<SocketWriter>>,
 }
 
 impl GroupMembership {
-    pub(crate) fn new(app: Shared, name: StreamName, incarnation: Incarnation, writer: Arc<SocketWriter>) -> Self {
+    pub(crate) fn new(
+        app: Shared,
+        name: StreamName,
+        incarnation: Incarnation,
+        writer: Option<Arc<SocketWriter>>,
+    ) -> Self {
         let shards = app.subscriber_groups.shards;
         let mut streams = app.subscriber_groups.streams.lock();
         let group = streams.entry((name, incarnation)).or_insert_with_key(|key| {
@@ -115,9 +120,15 @@ impl GroupMembership {
         }
     }
 
+    /// Whether the stream has no other SSE client on this node.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.group.size.load(Ordering::Relaxed) == 1
+    }
+
     /// Joins the shard's broadcast at `place`. Returns false if the group is too small or the client is behind the
     /// others: it then has to wait by itself.
     pub(crate) fn join(&self, place: Place) -> bool {
+        let Some(writer) = &self.writer else { return false };
         if self.group.size.load(Ordering::Relaxed) < BROADCAST_LEAST {
             return false;
         }
@@ -126,8 +137,8 @@ impl GroupMembership {
             return false;
         }
         join_point.came.push(WaitingClient {
-            writer: Arc::downgrade(&self.writer),
-            turn: self.writer.ask(place),
+            writer: Arc::downgrade(writer),
+            turn: writer.ask(place),
         });
         if join_point.is_open {
             return true;
@@ -151,18 +162,20 @@ impl GroupMembership {
 
     /// Waits until the client has to continue by itself.
     pub(crate) async fn sent_back(&self) {
-        poll_fn(|cx| self.writer.poll_closed(cx)).await;
+        if let Some(writer) = &self.writer {
+            poll_fn(|cx| writer.poll_closed(cx)).await;
+        }
     }
 
     /// Leaves the broadcast. Returns the position that the client has reached, if it had joined.
     pub(crate) fn leave(&self) -> Option<Place> {
-        self.writer.close()
+        self.writer.as_ref()?.close()
     }
 }
 
 impl Drop for GroupMembership {
     fn drop(&mut self) {
-        self.writer.close();
+        self.leave();
         let mut streams = self.app.subscriber_groups.streams.lock();
         if self.group.size.fetch_sub(1, Ordering::Relaxed) == 1 {
             streams.remove(&self.group.key);
@@ -233,7 +246,7 @@ impl Broadcaster {
         } else {
             self.app
                 .read_cache
-                .after_alone(name, *incarnation, self.position, self.tail, &Extensions::new())
+                .after_uncached(name, *incarnation, self.position, self.tail)
                 .await
         };
         match read {

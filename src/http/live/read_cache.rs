@@ -244,16 +244,13 @@ impl ReadCache {
             return Ok(batch);
         }
         let kept = key.clone();
-        let read = async {
-            let read = self.read(name, incarnation, from, told, self.permit());
-            read.await.map(Arc::new)
-        };
-        let batch = self.batches.try_get_with(key, read).await;
+        let read = self.after_uncached(name, incarnation, from, told);
+        // Boxed, so that it does not enlarge the future of every event.
+        let batch = Box::pin(self.batches.try_get_with(key, read)).await;
         let batch = match batch.map_err(|missing| (*missing).clone()) {
             // The result is that of a concurrent caller, which knew only of an earlier tail.
             Err(Missing::Nothing { closed: false }) if told > from => {
-                let read = self.read(name, incarnation, from, told, self.permit());
-                return read.await.map(Arc::new);
+                return self.after_uncached(name, incarnation, from, told).await;
             }
             result => result?,
         };
@@ -261,9 +258,16 @@ impl ReadCache {
         Ok(batch)
     }
 
-    /// A permit for a read that belongs to no connection.
-    fn permit(&self) -> ResponsePermit {
-        ResponsePermit::for_read(&self.response_budget, &Extensions::new(), LIVE_READ_BYTES)
+    /// As [`ReadCache::after`], without the cache. The read is charged to no connection.
+    pub(crate) async fn after_uncached(
+        &self,
+        name: &StreamName,
+        incarnation: Incarnation,
+        from: Offset,
+        told: Offset,
+    ) -> Result<Arc<SharedRead>, Missing> {
+        self.after_alone(name, incarnation, from, told, &Extensions::new())
+            .await
     }
 
     /// As [`ReadCache::after`], without the cache: for a client that is far behind and shares its position with no

@@ -114,8 +114,8 @@ struct Subscriber {
     /// Completes on shutdown, when the login ends, or when the client has closed its sending side. It is kept between events for the same
     /// reason.
     ending: Pin<Box<dyn Future<Output = ()> + Send>>,
-    /// The client's membership in its stream's group, if its connection allows broadcasts.
-    listener: Option<GroupMembership>,
+    /// The client's membership in its stream's group.
+    listener: GroupMembership,
     /// Whether the client may join a broadcast: its task's last event was small, and no broadcast has sent it back
     /// since.
     may_join: bool,
@@ -140,8 +140,7 @@ impl Subscriber {
         let keep_alive = TtlKeepAlive::new(&app, &request.name, &first.result, deadline);
         let half_close = extensions.get::<Arc<HalfClose>>().cloned();
         let writer = extensions.get::<Arc<SocketWriter>>().cloned();
-        let listener =
-            writer.map(|writer| GroupMembership::new(Shared::clone(&app), request.name.clone(), incarnation, writer));
+        let listener = GroupMembership::new(Shared::clone(&app), request.name.clone(), incarnation, writer);
         let mut subscriber = Self {
             name: request.name,
             incarnation,
@@ -191,7 +190,8 @@ impl Subscriber {
     }
 
     fn into_events(self) -> impl Stream<Item = Result<Bytes, Infallible>> {
-        stream::unfold(self, |mut subscriber| async move {
+        // Boxed, because `unfold` moves its state for every event.
+        stream::unfold(Box::new(self), |mut subscriber| async move {
             let bytes = subscriber.pull().await?;
             Some((Ok(bytes), subscriber))
         })
@@ -257,6 +257,12 @@ impl Subscriber {
             let batch = read.await?;
             self.app.charge(batch.result.stored_bytes());
             return Ok(batch);
+        }
+        if self.listener.is_alone() {
+            // Caching a read costs more than making it.
+            return read_cache
+                .after_uncached(name, incarnation, position, self.tail.0)
+                .await;
         }
         let batch = read_cache.after(name, incarnation, position, self.tail.0).await?;
         if batch.is_outdated(self.tail) {
@@ -324,11 +330,11 @@ impl Subscriber {
             sent_at: self.sent_at,
         };
         let joins = self.may_join && self.is_live && self.position >= self.tail.0;
-        joins && self.listener.as_ref().is_some_and(|listener| listener.join(place))
+        joins && self.listener.join(place)
     }
 
     async fn wait_with_others(&mut self) {
-        let Some(listener) = &self.listener else { return };
+        let listener = &self.listener;
         let rings = tokio::select! {
             biased;
             // Something happened that broadcasts do not handle.
