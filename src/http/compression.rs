@@ -1,14 +1,18 @@
 //! Which responses may be compressed: catch-up reads and lists, of types that compress well. Live reads are never
 //! compressed, as a compressor would delay their events.
 
-use axum::response::Response;
+use axum::extract::Request;
+use axum::response::{IntoResponse as _, Response};
+use http::header::CONTENT_LENGTH;
 use http_body::Body as _;
+use tower::{Layer as _, ServiceExt as _, service_fn};
 use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
 use tower_http::compression::predicate::Predicate;
 use weir_protocol::ContentType;
 
 use crate::limits::MIN_COMPRESS_BYTES;
+use crate::problem::Problem;
 
 /// Marks a response that may be compressed.
 #[derive(Debug, Clone, Copy)]
@@ -59,4 +63,23 @@ pub(crate) fn layer() -> CompressionLayer<OnlyAllowed> {
     CompressionLayer::new()
         .quality(CompressionLevel::Fastest)
         .compress_when(OnlyAllowed)
+}
+
+/// Applies [`layer`] to a handler that is called without the router.
+pub(crate) async fn around<F>(handler: impl FnMut(Request) -> F, request: Request) -> Response
+where
+    F: Future<Output = Result<Response, Problem>>,
+{
+    let mut response = layer()
+        .layer(service_fn(handler))
+        .oneshot(request)
+        .await
+        .into_response();
+    if let Some(bytes) = response.body().size_hint().exact() {
+        response
+            .headers_mut()
+            .entry(CONTENT_LENGTH)
+            .or_insert_with(|| bytes.into());
+    }
+    response
 }

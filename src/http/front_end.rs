@@ -1,9 +1,10 @@
-//! The front end as one service. It wraps every request in the middleware and sends appends straight to their handler.
+//! The front end as one service. It wraps every request in the middleware and sends appends and reads straight to their
+//! handlers.
 //!
 //! Every route takes the same steps: authenticate, admit against the limits, and only then receive and parse the body.
 //!
-//! Nearly all requests of a busy server are appends. Their method and path identify them, so they skip the router. 64
-//! connections get 11 % more appends done with it (`tests/bench/short_cuts.py front_end`).
+//! Nearly all requests of a busy server are appends and reads. Their method and path identify them, so they skip the router.
+//! 64 connections get 11 % more appends done with it (`tests/bench/short_cuts.py front_end`).
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -34,7 +35,7 @@ use crate::route::{Access, Route};
 use crate::router::routes;
 use crate::settings::Settings;
 use crate::token_lease::TokenLease;
-use crate::{alias, append, control, middleware, openapi, request_metrics, welcome};
+use crate::{alias, append, compression, control, middleware, openapi, read, request_metrics, welcome};
 
 /// Serves the whole protocol over [`Streams`]. Pass it to [`crate::serve()`].
 #[derive(Clone)]
@@ -182,7 +183,11 @@ impl FrontEnd {
     async fn dispatch(&self, app: &Shared, route: &Route, mut request: Request) -> Response {
         match route {
             Route::Append => append::handle(State(Shared::clone(app)), request).await,
-            // Boxed, so that it does not enlarge the future of every other request.
+            // Boxed, so that they do not enlarge the future of every other request.
+            Route::Read => {
+                let read = |request| Box::pin(read::handle(State(Shared::clone(app)), request));
+                compression::around(read, request).await
+            }
             Route::Control(resource) => Box::pin(control::handle(app, resource, request)).await,
             Route::OpenApi => openapi::handle(request.method()),
             Route::Welcome => welcome::handle(app),

@@ -13,6 +13,8 @@ use crate::{openapi, reserved, subscription_list, welcome};
 pub(crate) enum Route {
     /// An append, which skips the router.
     Append,
+    /// A read of a stream, which does so too.
+    Read,
     /// A path below `__ds`, or the list of subscriptions.
     Control(Resource),
     /// The OpenAPI document.
@@ -56,7 +58,11 @@ impl Route {
         let name = path.strip_prefix(STREAM_ROOT).and_then(|rest| rest.strip_prefix('/'));
         match name {
             Some(name) if reserved::has(name) => Self::Control(Resource::parse(name)),
-            Some(name) if request.method() == Method::POST && !name.is_empty() => Self::Append,
+            Some(name) if !name.is_empty() => match *request.method() {
+                Method::POST => Self::Append,
+                Method::GET => Self::Read,
+                _ => Self::Streams,
+            },
             None if path == subscription_list::PATH => Self::Control(Resource::List),
             None if path == openapi::PATH => Self::OpenApi,
             None if welcome::is_requested(request) => Self::Welcome,
@@ -78,7 +84,7 @@ impl Route {
     pub(crate) fn refuse(&self, problem: Problem) -> Response {
         match self {
             Self::Control(_) => ControlError::from(problem).into_response(),
-            Self::Append | Self::OpenApi | Self::Welcome | Self::Streams => problem.into_response(),
+            Self::Append | Self::Read | Self::OpenApi | Self::Welcome | Self::Streams => problem.into_response(),
         }
     }
 }

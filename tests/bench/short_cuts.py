@@ -48,7 +48,7 @@ SHORT_CUTS = {
     "inline_commit": ShortCut("cluster/journal/inline_commit.rs", "is_quick && self", "!OFF && ", "append", APPEND_1),
     "front_end": ShortCut(
         "src/http/route.rs",
-        "request.method() == Method::POST && !name",
+        "!name.is_empty() => match",
         "!OFF && ",
         "append",
         ("--connections", 64, "--streams", 100),
