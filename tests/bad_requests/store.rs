@@ -97,9 +97,12 @@ impl View {
     }
 }
 
-/// All headers except `Date`.
+/// All headers except those that differ for every response.
 fn headers(response: &Response) -> Vec<(String, String)> {
-    let all = response.headers().iter().filter(|(name, _)| *name != "date");
+    let all = response
+        .headers()
+        .iter()
+        .filter(|(name, _)| *name != "date" && *name != "x-request-id");
     all.map(|(name, value)| (name.to_string(), value.to_str().unwrap().to_owned()))
         .collect()
 }
