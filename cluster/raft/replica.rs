@@ -289,7 +289,7 @@ impl Replica {
     }
 
     /// Whether it is the only voter.
-    fn is_alone(&self) -> bool {
+    pub(super) fn is_alone(&self) -> bool {
         let metrics = self.server_metrics.borrow_watched();
         let sets = metrics.membership_config.membership().get_joint_config();
         sets.iter().all(|voters| voters.len() == 1 && voters.contains(&self.id))

@@ -2,7 +2,8 @@
 //!
 //! Replicating entries costs about the same for one as for many, and several times as much as the rest of a small write.
 //! So a busy node proposes in rounds: commands wait for the previous round, and then share its successor's append requests,
-//! packets and syncs.
+//! packets and syncs. The writers that a round has answered come back a moment later, so its successor also waits for them.
+//! Otherwise they would split into two rounds of half the size.
 //!
 //! Waiting only pays while CPU time is short. It is therefore limited in proportion to how long a ready task waits for its
 //! turn. A node with CPU time to spare does not wait, however slow its disk or network is.
@@ -20,10 +21,19 @@ use super::types::{Command, TypeConfig};
 use crate::blocking::has_threads;
 
 /// The limit on waiting, as a multiple of the scheduling delay.
-const DELAYS_PER_ROUND: u32 = 40;
+const DELAYS_PER_ROUND: u32 = 200;
 
-/// tokio has no shorter timer.
-const MIN_WAIT: Duration = Duration::from_millis(1);
+/// With a shorter scheduling delay, a node has CPU time to spare.
+const BUSY_DELAY: Duration = Duration::from_micros(25);
+
+/// The limit in simulations. tokio has no shorter timer.
+const SIMULATED_WAIT: Duration = Duration::from_millis(1);
+
+/// The longest that a round waits for its usual size.
+const MAX_LINGER: Duration = Duration::from_millis(3);
+
+/// The part of the usual size that suffices. Writers move between groups, and so between leaders.
+const FILLED: f64 = 0.8;
 
 /// The longest that a slow group, or one without a quorum, delays the next round.
 const MAX_WAIT: Duration = Duration::from_millis(20);
@@ -44,6 +54,7 @@ pub(crate) struct Rounds {
 struct Queued {
     group: u64,
     raft: WeirRaft,
+    has_followers: bool,
     command: Command,
     responder: WriteResponderOf<TypeConfig>,
     /// Closed with the command's [`Ticket`].
@@ -92,6 +103,7 @@ impl Rounds {
         let _ = self.queue.send(Queued {
             group: replica.group(),
             raft: replica.raft().clone(),
+            has_followers: !replica.is_alone(),
             command,
             responder,
             done,
@@ -105,14 +117,25 @@ impl Rounds {
 
 async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBool>) {
     let mut scheduling_delay = Duration::ZERO;
+    // `usual_commands` is a moving average of one round plus what was queued meanwhile: all writers that are active.
+    let (mut usual_commands, mut last_commands, mut linger) = (0.0, 0, None);
     while let Some(first) = queue.recv().await {
         let yielded_at = Instant::now();
         tokio::task::yield_now().await;
         scheduling_delay = (scheduling_delay * 7 + yielded_at.elapsed().min(MAX_WAIT)) / 8;
         let mut round = vec![first];
         round.extend(std::iter::from_fn(|| queue.try_recv().ok()));
+        usual_commands = (usual_commands * 7.0 + (last_commands + round.len()) as f64) / 8.0;
+        if let Some(linger) = linger {
+            fill(&mut round, &mut queue, (usual_commands * FILLED) as usize, linger).await;
+        }
+        last_commands = round.len();
         is_dense.store(round.len() > 1, Ordering::Relaxed);
         let is_large = round.iter().any(|queued| queued.command.0.len() >= LARGE_COMMAND_BYTES);
+        let limit = wait_limit(scheduling_delay).filter(|_| !is_large);
+        // Without followers, a round costs less than the wait for a fuller one.
+        let pays = round.len() > 1 && round.iter().any(|queued| queued.has_followers);
+        linger = limit.filter(|_| pays).map(|limit| limit.min(MAX_LINGER));
         // openraft merges the commands that it finds in its queue together. The sort is stable.
         round.sort_by_key(|queued| queued.group);
         let mut in_flight = Vec::with_capacity(round.len());
@@ -123,7 +146,7 @@ async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBoo
                 .await;
             in_flight.push(queued.done);
         }
-        if let Some(limit) = wait_limit(scheduling_delay).filter(|_| !is_large) {
+        if let Some(limit) = limit {
             let all_done = async {
                 for done in in_flight.into_iter().rev() {
                     let _ = done.await;
@@ -134,15 +157,19 @@ async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBoo
     }
 }
 
+/// Adds commands until the round has as many as `wanted`, for `limit` at most.
+async fn fill<T>(round: &mut Vec<T>, queue: &mut mpsc::UnboundedReceiver<T>, wanted: usize, limit: Duration) {
+    let filled = async { while round.len() < wanted && queue.recv_many(round, usize::MAX).await > 0 {} };
+    let _ = timeout(limit, filled).await;
+}
+
 /// How long the next round may wait for the current one.
 fn wait_limit(scheduling_delay: Duration) -> Option<Duration> {
     // Simulated tasks take no time, and waiting must be simulated, too.
-    let limit = if has_threads() {
-        scheduling_delay * DELAYS_PER_ROUND
-    } else {
-        MIN_WAIT
-    };
-    (limit >= MIN_WAIT).then(|| limit.min(MAX_WAIT))
+    if !has_threads() {
+        return Some(SIMULATED_WAIT);
+    }
+    (scheduling_delay >= BUSY_DELAY).then(|| MAX_WAIT.min(scheduling_delay * DELAYS_PER_ROUND))
 }
 
 #[cfg(test)]
@@ -153,5 +180,16 @@ mod tests {
     fn only_a_busy_node_waits_and_not_for_long() {
         assert_eq!(wait_limit(Duration::from_micros(5)), None);
         assert_eq!(wait_limit(Duration::from_millis(10)), Some(MAX_WAIT));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_round_waits_until_it_is_full_or_the_time_is_up() {
+        let ((sender, mut queue), mut round) = (mpsc::unbounded_channel(), vec![1]);
+        let began = Instant::now();
+        (2..=4).for_each(|command| sender.send(command).unwrap());
+        fill(&mut round, &mut queue, 3, MAX_LINGER).await;
+        assert_eq!((round.len(), began.elapsed()), (4, Duration::ZERO));
+        fill(&mut round, &mut queue, 5, MAX_LINGER).await;
+        assert_eq!((round.len(), began.elapsed()), (4, MAX_LINGER));
     }
 }
