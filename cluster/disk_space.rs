@@ -67,6 +67,7 @@ pub(crate) struct DiskSpace {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Room {
+    pub(crate) total_bytes: u64,
     pub(crate) free_bytes: u64,
     /// Space that new writes may not use.
     pub(crate) reserved_bytes: u64,
@@ -169,6 +170,7 @@ impl DiskSpace {
         let disk = statvfs(self.dir.as_ref()?).ok()?;
         let total_bytes = disk.f_blocks.saturating_mul(disk.f_frsize);
         Some(Room {
+            total_bytes,
             free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
             reserved_bytes: (total_bytes / RESERVED_PART).clamp(MIN_RESERVED_BYTES, MAX_RESERVED_BYTES),
         })

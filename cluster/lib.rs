@@ -36,6 +36,7 @@
 //! | `fork/` | forks of streams in other groups |
 //! | `subscription/` | subscriptions: notes of appends, wakes, deliveries |
 //! | `retention/` | trims, sweeps, policies, quotas and usage |
+//! | `tier/` | the cold tier: old payload in object storage |
 //! | `backup/` | backups of a running cluster, and restoring them |
 //! | `repair/` | scrubs, and rebuilding replicas that are damaged or out of space |
 //! | `codec/` | encoding of commands, outcomes and reads |
@@ -91,17 +92,18 @@ mod router;
 mod routing;
 mod streams;
 mod subscription;
+mod tier;
 mod time;
 mod version;
 mod write;
 
 pub use admin::{
     Admin, AdminError, ClusterStatus, GroupStatus, Health, NodeScrub, NodeStatus, NotReady, RepairReport, ReplicaHash,
-    ReplicaLine, ReplicaProblem, SurveyedNode,
+    ReplicaLine, ReplicaProblem, SurveyedNode, TierStatus,
 };
 pub use backup::{
-    BackupError, GroupFile, Manifest, Restored, Token as BackupToken, group_file, is_unfinished_part, restore,
-    verify_group,
+    BackupError, GroupFile, Manifest, Restore, Restored, Series, Target as BackupTarget, Token as BackupToken,
+    group_file, is_unfinished_part, restore, verify_group,
 };
 pub use clock::SystemClock;
 pub use control::{BootstrapError, CommandError, DiskError, IdentityError, StorageKind, UpgradeError};
@@ -112,6 +114,7 @@ pub use raft::ReplicaView;
 pub use repair::RepairOptions;
 pub use report::{ReplicaReport, Report};
 pub use subscription::NextKey;
+pub use tier::TierOptions;
 pub use version::Versions;
 pub use weir_journal::{Stats as JournalStats, WRITE_TIME_BOUNDS_US};
 pub use weir_meta as meta;

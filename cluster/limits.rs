@@ -232,6 +232,9 @@ pub(crate) const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout for each step of a read: the read barrier, a free thread, the response of another node.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long a read waits for the cold tier's bucket.
+pub(crate) const TIERED_READ_TIMEOUT: Duration = Duration::from_secs(4);
+
 /// A follower counts as full for this long after a refusal. Its leader retries several times meanwhile.
 pub(crate) const FULL_FOR: Duration = Duration::from_secs(12);
 

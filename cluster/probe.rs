@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_journal::LogId;
 use weir_proto::entry as pb;
-use weir_storage::{Op, Outcome, ProducerTable, RedbOptions, RedbStorage, StoreFiles, subscriptions};
+use weir_storage::{Op, Outcome, ProducerTable, RedbOptions, RedbStorage, StoreFiles, subscriptions, tier};
 use weir_subscription::{Note, Subscription};
 
 use crate::codec::op_from_pb;
@@ -137,6 +137,24 @@ impl Probe {
         let local = self.manager.group(group).and_then(|group| group.local());
         let store = local.ok_or(io::ErrorKind::NotFound)?.machine.store();
         subscriptions::watches(&*store).map_err(io::Error::other)
+    }
+
+    /// The keys of the objects that a replica's cold tier needs.
+    ///
+    /// # Errors
+    /// When the state cannot be read, or this node has no such replica.
+    pub fn tier_keys(&self, group: u64) -> io::Result<Vec<String>> {
+        let local = self.manager.group(group).and_then(|group| group.local());
+        let store = local.ok_or(io::ErrorKind::NotFound)?.machine.store();
+        let (objects, client) = (
+            tier::live_objects(&*store, usize::MAX),
+            &self.manager.context().tier.client,
+        );
+        Ok(objects
+            .map_err(io::Error::other)?
+            .into_iter()
+            .map(|id| client.key(group, id))
+            .collect())
     }
 
     fn replica(&self, group: u64) -> Option<Arc<Replica>> {

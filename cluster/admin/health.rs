@@ -57,7 +57,7 @@ fn problems_of(node: u64, problems: Vec<pb::ReplicaProblem>) -> Vec<ReplicaProbl
 pub struct Health {
     /// The replicas that are not healthy.
     pub problems: Vec<ReplicaProblem>,
-    /// Risks that do not affect the cluster's work now.
+    /// Risks, and trouble with the cold tier. Neither stops writes now.
     pub warnings: Vec<String>,
 }
 
@@ -107,7 +107,8 @@ impl Admin {
         let dead = self.repairs.dead_nodes(&state).into_iter().map(|node| {
             format!("node {node} has been unreachable for longer than replace_after: its replicas move to spare nodes, if there are any")
         });
-        let warnings = dead.chain(zone_warnings(&state)).chain(size_warning(&state)).collect();
+        let warnings = dead.chain(zone_warnings(&state)).chain(size_warning(&state));
+        let warnings = warnings.chain(self.tier_warnings()).collect();
         Health { problems, warnings }
     }
 

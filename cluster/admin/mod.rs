@@ -5,6 +5,7 @@
 //! | `status` | the status of the cluster, its nodes and its groups |
 //! | `health` | unhealthy replicas, warnings, scrubs |
 //! | `retention` | policies and usage |
+//! | `tier` | the cold tier's status; recalling its payload |
 //! | `readiness` | whether this node is ready |
 //! | `freshness` | whether this node's copy of the control plane's state is up to date |
 //! | `shutdown` | transferring leadership before this node ends |
@@ -15,6 +16,7 @@ mod readiness;
 mod retention;
 mod shutdown;
 mod status;
+mod tier;
 
 use std::io;
 use std::sync::Arc;
@@ -30,6 +32,7 @@ use weir_subscription::{Code, Subscriptions};
 pub use health::{Health, NodeScrub, RepairReport, ReplicaProblem};
 pub use readiness::NotReady;
 pub use status::{ClusterStatus, GroupStatus, NodeStatus, ReplicaLine, SurveyedNode};
+pub use tier::TierStatus;
 
 use crate::backup;
 use crate::control::{
@@ -151,7 +154,7 @@ impl Admin {
         // An older program could not decode the command, and would stop.
         let needed = match command {
             MetaCommand::CreateToken { .. } | MetaCommand::RevokeToken(_) => TOKENS_VERSION,
-            MetaCommand::SetEpoch(_) => weir_meta::EPOCH_VERSION,
+            MetaCommand::SetEpoch(_) | MetaCommand::RecordBackup(_) => weir_meta::EPOCH_VERSION,
             _ => 0,
         };
         if self.state().cluster_version() < needed {
@@ -271,8 +274,8 @@ impl Admin {
         self.check_intact(group)?;
         let known = self.manager.group(group).filter(|group| group.local().is_some());
         let unknown = || AdminError::Unknown(format!("there is no replica of group {group} on this node"));
-        let exported = known.ok_or_else(unknown)?.export().await;
-        let exported = exported.map_err(|fault| {
+        let known = known.ok_or_else(unknown)?;
+        let exported = known.export().await.map_err(|fault| {
             AdminError::Unavailable(format!("the streams of group {group} cannot be copied now: {fault}"))
         })?;
         let export = exported.ok_or_else(|| {
@@ -282,9 +285,18 @@ impl Admin {
         let cluster = state.cluster().map(|cluster| cluster.id.to_string());
         Ok(backup::stream(
             &cluster.unwrap_or_default(),
-            group,
+            known,
             export,
-            Arc::clone(&self.manager.context().disk),
+            self.manager.context(),
         ))
+    }
+
+    /// Records that a backup was completed now, so that monitoring can tell when backups stop.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    pub async fn record_backup(&self) -> Result<(), AdminError> {
+        let now_seconds = self.manager.context().time.wall().as_millis() / 1000;
+        self.run(&MetaCommand::RecordBackup(now_seconds)).await.map(drop)
     }
 }

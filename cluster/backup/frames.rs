@@ -14,16 +14,23 @@ pub(super) const HEAD_BYTES: usize = 8;
 
 /// A frame, with all that belongs to it.
 pub(super) fn frame(body: &[u8]) -> Bytes {
-    let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
-    let mut frame = BytesMut::with_capacity(HEAD_BYTES + body.len());
+    frame_of(&[body])
+}
+
+/// A frame whose body is these parts.
+pub(super) fn frame_of(parts: &[&[u8]]) -> Bytes {
+    let bytes: usize = parts.iter().map(|part| part.len()).sum();
+    let length = u32::try_from(bytes).unwrap_or(u32::MAX);
+    let mut frame = BytesMut::with_capacity(HEAD_BYTES + bytes);
     frame.put_u32_le(length);
-    frame.put_u32_le(sum(length, body));
-    frame.put_slice(body);
+    frame.put_u32_le(sum(length, parts));
+    parts.iter().for_each(|part| frame.put_slice(part));
     frame.freeze()
 }
 
-fn sum(length: u32, body: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&length.to_le_bytes()), body)
+fn sum(length: u32, parts: &[&[u8]]) -> u32 {
+    let head = crc32c::crc32c(&length.to_le_bytes());
+    parts.iter().fold(head, |sum, part| crc32c::crc32c_append(sum, part))
 }
 
 /// Why there is no next frame.
@@ -67,7 +74,7 @@ impl<R: Read> Frames<R> {
         }
         let mut body = BytesMut::zeroed(length as usize);
         self.read(&mut body)?;
-        if sum(length, &body) != expected {
+        if sum(length, &[&body]) != expected {
             return Err(self.damaged("a checksum is wrong"));
         }
         self.checksum = crc32c::crc32c_append(self.checksum, &expected.to_le_bytes());

@@ -1,19 +1,22 @@
 //! What a backup has, in the file that is written last.
 
-use std::fs::{self, File};
-use std::io::{self, BufReader, Read as _};
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use weir_bucket::Folder;
 use weir_journal::RealDisk;
 use weir_meta::{MetaCommand, MetaState, TokenInfo};
 
 use super::frames::{Broken, Frames, HEAD_BYTES};
-use super::{BackupError, FORMAT, verify_group};
+use super::{BackupError, FORMAT, objects, verify_group};
 use crate::control::write_atomically;
 
-const FILE: &str = "backup.json";
+pub(super) const FILE: &str = "backup.json";
+pub(super) const UNFINISHED_FILE: &str = "backup.json.new";
 const TITLE: &str = "weir backup: group";
 
 /// What a backup has.
@@ -81,20 +84,29 @@ pub struct GroupFile {
 /// Where a backup has a group.
 #[must_use]
 pub fn group_file(backup: &Path, group: u64) -> PathBuf {
-    backup.join(format!("group-{group}"))
+    backup.join(group_name(group))
+}
+
+pub(super) fn group_name(group: u64) -> String {
+    format!("group-{group}")
 }
 
 /// Whether this is a file that a backup writes before its manifest. A user's file of the same name is not.
 #[must_use]
 pub fn is_unfinished_part(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    is_unfinished(&Folder::directory(path.parent().unwrap_or(path)), name)
+}
+
+pub(super) fn is_unfinished(folder: &Folder, name: &str) -> bool {
     let has_title = || {
-        let mut start = Vec::new();
-        let read =
-            File::open(path).and_then(|file| file.take((HEAD_BYTES + TITLE.len()) as u64).read_to_end(&mut start));
+        let (mut start, bytes) = (Vec::new(), (HEAD_BYTES + TITLE.len()) as u64);
+        let read = folder
+            .open(name)
+            .and_then(|(file, _)| file.take(bytes).read_to_end(&mut start));
         read.is_ok() && (start.is_empty() || start.ends_with(TITLE.as_bytes()))
     };
-    name.strip_suffix(".new") == Some(FILE) || (name.starts_with("group-") && has_title())
+    name == UNFINISHED_FILE || (name.starts_with("group-") && has_title())
 }
 
 /// What a group's file begins with: a file of another group or cluster is not taken for this one.
@@ -156,7 +168,7 @@ impl Manifest {
         write_atomically(&RealDisk, backup, FILE, &text).map_err(|source| failed(&path, source))
     }
 
-    fn text(&self) -> Result<Vec<u8>, serde_json::Error> {
+    pub(super) fn text(&self) -> Result<Vec<u8>, serde_json::Error> {
         let text = serde_json::to_string(self)?;
         let sealed = Sealed {
             format: FORMAT,
@@ -171,11 +183,19 @@ impl Manifest {
     /// # Errors
     /// [`BackupError`].
     pub fn read(backup: &Path) -> Result<Self, BackupError> {
-        let path = backup.join(FILE);
-        let text = match fs::read(&path) {
+        Self::read_in(&Folder::directory(backup))
+    }
+
+    /// As [`Manifest::read`], in a directory or a bucket.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub fn read_in(backup: &Folder) -> Result<Self, BackupError> {
+        let path = backup.path().join(FILE);
+        let text = match backup.read(FILE) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(BackupError::Incomplete(backup.to_owned()));
+                return Err(BackupError::Incomplete(backup.path().to_owned()));
             }
             Err(source) => return Err(failed(&path, source)),
         };
@@ -197,24 +217,30 @@ impl Manifest {
     }
 }
 
-fn failed(path: &Path, source: io::Error) -> BackupError {
+pub(super) fn failed(path: &Path, source: io::Error) -> BackupError {
     BackupError::File {
         path: path.to_owned(),
         source,
     }
 }
 
+enum Peeked {
+    Object(Bytes),
+    End,
+}
+
 /// A group's file, piece by piece.
 pub(super) struct GroupReader {
     pub(super) path: PathBuf,
-    frames: Frames<BufReader<File>>,
+    frames: Frames<Box<dyn Read + Send>>,
+    /// What [`Self::next_chunk`] has read beyond the last chunk.
+    peeked: Option<Peeked>,
 }
 
 impl GroupReader {
-    pub(super) fn open(backup: &Path, cluster: &str, group: u64) -> Result<Self, BackupError> {
-        let path = group_file(backup, group);
-        let opened = File::open(&path).and_then(|file| Ok((file.metadata()?.len(), file)));
-        let (size, file) = match opened {
+    pub(super) fn open(backup: &Folder, cluster: &str, group: u64) -> Result<Self, BackupError> {
+        let path = group_file(backup.path(), group);
+        let (file, size) = match backup.open(&group_name(group)) {
             Ok(opened) => opened,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let what = "it is missing".to_owned();
@@ -222,8 +248,11 @@ impl GroupReader {
             }
             Err(source) => return Err(failed(&path, source)),
         };
-        let frames = Frames::new(BufReader::new(file), size);
-        let mut reader = Self { path, frames };
+        let mut reader = Self {
+            path,
+            frames: Frames::new(file, size),
+            peeked: None,
+        };
         let wanted = title(cluster, group);
         match reader.next()? {
             Some(found) if found == wanted.as_bytes() => Ok(reader),
@@ -231,12 +260,25 @@ impl GroupReader {
         }
     }
 
-    /// The next piece of the group's store; none behind the last one.
-    pub(super) fn next(&mut self) -> Result<Option<bytes::Bytes>, BackupError> {
-        self.frames.next().map_err(|broken| match broken {
-            Broken::Damaged(what) => self.damaged(what),
-            Broken::Io(source) => failed(&self.path, source),
-        })
+    /// The next chunk of the group's store; none behind the last one. [`Self::next`] goes on with the objects.
+    pub(super) fn next_chunk(&mut self) -> Result<Option<Bytes>, BackupError> {
+        self.peeked = Some(match self.next()? {
+            Some(body) if objects::parse(&body).is_none() => return Ok(Some(body)),
+            body => body.map_or(Peeked::End, Peeked::Object),
+        });
+        Ok(None)
+    }
+
+    /// The body of the next frame; none at the end.
+    pub(super) fn next(&mut self) -> Result<Option<Bytes>, BackupError> {
+        match self.peeked.take() {
+            Some(Peeked::Object(body)) => Ok(Some(body)),
+            Some(Peeked::End) => Ok(None),
+            None => self.frames.next().map_err(|broken| match broken {
+                Broken::Damaged(what) => self.damaged(what),
+                Broken::Io(source) => failed(&self.path, source),
+            }),
+        }
     }
 
     /// What was read so far.

@@ -5,12 +5,15 @@
 //! | `frames` | a file with checksums, written and read piece by piece |
 //! | `manifest` | the file that is written last: without it a backup is not whole |
 //! | `stream` | what a group holds, as a node sends it |
+//! | `objects` | the cold tier's objects in a group's file |
+//! | `target` | the folder that a backup is being written to |
+//! | `series` | a folder of backups: the latest one, and removing old ones |
 //! | `verify` | verifying a backup without restoring it |
 //! | `restore` | the data directory of a new cluster's first node |
 //! | `forks` | forks that a backup has without their source |
 //! | `subscriptions` | subscriptions that know their streams from another moment |
 //!
-//! A backup is a directory with a file for each group, `group-1` and so on, and `backup.json`.
+//! A backup is a directory, or a path in a bucket, with a file for each group, `group-1` and so on, and `backup.json`.
 //!
 //! Invariants:
 //! - A group's file has all that was acknowledged before it was asked for: it is a view of the store, taken behind a read
@@ -22,9 +25,12 @@
 mod forks;
 mod frames;
 mod manifest;
+mod objects;
 mod restore;
+mod series;
 mod stream;
 mod subscriptions;
+mod target;
 mod verify;
 
 use std::io;
@@ -34,8 +40,10 @@ use thiserror::Error;
 use weir_storage::StorageError;
 
 pub use manifest::{GroupFile, Manifest, Token, group_file, is_unfinished_part};
-pub use restore::{Restored, restore};
+pub use restore::{Restore, Restored, restore};
+pub use series::Series;
 pub(crate) use stream::stream;
+pub use target::Target;
 pub use verify::verify_group;
 
 /// The layout of a backup.
@@ -74,6 +82,9 @@ pub enum BackupError {
         /// Why.
         source: io::Error,
     },
+    /// The new cluster would have no place for the backup's objects.
+    #[error("{} has data of a cold tier, which needs a bucket: give the new cluster's tier_url", .0.display())]
+    NeedsTier(PathBuf),
     /// The new store fails.
     #[error("the streams cannot be written to {}: {source}", path.display())]
     Store {

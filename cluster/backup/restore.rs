@@ -9,10 +9,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use prost::Message as _;
+use weir_bucket::Folder;
 use weir_journal::{Disk as _, RealDisk};
 use weir_meta::{
     Address, AddressError, Addresses, Bootstrap, ClusterId, EPOCH_VERSION, GroupId, MetaCommand, MetaState, NewNode,
-    NodeId, ReplicaId, Zone,
+    NodeId, NodeUuid, ReplicaId, Zone,
 };
 use weir_proto::raft as pb;
 use weir_protocol::{StreamName, Timestamp};
@@ -20,10 +21,12 @@ use weir_storage::{Batch, Command, Moment, Op, RedbOptions, RedbStorage, Storage
 
 use super::BackupError;
 use super::forks::Forks;
-use super::manifest::{GroupReader, Manifest};
+use super::manifest::{GroupReader, Manifest, failed as file_error};
 use super::subscriptions::Stores;
+use super::verify::verify_objects;
 use crate::control::{GROUPS_DIR, Identity, Member, replica_dir, store_file};
 use crate::raft::SnapshotMark;
+use crate::tier;
 
 /// For each store, while it is written.
 const CACHE_BYTES: usize = 16 << 20;
@@ -49,25 +52,108 @@ pub struct Restored {
 /// # Errors
 /// [`BackupError`]; then nothing is left in `data_dir`.
 pub fn restore(backup: &Path, data_dir: &Path) -> Result<Restored, BackupError> {
-    let manifest = Manifest::read(backup)?;
-    let restored = fill(backup, &manifest, data_dir);
-    if restored.is_err() {
-        // It may not be there yet. If it cannot be removed, the next attempt says that something is there.
-        let _ = fs::remove_dir_all(data_dir.join(GROUPS_DIR));
-    }
-    restored
+    Restore::new(Folder::directory(backup)).run(data_dir)
 }
 
-fn fill(backup: &Path, manifest: &Manifest, data_dir: &Path) -> Result<Restored, BackupError> {
+/// A [`restore`] with options.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Restore {
+    /// The backup.
+    pub backup: Folder,
+    /// The new cluster's `tier_url`. The backup's objects are copied there, below the new cluster's id.
+    pub tier: Option<Folder>,
+    /// The node's UUID, if it has one already.
+    pub node: Option<NodeUuid>,
+}
+
+impl Restore {
+    /// A restore without a cold tier, for a new node.
+    #[must_use]
+    pub fn new(backup: Folder) -> Self {
+        Self {
+            backup,
+            tier: None,
+            node: None,
+        }
+    }
+
+    /// See [`restore`].
+    ///
+    /// # Errors
+    /// [`BackupError`]; then nothing is left in `data_dir`.
+    pub fn run(&self, data_dir: &Path) -> Result<Restored, BackupError> {
+        let manifest = Manifest::read_in(&self.backup)?;
+        let cluster = ClusterId(uuid::Uuid::new_v4().as_u128());
+        let restored = fill(self, &manifest, cluster, data_dir);
+        if restored.is_err() {
+            // It may not be there yet. If it cannot be removed, the next attempt says that something is there.
+            let _ = fs::remove_dir_all(data_dir.join(GROUPS_DIR));
+            let _ = (1..=manifest.groups.len() as u64).try_for_each(|group| self.remove_objects(cluster, group));
+        }
+        restored
+    }
+
+    /// Removes what an interrupted restore has left in a data directory.
+    ///
+    /// # Errors
+    /// [`io::Error`].
+    pub fn discard(data_dir: &Path) -> io::Result<()> {
+        Identity::draw().save(&RealDisk, data_dir).map_err(io::Error::other)?;
+        match fs::remove_dir_all(data_dir.join(GROUPS_DIR)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result,
+        }
+    }
+
+    fn objects_folder(&self, cluster: ClusterId, group: u64) -> io::Result<Option<Folder>> {
+        let folder = tier::folder(&cluster.to_string(), group);
+        self.tier.as_ref().map(|tier| tier.join(&folder)).transpose()
+    }
+
+    /// Copies the objects at the end of a group's file to the new cluster's tier.
+    fn copy_objects(
+        &self,
+        file: &mut GroupReader,
+        store: &Store,
+        cluster: ClusterId,
+        group: u64,
+    ) -> Result<(), BackupError> {
+        let needed = store.run(|streams| streams.export()?.map_or(Ok(Vec::new()), |export| export.objects()))?;
+        let folder = self
+            .objects_folder(cluster, group)
+            .map_err(|source| file_error(&file.path, source))?;
+        let needed = needed.into_iter().map(|object| (object.id, object)).collect();
+        verify_objects(file, needed, |id, data| {
+            let folder = folder
+                .as_ref()
+                .ok_or_else(|| BackupError::NeedsTier(self.backup.path().to_owned()))?;
+            folder
+                .write(&id.to_string(), &data)
+                .map_err(|source| file_error(folder.path(), source))
+        })
+    }
+
+    fn remove_objects(&self, cluster: ClusterId, group: u64) -> io::Result<()> {
+        let Some(folder) = self.objects_folder(cluster, group)? else {
+            return Ok(());
+        };
+        folder.list()?.iter().try_for_each(|name| folder.remove(name))
+    }
+}
+
+fn fill(restore: &Restore, manifest: &Manifest, cluster: ClusterId, data_dir: &Path) -> Result<Restored, BackupError> {
+    let backup = &restore.backup;
     let impossible = |what: String| BackupError::Damaged {
-        path: backup.to_owned(),
+        path: backup.path().to_owned(),
         what: format!("no cluster can be made of it: {what}"),
     };
     let nowhere = NOWHERE.parse::<Address>();
     let nowhere = nowhere.map_err(|error: AddressError| impossible(error.to_string()))?;
     let mut identity = Identity::draw();
+    identity.uuid = restore.node.unwrap_or(identity.uuid);
     let mut bootstrap = Bootstrap {
-        cluster: ClusterId(uuid::Uuid::new_v4().as_u128()),
+        cluster,
         groups: manifest.groups.len() as u64,
         replication_factor: manifest.replication_factor,
         version: EPOCH_VERSION,
@@ -92,6 +178,7 @@ fn fill(backup: &Path, manifest: &Manifest, data_dir: &Path) -> Result<Restored,
         let dir = replica_dir(&data_dir.join(GROUPS_DIR), group, replica.id.0);
         let mut file = GroupReader::open(backup, &manifest.cluster, group)?;
         let store = Store::fill(&mut file, &dir)?;
+        restore.copy_objects(&mut file, &store, cluster, group)?;
         if file.extent() != *written {
             return Err(file.damaged("it is of another backup".to_owned()));
         }
@@ -137,13 +224,6 @@ fn fill(backup: &Path, manifest: &Manifest, data_dir: &Path) -> Result<Restored,
     })
 }
 
-fn file_error(path: &Path, source: io::Error) -> BackupError {
-    BackupError::File {
-        path: path.to_owned(),
-        source,
-    }
-}
-
 /// The store of a replica of the new cluster.
 struct Store {
     path: PathBuf,
@@ -163,7 +243,7 @@ impl Store {
         let from = file.path.clone();
         let failed = |source| BackupError::of_import(source, &from, &path);
         let mut import = RedbStorage::import(&options).map_err(failed)?;
-        while let Some(piece) = file.next()? {
+        while let Some(piece) = file.next_chunk()? {
             import.put(piece).map_err(failed)?;
         }
         import.finish().map_err(failed)?;

@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,8 +20,10 @@ use weir_storage::Export;
 
 use super::frames::frame;
 use super::manifest::title;
+use super::objects;
 use crate::blocking::blocking;
 use crate::disk_space::DiskSpace;
+use crate::group::{Group, NodeContext};
 
 /// About how many bytes a chunk has.
 const CHUNK_BYTES: usize = 1024 * 1024;
@@ -31,23 +34,37 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The file of a group in a backup.
 pub(crate) fn stream(
     cluster: &str,
-    group: u64,
+    group: Arc<Group>,
     export: Box<dyn Export>,
-    disk: Arc<DiskSpace>,
+    context: &NodeContext,
 ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
     let (sender, receiver) = mpsc::channel(1);
-    let download = Download {
-        export: Some((export, Bytes::new())),
-        spool: None,
-        disk,
-    };
+    let (id, disk, tier) = (group.id(), Arc::clone(&context.disk), Arc::clone(&context.tier));
     tokio::spawn(async move {
-        if let Err(error) = download.run(&sender).await {
-            tracing::warn!(group, %error, "backup download failed");
-            let _ = sender.send(Err(error)).await;
-        }
+        let sent = async {
+            let (objects, export) = blocking(move || (export.objects(), export)).await?;
+            let objects = objects.map_err(io::Error::other)?;
+            let download = Download {
+                export: Some((export, Bytes::new())),
+                spool: None,
+                disk,
+            };
+            let mut sent = pin!(async {
+                download.run(&sender).await?;
+                objects::send(&tier, id, &objects, &sender).await
+            });
+            tokio::select! {
+                biased;
+                result = &mut sent => result,
+                () = objects::hold(&tier, &group), if !objects.is_empty() => sent.await,
+            }
+        };
+        let end = sent
+            .await
+            .inspect_err(|error| tracing::warn!(group = id, %error, "backup download failed"));
+        let _ = sender.send(end.map(|()| frame(&[]))).await;
     });
-    stream::iter([Ok(frame(title(cluster, group).as_bytes()))]).chain(ReceiverStream::new(receiver))
+    stream::iter([Ok(frame(title(cluster, id).as_bytes()))]).chain(ReceiverStream::new(receiver))
 }
 
 struct Download {
@@ -73,10 +90,7 @@ impl Download {
             let Some(permit) = permit else { continue };
             let next;
             (next, self) = blocking(move || (self.next(), self)).await?;
-            let Some(bytes) = next? else {
-                permit.send(Ok(frame(&[])));
-                break;
-            };
+            let Some(bytes) = next? else { break };
             permit.send(Ok(bytes));
         }
         Ok(())

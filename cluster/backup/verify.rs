@@ -1,11 +1,15 @@
 //! Verifies a backup without restoring it.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
+use bytes::Bytes;
+use weir_bucket::Folder;
 use weir_storage::ExportVerifier;
+use weir_storage::tier::{Object, ObjectId};
 
-use super::BackupError;
 use super::manifest::{GroupFile, GroupReader, Manifest};
+use super::{BackupError, objects};
 
 /// Verifies a group's file as a restore would: its checksums, each record, and that every stream has all its bytes.
 /// `progress` gets the size of each chunk.
@@ -16,20 +20,49 @@ pub fn verify_group(
     backup: &Path,
     cluster: &str,
     group: u64,
+    progress: impl FnMut(u64),
+) -> Result<GroupFile, BackupError> {
+    verify(&Folder::directory(backup), cluster, group, progress)
+}
+
+pub(super) fn verify(
+    backup: &Folder,
+    cluster: &str,
+    group: u64,
     mut progress: impl FnMut(u64),
 ) -> Result<GroupFile, BackupError> {
     let mut file = GroupReader::open(backup, cluster, group)?;
+    let path = file.path.clone();
+    let failed = |error| BackupError::of_import(error, &path, &path);
     let mut verifier = ExportVerifier::default();
-    while let Some(chunk) = file.next()? {
+    while let Some(chunk) = file.next_chunk()? {
         progress(chunk.len() as u64);
-        verifier
-            .put(chunk)
-            .map_err(|error| BackupError::of_import(error, &file.path, &file.path))?;
+        verifier.put(chunk).map_err(failed)?;
     }
-    verifier
-        .finish()
-        .map_err(|error| BackupError::of_import(error, &file.path, &file.path))?;
+    verifier.finish().map_err(failed)?;
+    verify_objects(&mut file, verifier.into_objects(), |_, data| {
+        progress(data.len() as u64);
+        Ok(())
+    })?;
     Ok(file.extent())
+}
+
+/// Reads the rest of a file, which must have exactly the `needed` objects.
+pub(super) fn verify_objects(
+    file: &mut GroupReader,
+    mut needed: BTreeMap<ObjectId, Object>,
+    mut take: impl FnMut(ObjectId, Bytes) -> Result<(), BackupError>,
+) -> Result<(), BackupError> {
+    while let Some(body) = file.next()? {
+        let is_needed = |(id, data): &(ObjectId, Bytes)| needed.remove(id).is_some_and(|object| object.matches(data));
+        let object = objects::parse(&body).filter(is_needed);
+        let (id, data) = object.ok_or_else(|| file.damaged("an object is not that of the index".to_owned()))?;
+        take(id, data)?;
+    }
+    needed
+        .keys()
+        .next()
+        .map_or(Ok(()), |id| Err(file.damaged(format!("it lacks the object {id}"))))
 }
 
 impl Manifest {
@@ -38,12 +71,20 @@ impl Manifest {
     /// # Errors
     /// [`BackupError`].
     pub fn verify_group(&self, backup: &Path, group: u64, progress: impl FnMut(u64)) -> Result<(), BackupError> {
-        let found = verify_group(backup, &self.cluster, group, progress)?;
+        self.verify_group_in(&Folder::directory(backup), group, progress)
+    }
+
+    /// As [`Manifest::verify_group`], in a directory or a bucket.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub fn verify_group_in(&self, backup: &Folder, group: u64, progress: impl FnMut(u64)) -> Result<(), BackupError> {
+        let found = verify(backup, &self.cluster, group, progress)?;
         if (1..).zip(&self.groups).any(|listed| listed == (group, &found)) {
             return Ok(());
         }
         Err(BackupError::Damaged {
-            path: super::group_file(backup, group),
+            path: super::group_file(backup.path(), group),
             what: "it is of another backup".to_owned(),
         })
     }

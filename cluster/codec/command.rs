@@ -5,7 +5,7 @@ use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_proto::entry::proposal::Op as PbOp;
 use weir_protocol::{Append, Create, Precondition, ProducerHeaders, StreamName, StreamSeq, Timestamp};
-use weir_storage::{Moment, Op, ResolvedOrigin, RulesVersion, retention};
+use weir_storage::{Moment, Op, ResolvedOrigin, RulesVersion, retention, tier};
 
 use super::failure::maybe_offset;
 use super::fork::{
@@ -39,6 +39,7 @@ pub(crate) fn op_to_pb(op: &Op) -> PbOp {
             before: before.position(),
         }),
         Op::Retention(command) => PbOp::Retention(command.encode_to_vec().into()),
+        Op::Tier(command) => PbOp::Tier(command.encode_to_vec().into()),
         Op::Windowed(window, op) => match op_to_pb(op) {
             PbOp::Create(create) => PbOp::Create(pb::Create {
                 window: window_to_pb(*window),
@@ -106,6 +107,7 @@ pub(crate) fn op_from_pb(op: PbOp) -> Result<Op, Malformed> {
         PbOp::Delete(delete) => Op::Delete(name(&delete.name)?),
         PbOp::Trim(trim) => Op::Trim(name(&trim.name)?, offset(trim.before)?),
         PbOp::Retention(command) => Op::Retention(retention::Command::decode(command)?),
+        PbOp::Tier(command) => Op::Tier(Box::new(tier::Command::decode(command)?)),
         PbOp::Conditional(conditional) => conditional_from_pb(*conditional)?,
         PbOp::Touch(touch) => Op::Touch(name(&touch.name)?),
         PbOp::Expire(expire) => {

@@ -57,6 +57,7 @@ pub(crate) fn outcome_to_pb(outcome: Option<&Outcome>) -> pb::Outcome {
         Some(Outcome::Trim(Ok(earliest))) => PbOutcome::Trimmed(earliest.position()),
         Some(Outcome::Trim(Err(error))) => PbOutcome::TrimFailed(error.to_pb()),
         Some(Outcome::Retention { installed }) => PbOutcome::Retention(*installed),
+        Some(Outcome::Tier) => PbOutcome::Tier(pb::Blank {}),
         Some(Outcome::Release) => PbOutcome::Released(pb::Blank {}),
         Some(Outcome::Acknowledge) => PbOutcome::Acknowledged(pb::Blank {}),
         Some(Outcome::Probe(probed)) => PbOutcome::Probed(pb::Probed {
@@ -114,6 +115,7 @@ pub(crate) fn outcome_from_pb(outcome: pb::Outcome) -> Result<Option<Outcome>, M
         PbOutcome::Trimmed(earliest) => Outcome::Trim(Ok(offset(earliest)?)),
         PbOutcome::TrimFailed(failure) => Outcome::Trim(Err(TrimError::from_pb(&failure)?)),
         PbOutcome::Retention(installed) => Outcome::Retention { installed },
+        PbOutcome::Tier(_) => Outcome::Tier,
         PbOutcome::RetainFailed(failure) => Outcome::Retain(Err(CreateError::from_pb(&failure)?)),
         PbOutcome::Released(_) => Outcome::Release,
         PbOutcome::Acknowledged(_) => Outcome::Acknowledge,

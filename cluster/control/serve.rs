@@ -322,6 +322,9 @@ impl Dispatcher {
             problems: asker
                 .and(self.member.get())
                 .map_or_else(Vec::new, |parts| parts.repairs.problems()),
+            tier: asker
+                .and(self.member.get())
+                .and_then(|parts| parts.manager.context().tier.report()),
             removed: asker.is_some_and(|asker| asker.state == NodeState::Removed),
             asker_address: asker.map_or_else(String::new, |asker| asker.addresses.peer.to_string()),
         }

@@ -20,7 +20,7 @@ use crate::time::ClusterTime;
 use crate::version::Versions;
 
 /// A node's response.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Surveyed {
     pub(crate) uuid: String,
     pub(crate) versions: Versions,
@@ -34,6 +34,8 @@ pub(crate) struct Surveyed {
     pub(crate) trouble: String,
     /// Its replicas that are not healthy.
     pub(crate) problems: Vec<pb::ReplicaProblem>,
+    /// Its part of the cold tier.
+    pub(crate) tier: Option<pb::TierReport>,
     /// Whether its replicas have not caught up since it was started.
     is_starting: bool,
     /// Its steady clock, if that is set.
@@ -59,6 +61,7 @@ impl Surveyed {
             agreed_ahead_ms: ahead(hello.agreed_wall),
             trouble: hello.trouble,
             problems: hello.problems,
+            tier: hello.tier,
             is_starting: hello.starting,
             steady: (hello.steady != 0).then(|| Timestamp::from_millis(hello.steady)),
         }
@@ -132,6 +135,11 @@ impl Survey {
     /// This node's id.
     pub(crate) fn node(&self) -> u64 {
         self.node
+    }
+
+    /// How full a node's disk was in the last round, if it has a bucket.
+    pub(crate) fn disk_of(&self, node: u64) -> Option<pb::tier_report::Disk> {
+        Some(self.latest.lock().get(&node)?.tier.as_ref()?.disk())
     }
 
     /// The responses of the last round.

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use weir_proto::entry as pb;
 use weir_protocol::{Fault, Payload, Timestamp};
-use weir_storage::{Op, Outcome};
+use weir_storage::{Op, Outcome, tier};
 
 use super::fast_path::InFlightGuard;
 use super::trace::Spans;
@@ -156,6 +156,8 @@ fn needs_room(op: &Op) -> bool {
         Op::If(_, op) | Op::Windowed(_, op) => needs_room(op),
         Op::Create(..) | Op::Fork(..) | Op::Append(..) | Op::Retain(_) => true,
         Op::Subscription(_) => true,
+        // Publishing makes room.
+        Op::Tier(command) => !command.recalls.is_empty(),
         Op::Delete(_) | Op::Touch(_) | Op::Trim(..) | Op::Retention(_) | Op::Expire { .. } => false,
         Op::Release(_) | Op::Acknowledge { .. } | Op::Probe(_) | Op::Upgrade(_) => false,
     }
@@ -174,6 +176,9 @@ fn proposal_needs_room(proposal: &pb::Proposal) -> bool {
         Some(Op::Delete(_) | Op::Touch(_) | Op::Expire(_) | Op::Release(_) | Op::Acknowledge(_) | Op::Probe(_)) => {
             false
         }
+        Some(Op::Tier(command)) => {
+            tier::Command::decode(command.clone()).is_ok_and(|command| !command.recalls.is_empty())
+        }
         Some(Op::Trim(_) | Op::Retention(_) | Op::Upgrade(_)) | None => false,
     }
 }
@@ -186,6 +191,7 @@ pub(super) fn encoded_bytes(op: &Op) -> u64 {
         Op::Append(_, append) => payload_bytes(&append.payload),
         Op::Subscription(command) => command.encoded_len() as u64,
         Op::Retention(command) => command.encoded_len() as u64,
+        Op::Tier(command) => command.encoded_len() as u64,
         Op::Trim(..) | Op::Delete(_) | Op::Touch(_) | Op::Expire { .. } => 0,
         Op::Retain(_) | Op::Release(_) | Op::Acknowledge { .. } | Op::Probe(_) | Op::Upgrade(_) => 0,
     }

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_protocol::{Consistency, Fault, Offset, Read, ReadError, StreamName, Windowed};
-use weir_storage::{Fetched, Inherited, Moment, Reference, ReferenceCursor, ReferencePage, RemoteRange};
+use weir_storage::tier::Blocks;
+use weir_storage::{Fetched, Inherited, Moment, Reference, ReferenceCursor, ReferencePage, RemoteRange, Storage};
 
 use super::failover::{NOT_SERVING, read_reply};
 use super::remote::NOBODY;
@@ -84,8 +85,8 @@ impl Group {
     async fn fetch_here(&self, place: &RemoteRange, from: Offset, max_bytes: u64) -> Result<Fetched, ReadError> {
         let local = self.local().ok_or(NOT_SERVING)?;
         let place = place.clone();
-        self.with_storage(&local, move |storage| storage.fetch(&place, from, max_bytes))
-            .await?
+        let fetch = move |storage: &dyn Storage, blocks: &Blocks| storage.fetch_tiered(&place, from, max_bytes, blocks);
+        self.read_tiered(&local, max_bytes, fetch).await
     }
 
     pub(super) async fn serve_fetch(
@@ -102,10 +103,7 @@ impl Group {
 
     /// Pending releases in the local replica's outbox.
     pub(crate) async fn outbox(&self, limit: usize) -> Result<Vec<Reference>, Fault> {
-        let local = self.local().ok_or(NOT_SERVING)?;
-        Ok(self
-            .with_storage(&local, move |storage| storage.outbox(limit))
-            .await??)
+        self.read_store(move |storage| storage.outbox(limit)).await
     }
 
     /// References to streams of the local replica.
@@ -114,9 +112,7 @@ impl Group {
         after: Option<ReferenceCursor>,
         limit: usize,
     ) -> Result<ReferencePage, Fault> {
-        let local = self.local().ok_or(NOT_SERVING)?;
-        Ok(self
-            .with_storage(&local, move |storage| storage.references(after.as_ref(), limit))
-            .await??)
+        self.read_store(move |storage| storage.references(after.as_ref(), limit))
+            .await
     }
 }

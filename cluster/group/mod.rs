@@ -16,6 +16,7 @@
 //! | `serve` | requests from other nodes |
 //! | `subscription` | commands and reads of subscriptions |
 //! | `retention` | commands and reads of policies and usage |
+//! | `tier` | commands and reads of the cold tier |
 //! | `fork` | forks across groups: inherited data, references, releases |
 //! | `streams_state`, `dedup_table` | the replicated state machine: the streams, and recent results for retries |
 //! | `snapshot`, `staging` | sending and receiving snapshots; the files of those being received |
@@ -53,6 +54,7 @@ mod streams_state;
 mod subscription;
 #[cfg(test)]
 mod tests;
+mod tier;
 mod trace;
 mod upgrade;
 mod watch;
@@ -78,6 +80,7 @@ use crate::limits::{LEADER_PAUSE, MAX_GROUP_REMOTE_READS, MIN_REUSABLE_BYTES};
 use crate::peer::Peers;
 use crate::raft::{LeaderHint, Replica, Rounds};
 use crate::routing::Routing;
+use crate::tier::Tier;
 use crate::time::ClusterTime;
 use crate::version::Compatibility;
 
@@ -100,6 +103,7 @@ pub(crate) struct NodeContext {
     pub(crate) rounds: Rounds,
     pub(crate) journal: Arc<Journal>,
     pub(crate) disk: Arc<DiskSpace>,
+    pub(crate) tier: Arc<Tier>,
     /// This node's id.
     pub(crate) node: u64,
     /// Id of this process as a client in the deduplication tables. Each start draws a new one, as request ids start

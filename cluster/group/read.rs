@@ -7,6 +7,7 @@ use weir_protocol::{
     Consistency, Fault, HeadError, ListError, ListPage, ListRequest, Read, ReadError, ReadResult, StreamMetadata,
     StreamName, Windowed,
 };
+use weir_storage::tier::Blocks;
 use weir_storage::{Export, Moment, Storage, StorageError};
 
 use super::failover::NOT_SERVING;
@@ -49,11 +50,10 @@ impl Group {
         let result = if let Some(result) = cached {
             result?
         } else {
-            let name = name.clone();
-            self.with_storage(&local, move |storage| {
-                storage.read_windowed(&name, read.from, read.max_bytes, now)
-            })
-            .await??
+            let (name, Read { from, max_bytes, .. }) = (name.clone(), read);
+            let read =
+                move |storage: &dyn Storage, blocks: &Blocks| storage.read_tiered(&name, from, max_bytes, now, blocks);
+            self.read_tiered(&local, max_bytes, read).await?
         };
         // Renewing may take a while, so excess memory is returned first.
         permit.resize(response_bytes(&result));
@@ -146,7 +146,7 @@ impl Group {
     }
 
     /// Reads the local store linearizably.
-    pub(super) async fn read_after_barrier<T: Send + 'static>(
+    pub(crate) async fn read_after_barrier<T: Send + 'static>(
         &self,
         read: impl FnOnce(&dyn Storage) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, Fault> {

@@ -86,6 +86,8 @@ pub enum MetaCommand {
     RevokeToken(String),
     /// Sets the [epoch](crate::MetaState::epoch). Needs cluster version [`crate::EPOCH_VERSION`].
     SetEpoch(u64),
+    /// Sets [when the last backup was completed](crate::MetaState::backed_up_at). Needs the same version.
+    RecordBackup(u64),
 }
 
 /// Initial configuration of a cluster.

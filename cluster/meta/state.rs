@@ -33,6 +33,7 @@ pub struct MetaState {
     /// The tokens by name.
     pub(crate) tokens: BTreeMap<String, TokenInfo>,
     pub(crate) epoch: u64,
+    pub(crate) backed_up_at: u64,
 }
 
 /// Settings that are fixed when the cluster is bootstrapped, except for the cluster version.
@@ -176,6 +177,12 @@ impl MetaState {
     /// writes, replaces it with a random number.
     pub fn epoch(&self) -> u64 {
         self.epoch
+    }
+
+    /// When the last backup was completed, in seconds since 1970; 0 if none was.
+    #[must_use]
+    pub fn backed_up_at(&self) -> u64 {
+        self.backed_up_at
     }
 
     /// Number of changes so far.

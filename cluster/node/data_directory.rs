@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use weir_journal::Disk;
 
-use super::options::{NodeOptions, OpenError};
-use crate::blocking::has_threads;
+use super::options::{NodeOptions, OpenError, RestoreHook};
+use crate::blocking::{has_threads, on_its_own_thread};
 use crate::control::StorageKind;
 use crate::control::{Identity, Introduced, Member, bootstrap, check_restored};
 use crate::disk_space::DiskSpace;
@@ -59,12 +59,13 @@ impl DataDirectory {
         Ok(())
     }
 
-    /// Returns the node's place in its cluster. At the first start, bootstraps or joins one.
+    /// Returns the node's place in its cluster. At the first start, bootstraps, restores or joins one.
     pub(super) async fn belong(
         &mut self,
         introduced: &Introduced,
         network: &Network,
         versions: &Arc<Compatibility>,
+        restore: Option<RestoreHook>,
     ) -> Result<Member, OpenError> {
         let (nobody, versions) = (Arc::default(), Arc::clone(versions));
         let bootstrap_peers = Arc::new(Peers::new(String::new(), 0, nobody, network.clone(), versions));
@@ -75,6 +76,14 @@ impl DataDirectory {
             return Ok(member.clone());
         }
         let member = bootstrap(introduced, &bootstrap_peers).await?;
+        if let Some(restore) = restore.filter(|_| !member.bootstrap.is_empty()) {
+            let uuid = self.identity.uuid;
+            let restored = on_its_own_thread("restore", move || restore(uuid)).map_err(OpenError::Thread)?;
+            restored.await.map_err(OpenError::Thread)?.map_err(OpenError::Restore)?;
+            self.identity = Identity::load(&*self.disk, &self.dir)?;
+            let member = self.identity.member.clone();
+            return member.ok_or_else(|| OpenError::Restore("it left no cluster".to_owned()));
+        }
         self.identity.member = Some(member.clone());
         self.save()?;
         Ok(member)

@@ -52,6 +52,11 @@ impl MemoryBudget {
         self.share(8, 256 * MIB)
     }
 
+    /// For blocks of the cold tier. Downloads in flight take as much again at most.
+    pub(super) fn tier_cache_bytes(self) -> u64 {
+        self.share(16, 256 * MIB)
+    }
+
     pub(super) fn journal_cache_bytes(self) -> u64 {
         self.share(32, JOURNAL_CACHE_BYTES)
     }

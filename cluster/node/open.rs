@@ -34,6 +34,7 @@ use crate::router::Router;
 use crate::routing::{Routing, RoutingTable};
 use crate::streams::ClusterStreams;
 use crate::subscription::Service;
+use crate::tier::{Tier, TierOptions};
 use crate::time::ClusterTime;
 use crate::version::Compatibility;
 
@@ -75,6 +76,7 @@ struct Opening {
     peers: Peered,
     stores: StoreOptions,
     memory: MemoryBudget,
+    tier: Option<TierOptions>,
     flush_requested: Arc<Notify>,
     space: Arc<DiskSpace>,
     threads: Threads,
@@ -104,7 +106,13 @@ struct Services {
 
 impl Opening {
     /// Opens the data directory and the peer port. On the first start, finds or forms a cluster.
-    async fn join(NodeSetup { options, memory }: NodeSetup, forces_new_cluster: bool) -> Result<Self, OpenError> {
+    async fn join(setup: NodeSetup, forces_new_cluster: bool) -> Result<Self, OpenError> {
+        let NodeSetup {
+            options,
+            memory,
+            tier,
+            restore,
+        } = setup;
         if options.storage != StorageKind::Redb && !(options.nodes.is_empty() && options.join.is_empty()) {
             return Err(OpenError::NotReplicated);
         }
@@ -137,7 +145,7 @@ impl Opening {
         );
         endpoint.open(options.peer_listener, &stopped);
         let member = data_dir
-            .belong(&introduced, &options.platform.network, versions)
+            .belong(&introduced, &options.platform.network, versions, restore)
             .await?;
         endpoint.name(&member);
         tracing::info!(cluster = %member.cluster, node = %member.node, "this node belongs to a cluster");
@@ -151,6 +159,7 @@ impl Opening {
             peers,
             stores,
             memory,
+            tier,
             flush_requested,
             space,
             threads,
@@ -229,6 +238,11 @@ impl Opening {
             routing: routing.clone(),
             journal: Arc::clone(journal),
             disk: Arc::clone(&self.space),
+            tier: Arc::new(Tier::new(
+                self.tier.clone(),
+                member.cluster.to_string(),
+                self.memory.tier_cache_bytes(),
+            )),
             node: member.node.0,
             // Never 0, which stands for no client.
             client: uuid::Uuid::new_v4().as_u64_pair().0 | 1,

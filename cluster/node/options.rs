@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thiserror::Error;
+use weir_meta::NodeUuid;
 use weir_protocol::Clock;
 
 use super::memory::MemoryBudget;
 use crate::control::{BootstrapError, DiskError, IdentityError, StorageKind};
 use crate::damaged_files::ADVICE;
 use crate::platform::{PeerListener, Platform};
+use crate::tier::TierOptions;
 use crate::version::Versions;
 
 /// How to open a node.
@@ -61,14 +63,42 @@ impl NodeOptions {
     /// Sizes the node's memtables, journal and peer buffers for `memory`.
     #[must_use]
     pub fn with_memory(self, memory: MemoryBudget) -> NodeSetup {
-        NodeSetup { options: self, memory }
+        NodeSetup {
+            options: self,
+            memory,
+            tier: None,
+            restore: None,
+        }
     }
 }
 
-/// [`NodeOptions`] with a memory budget.
+/// [`NodeOptions`] with a memory budget, and with what not every node has.
 pub struct NodeSetup {
     pub(super) options: NodeOptions,
     pub(super) memory: MemoryBudget,
+    pub(super) tier: Option<TierOptions>,
+    pub(super) restore: Option<RestoreHook>,
+}
+
+/// Fills the data directory for the node with this UUID. It blocks.
+pub(super) type RestoreHook = Box<dyn FnOnce(NodeUuid) -> Result<(), String> + Send>;
+
+impl NodeSetup {
+    /// Gives the node a cold tier.
+    #[must_use]
+    pub fn with_tier(self, tier: Option<TierOptions>) -> Self {
+        Self { tier, ..self }
+    }
+
+    /// Runs `restore` where the node would create an empty cluster. It must call [`crate::Restore::run`] with the UUID that it
+    /// gets. A node that belongs to a cluster, or finds one, ignores this.
+    #[must_use]
+    pub fn with_restore(self, restore: impl FnOnce(NodeUuid) -> Result<(), String> + Send + 'static) -> Self {
+        Self {
+            restore: Some(Box::new(restore)),
+            ..self
+        }
+    }
 }
 
 impl From<NodeOptions> for NodeSetup {
@@ -117,6 +147,9 @@ pub enum OpenError {
     /// A store or a replica cannot be opened.
     #[error("{0}")]
     Replica(String),
+    /// The backup for a new cluster cannot be restored.
+    #[error("the backup cannot be restored: {0}")]
+    Restore(String),
     /// A thread could not be started.
     #[error("a thread cannot be started: {0}")]
     Thread(std::io::Error),

@@ -22,6 +22,7 @@ use crate::retention;
 use crate::routing::Routing;
 use crate::streams::ClusterStreams;
 use crate::subscription::{self, Service};
+use crate::tier;
 use crate::version::Compatibility;
 
 /// How often to check whether a replica or the journal has failed.
@@ -99,6 +100,12 @@ impl Tasks {
         let failures = watch_failures(self.journal, self.meta, Arc::clone(&self.manager), self.failed);
         spawn_until(stopped, follower.run());
         spawn_until(stopped, reconcile(reconciler));
+        if let Some(options) = self.manager.context().tier.options.clone() {
+            let router = Arc::clone(&self.streams.router);
+            spawn_until(stopped, tier::check_bucket(Arc::clone(&self.manager)));
+            spawn_until(stopped, tier::watch_node(Arc::clone(&self.manager)));
+            spawn_until(stopped, tier::lead_groups(router, Arc::clone(&self.survey), options));
+        }
         spawn_until(stopped, control::survey(self.survey, Arc::clone(&self.machine)));
         spawn_until(stopped, Arc::clone(&upgrader).run());
         spawn_until(stopped, fitness);

@@ -47,6 +47,7 @@ mod tests {
     #[test]
     fn only_a_full_store_gives_way_and_only_to_a_copy_that_helps() {
         let room = |free: u64| Room {
+            total_bytes: u64::MAX,
             free_bytes: free << 20,
             reserved_bytes: 256 << 20,
         };

@@ -1,39 +1,26 @@
 //! Background work of leaders: trims the streams that are due, and applies changed policies to existing streams.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use weir_protocol::{Consistency, Offset, Read, ReadFrom, StreamName, Streams as _};
 use weir_storage::retention::{Command, Limits, Sweep};
 
 use crate::group::Group;
-use crate::limits::{HOUSEKEEPING_INTERVAL, SWEEP_LOOK_BACK_BYTES, SWEEP_READ_TIMEOUT, SWEPT_PER_COMMAND};
+use crate::limits::{SWEEP_LOOK_BACK_BYTES, SWEEP_READ_TIMEOUT, SWEPT_PER_COMMAND};
 use crate::streams::ClusterStreams;
 
 /// Sweeps share the node's read permits with clients.
 const CONCURRENT_READS: usize = 4;
 
-/// Sweeps each group that this node leads in a task of its own, so that one without a majority delays no other.
+/// Sweeps each group that this node leads.
 pub(crate) async fn sweep_groups(streams: Arc<ClusterStreams>) {
-    let (mut tasks, mut busy) = (JoinSet::new(), BTreeSet::new());
-    loop {
-        sleep(HOUSEKEEPING_INTERVAL).await;
-        while let Some(ended) = tasks.try_join_next() {
-            busy.retain(|group| ended.as_ref().is_ok_and(|ended| ended != group));
-        }
-        for group in streams.router.groups() {
-            if group.leads() && busy.insert(group.id()) {
-                let streams = Arc::clone(&streams);
-                tasks.spawn(async move {
-                    sweep_group(&streams, &group).await;
-                    group.id()
-                });
-            }
-        }
-    }
+    let sweep = |group: Arc<Group>| {
+        let streams = Arc::clone(&streams);
+        async move { sweep_group(&streams, &group).await }
+    };
+    streams.router.for_each_led_group(sweep).await;
 }
 
 /// Works off what was due at the start. Whatever fails stays queued for the next round.

@@ -34,10 +34,11 @@ impl MutantPlan {
     }
 }
 
-/// The run that should find the bug. `None` for a bug that only the simulation can find, as it checks every step.
+/// The run that should find the bug. `None` for a bug that only the simulation can find, as it checks every step
+/// and has a bucket.
 pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
     let (workload, nemeses, time_s): (_, &[Kind], _) = match mutant {
-        Mutant::SwitchLate => return None,
+        Mutant::SwitchLate | Mutant::DropBeforePublishing | Mutant::DeleteWhileReferenced => return None,
         // A power loss of all nodes loses writes that were acknowledged but not synced.
         Mutant::AnswerBeforeFsync => (Workload::Queue, &[Kind::PowerAll], 30),
         // An isolated leader continues to acknowledge writes until it notices.
@@ -92,7 +93,8 @@ mod tests {
     fn every_bug_has_a_run_of_at_most_a_minute() {
         for (mutant, name) in MUTANTS {
             let Some(plan) = of(mutant) else {
-                assert_eq!(name, "switch-late", "only the simulation looks for it");
+                let simulated = ["switch-late", "drop-before-publishing", "delete-while-referenced"];
+                assert!(simulated.contains(&name), "only the simulation looks for {name}");
                 continue;
             };
             assert_eq!(plan.mutant, mutant);

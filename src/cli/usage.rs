@@ -32,6 +32,8 @@ struct Usage {
     busiest: Vec<Stream>,
     #[serde(default)]
     truncated: bool,
+    #[serde(default)]
+    tiered_bytes: u64,
 }
 
 #[derive(Deserialize)]
@@ -74,11 +76,13 @@ impl UsageArgs {
 
 fn describe(usage: &Usage) -> String {
     let total = &usage.total;
+    let tiered = (usage.tiered_bytes > 0).then(|| format!(", {} of it in the cold tier", size(usage.tiered_bytes)));
     let mut parts = vec![format!(
-        "{}: {} in {}",
+        "{}: {} in {}{}",
         total.prefix,
         size(total.bytes),
-        streams(total.streams)
+        streams(total.streams),
+        tiered.unwrap_or_default()
     )];
     if !usage.prefixes.is_empty() {
         let row = |below: &Total| [below.prefix.clone(), size(below.bytes), below.streams.to_string()];

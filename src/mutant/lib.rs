@@ -61,10 +61,14 @@ pub enum Mutant {
     SettleAnyIncarnation,
     /// A trim frees bytes that a fork has inherited.
     FreeForkPrefix,
+    /// Replicas drop their rows for an object whose upload was not confirmed or verified.
+    DropBeforePublishing,
+    /// A leader deletes objects that still have extents.
+    DeleteWhileReferenced,
 }
 
 /// All bugs with their names.
-pub const MUTANTS: [(Mutant, &str); 17] = [
+pub const MUTANTS: [(Mutant, &str); 19] = [
     (Mutant::AnswerBeforeFsync, "answer-before-fsync"),
     (Mutant::AnswerBeforeQuorum, "answer-before-quorum"),
     (Mutant::ReadWithoutBarrier, "read-without-barrier"),
@@ -82,6 +86,8 @@ pub const MUTANTS: [(Mutant, &str); 17] = [
     (Mutant::ForgetNoteEarly, "forget-note-early"),
     (Mutant::SettleAnyIncarnation, "settle-any-incarnation"),
     (Mutant::FreeForkPrefix, "free-fork-prefix"),
+    (Mutant::DropBeforePublishing, "drop-before-publishing"),
+    (Mutant::DeleteWhileReferenced, "delete-while-referenced"),
 ];
 
 impl Mutant {

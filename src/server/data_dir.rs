@@ -177,8 +177,37 @@ pub fn check_for_several(dir: &Path) -> Result<(), DataDirError> {
 /// # Errors
 /// See [`DataDirError`].
 pub(crate) fn take(dir: &Path, storage: Storage) -> Result<DataDir, DataDirError> {
+    check(lock(dir)?, storage)
+}
+
+/// As [`take`], for a node that restores a backup by itself. It begins anew where that was cut short.
+pub(crate) fn take_for_restore(dir: &Path) -> Result<DataDir, DataDirError> {
     let taken = lock(dir)?;
-    let dir = dir.to_owned();
+    if is_unfinished(dir) {
+        weir_cluster::Restore::discard(dir).map_err(|cause| DataDirError::Unusable {
+            dir: dir.to_owned(),
+            cause,
+        })?;
+        taken.name(Storage::Redb.name())?;
+    }
+    check(taken, Storage::Redb)
+}
+
+/// Runs a restore into a directory that this process has taken. Nobody serves it unless that succeeds.
+pub(crate) fn while_unfinished<T>(dir: &Path, restore: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    let name = |storage| write_storage(dir, storage).map_err(|cause| format!("{}: {cause}", dir.display()));
+    // A restore that fails removes what it finds.
+    if !is_empty(dir) {
+        return Err(DataDirError::NotEmpty { dir: dir.to_owned() }.to_string());
+    }
+    name(UNFINISHED)?;
+    let restored = restore()?;
+    name(Storage::Redb.name())?;
+    Ok(restored)
+}
+
+fn check(taken: DataDir, storage: Storage) -> Result<DataDir, DataDirError> {
+    let dir = taken.dir.clone();
     if is_unfinished(&dir) {
         return Err(DataDirError::Unfinished { dir });
     }

@@ -17,6 +17,7 @@
 //! | `http_client` | requests to configured services |
 //! | `text` | cleaning up values that people and programs wrote |
 //! | `data_dir` | locking and checking the data directory |
+//! | `object_storage` | the cold tier's bucket, and the backup that a new cluster begins with |
 //! | `open_files` | limits of open files and connections |
 //! | `signals` | signals and other events that end the process |
 //! | `exit` | exit codes |
@@ -37,6 +38,7 @@ mod http_client;
 mod key_set;
 mod logins;
 mod loopback;
+mod object_storage;
 pub mod open_files;
 mod peer_tls;
 pub mod run;

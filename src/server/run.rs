@@ -23,6 +23,7 @@ use crate::drain::Drain;
 use crate::exit::Exit;
 use crate::exposure;
 use crate::logins::{self, Logins, LoginsError};
+use crate::object_storage::ObjectStorage;
 use crate::open_files;
 use crate::peer_tls;
 use crate::signals::{Parent, Signals};
@@ -63,6 +64,9 @@ pub enum RunError {
     /// See [`TlsError`].
     #[error("TLS: {0}")]
     Tls(#[from] TlsError),
+    /// The configuration of a bucket is wrong.
+    #[error("{0}")]
+    Bucket(String),
     /// See [`LoginsError`].
     #[error(transparent)]
     Logins(#[from] LoginsError),
@@ -114,7 +118,9 @@ impl RunError {
             Self::Setup(_) | Self::Serve(_) => Exit::Failed,
             Self::DataDir(_) => Exit::DataDir,
             Self::Listen { .. } => Exit::Address,
-            Self::Unreachable(_) | Self::MissingFile(..) | Self::Tls(_) | Self::Logins(_) => Exit::Usage,
+            Self::Unreachable(_) | Self::MissingFile(..) | Self::Tls(_) | Self::Logins(_) | Self::Bucket(_) => {
+                Exit::Usage
+            }
             Self::Cluster(_) => Exit::Cluster,
             Self::Open(_) => Exit::Open,
             Self::Storage(_) => Exit::Storage,
@@ -192,6 +198,7 @@ struct Process<'a> {
     tls: Option<ClientsTls>,
     logins: Option<Arc<Logins>>,
     poster: Arc<Poster>,
+    object_storage: ObjectStorage,
     readiness: Readiness,
     _data_dir: Option<DataDir>,
 }
@@ -246,6 +253,7 @@ impl<'a> Process<'a> {
             tls: clients_tls(config)?,
             logins: Logins::new(config)?.map(Arc::new),
             poster: Arc::new(poster(config, mode)?),
+            object_storage: ObjectStorage::new(config).map_err(RunError::Bucket)?,
             readiness: Readiness::default(),
             _data_dir: take_data_dir(config)?,
         })
@@ -313,7 +321,9 @@ impl<'a> Process<'a> {
         let (network, peer_listener) = peer_tls::open(config, peer_listener)?;
         let mut options = node_options(config, mode, peer_listener, advertised);
         options.platform.network = network;
-        let options = options.with_memory(config.announce_memory());
+        let options = self
+            .object_storage
+            .set_up(options.with_memory(config.announce_memory()), config);
         Ok(match config.force_new_cluster {
             Wanted::Yes => Node::open_as_new_cluster(options).await?,
             Wanted::No => Node::open(options).await?,
@@ -451,6 +461,7 @@ fn poster(config: &Config, mode: Mode) -> Result<Poster, RunError> {
 fn take_data_dir(config: &Config) -> Result<Option<DataDir>, DataDirError> {
     match config.storage {
         Storage::Memory => Ok(None),
+        Storage::Redb if config.restore_from.is_some() => data_dir::take_for_restore(&config.data_dir).map(Some),
         Storage::File | Storage::Redb => data_dir::take(&config.data_dir, config.storage).map(Some),
     }
 }

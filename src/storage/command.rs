@@ -80,6 +80,8 @@ pub enum Op {
     Windowed(Window, Box<Op>),
     /// Install or enforce policies and limits.
     Retention(crate::retention::Command),
+    /// Change which payload is in the cold tier. Only the redb backend has one.
+    Tier(Box<crate::tier::Command>),
 }
 
 impl Op {
@@ -88,7 +90,10 @@ impl Op {
     pub fn needs_retention(&self) -> bool {
         match self {
             Self::If(_, op) => op.needs_retention(),
-            op => matches!(op, Self::Trim(..) | Self::Windowed(..) | Self::Retention(_)),
+            op => matches!(
+                op,
+                Self::Trim(..) | Self::Windowed(..) | Self::Retention(_) | Self::Tier(_)
+            ),
         }
     }
 
@@ -156,6 +161,8 @@ pub enum Outcome {
         /// Whether the command's policies replaced the store's.
         installed: bool,
     },
+    /// Of [`Op::Tier`].
+    Tier,
 }
 
 /// The outcome of [`Op::Expire`].

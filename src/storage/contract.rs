@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use weir_protocol::producer::ProducerState;
@@ -21,6 +21,7 @@ use crate::memtable_budget::MemtableBudget;
 use crate::moment::Moment;
 use crate::reference::{Fetched, ForkOf, Reference, ReferenceCursor, ReferencePage, RemoteRange};
 use crate::retention::{Usage, UsageQuery};
+use crate::tier::{Blocks, Candidate, Object, Pack, ScanPage};
 use crate::version::RulesVersion;
 
 /// Persistent streams.
@@ -55,7 +56,7 @@ pub trait Storage: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`ReadError`]; [`ReadError::Elsewhere`] where the read begins in the part that a fork inherited from another group.
-    /// [`Storage::inherited`] names the stream that has it.
+    /// [`Storage::inherited`] names the stream that has it. [`crate::tier::TIERED`] where it needs [`Storage::read_tiered`].
     fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64, now: Moment) -> Result<ReadResult, ReadError>;
 
     /// Like [`Storage::read_windowed`], for a thread that must not block. Returns `None` unless the read is short and
@@ -90,6 +91,51 @@ pub trait Storage: Send + Sync + 'static {
     /// [`ReadError`].
     fn fetch(&self, _place: &RemoteRange, _from: Offset, _max_bytes: u64) -> Result<Fetched, ReadError> {
         Err(NO_GROUPS.into())
+    }
+
+    /// As [`Storage::read_windowed`], with blocks from the cold tier.
+    ///
+    /// # Errors
+    /// [`ReadError`]; [`crate::tier::TIERED`] if it needs more blocks, which [`Blocks::take_missing`] names.
+    fn read_tiered(
+        &self,
+        name: &StreamName,
+        from: ReadFrom,
+        max_bytes: u64,
+        now: Moment,
+        _blocks: &Blocks,
+    ) -> Result<Windowed<ReadResult>, ReadError> {
+        self.read_windowed(name, from, max_bytes, now)
+    }
+
+    /// As [`Storage::fetch`], with blocks from the cold tier.
+    ///
+    /// # Errors
+    /// As [`Storage::read_tiered`].
+    fn fetch_tiered(
+        &self,
+        place: &RemoteRange,
+        from: Offset,
+        max_bytes: u64,
+        _blocks: &Blocks,
+    ) -> Result<Fetched, ReadError> {
+        self.fetch(place, from, max_bytes)
+    }
+
+    /// One page of the streams after `after` that are tiered, or have rows of at least this `age`.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    fn scan_tier(&self, _after: Option<&StreamName>, _age: Duration, _now: Moment) -> Result<ScanPage, StorageError> {
+        Ok(ScanPage::default())
+    }
+
+    /// Adds a stream's due rows to an object until that is full, and sets [`Candidate::due_bytes`] to the rest.
+    ///
+    /// # Errors
+    /// [`StorageError`]. The object stays valid.
+    fn pack(&self, _pack: &mut Pack, _stream: &mut Candidate) -> Result<(), StorageError> {
+        Err(StorageError::Io("this backend has no cold tier".to_owned()))
     }
 
     /// Up to `limit` pending releases, which other groups must receive.
@@ -466,6 +512,14 @@ pub trait Export: Send + Sync {
     /// # Errors
     /// [`StorageError`], also for damage found on the way.
     fn producers(&self) -> Result<ProducerTable, StorageError>;
+
+    /// The objects of the cold tier that the export refers to.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    fn objects(&self) -> Result<Vec<Object>, StorageError> {
+        Ok(Vec::new())
+    }
 
     /// Every fork.
     ///

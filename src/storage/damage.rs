@@ -118,7 +118,7 @@ impl StreamCursor {
             if self.within.0 != record.id {
                 self.within = (record.id, 0);
             }
-            for stored in record.stored() {
+            for stored in record.local() {
                 self.within.1 = self.within.1.max(stored.start);
                 while self.within.1 < stored.end {
                     if step.bytes >= max_bytes {

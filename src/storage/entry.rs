@@ -1,5 +1,5 @@
-//! Entries: what a store keeps for subscriptions and retention, by text keys in one ordered table.
-//! `subscriptions/key.rs` and `retention/key.rs` define the keys.
+//! Entries: what a store keeps for subscriptions, retention and the cold tier, by text keys in one ordered table.
+//! The `key.rs` of each defines the keys.
 
 use std::collections::BTreeMap;
 

@@ -35,6 +35,9 @@ pub enum StorageError {
     /// An earlier failure made the store refuse all writes.
     #[error("the store failed earlier: {0}")]
     Failed(String),
+    /// The payload is in the cold tier: see [`crate::Storage::read_tiered`].
+    #[error("the payload is in object storage")]
+    Tiered,
 }
 
 impl StorageError {
@@ -44,7 +47,7 @@ impl StorageError {
         match self {
             Self::Damaged(cause) => Some(cause.clone()),
             Self::DamagedRows { from, .. } => Some(format!("the payload from byte {from}")),
-            Self::Full | Self::Newer(_) | Self::Io(_) | Self::Failed(_) => None,
+            Self::Full | Self::Newer(_) | Self::Io(_) | Self::Failed(_) | Self::Tiered => None,
         }
     }
 
@@ -68,6 +71,7 @@ impl From<StorageError> for Fault {
                 from: Offset::new(from),
                 resume: resume.and_then(Offset::new),
             },
+            StorageError::Tiered => crate::tier::TIERED,
             other => Self::Storage(other.to_string()),
         }
     }

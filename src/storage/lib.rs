@@ -16,7 +16,8 @@
 //! | `reference` | forks whose source is in another group |
 //! | `subscriptions/` | what a store keeps for subscriptions |
 //! | `retention/` | limits, policies and quotas; what forks need of a trimmed stream |
-//! | `entry` | the ordered table in which those two keep their state |
+//! | `tier/` | the index of the payload that is in object storage |
+//! | `entry` | the ordered table in which those three keep their state |
 //! | `row` | payload, cut into rows of consecutive bytes |
 //! | `meta` | records, producers, forks and deadlines in maps, for the memory and the file backend |
 //! | `memory` | backend: maps in memory |
@@ -59,6 +60,7 @@ mod row;
 mod rows;
 mod rules;
 pub mod subscriptions;
+pub mod tier;
 mod version;
 
 pub use command::{Applied, Batch, Change, Command, Expired, Op, Outcome, Retain};

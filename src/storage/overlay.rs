@@ -18,6 +18,7 @@ use crate::record::{StreamRecord, due_ranges};
 use crate::reference::{ForkKey, Reference};
 use crate::row::{Packer, Row};
 use crate::rows::{Lookup, Mutations, Rows, VisitRow, visit_merged};
+use crate::tier::recall::Recalled;
 use crate::version::RulesVersion;
 
 /// Reads see the view with the batch's changes on top. Nothing reaches the backend before [`Overlay::finish`].
@@ -35,6 +36,7 @@ pub(crate) struct Overlay<'a, R: Rows> {
     entries: ChangedEntries,
     discarded: BTreeSet<u64>,
     freed: Vec<(u64, Range<u64>)>,
+    recalled: Recalled,
     next_id: Option<u64>,
     rules: RulesVersion,
     /// Whether the batch raised the version of the rules.
@@ -62,6 +64,7 @@ impl<'a, R: Rows> Overlay<'a, R> {
             entries: BTreeMap::new(),
             discarded: BTreeSet::new(),
             freed: Vec::new(),
+            recalled: Recalled::default(),
             next_id: None,
             rules,
             is_upgraded: false,
@@ -136,7 +139,15 @@ impl<'a, R: Rows> Overlay<'a, R> {
 
     /// Lets the backend remove these positions of a stream.
     pub(crate) fn free(&mut self, id: u64, ranges: Vec<Range<u64>>) {
-        self.freed.extend(ranges.into_iter().map(|range| (id, range)));
+        for range in ranges {
+            self.recalled.free(id, &range);
+            self.freed.push((id, range));
+        }
+    }
+
+    /// Stores a row from the cold tier.
+    pub(crate) fn recall(&mut self, id: u64, row: Row) {
+        self.recalled.insert(id, Arc::new(row));
     }
 
     /// Stores a producer's state; `None` forgets the producer.
@@ -212,6 +223,7 @@ impl<'a, R: Rows> Overlay<'a, R> {
             entries: self.entries,
             discarded: self.discarded.into_iter().collect(),
             freed: self.freed,
+            recalled: self.recalled,
             next_id: self.next_id,
             rules: self.is_upgraded.then_some(self.rules),
             applied: None,
@@ -344,6 +356,9 @@ impl<R: Rows> Lookup for Overlay<'_, R> {
     }
 
     fn rows(&self, id: u64, from: u64, visit: VisitRow<'_>) -> Result<(), StorageError> {
+        let Some(from) = self.recalled.visit(id, from, visit) else {
+            return Ok(());
+        };
         let mut ended = false;
         self.view.rows(id, from, &mut |row| {
             let flow = visit(row);

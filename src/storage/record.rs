@@ -124,12 +124,22 @@ impl StreamRecord {
         self.history.window().earliest
     }
 
-    /// The positions of its own bytes that the store must have: the readable ones, and those that forks need.
-    pub(crate) fn stored(&self) -> Vec<Range<u64>> {
-        ranges::without(self.base.position()..self.tail.position(), &self.history.freed())
+    /// The positions of its own bytes that the store must have rows for.
+    pub(crate) fn local(&self) -> Vec<Range<u64>> {
+        self.local_before(self.tail.position())
     }
 
-    /// The size of [`Self::stored`].
+    /// The part of [`Self::local`] before a position.
+    pub(crate) fn local_before(&self, until: u64) -> Vec<Range<u64>> {
+        ranges::without(self.base.position()..until, &self.history.holes())
+    }
+
+    /// The positions of its own bytes that the store must have extents for.
+    pub(crate) fn tiered(&self) -> Vec<Range<u64>> {
+        ranges::without(self.base.position()..self.history.tiered_until, &self.history.freed())
+    }
+
+    /// How many of its own bytes are kept, in rows or in the cold tier: the readable ones, and those that forks need.
     pub(crate) fn stored_bytes(&self) -> u64 {
         self.tail.position() - self.base.position() - self.history.freed_bytes
     }
@@ -329,7 +339,10 @@ impl Encoded {
         };
         let (base, tail) = (Offset::new(self.base)?, Offset::new(self.tail)?);
         let history = self.history.unwrap_or_default();
-        if base > tail || history.earliest > self.tail || history.freed_bytes > self.tail - self.base {
+        if base > tail
+            || history.earliest.max(history.tiered_until) > self.tail
+            || history.freed_bytes > self.tail - self.base
+        {
             return None;
         }
         Some(StreamRecord {

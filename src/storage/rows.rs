@@ -14,6 +14,7 @@ use crate::moment::Moment;
 use crate::record::{StreamRecord, due_ranges};
 use crate::reference::{ForkKey, Reference};
 use crate::row::{Row, RowRef};
+use crate::tier::recall::Recalled;
 use crate::version::RulesVersion;
 
 /// Called for each row until it breaks.
@@ -35,6 +36,11 @@ pub(crate) trait Lookup {
 
     /// Visits a stream's rows in order, from the one that contains position `from`, or else the next one.
     fn rows(&self, id: u64, from: u64, visit: VisitRow<'_>) -> Result<(), StorageError>;
+
+    /// As [`Lookup::rows`], for positions in the cold tier.
+    fn tiered_rows(&self, _id: u64, _positions: Range<u64>, _visit: VisitRow<'_>) -> Result<(), StorageError> {
+        Err(StorageError::Tiered)
+    }
 }
 
 /// A coherent view of a store.
@@ -90,8 +96,10 @@ pub(crate) struct Mutations {
     pub(crate) entries: ChangedEntries,
     /// Stream ids whose rows and producers nobody will ask for again.
     pub(crate) discarded: Vec<u64>,
-    /// Trimmed positions that nobody will read again, with their stream ids. They may lie in `rows`.
+    /// Trimmed or tiered positions whose rows nobody will read again, with their stream ids. They may lie in `rows`.
     pub(crate) freed: Vec<(u64, Range<u64>)>,
+    /// Rows from the cold tier. They override `freed`.
+    pub(crate) recalled: Recalled,
     /// The next free stream id, if the batch used any.
     pub(crate) next_id: Option<u64>,
     /// The new version of the rules, if the batch raised it.
@@ -112,6 +120,7 @@ impl Mutations {
             && self.entries.is_empty()
             && self.discarded.is_empty()
             && self.freed.is_empty()
+            && self.recalled.is_empty()
             && self.next_id.is_none()
             && self.rules.is_none()
             && self.applied.is_none()

@@ -10,7 +10,7 @@
 //! | 2 | a TTL counts on the steady clock and an instant on the wall clock ([`crate::Moment`]); a create that confirms an existing stream renews its TTL; deleting the last fork of a long chain takes several commands |
 //! | 3 | none here: subscriptions, and tokens in the meta group |
 //! | 4 | a create does not replace a stream whose instant may not have passed (`rules/create`); limits on the length of a fork chain and on the producers that a stream remembers; limits on subscriptions and their links, their owners, the last answer of a webhook, and replacing the key that signs it; subscriptions can watch an expired stream until it is removed |
-//! | 5 | conditional writes; trims, retention and quotas; the changes to subscriptions that [`Rules::V5`] lists |
+//! | 5 | conditional writes; trims, retention and quotas; the cold tier; the changes to subscriptions that [`Rules::V5`] lists |
 
 use std::fmt;
 
@@ -56,7 +56,7 @@ impl RulesVersion {
         self.0 >= 5
     }
 
-    /// Whether streams can be trimmed, and have limits and policies.
+    /// Whether streams can be trimmed, have limits and policies, and keep payload in the cold tier.
     #[must_use]
     pub fn has_retention(self) -> bool {
         self.0 >= 5

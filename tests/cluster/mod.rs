@@ -12,7 +12,8 @@
 //! | `full_follower` | One disk that is smaller than the data |
 //! | `backup` | Backups with a dying node or a slow client, and mistakes around a restore |
 //! | `retention` | Trims, limits, policies and quotas, with forks, subscriptions, a killed node and a backup |
-//! | `operator` | Commands and requests that those four share |
+//! | `bucket_backup`, `tier` | Backups and the cold tier in an S3 server that fails |
+//! | `operator` | Commands and requests that those six share |
 //! | `full_disk` | A disk that fills up under a node |
 //! | `quorum` | The loss of two of three nodes |
 //! | `alone` | A node that goes on alone, and the cluster that grows from it |
@@ -22,6 +23,7 @@
 
 mod alone;
 mod backup;
+mod bucket_backup;
 mod damage;
 mod encrypted;
 mod ends;
@@ -36,3 +38,4 @@ mod operator;
 mod quorum;
 mod repair;
 mod retention;
+mod tier;

@@ -20,6 +20,7 @@ pub(super) fn command(cluster: &Cluster, node: usize, args: &[&str]) -> Result<S
         .arg("cluster")
         .args(args)
         .args(["--admin-url", url])
+        .envs(cluster.variables.clone())
         .output()
         .unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -36,6 +37,24 @@ pub(super) fn admin(cluster: &Cluster, node: usize, path: &str) -> (u16, String)
 
 pub(super) fn status(cluster: &Cluster, node: usize) -> Value {
     serde_json::from_str(&admin(cluster, node, "/v1/cluster").1).unwrap()
+}
+
+/// The value of a metric without labels.
+pub(super) fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
+    let (_, metrics) = admin(cluster, node, "/metrics");
+    let value = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    value.unwrap_or_else(|| panic!("there is no {name}")).parse().unwrap()
+}
+
+/// Text in which a misplaced piece shows.
+pub(super) fn text(bytes: usize) -> String {
+    let mut text: String = (0..=bytes / 16)
+        .map(|number| format!("{:015x} ", number ^ bytes))
+        .collect();
+    text.truncate(bytes);
+    text
 }
 
 pub(super) fn stream(cluster: &Cluster, node: usize, name: &str) -> String {

@@ -72,11 +72,15 @@ impl Ports {
     }
 }
 
+type Variables = Vec<(&'static str, String)>;
+
 /// The running cluster. Dropping it kills the processes and removes their data. A failed test prints the ends of their
 /// logs.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     flags: Vec<String>,
+    /// The environment of the nodes, and of commands for them.
+    pub(crate) variables: Variables,
     ports: Ports,
     /// Where the nodes listen for each other, which may change.
     peers: Vec<String>,
@@ -90,17 +94,31 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts the nodes on empty data directories, and waits until the cluster has settled.
     pub(crate) fn start(flags: &[&str]) -> Self {
+        Self::start_with_variables(flags, Vec::new())
+    }
+
+    pub(crate) fn start_with_variables(flags: &[&str], variables: Variables) -> Self {
         let scratch = super::scratch();
         let dirs = (1..=NODES).map(|node| scratch.path().join(format!("node-{node}")));
         let dirs = dirs.collect();
-        Self::start_in(scratch, dirs, flags)
+        Self::start_in_with_variables(scratch, dirs, flags, variables)
     }
 
     /// Like [`Cluster::start`], with the given data directories.
     pub(crate) fn start_in(scratch: TempDir, dirs: Vec<PathBuf>, flags: &[&str]) -> Self {
+        Self::start_in_with_variables(scratch, dirs, flags, Vec::new())
+    }
+
+    pub(crate) fn start_in_with_variables(
+        scratch: TempDir,
+        dirs: Vec<PathBuf>,
+        flags: &[&str],
+        variables: Variables,
+    ) -> Self {
         let ports = Ports::choose();
         let mut cluster = Self {
             flags: flags.iter().map(ToString::to_string).collect(),
+            variables,
             peers: (0..NODES).map(|node| ports.peer(node)).collect(),
             ports,
             moved: Vec::new(),
@@ -188,6 +206,11 @@ impl Cluster {
         self.start_all();
     }
 
+    /// Replaces the flags of later starts.
+    pub(crate) fn set_flags(&mut self, flags: &[&str]) {
+        self.flags = flags.iter().map(ToString::to_string).collect();
+    }
+
     /// Gives these stopped nodes other addresses for their peers. Their clients find them where they were.
     pub(crate) fn move_away(&mut self, nodes: &[usize]) {
         let ports = Ports::choose();
@@ -253,6 +276,7 @@ impl Cluster {
             .arg(&self.dirs[node])
             .args(&self.flags)
             .args(more)
+            .envs(self.variables.clone())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(log)

@@ -7,6 +7,7 @@
 //! | `certificates` | A CA, and certificates that it signs |
 //! | `wire` | HTTP as raw bytes on a socket |
 //! | `nginx` | nginx as a proxy and as a cache |
+//! | `s3` | An S3 server with faults |
 //! | `packages` | Installs npm and PyPI packages |
 //! | `ports` | Ports that a test may leave and take again |
 //! | `program` | A program in another language that a test talks to |
@@ -19,6 +20,7 @@ pub(crate) mod nginx;
 pub(crate) mod packages;
 pub(crate) mod ports;
 pub(crate) mod program;
+pub(crate) mod s3;
 pub(crate) mod weir;
 pub(crate) mod wire;
 

@@ -115,6 +115,7 @@ pub(crate) fn journal_options() -> Options {
 pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContext {
     NodeContext {
         rounds: Rounds::start(),
+        tier: Arc::default(),
         time: Arc::new(ClusterTime::new(Arc::new(SystemClock))),
         versions: Arc::default(),
         peers: Arc::new(Peers::new(

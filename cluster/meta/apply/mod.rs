@@ -52,6 +52,7 @@ impl MetaState {
             MetaCommand::CreateToken { name, token } => self.create_token(name, token),
             MetaCommand::RevokeToken(name) => self.revoke_token(&name),
             MetaCommand::SetEpoch(epoch) => self.set_epoch(epoch),
+            MetaCommand::RecordBackup(at) => self.record_backup(at),
         }
     }
 
@@ -70,6 +71,14 @@ impl MetaState {
             return Err(MetaError::NeedsVersion(EPOCH_VERSION));
         }
         self.epoch = epoch;
+        Ok(Detail::Done)
+    }
+
+    fn record_backup(&mut self, at: u64) -> Result<Detail, MetaError> {
+        if self.cluster_version() < EPOCH_VERSION {
+            return Err(MetaError::NeedsVersion(EPOCH_VERSION));
+        }
+        self.backed_up_at = at;
         Ok(Detail::Done)
     }
 

@@ -52,6 +52,7 @@ impl From<&MetaCommand> for pb::Command {
             MetaCommand::CreateToken { name, token } => Kind::CreateToken(token_message(name, token)),
             MetaCommand::RevokeToken(name) => Kind::RevokeToken(name.clone()),
             MetaCommand::SetEpoch(epoch) => Kind::SetEpoch(*epoch),
+            MetaCommand::RecordBackup(at) => Kind::RecordBackup(*at),
         };
         Self { kind: Some(kind) }
     }
@@ -110,6 +111,7 @@ impl TryFrom<pb::Command> for MetaCommand {
             }
             Kind::RevokeToken(name) => Self::RevokeToken(name),
             Kind::SetEpoch(epoch) => Self::SetEpoch(epoch),
+            Kind::RecordBackup(at) => Self::RecordBackup(at),
         })
     }
 }

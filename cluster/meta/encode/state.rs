@@ -28,6 +28,7 @@ impl From<&MetaState> for pb::State {
             last_node_id: state.last_node_id,
             last_replica_id: state.last_replica_id,
             epoch: state.epoch,
+            backed_up_at: state.backed_up_at,
             tokens: state
                 .tokens
                 .iter()
@@ -64,6 +65,7 @@ impl TryFrom<pb::State> for MetaState {
             last_node_id: message.last_node_id,
             last_replica_id: message.last_replica_id,
             epoch: message.epoch,
+            backed_up_at: message.backed_up_at,
             tokens: message
                 .tokens
                 .into_iter()

@@ -88,5 +88,6 @@ pub(crate) fn command() -> impl Strategy<Value = MetaCommand> {
         2 => (token_name(), 0..2u8).prop_map(|(name, hash)| MetaCommand::CreateToken { name, token: token(hash) }),
         1 => token_name().prop_map(MetaCommand::RevokeToken),
         1 => any::<u64>().prop_map(MetaCommand::SetEpoch),
+        1 => any::<u64>().prop_map(MetaCommand::RecordBackup),
     ]
 }

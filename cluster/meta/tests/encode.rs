@@ -134,6 +134,7 @@ fn messages_have_the_bytes_that_they_always_had() {
         ),
         (MetaCommand::RevokeToken("web".to_owned()), "7203776562"),
         (MetaCommand::SetEpoch(7), "a00107"),
+        (MetaCommand::RecordBackup(7), "a80107"),
     ];
     for (command, bytes) in commands {
         assert_eq!(hex(command.encode()), bytes, "{command:?}");

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::tier::Tier;
 use crate::client::{Client, ClientError};
 
 /// `/v1/cluster`.
@@ -37,6 +38,9 @@ pub(super) struct Status {
     pub(super) problems: Vec<Problem>,
     #[serde(default)]
     pub(super) warnings: Vec<String>,
+    pub(super) tier: Option<Tier>,
+    /// When the last backup was completed, in seconds since 1970.
+    pub(super) backed_up_at: Option<u64>,
 }
 
 /// A replica that is not healthy.

@@ -1,7 +1,7 @@
-//! `backup`: what a running cluster holds, in a directory.
+//! `backup`: what a running cluster holds, in a directory or a bucket.
 
-use std::fs::{self, File, TryLockError};
-use std::io::{self, Write as _};
+use std::io::Write as _;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -10,11 +10,12 @@ use clap::Args;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::json;
-use weir_cluster::{BackupToken, GroupFile, Manifest, group_file, is_unfinished_part, verify_group};
+use weir_bucket::Folder;
+use weir_cluster::{BackupError, BackupTarget, BackupToken, GroupFile, Manifest, Series};
 use weir_server::data_dir::create_files_private;
 use weir_server::exit::Exit;
 
-use crate::client::{Client, ClientError, report};
+use crate::client::{Client, ClientError, report, say};
 
 use super::api::{self, Node, Status};
 use crate::progress::Progress;
@@ -23,25 +24,36 @@ use crate::progress::Progress;
 const ROUNDS: u32 = 4;
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
 
-/// Copy what the running cluster holds to a directory.
+/// Copy what the running cluster holds to a directory or a bucket.
 #[derive(Debug, Args)]
 pub(super) struct BackupArgs {
-    /// The directory, on this machine; made, or empty
+    /// A directory on this machine, or s3://bucket/path; made, or empty
     dir: PathBuf,
+    /// Write to a new folder in DIR, and keep this cluster's last N backups there
+    #[arg(long, value_name = "N")]
+    keep: Option<NonZeroUsize>,
+}
+
+/// A directory or a bucket, as an argument names it.
+pub(super) fn folder(argument: &Path) -> Result<Folder, ClientError> {
+    Folder::parse(argument).map_err(|error| ClientError::Argument(error.to_string()))
 }
 
 pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Result<(), ClientError> {
-    let dir = args.dir.as_path();
-    let failed = |cause| ClientError::File {
-        path: dir.to_owned(),
-        cause,
-    };
+    let given = folder(&args.dir)?;
     let begun_at = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
     let older = || ClientError::OlderServer(client.url().to_owned());
     let factor = status.replication_factor.ok_or_else(older)?;
     let (_, groups) = api::groups(client).await?;
-    let _lock = prepare(dir).map_err(failed)?;
+    let name = Series::name(&status.cluster, &begun_at);
+    let place = args.keep.map_or_else(|| Ok(given.clone()), |_| given.join(&name));
+    let place = place.map_err(|cause| ClientError::File {
+        path: args.dir.clone(),
+        cause,
+    })?;
+    create_files_private();
+    let target = BackupTarget::begin(place.clone())?;
     let mut manifest = Manifest {
         cluster: status.cluster,
         begun_at,
@@ -49,8 +61,8 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
         groups: Vec::new(),
         tokens: Vec::new(),
     };
+    let mut sources = Sources::new(client, status.answered_by, &status.nodes);
     let written = async {
-        let mut sources = Sources::new(client, status.answered_by, &status.nodes);
         for group in &groups {
             let hosts = |node| group.replicas.iter().any(|replica| replica.node == node);
             let copy = async |client: &Client, progress: &mut Progress| {
@@ -63,20 +75,33 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
                         ByteSize(before + bytes)
                     ))
                 };
-                copy_group(client, dir, &manifest.cluster, group.id, show).await
+                copy_group(client, &target, &manifest.cluster, group.id, show).await
             };
             let file = sources.ask(hosts, copy).await?;
             manifest.groups.push(file);
         }
         manifest.tokens = sources.ask(|_| true, async |client, _| tokens(client).await).await?;
-        Ok(manifest.write(dir)?)
+        Ok(target.finish(&manifest)?)
     };
     if let Err(error) = written.await {
-        // The next backup removes what stays.
-        let _ = remove_leftovers(dir);
+        target.abandon();
         return Err(error);
     }
-    describe(dir, &manifest, "a backup", json)
+    let recorded = sources.ask(|_| true, async |client, _| record(client).await).await;
+    drop(sources);
+    if let Err(error) = recorded {
+        say(format_args!(
+            "weir: the backup is complete, but the cluster's metrics do not show it: {error}"
+        ));
+    }
+    describe(place.path(), &manifest, "a backup", json)?;
+    for removed in args
+        .keep
+        .map_or(Ok(Vec::new()), |keep| Series(given).prune(&name, keep.get()))?
+    {
+        say(format_args!("weir: removed {removed}"));
+    }
+    Ok(())
 }
 
 /// Prints what a backup holds.
@@ -97,35 +122,9 @@ pub(super) fn describe(dir: &Path, manifest: &Manifest, what: &str, json: bool) 
     if let Some(fields) = value.as_object_mut() {
         // Their hashes are nothing to print.
         fields.remove("tokens");
+        fields.insert("location".to_owned(), json!(dir.to_string_lossy()));
     }
     report(json, &value, &text)
-}
-
-/// Creates the directory, locks it until the process ends or the result is dropped, and clears it of an interrupted backup.
-fn prepare(dir: &Path) -> io::Result<File> {
-    create_files_private();
-    fs::create_dir_all(dir)?;
-    let lock = File::open(dir)?;
-    // Some network file systems cannot lock a directory, which is no reason to have no backup.
-    if let Err(TryLockError::WouldBlock) = lock.try_lock() {
-        return Err(io::Error::other("another backup is being written to it"));
-    }
-    remove_leftovers(dir)?;
-    Ok(lock)
-}
-
-/// Removes the files of an unfinished backup. Fails, and removes nothing, if the directory has anything else.
-fn remove_leftovers(dir: &Path) -> io::Result<()> {
-    let mut leftovers = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        if is_unfinished_part(&entry.path()) {
-            leftovers.push(entry.path());
-        } else if entry.file_name() != "lost+found" {
-            return Err(io::Error::other("there is something in it already"));
-        }
-    }
-    leftovers.into_iter().try_for_each(fs::remove_file)
 }
 
 /// The nodes that a backup asks, by id. The one that was named comes first, and one that fails goes to the end.
@@ -178,7 +177,7 @@ impl<'a> Sources<'a> {
                         }
                         return Ok(response);
                     }
-                    Err(local @ ClientError::File { .. }) => return Err(local),
+                    Err(local @ ClientError::Backup(BackupError::File { .. })) => return Err(local),
                     Err(error) => errors.push(error),
                 }
             }
@@ -203,33 +202,35 @@ async fn tokens(client: &Client) -> Result<Vec<BackupToken>, ClientError> {
     }
 }
 
+/// Tells the cluster that it has a backup. One of an older version keeps no such record.
+async fn record(client: &Client) -> Result<(), ClientError> {
+    match api::post(client, "/v1/cluster/backup/complete", &json!({})).await {
+        Err(error) if matches!(error.exit(), Exit::NotFound | Exit::Conflict) => Ok(()),
+        result => result.map(drop),
+    }
+}
+
 /// `/v1/cluster/backup`.
 #[derive(Deserialize)]
 struct Tokens {
     tokens: Vec<BackupToken>,
 }
 
-/// Downloads a group's file, and verifies it: nodes of older releases send damaged data unchecked.
+/// Downloads a group's file, and verifies it.
 async fn copy_group(
     client: &Client,
-    dir: &Path,
+    target: &BackupTarget,
     cluster: &str,
     group: u64,
     mut progress: impl FnMut(u64),
 ) -> Result<GroupFile, ClientError> {
-    let to = &group_file(dir, group);
-    let failed = |cause| ClientError::File {
-        path: to.to_owned(),
-        cause,
-    };
     let request = client.admin(Method::GET, &format!("/v1/cluster/groups/{group}/backup"));
     let mut response = client.begin(request).await?;
-    let mut file = File::create(to).map_err(failed)?;
-    let mut bytes = 0;
+    let (mut file, mut bytes) = (target.create_group(group)?, 0);
     while let Some(piece) = response.chunk().await.map_err(|error| client.broken(&error))? {
-        file.write_all(&piece).map_err(failed)?;
+        file.write_all(&piece).map_err(|cause| target.failed(cause))?;
         bytes += piece.len() as u64;
         progress(bytes);
     }
-    Ok(verify_group(dir, cluster, group, |_| {})?)
+    Ok(target.finish_group(file, cluster, group)?)
 }

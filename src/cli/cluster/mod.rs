@@ -6,6 +6,7 @@
 //! | `show` | `status`, `nodes`, `groups`, and how to add a node |
 //! | `orders` | `upgrade`, `transfer`, `move`, `decommission`, `activate`, `remove`, `replace` |
 //! | `backup`, `restore` | copying a running cluster's streams, and a new cluster from the copy |
+//! | `tier` | the cold tier's figures; recalling its data |
 //! | `hash` | `groups --hash`: comparing replicas |
 //! | `scrub`, `verify` | verifying the cluster's stores, and a backup |
 //! | `wait` | `--wait` |
@@ -20,6 +21,7 @@ mod restore;
 mod scrub;
 mod show;
 mod table;
+mod tier;
 mod verify;
 mod wait;
 
@@ -34,6 +36,7 @@ use backup::BackupArgs;
 use orders::{MoveArgs, NodeArgs, ReplaceArgs, TransferArgs, WaitNodeArgs};
 use restore::RestoreArgs;
 use show::{GroupsArgs, StatusArgs};
+use tier::TierArgs;
 use verify::VerifyArgs;
 
 /// `weir cluster ...`.
@@ -74,12 +77,14 @@ enum Operation {
     Replace(ReplaceArgs),
     /// Verify all stored data now, and wait until damaged replicas are repaired
     Scrub,
-    /// Copy what the running cluster holds to a directory
+    /// Copy what the running cluster holds to a directory or a bucket
     Backup(BackupArgs),
     /// Check that a backup is complete and intact; needs no server
     Verify(VerifyArgs),
     /// Make the data directory of a new cluster from a backup; needs no server
     Restore(RestoreArgs),
+    /// Show the cold tier, or bring its data back from the bucket
+    Tier(TierArgs),
 }
 
 impl ClusterArgs {
@@ -105,6 +110,7 @@ impl ClusterArgs {
             Operation::Replace(args) => orders::replace(client, args, json).await,
             Operation::Backup(args) => backup::backup(client, args, json).await,
             Operation::Scrub => scrub::scrub(client, json).await,
+            Operation::Tier(args) => tier::tier(client, args, json).await,
             Operation::Verify(args) => verify::verify(args, json),
             Operation::Restore(args) => restore::restore(args, json),
         }

@@ -4,26 +4,43 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
+use weir_bucket::{BucketUrl, Folder};
+use weir_cluster::{Restore, Series};
 use weir_server::data_dir;
 
+use super::backup::folder;
 use crate::client::{ClientError, report, say};
 
 /// Make the data directory of a new cluster from a backup.
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
-    /// The directory that `weir cluster backup` wrote
+    /// The directory or s3://bucket/path that `weir cluster backup` wrote; of a series, the latest backup
     backup: PathBuf,
     /// The data directory of the new cluster's first node; made, or empty
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
+    /// The new cluster's tier_url, for a backup with data of a cold tier
+    #[arg(long, value_name = "URL", env = "WEIR_TIER_URL", hide_env_values = true)]
+    tier_url: Option<String>,
 }
 
 /// How many names a message has at most.
 const NAMED: usize = 10;
 
 pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError> {
+    let tier_url = args.tier_url.as_deref().filter(|url| !url.is_empty());
+    let tier = tier_url
+        .map(|url| Folder::bucket(url.parse::<BucketUrl>()?))
+        .transpose();
+    let tier = tier.map_err(|error| ClientError::Argument(format!("--tier-url: {error}")))?;
+    let given = folder(&args.backup)?;
     let taken = data_dir::take_new(&args.data_dir)?;
-    let restored = weir_cluster::restore(&args.backup, &args.data_dir)?;
+    let mut restore = Restore::new(Series(given.clone()).latest()?);
+    restore.tier = tier;
+    if restore.backup.path() != given.path() {
+        say(format_args!("weir: restoring {}", restore.backup.path().display()));
+    }
+    let restored = restore.run(&args.data_dir)?;
     taken.keep()?;
     let left_out: Vec<&str> = restored.left_out.iter().map(|name| name.as_str()).collect();
     if !left_out.is_empty() {

@@ -1,6 +1,7 @@
 //! Shows the state of a cluster: `status`, `nodes`, `groups`, and how to add a node.
 
 use std::net::IpAddr;
+use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
 use serde_json::json;
@@ -9,6 +10,7 @@ use crate::client::{Client, ClientError, report};
 
 use super::api::{self, Group, Node, Status};
 use super::table::table;
+use super::tier::Tier;
 use super::wait;
 
 /// The cluster at a glance.
@@ -47,7 +49,12 @@ pub(super) async fn status(client: &Client, args: &StatusArgs, json: bool) -> Re
         .warnings
         .iter()
         .map(|warning| format!("warning       {warning}\n"));
-    let findings: String = problems.chain(warnings).collect();
+    let backup = status.backed_up_at.map(|at| {
+        let at = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at));
+        format!("last backup   {at}\n")
+    });
+    let storage = status.tier.iter().map(Tier::lines).chain(backup);
+    let findings: String = storage.chain(problems).chain(warnings).collect();
     let text = format!(
         "cluster       {}\nversion       {}\nanswered by   node {}\nmeta group    led by {leader}\n\
          groups        {}, {without}\nreplicas      {} of each group are wanted\nmoves         {}\nsettled       {}\n{findings}\n{}",

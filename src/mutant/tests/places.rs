@@ -8,7 +8,7 @@ use weir_mutant::MUTANTS;
 use crate::absent::workspace;
 
 /// Each bug's file, and how often the file names the bug.
-const PLACES: [(&str, &str, usize); 21] = [
+const PLACES: [(&str, &str, usize); 23] = [
     ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 1),
     ("AnswerBeforeQuorum", "cluster/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/group/read.rs", 1),
@@ -29,6 +29,8 @@ const PLACES: [(&str, &str, usize); 21] = [
     ("ForgetNoteEarly", "cluster/subscription/relay.rs", 1),
     ("SettleAnyIncarnation", "src/storage/subscriptions/watch.rs", 1),
     ("FreeForkPrefix", "src/storage/retention/pins.rs", 1),
+    ("DropBeforePublishing", "cluster/tier/upload.rs", 1),
+    ("DeleteWhileReferenced", "src/storage/tier/collect.rs", 1),
     // What `weir` says of itself names none of them.
     ("", "src/cli/main.rs", 0),
 ];

@@ -10,7 +10,7 @@ use axum::routing::get;
 use serde::Serialize;
 use serde_json::json;
 use weir_cluster::meta::GroupId;
-use weir_cluster::{ClusterStatus, Health};
+use weir_cluster::{ClusterStatus, Health, TierStatus};
 
 use super::Admin;
 use super::problem::{Code, Problem};
@@ -35,6 +35,11 @@ struct Status {
     health: Health,
     /// How many of the configured nodes have never joined the cluster.
     missing_nodes: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tier: Option<TierStatus>,
+    /// When the last backup was completed, in seconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backed_up_at: Option<u64>,
 }
 
 impl Status {
@@ -46,16 +51,21 @@ impl Status {
             cluster,
             health,
             missing_nodes,
+            tier: None,
+            backed_up_at: None,
         }
     }
 }
 
 async fn status(State(admin): State<Admin>) -> Result<Response, Problem> {
-    let cluster = node(&admin)?.status().await;
-    Ok(response(
-        StatusCode::OK,
-        &Status::new(cluster, node(&admin)?.health(), admin.readiness.named()),
-    ))
+    let node = node(&admin)?;
+    let cluster = node.status().await;
+    let status = Status {
+        tier: node.tier(),
+        backed_up_at: Some(node.states().borrow().backed_up_at()).filter(|at| *at > 0),
+        ..Status::new(cluster, node.health(), admin.readiness.named())
+    };
+    Ok(response(StatusCode::OK, &status))
 }
 
 async fn nodes(State(admin): State<Admin>) -> Result<Response, Problem> {

@@ -8,7 +8,7 @@ use std::fmt::{Display, Write as _};
 use axum::extract::{Extension, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
-use weir_cluster::{JournalStats, RepairReport, ReplicaReport, Report, WRITE_TIME_BOUNDS_US};
+use weir_cluster::{JournalStats, RepairReport, ReplicaReport, Report, TierStatus, WRITE_TIME_BOUNDS_US};
 
 use super::Admin;
 use super::login::Administrator;
@@ -32,6 +32,7 @@ pub(super) async fn render(State(admin): State<Admin>, administrator: Option<Ext
             repairs.problems.iter_mut().for_each(|problem| problem.stream = None);
         }
         lines.repairs(&repairs);
+        lines.object_storage(node.own_tier().as_ref(), node.states().borrow().backed_up_at());
     }
     (headers, lines.0).into_response()
 }
@@ -87,6 +88,42 @@ impl Lines {
                 problem.group, problem.kind
             ));
         }
+    }
+
+    fn object_storage(&mut self, tier: Option<&TierStatus>, backed_up_at: u64) {
+        let help = "When the cluster's last backup was completed; 0 if none was.";
+        self.gauge("weir_backup_completed_timestamp_seconds", help, backed_up_at);
+        let Some(tier) = tier else { return };
+        let help = "1 while this node cannot use its bucket, or an object in it.";
+        self.gauge("weir_tier_problem", help, !tier.problems.is_empty());
+        for (name, what, value) in [
+            ("weir_tier_local_bytes", "Disk space of one replica", tier.local_bytes),
+            ("weir_tier_tiered_bytes", "Payload in the bucket", tier.tiered_bytes),
+            ("weir_tier_objects", "Objects in the bucket", tier.objects),
+            ("weir_tier_object_bytes", "Size of the objects", tier.object_bytes),
+        ] {
+            self.gauge(name, &format!("{what}, of the groups that this node leads."), value);
+        }
+        let name = "weir_tier_requests_total";
+        self.head(name, "counter", "Requests to the bucket.");
+        for (kind, count) in &tier.requests {
+            self.line(format_args!("{name}{{kind=\"{kind}\"}} {count}"));
+        }
+        self.counter(
+            "weir_tier_failures_total",
+            "Requests to the bucket that failed.",
+            tier.failures,
+        );
+        self.counter(
+            "weir_tier_uploaded_bytes_total",
+            "Bytes sent to the bucket.",
+            tier.uploaded_bytes,
+        );
+        self.counter(
+            "weir_tier_downloaded_bytes_total",
+            "Bytes read from the bucket.",
+            tier.downloaded_bytes,
+        );
     }
 
     /// Writes a gauge for each replica that has a value.
@@ -251,9 +288,14 @@ mod tests {
         };
         let mut lines = Lines(String::new());
         lines.report(&report);
+        let mut tier = TierStatus::default();
+        tier.requests.insert("get", 4);
+        lines.object_storage(Some(&tier), 1_798_000_000);
         let text = lines.0;
         for line in [
             "weir_refuses_writes 0",
+            "weir_backup_completed_timestamp_seconds 1798000000",
+            "weir_tier_requests_total{kind=\"get\"} 4",
             "weir_cluster_nodes{state=\"active\"} 3",
             "weir_cluster_version 2",
             "weir_clock_offset_seconds -1.500000",

@@ -7,6 +7,7 @@
 //! | `tokens` | tokens of clients and operators |
 //! | `subscriptions` | the list of subscriptions |
 //! | `policies`, `usage` | retention and quotas; bytes and streams by prefix |
+//! | `object_storage` | orders for the cold tier; the record of backups |
 //! | `keys` | the key that signs webhooks |
 //! | `console` | the files of the web console |
 //! | `streams` | the clients' API, for the console |
@@ -22,6 +23,7 @@ mod console;
 mod keys;
 mod login;
 mod metrics;
+mod object_storage;
 mod orders;
 mod policies;
 mod problem;
@@ -156,6 +158,7 @@ pub(crate) fn router(
         .route("/metrics", get(metrics::render))
         .merge(cluster::routes())
         .merge(orders::routes())
+        .merge(object_storage::routes())
         .merge(subscriptions::routes())
         .merge(keys::routes())
         .merge(policies::routes())

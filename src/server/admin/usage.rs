@@ -68,6 +68,7 @@ pub(super) fn render(prefix: &str, usage: &Usage, limit: u32) -> Value {
     json!({
         "prefix": render_prefix(prefix),
         "bytes": usage.total.bytes,
+        "tiered_bytes": usage.tiered_bytes,
         "streams": usage.total.streams,
         "prefixes": prefixes.collect::<Value>(),
         "truncated": usage.truncated,

@@ -21,11 +21,12 @@ pub struct ConfigArgs {
 const FILE: &str = "config";
 
 /// The headings in help pages, each with the first of its consecutive keys.
-const HEADINGS: [(&str, &str); 10] = [
+const HEADINGS: [(&str, &str); 11] = [
     ("listen", "Addresses"),
     ("tls_cert", "TLS"),
     ("nodes", "Cluster"),
     ("data_dir", "Storage"),
+    ("tier_url", "Object storage"),
     ("max_connections", "Requests and responses"),
     ("auth", "Authentication"),
     ("client_max_requests", "Limits per client"),

@@ -284,6 +284,27 @@ pub(crate) const KEYS: &[Key] = &[
         help: "How much of each group's log stays for followers that lag, in bytes; one that lacks more gets a snapshot. All groups of a node together keep up to 8 times this, or 512 MiB if that is more",
     },
     Key {
+        name: "tier_url",
+        kind: Kind::Bucket,
+        default: "",
+        help: "Where old data moves, the same on all nodes; the AWS_* variables give the server and the keys",
+    },
+    Key {
+        name: "tier_after",
+        kind: Kind::Duration {
+            min: Duration::from_secs(1),
+            max: Duration::from_secs(10 * 31_557_600),
+        },
+        default: "24h",
+        help: "The age at which data moves to tier_url; it moves sooner when a disk fills",
+    },
+    Key {
+        name: "restore_from",
+        kind: Kind::DirectoryOrBucket,
+        default: "",
+        help: "The backup that a new cluster begins with; ignored by a node that belongs to a cluster or finds one",
+    },
+    Key {
         name: "max_connections",
         kind: Kind::Integer { min: 0, max: 1 << 32 },
         default: "0",

@@ -9,6 +9,7 @@ use config::ValueKind;
 use reqwest::Url;
 use weir_auth::Grants;
 use weir_auth::jwt::GrantTemplate;
+use weir_bucket::BucketUrl;
 use weir_cluster::meta::{Address, Zone};
 
 use crate::config::{directory, log_filter, units};
@@ -37,6 +38,10 @@ pub(crate) enum Kind {
     DnsNames,
     /// The path of a file or the address of a web resource, or nothing.
     FileOrUrl,
+    /// A path in a bucket, or nothing.
+    Bucket,
+    /// The same, or a directory's path.
+    DirectoryOrBucket,
     /// Any number of grants: rights below a path.
     Grants,
     /// Any number of grants whose paths may name claims.
@@ -90,6 +95,8 @@ impl Kind {
             Self::DnsName => "a DNS name, such as weir-node or nodes.weir.example".to_owned(),
             Self::DnsNames => "a DNS name, such as weir.example, without a port; several with commas between them".to_owned(),
             Self::FileOrUrl => "a file's path, or an address such as https://example.org/jwks.json".to_owned(),
+            Self::Bucket => "s3://bucket/path, without a host or keys".to_owned(),
+            Self::DirectoryOrBucket => "a directory's path, or s3://bucket/path".to_owned(),
             Self::Grants => {
                 "grants such as read:public or read+append:chat/lobby; several with commas between them".to_owned()
             }
@@ -133,7 +140,9 @@ impl Kind {
             }
             Self::Zone => same(value.parse::<Zone>().is_ok()),
             Self::Directory => directory::read(written, value),
-            Self::File | Self::FileOrUrl if value.is_empty() => same(true),
+            Self::File | Self::FileOrUrl | Self::Bucket | Self::DirectoryOrBucket if value.is_empty() => same(true),
+            Self::DirectoryOrBucket if !value.contains("://") => directory::read(written, value),
+            Self::Bucket | Self::DirectoryOrBucket => value.parse::<BucketUrl>().ok().map(|url| url.to_string()),
             Self::File => directory::read(written, value),
             Self::DnsName => same(weir_tls::is_dns_name(value)),
             Self::DnsNames => {

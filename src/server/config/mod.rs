@@ -34,6 +34,7 @@ use std::time::Duration;
 use config::builder::DefaultState;
 use config::{Config as Layered, ConfigBuilder};
 use serde::{Deserialize, Deserializer, de};
+use weir_bucket::BucketUrl;
 use weir_subscription::Networks;
 
 pub(crate) use advertise::Advertised;
@@ -183,6 +184,12 @@ pub struct Config {
     memory_bytes: u64,
     pub(crate) cache_bytes: u64,
     pub(crate) keep_log_bytes: u64,
+    #[serde(deserialize_with = "optional")]
+    pub(crate) tier_url: Option<BucketUrl>,
+    #[serde(deserialize_with = "length_of_time")]
+    pub(crate) tier_after: Duration,
+    #[serde(deserialize_with = "optional")]
+    pub(crate) restore_from: Option<PathBuf>,
     pub(crate) max_connections: u64,
     max_body_bytes: u64,
     max_inflight_body_bytes: u64,

@@ -162,6 +162,7 @@ fn every_key_can_be_set_in_every_layer() {
         "log_format" => "json",
         "access_log" => "on",
         "admin_hosts" => "weir.example,ops.example",
+        "tier_url" | "restore_from" => "s3://bucket/some/path",
         "memory_bytes" => "500000000",
         "max_inflight_body_bytes" => "20000000",
         _ if name.contains("tls_") => "/elsewhere/file.pem",

@@ -19,6 +19,7 @@ use super::tables::{FORMAT_KEY, decode_entry, decode_format, decode_record, deco
 use crate::error::StorageError;
 use crate::retention::ranges;
 use crate::row::Row;
+use crate::tier::{Indexed, Object, ObjectId};
 
 pub(super) const META_TABLE: u8 = 0;
 pub(super) const STREAMS_TABLE: u8 = 1;
@@ -97,6 +98,9 @@ pub(super) fn verify(table: u8, key: &[u8], value: &[u8]) -> Result<(), StorageE
 pub struct ExportVerifier {
     /// By stream id.
     incomplete: BTreeMap<u64, Incomplete>,
+    /// The same for extents.
+    unindexed: BTreeMap<u64, Incomplete>,
+    objects: BTreeMap<ObjectId, Object>,
 }
 
 impl ExportVerifier {
@@ -117,23 +121,45 @@ impl ExportVerifier {
             _ if weir_mutant::is(Mutant::SkipRowInSnapshot) => {}
             STREAMS_TABLE => {
                 let (name, record) = (text(key)?, decode_record(text(key)?, value)?);
-                if record.stored_bytes() > 0 {
-                    let freed = record.history.freed();
-                    let positions = ranges::skip(record.base.position(), &freed)..record.tail.position();
-                    self.incomplete.insert(
-                        record.id,
-                        Incomplete {
-                            name: name.into(),
-                            positions,
-                            freed,
-                        },
-                    );
-                }
+                let (base, history) = (record.base.position(), &record.history);
+                let rows = Incomplete::of(name, base..record.tail.position(), history.holes());
+                self.incomplete.extend(rows.map(|rows| (record.id, rows)));
+                let extents = Incomplete::of(name, base..history.tiered_until, history.freed());
+                self.unindexed.extend(extents.map(|extents| (record.id, extents)));
             }
+            ENTRIES_TABLE => self.admit_entry(text(key)?, value)?,
             ROWS_TABLE => return self.admit_row(key[..].try_into().map_err(|_| malformed())?, value),
             table => verify(table, key, value)?,
         }
         Ok(Needed::All)
+    }
+
+    /// Objects sort before extents, and extents by their position.
+    fn admit_entry(&mut self, key: &str, value: &[u8]) -> Result<(), StorageError> {
+        match Indexed::decode(key, &decode_entry(key, value)?)? {
+            Some(Indexed::Object(object)) if object.dead_at.is_none() => {
+                self.objects.insert(object.id, object);
+            }
+            Some(Indexed::Extent(extent)) if self.objects.contains_key(&extent.object) => {
+                let Some(stream) = self.unindexed.get_mut(&extent.stream_id) else {
+                    return Ok(());
+                };
+                if (extent.start..extent.end).contains(&stream.positions.start) {
+                    stream.positions.start = ranges::skip(extent.end, &stream.freed);
+                }
+                if stream.positions.is_empty() {
+                    self.unindexed.remove(&extent.stream_id);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// The objects of the cold tier that the export needs.
+    #[must_use]
+    pub fn into_objects(self) -> BTreeMap<ObjectId, Object> {
+        self.objects
     }
 
     fn admit_row(&mut self, key: &[u8; 16], value: &[u8]) -> Result<Needed, StorageError> {
@@ -164,10 +190,8 @@ impl ExportVerifier {
     /// # Errors
     /// [`StorageError::Damaged`].
     pub fn finish(&self) -> Result<(), StorageError> {
-        self.incomplete
-            .values()
-            .next()
-            .map_or(Ok(()), |stream| Err(stream.error()))
+        let mut incomplete = self.incomplete.values().chain(self.unindexed.values());
+        incomplete.next().map_or(Ok(()), |stream| Err(stream.error()))
     }
 }
 
@@ -178,7 +202,7 @@ pub(super) enum Needed {
     Rows(u64, Vec<Row>),
 }
 
-/// A stream whose rows at `positions` are still to come, except for the `freed` ranges.
+/// A stream whose rows or extents at `positions` are still to come, except for the `freed` ranges.
 #[derive(Debug)]
 struct Incomplete {
     name: Box<str>,
@@ -187,6 +211,15 @@ struct Incomplete {
 }
 
 impl Incomplete {
+    fn of(name: &str, positions: Range<u64>, freed: Vec<Range<u64>>) -> Option<Self> {
+        let positions = ranges::skip(positions.start, &freed)..positions.end;
+        (!positions.is_empty()).then(|| Self {
+            name: name.into(),
+            positions,
+            freed,
+        })
+    }
+
     fn error(&self) -> StorageError {
         StorageError::Damaged(format!(
             "the payload of stream {:?} from byte {}",

@@ -2,12 +2,12 @@
 
 use ::redb::{Database, Durability, Table, WriteTransaction};
 
-use super::fault;
 use super::memtable::Memtable;
 use super::tables::{
-    APPLIED_KEY, ENTRIES, EXPIRY, FORKS, FORMAT_KEY, FREED, GARBAGE, META, NEXT_ID_KEY, OUTBOX, PRODUCERS, ROWS,
-    STREAMS, encode_entry, encode_format, encode_record, encode_reference, row_head, row_key,
+    APPLIED_KEY, ENTRIES, EXPIRY, FORKS, FORMAT_KEY, GARBAGE, META, NEXT_ID_KEY, OUTBOX, PRODUCERS, ROWS, STREAMS,
+    encode_entry, encode_format, encode_record, encode_reference, row_head, row_key,
 };
+use super::{fault, freed};
 use crate::error::StorageError;
 use crate::row::{Packer, Row};
 
@@ -139,11 +139,8 @@ fn write_index(transaction: &WriteTransaction, memtable: &Memtable) -> Result<()
             };
         }
     }
-    if !memtable.freed.is_empty() {
-        let mut freed = transaction.open_table(FREED).map_err(fault)?;
-        for (key, start) in &memtable.freed {
-            freed.insert(key, start).map_err(fault)?;
-        }
+    if !memtable.freed.is_empty() || !memtable.recalled.is_empty() {
+        freed::write(transaction, memtable)?;
     }
     if !memtable.discarded.is_empty() {
         let mut garbage = transaction.open_table(GARBAGE).map_err(fault)?;

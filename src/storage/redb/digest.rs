@@ -61,15 +61,16 @@ fn garbage(transaction: &ReadTransaction) -> Result<BTreeSet<u64>, StorageError>
     ids.map(|entry| Ok(entry.map_err(fault)?.0.value())).collect()
 }
 
-/// The freed ranges of the streams that have any, by id.
+/// The freed and tiered ranges of the streams that have any, by id.
 fn freed(transaction: &ReadTransaction) -> Result<BTreeMap<u64, Vec<Range<u64>>>, StorageError> {
     let table = transaction.open_table(STREAMS).map_err(fault)?;
     let mut freed = BTreeMap::new();
     for entry in table.range::<&str>(..).map_err(fault)? {
         let (name, value) = entry.map_err(fault)?;
         let record = decode_record(name.value(), value.value())?;
-        if record.history.freed_bytes > 0 {
-            freed.insert(record.id, record.history.freed());
+        let holes = record.history.holes();
+        if !holes.is_empty() {
+            freed.insert(record.id, holes);
         }
     }
     Ok(freed)

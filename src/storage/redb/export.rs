@@ -16,14 +16,17 @@ use super::freed::Freed;
 use super::scrub::stream_name;
 use super::store::Open;
 use super::tables::{
-    ENTRIES, EXPIRY, FORKS, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS, decode_record, row_key, row_stream,
+    ENTRIES, EXPIRY, FORKS, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS, decode_entry, decode_record, row_key,
+    row_stream,
 };
 use crate::contract::{Export, ProducerTable};
 use crate::damage::Damage;
+use crate::entry;
 use crate::error::StorageError;
 use crate::record::{State, StreamRecord};
 use crate::reference::ForkOf;
 use crate::rules::unmarked;
+use crate::tier::{Key, Object};
 
 const TABLES: u8 = 9;
 
@@ -150,6 +153,19 @@ impl Export for RedbExport {
             }
         }
         Ok(producers)
+    }
+
+    fn objects(&self) -> Result<Vec<Object>, StorageError> {
+        self.file.control.read(|| {
+            let (table, (from, until)) = (self.transaction.open_table(ENTRIES).map_err(fault)?, Key::objects());
+            let mut objects = Vec::new();
+            for found in table.range(&*from..&*until).map_err(fault)? {
+                let (key, value) = found.map_err(fault)?;
+                let object: Object = entry::decode(&decode_entry(key.value(), value.value())?)?;
+                objects.extend(object.dead_at.is_none().then_some(object));
+            }
+            Ok(objects)
+        })
     }
 
     fn forks(&self) -> Result<Vec<ForkOf>, StorageError> {

@@ -1,4 +1,4 @@
-//! Trimmed ranges whose rows are still in the file.
+//! Trimmed or tiered ranges whose rows are still in the file.
 //!
 //! Each replica removes them at its own pace, and cuts the rows at their ends. Until then, hashes and imports cut rows by the
 //! stream's record, so replicas agree.
@@ -11,8 +11,10 @@ use ::redb::{
 
 use super::commit::insert_rows;
 use super::fault;
+use super::memtable::Memtable;
 use super::tables::{FREED, ROWS, decode_row, row_key, row_start, row_stream};
 use crate::error::StorageError;
+use crate::retention::ranges;
 
 /// Cutting a row writes a new one before the old one's space is free. It counts as so many removals, which keeps a step
 /// small enough for a nearly full disk.
@@ -74,6 +76,57 @@ fn last_start(
         .map_or(position, |(key, _)| row_start(key.value())))
 }
 
+/// Writes a memtable's freed ranges, and then its recalled rows.
+pub(super) fn write(transaction: &WriteTransaction, memtable: &Memtable) -> Result<(), StorageError> {
+    let mut freed = transaction.open_table(FREED).map_err(fault)?;
+    for ((id, end), start) in &memtable.freed {
+        add(&mut freed, *id, *start..*end)?;
+    }
+    let mut rows = transaction.open_table(ROWS).map_err(fault)?;
+    for (id, row) in memtable.recalled.iter() {
+        // What was freed here may still be in the file, cut differently, and its range must not remove the new row.
+        let place = row.start..row.end();
+        let queued = freed.range((id, place.start + 1)..=(id, u64::MAX)).map_err(fault)?;
+        let queued = queued.map(|entry| entry.map(|(key, start)| start.value()..key.value().1));
+        for range in queued.collect::<Result<Vec<_>, _>>().map_err(fault)? {
+            if range.start < place.end {
+                freed.remove((id, range.end)).map_err(fault)?;
+                for part in ranges::without(range, std::slice::from_ref(&place)) {
+                    add(&mut freed, id, part)?;
+                }
+            }
+        }
+        for key in keys(&rows, id, &place, usize::MAX)? {
+            cut(&mut rows, &key, place.clone())?;
+        }
+        insert_rows(&mut rows, id, std::slice::from_ref(row))?;
+    }
+    Ok(())
+}
+
+/// Queues a range. One with the same end may be there, if a part of it was recalled and freed again.
+fn add(freed: &mut Table<'_, (u64, u64), u64>, id: u64, range: Range<u64>) -> Result<(), StorageError> {
+    let queued = freed.get((id, range.end)).map_err(fault)?.map(|start| start.value());
+    let start = queued.map_or(range.start, |start| start.min(range.start));
+    freed.insert((id, range.end), start).map(drop).map_err(fault)
+}
+
+/// The keys of up to `limit` rows at these positions. The first of them may lie before the range.
+fn keys(
+    rows: &Table<'_, &[u8; 16], &[u8]>,
+    id: u64,
+    positions: &Range<u64>,
+    limit: usize,
+) -> Result<Vec<[u8; 16]>, StorageError> {
+    let (first, last) = (
+        row_key(id, last_start(rows, id, positions.start)?),
+        row_key(id, positions.end),
+    );
+    let found = rows.range::<&[u8; 16]>(&first..&last).map_err(fault)?.take(limit);
+    let keys = found.map(|entry| entry.map(|(key, _)| *key.value()));
+    keys.collect::<Result<_, _>>().map_err(fault)
+}
+
 /// Removes about `most` rows. Returns whether there is more, and how many bytes it removed.
 pub(super) fn collect(transaction: &WriteTransaction, most: usize) -> Result<(bool, u64), StorageError> {
     let mut freed = transaction.open_table(FREED).map_err(fault)?;
@@ -87,13 +140,7 @@ pub(super) fn collect(transaction: &WriteTransaction, most: usize) -> Result<(bo
         let Some(((id, end), start)) = first else {
             return Ok((false, bytes));
         };
-        let (first, last) = (row_key(id, last_start(&rows, id, start)?), row_key(id, end));
-        // The first of them may lie before the range.
-        let keys = rows.range::<&[u8; 16]>(&first..&last).map_err(fault)?.take(left + 1);
-        let keys: Vec<[u8; 16]> = keys
-            .map(|entry| entry.map(|(key, _)| *key.value()))
-            .collect::<Result<_, _>>()
-            .map_err(fault)?;
+        let keys = keys(&rows, id, &(start..end), left + 1)?;
         for (index, key) in keys.iter().enumerate() {
             bytes += if row_start(key) < start || index + 1 == keys.len() {
                 cut(&mut rows, key, start..end)?

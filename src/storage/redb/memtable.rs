@@ -14,6 +14,7 @@ use crate::record::StreamRecord;
 use crate::reference::{ForkKey, Reference};
 use crate::row::Row;
 use crate::rows::Mutations;
+use crate::tier::recall::Recalled;
 use crate::version::RulesVersion;
 
 /// Estimated memory of one change, beside its payload.
@@ -37,6 +38,7 @@ pub(super) struct Memtable {
     pub(super) discarded: OrdSet<u64>,
     /// As in the table: the start of each range, by stream id and end.
     pub(super) freed: OrdMap<(u64, u64), u64>,
+    pub(super) recalled: Recalled,
     pub(super) next_id: Option<u64>,
     pub(super) rules: Option<RulesVersion>,
     pub(super) applied: Option<Bytes>,
@@ -92,11 +94,20 @@ impl Memtable {
         }
         for (id, range) in mutations.freed {
             self.bytes += OVERHEAD_BYTES;
-            self.freed.insert((id, range.end), range.start);
+            self.recalled.free(id, &range);
+            // A recalled range can be freed a second time.
+            let start = self.freed.entry((id, range.end)).or_insert(range.start);
+            *start = range.start.min(*start);
+        }
+        for (id, row) in mutations.recalled.iter() {
+            self.bytes += OVERHEAD_BYTES + row.payload.len() as u64;
+            self.payload_bytes += row.payload.len() as u64;
+            self.recalled.insert(id, Arc::clone(row));
         }
         for id in mutations.discarded {
             // Nobody reads them any more, so they need not reach the file.
             self.rows.remove(&id);
+            self.recalled.free(id, &(0..u64::MAX));
             self.producers.remove(&id);
             self.bytes += OVERHEAD_BYTES;
             self.discarded.insert(id);

@@ -31,8 +31,11 @@ impl<R: Lookup> Lookup for MergedView<R> {
         }
     }
 
-    /// A stream only grows, so its rows in the memtable follow those in `lower`.
+    /// A stream only grows, so its rows in the memtable follow those in `lower`, except for recalled ones.
     fn rows(&self, id: u64, from: u64, visit: VisitRow<'_>) -> Result<(), StorageError> {
+        let Some(from) = self.memtable.recalled.visit(id, from, visit) else {
+            return Ok(());
+        };
         let Some(memtable) = self.memtable.rows.get(&id) else {
             return self.lower.rows(id, from, visit);
         };

@@ -10,7 +10,7 @@
 //! | `commit` | writing a memtable as one transaction |
 //! | `tables`, `view` | the file's tables and values; reading them |
 //! | `maintain`, `compaction_candidates` | removing garbage, joining small rows |
-//! | `freed` | trimmed ranges whose rows are still in the file |
+//! | `freed` | trimmed or tiered ranges whose rows are still in the file |
 //! | `reclaim`, `allocator`, `page_set` | returning free pages to the file system; finding them |
 //! | `shrink` | copying the store into a smaller file |
 //! | `space` | checking the disk's free space before writes |
@@ -55,7 +55,7 @@ mod view;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ::redb::{Builder, Database, ReadableTable as _, TableHandle as _};
 use bytes::Bytes;
@@ -84,9 +84,11 @@ use crate::error::StorageError;
 use crate::memtable_budget::MemtableBudget;
 use crate::moment::Moment;
 use crate::reference::{Fetched, Reference, ReferenceCursor, ReferencePage, RemoteRange};
-use crate::retention::{Usage, UsageQuery, usage};
+use crate::retention::{Usage, UsageQuery, ranges, usage};
 use crate::rows::{Mutations, Rows as _};
 use crate::rules;
+use crate::tier::read::WithBlocks;
+use crate::tier::{self, Blocks, Candidate, Pack, ScanPage};
 use crate::version::RulesVersion;
 
 /// About how much a stream takes besides its name and payload.
@@ -301,7 +303,7 @@ impl Storage for RedbStorage {
         max_bytes: u64,
         now: Moment,
     ) -> Result<Windowed<ReadResult>, ReadError> {
-        self.serve(Some(name), |view| rules::read(view, name, from, max_bytes, now))
+        self.read_tiered(name, from, max_bytes, now, &Blocks::default())
     }
 
     fn try_read(
@@ -335,7 +337,40 @@ impl Storage for RedbStorage {
     }
 
     fn fetch(&self, place: &RemoteRange, from: Offset, max_bytes: u64) -> Result<Fetched, ReadError> {
-        self.serve(Some(&place.source), |view| rules::fetch(view, place, from, max_bytes))
+        self.fetch_tiered(place, from, max_bytes, &Blocks::default())
+    }
+
+    fn read_tiered(
+        &self,
+        name: &StreamName,
+        from: ReadFrom,
+        max_bytes: u64,
+        now: Moment,
+        blocks: &Blocks,
+    ) -> Result<Windowed<ReadResult>, ReadError> {
+        self.serve(Some(name), |view| {
+            rules::read(&WithBlocks { view, blocks }, name, from, max_bytes, now)
+        })
+    }
+
+    fn fetch_tiered(
+        &self,
+        place: &RemoteRange,
+        from: Offset,
+        max_bytes: u64,
+        blocks: &Blocks,
+    ) -> Result<Fetched, ReadError> {
+        self.serve(Some(&place.source), |view| {
+            rules::fetch(&WithBlocks { view, blocks }, place, from, max_bytes)
+        })
+    }
+
+    fn scan_tier(&self, after: Option<&StreamName>, age: Duration, now: Moment) -> Result<ScanPage, StorageError> {
+        self.with_view(|view| tier::scan::scan(view, after, age, now))
+    }
+
+    fn pack(&self, pack: &mut Pack, stream: &mut Candidate) -> Result<(), StorageError> {
+        self.with_view(|view| tier::pack::pack(view, pack, stream))
     }
 
     fn outbox(&self, limit: usize) -> Result<Vec<Reference>, StorageError> {
@@ -461,7 +496,7 @@ impl Storage for RedbStorage {
         let mut bytes = 0;
         self.with_view(|view| {
             view.streams("", None, &mut |name, record| {
-                bytes += RECORD_BYTES + name.as_str().len() as u64 + record.stored_bytes();
+                bytes += RECORD_BYTES + name.as_str().len() as u64 + ranges::size(&record.local());
                 ControlFlow::Continue(())
             })
         })?;

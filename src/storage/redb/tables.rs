@@ -8,9 +8,9 @@
 //! | `forks` | stream id of the source, text of the fork (see `reference`) | |
 //! | `outbox` | fork id | checksum, reference |
 //! | `expiry` | deadline (ms), name | |
-//! | `entries` | text, see `entry` | checksum, what is kept for subscriptions and retention |
+//! | `entries` | text, see `entry` | checksum, what is kept for subscriptions, retention and the cold tier |
 //! | `garbage` | id of a removed stream whose rows and producers are still there | |
-//! | `freed` | stream id, end of a trimmed range whose rows are still there | start of the range |
+//! | `freed` | stream id, end of a trimmed or tiered range whose rows are still there | start of the range |
 //! | `meta` | `format`, `next_id`, `applied` | |
 //!
 //! A row's value is
@@ -41,7 +41,7 @@ pub(super) const OUTBOX: TableDefinition<'_, u64, &[u8]> = TableDefinition::new(
 pub(super) const EXPIRY: TableDefinition<'_, (u64, &str), ()> = TableDefinition::new("expiry");
 pub(super) const ENTRIES: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("entries");
 pub(super) const GARBAGE: TableDefinition<'_, u64, ()> = TableDefinition::new("garbage");
-/// Created by the first trim, and never exported.
+/// Created on first use, and never exported.
 pub(super) const FREED: TableDefinition<'_, (u64, u64), u64> = TableDefinition::new("freed");
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 

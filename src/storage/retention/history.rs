@@ -1,4 +1,4 @@
-//! What a stream's record keeps for retention. It is empty before version 5 of the rules.
+//! What a stream's record keeps for retention and the cold tier. It is empty before version 5 of the rules.
 
 use std::ops::Range;
 
@@ -82,6 +82,9 @@ pub(crate) struct History {
     /// The same for forks of earlier versions, which have no pins. Set by the first trim or pin.
     #[prost(uint64, optional, tag = "14")]
     pub(super) unpinned_until: Option<u64>,
+    /// The stream's own bytes before this position are in the cold tier, unless they are freed.
+    #[prost(uint64, tag = "15")]
+    pub(crate) tiered_until: u64,
 }
 
 impl History {
@@ -102,9 +105,16 @@ impl History {
         unpack(&self.freed).map(|(start, end)| start..end).collect()
     }
 
+    /// The positions that have no rows, because they are freed or tiered.
+    pub(crate) fn holes(&self) -> Vec<Range<u64>> {
+        let mut holes = self.freed();
+        holes.push(0..self.tiered_until);
+        ranges::normalized(holes)
+    }
+
     pub(super) fn free(&mut self, more: &[Range<u64>]) {
         let freed = ranges::normalized([&self.freed(), more].concat());
-        self.freed_bytes = freed.iter().map(|range| range.end - range.start).sum();
+        self.freed_bytes = ranges::size(&freed);
         self.freed = pack(freed.into_iter().map(|range| (range.start, range.end)));
     }
 
@@ -133,6 +143,12 @@ impl History {
     pub(super) fn marks(&self, tail: Offset) -> impl Iterator<Item = (u64, u64)> {
         let last = self.written_at.map(|at| (at, tail.position()));
         unpack(&self.marks).chain(last.filter(|(_, end)| *end > self.earliest))
+    }
+
+    /// The position before which all bytes were written by `time`; `None` for a stream of an earlier version.
+    pub(crate) fn written_by(&self, tail: Offset, time: u64) -> Option<u64> {
+        let marks = unpack(&self.marks).chain([(self.written_at?, tail.position())]);
+        Some(marks.take_while(|(at, _)| *at <= time).last().map_or(0, |(_, end)| end))
     }
 
     /// The message boundary up to which the age limit allows a trim.

@@ -16,6 +16,7 @@ use crate::limits::EXAMINED_PINS;
 use crate::overlay::Overlay;
 use crate::record::StreamRecord;
 use crate::rows::Rows;
+use crate::tier;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ForkId {
@@ -93,8 +94,9 @@ pub(crate) fn free_unpinned(
     let mut skipped = weir_mutant::instead(Mutant::FreeForkPrefix, pinned(overlay, record)?, Vec::new);
     skipped.extend(record.history.freed());
     let freed = ranges::without(trimmed, &ranges::normalized(skipped));
-    let bytes = freed.iter().map(|range| range.end - range.start).sum();
+    let bytes = ranges::size(&freed);
     record.history.free(&freed);
+    tier::freed(overlay, record, &freed);
     overlay.free(record.id, freed);
     quota::update(overlay, name, record, |used| {
         used.bytes = used.bytes.saturating_sub(bytes)

@@ -41,3 +41,8 @@ pub(crate) fn normalized(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
     });
     ranges
 }
+
+/// How many positions there are in ranges that do not overlap.
+pub(crate) fn size(ranges: &[Range<u64>]) -> u64 {
+    ranges.iter().map(|range| range.end - range.start).sum()
+}

@@ -5,7 +5,7 @@ use std::ops::AddAssign;
 
 use weir_protocol::StreamName;
 
-use super::{Limits, PolicySet, prefixes};
+use super::{Limits, PolicySet, prefixes, ranges};
 use crate::damage::continue_if;
 use crate::error::StorageError;
 use crate::limits::{MAX_USAGE_PREFIXES, USAGE_PAGE_STREAMS};
@@ -92,6 +92,9 @@ pub struct Usage {
     /// Set if another page follows.
     #[prost(string, optional, tag = "7")]
     pub next: Option<String>,
+    /// The part of `total` that is in the cold tier.
+    #[prost(uint64, tag = "8")]
+    pub tiered_bytes: u64,
 }
 
 impl Usage {
@@ -99,6 +102,7 @@ impl Usage {
     pub fn merge(&mut self, page: Self, ranked: u32) {
         self.total += page.total;
         self.drops += page.drops;
+        self.tiered_bytes += page.tiered_bytes;
         for (prefix, totals) in page.prefixes {
             *self.prefixes.entry(prefix).or_default() += totals;
         }
@@ -125,6 +129,7 @@ impl Usage {
     fn add(&mut self, prefix: &str, name: &StreamName, record: &StreamRecord, now: u64) {
         let bytes = record.stored_bytes();
         self.total += Totals::of_stream(bytes);
+        self.tiered_bytes += ranges::size(&record.tiered());
         let below = prefixes(name.as_str())
             .skip(1)
             .take_while(|longer| longer.len() > prefix.len());

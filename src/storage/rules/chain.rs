@@ -46,6 +46,8 @@ struct Segment {
     id: u64,
     /// Where the part ends. A message that continues after it ends here for the fork that inherits it.
     until: u64,
+    /// The bytes before this position are in the cold tier.
+    tiered_until: u64,
 }
 
 /// Visits all pieces from position `from` to the tail, in order. They must all be in this store: see [`remote_range`].
@@ -57,27 +59,33 @@ pub(crate) fn visit<L: Lookup>(
 ) -> Result<(), StorageError> {
     let mut at = from;
     for segment in segments(lookup, record, from)? {
-        let mut ended = false;
-        lookup.rows(segment.id, at, &mut |row| {
-            if row.start >= segment.until {
-                return ControlFlow::Break(());
+        for (is_tiered, until) in [(true, segment.tiered_until.min(segment.until)), (false, segment.until)] {
+            if at >= until {
+                continue;
             }
-            if row.start > at || row.end() <= at {
-                // A gap, which the check after the loop reports.
-                return ControlFlow::Break(());
+            let (from, mut ended) = (at, false);
+            let mut visit_row = |row: RowRef<'_>| {
+                if row.start > at || row.end() <= at {
+                    // A gap, which the check below reports.
+                    return ControlFlow::Break(());
+                }
+                let piece = cut(row, at, segment.until);
+                at = piece.end();
+                ended = visit(piece).is_break();
+                // The next row is not this segment's, and may be damaged.
+                continue_if(!ended && at < until)
+            };
+            if is_tiered {
+                lookup.tiered_rows(segment.id, from..until, &mut visit_row)?;
+            } else {
+                lookup.rows(segment.id, from, &mut visit_row)?;
             }
-            let piece = cut(row, at, segment.until);
-            at = piece.end();
-            let flow = visit(piece);
-            ended = flow.is_break();
-            // The next row is not this segment's, and may be damaged.
-            continue_if(!ended && at < segment.until)
-        })?;
-        if ended {
-            return Ok(());
-        }
-        if at < segment.until {
-            return Err(StorageError::Damaged(format!("a stream has no bytes at position {at}")));
+            if ended {
+                return Ok(());
+            }
+            if at < until {
+                return Err(StorageError::Damaged(format!("a stream has no bytes at position {at}")));
+            }
         }
     }
     Ok(())
@@ -136,6 +144,7 @@ fn segments<L: Lookup>(lookup: &L, record: &StreamRecord, from: u64) -> Result<V
     let mut segments = vec![Segment {
         id: record.id,
         until: record.tail.position(),
+        tiered_until: record.history.tiered_until,
     }];
     let mut base = record.base.position();
     let mut fork = record.fork.clone();
@@ -145,6 +154,7 @@ fn segments<L: Lookup>(lookup: &L, record: &StreamRecord, from: u64) -> Result<V
         segments.push(Segment {
             id: source.id,
             until: base,
+            tiered_until: source.history.tiered_until,
         });
         base = source.base.position().min(base);
         fork = source.fork;

@@ -10,6 +10,7 @@ use crate::reference::ForkKey;
 use crate::retention;
 use crate::rows::Rows;
 use crate::rules::{Stop, watch};
+use crate::tier;
 
 pub(crate) fn delete<R: Rows>(
     overlay: &mut Overlay<'_, R>,
@@ -50,6 +51,7 @@ pub(crate) fn remove<R: Rows>(
     watch::gone(overlay, &name, &mut record);
     loop {
         retention::removed(overlay, &name, &mut record)?;
+        tier::removed(overlay, &record);
         overlay.remove_stream(&name, &record);
         if let Some(reference) = record.reference(&name) {
             overlay.post(reference);

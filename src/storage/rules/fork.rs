@@ -26,7 +26,7 @@ pub(crate) struct Origin {
 }
 
 /// Checks a fork's request against its source, and finds the boundary. `known` is the boundary if it was found by reading
-/// from other groups.
+/// from other groups or from the cold tier.
 pub(crate) fn resolve<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     request: &ForkRequest,
@@ -57,7 +57,11 @@ pub(crate) fn resolve<R: Rows>(
     let known = known.filter(|known| known.source_id == source.id && known.base <= source.tail);
     let base = match known {
         Some(known) => known.base,
-        None => boundary(overlay, &source, anchor, request.sub_offset)?,
+        None => boundary(overlay, &source, anchor, request.sub_offset).map_err(|stop| match stop {
+            // Applying never waits for the bucket, so the caller finds the boundary by reading.
+            Stop::Storage(StorageError::Tiered) => Stop::Refused(CreateError::Elsewhere),
+            stop => stop,
+        })?,
     };
     Ok(Origin {
         base,

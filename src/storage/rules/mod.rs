@@ -10,7 +10,8 @@
 //! | `chain` | a fork's bytes together with those that it inherited |
 //! | `remote` | forks whose source is in another group |
 //!
-//! The rules of subscriptions are in `crate::subscriptions`, and those of limits and policies in `crate::retention`.
+//! The rules of subscriptions are in `crate::subscriptions`, those of limits and policies in `crate::retention`, and those of the
+//! cold tier in `crate::tier`.
 
 mod append;
 mod chain;
@@ -36,6 +37,7 @@ use crate::retention;
 use crate::rows::{Mutations, Rows};
 use crate::subscriptions::key::is_work;
 use crate::subscriptions::{self, watch};
+use crate::tier;
 use crate::version::RulesVersion;
 
 pub(crate) use crate::entry::entries_of;
@@ -105,6 +107,10 @@ fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outco
         Op::Retention(command) => Outcome::Retention {
             installed: retention::apply(overlay, command, at)?,
         },
+        Op::Tier(command) => {
+            tier::apply(overlay, *command, at)?;
+            Outcome::Tier
+        }
         Op::If(condition, op) => Outcome::If(settle(precondition::apply_if(overlay, condition, *op, at))?),
         Op::Touch(name) => {
             touch::touch(overlay, &name, at)?;

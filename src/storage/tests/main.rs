@@ -5,6 +5,7 @@
 //! | `create`, `append`, `producers`, `deletes`, `expiry`, `forks` | writes, with every backend |
 //! | `reads`, `lists`, `batches`, `versions` | reads, batches and versions of the rules, with every backend |
 //! | `trims` | what trims free and keep, and the precision of age limits |
+//! | `tier` | the cold tier's index, compared with a store that has none |
 //! | `subscriptions` | what stores keep for subscriptions |
 //! | `lost_wakes` | delayed and reordered notifications, and the repair after an upgrade |
 //! | `many_links` | what commands of a subscription with many links cost |
@@ -39,6 +40,7 @@ mod recovery;
 mod subscription_rules;
 mod subscriptions;
 mod support;
+mod tier;
 mod trims;
 mod versions;
 

@@ -210,6 +210,7 @@ impl World {
             }
             Op::If(..) => unreachable!("the model has no preconditions"),
             Op::Subscription(_) => unreachable!("the model has no subscriptions"),
+            Op::Tier(_) => unreachable!("the model has no cold tier"),
         }
     }
 

@@ -1,0 +1,174 @@
+//! The cold tier, for operators.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::try_join_all;
+use serde::Serialize;
+use weir_proto::control::{self as pb, tier_report::Disk};
+use weir_storage::RulesVersion;
+use weir_storage::tier::Command;
+
+use super::{Admin, AdminError};
+use crate::group::Group;
+
+const NEEDS_VERSION: &str = "the cold tier needs cluster version 5: finish the upgrade";
+
+/// The cold tier of some groups, and some nodes' use of its bucket.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct TierStatus {
+    /// The bucket; empty if the nodes have none.
+    pub url: String,
+    /// How many groups the figures cover.
+    pub groups: u64,
+    /// How many of them bring their payload back, instead of uploading it.
+    pub recalling_groups: u64,
+    /// The disk space that one replica of each group uses.
+    pub local_bytes: u64,
+    /// The payload that is in the bucket.
+    pub tiered_bytes: u64,
+    /// The objects in the bucket, with those that wait to be deleted.
+    pub objects: u64,
+    /// Their size.
+    pub object_bytes: u64,
+    /// Requests since the nodes started, by their kind. Retries within a request do not count.
+    pub requests: BTreeMap<&'static str, u64>,
+    /// How many requests failed, or returned something wrong.
+    pub failures: u64,
+    /// Bytes sent to the bucket since the nodes started.
+    pub uploaded_bytes: u64,
+    /// Bytes read from it, with those that verify uploads.
+    pub downloaded_bytes: u64,
+    /// Requests per GiB in both directions; `None` before the first MiB.
+    pub requests_per_gib: Option<u64>,
+    /// What is wrong with the bucket, by node.
+    pub problems: BTreeMap<u64, String>,
+}
+
+impl TierStatus {
+    fn of(reports: &BTreeMap<u64, pb::TierReport>, counts: impl Fn(&pb::GroupTier) -> bool) -> Option<Self> {
+        let (mut status, mut groups) = (Self::default(), BTreeMap::new());
+        for (node, report) in reports {
+            status.url = std::mem::take(&mut status.url).max(report.url.clone());
+            status
+                .problems
+                .extend((!report.problem.is_empty()).then(|| (*node, report.problem.clone())));
+            let traffic = report.traffic.unwrap_or_default();
+            let (gets, puts, lists, deletes) = (traffic.gets, traffic.puts, traffic.lists, traffic.deletes);
+            for (kind, count) in [("get", gets), ("put", puts), ("list", lists), ("delete", deletes)] {
+                *status.requests.entry(kind).or_default() += count;
+            }
+            status.failures += traffic.failures;
+            status.uploaded_bytes += traffic.uploaded_bytes;
+            status.downloaded_bytes += traffic.downloaded_bytes;
+            for group in report.groups.iter().filter(|group| counts(group)) {
+                let latest = groups.entry(group.group).or_insert(group);
+                if group.applied > latest.applied {
+                    *latest = group;
+                }
+            }
+        }
+        for group in groups.into_values() {
+            status.groups += 1;
+            status.recalling_groups += u64::from(group.recalls);
+            status.local_bytes += group.local_bytes;
+            status.tiered_bytes += group.payload_bytes;
+            status.objects += group.objects;
+            status.object_bytes += group.object_bytes;
+        }
+        let moved_mib = (status.uploaded_bytes + status.downloaded_bytes) >> 20;
+        status.requests_per_gib = (status.requests.values().sum::<u64>() << 10).checked_div(moved_mib);
+        (!reports.is_empty()).then_some(status)
+    }
+}
+
+impl Admin {
+    fn own_tier_report(&self) -> BTreeMap<u64, pb::TierReport> {
+        let report = self.manager.context().tier.report();
+        report.map(|report| (self.node.0, report)).into_iter().collect()
+    }
+
+    fn tier_reports(&self) -> BTreeMap<u64, pb::TierReport> {
+        let others = self.upgrader.survey.latest().into_iter();
+        let others = others.filter_map(|(node, response)| Some((node, response.tier?)));
+        others.chain(self.own_tier_report()).collect()
+    }
+
+    /// The whole cluster's tier, by the latest responses of the other nodes, which [`Admin::status`] refreshes. `None` if no
+    /// node has a bucket or needs one.
+    #[must_use]
+    pub fn tier(&self) -> Option<TierStatus> {
+        TierStatus::of(&self.tier_reports(), |_| true)
+    }
+
+    /// This node's requests, and the groups that it leads, for its metrics.
+    #[must_use]
+    pub fn own_tier(&self) -> Option<TierStatus> {
+        TierStatus::of(&self.own_tier_report(), |group| group.leads)
+    }
+
+    pub(super) fn tier_warnings(&self) -> Vec<String> {
+        let reports = self.tier_reports();
+        let Some(url) = reports.values().map(|report| &report.url).max() else {
+            return Vec::new();
+        };
+        let mut nodes: Vec<u64> = self.upgrader.survey.latest().into_keys().chain([self.node.0]).collect();
+        nodes.sort_unstable();
+        let mut warnings = Vec::new();
+        for node in nodes {
+            let report = reports.get(&node);
+            if report.map_or("", |report| &report.url) != url {
+                warnings.push(format!(
+                    "node {node} lacks the tier_url {url} of other nodes: give all nodes the same"
+                ));
+            }
+            let Some(report) = report else { continue };
+            if !report.problem.is_empty() {
+                warnings.push(format!("node {node} cannot use the cold tier: {}", report.problem));
+            }
+            if report.disk() == Disk::Tight
+                && report
+                    .groups
+                    .iter()
+                    .any(|group| group.recalls && group.payload_bytes > 0)
+            {
+                warnings.push(format!(
+                    "the recall from the cold tier waits for disk space on node {node}"
+                ));
+            }
+        }
+        if !self.has_tier_version() {
+            warnings.push(NEEDS_VERSION.to_owned());
+        }
+        warnings
+    }
+
+    fn has_tier_version(&self) -> bool {
+        RulesVersion::new(self.state().cluster_version()).is_ok_and(RulesVersion::has_retention)
+    }
+
+    /// Makes every group bring its payload back from the bucket, or upload again.
+    ///
+    /// # Errors
+    /// [`AdminError`]. Some groups may have switched; repeating the call is safe.
+    pub async fn set_recalls(&self, recalls: bool) -> Result<(), AdminError> {
+        if !self.has_tier_version() {
+            return Err(AdminError::Impossible(NEEDS_VERSION.to_owned()));
+        }
+        if self.tier().is_none_or(|tier| tier.url.is_empty()) {
+            return Err(AdminError::Impossible("no node has a tier_url".to_owned()));
+        }
+        let switch = |group: Arc<Group>| async move {
+            let command = Command {
+                set_recalls: Some(recalls),
+                ..Command::default()
+            };
+            let switched = group.propose_tier(command).await;
+            switched.map_err(|fault| AdminError::Unavailable(format!("group {}: {fault}", group.id())))
+        };
+        try_join_all(self.manager.groups().into_iter().map(switch))
+            .await
+            .map(drop)
+    }
+}

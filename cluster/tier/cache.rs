@@ -1,0 +1,251 @@
+//! The blocks that reads need: a bounded cache, in which concurrent reads share a download, with read-ahead.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures_util::future::{FutureExt as _, Shared, try_join_all};
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::{Instant, timeout_at};
+use weir_protocol::Fault;
+use weir_storage::tier::{Block, Blocks, Extent, Missing, ObjectId, TIERED};
+
+use super::Client;
+
+/// About the most that one request downloads.
+const SPAN_BYTES: u64 = 4 << 20;
+
+/// How far a read looks ahead, and with how many requests at most.
+const AHEAD_BYTES: u64 = 4 * SPAN_BYTES;
+const AHEAD_SPANS: usize = 8;
+
+/// Shorter reads look for a message boundary, or for the last messages, and do not go on.
+const AHEAD_FROM_BYTES: u64 = 64 * 1024;
+
+/// Downloads of a node at once, if they are small. Together they never exceed the cache's size.
+const CONCURRENT_DOWNLOADS: u32 = 32;
+
+/// The memory of a cached block beside its bytes.
+const OVERHEAD_BYTES: u64 = 512;
+
+/// An object, and an offset in it.
+type Key = (ObjectId, u64);
+
+/// A block, once it is downloaded. Fails if the download does.
+type Pending = Shared<oneshot::Receiver<Arc<Block>>>;
+
+pub(crate) struct Cache {
+    client: Arc<Client>,
+    capacity_bytes: u64,
+    slots: Mutex<Slots>,
+    downloads: Semaphore,
+    /// Whether a read has timed out since the last download ended well. Then only one read at a time waits, so that those of a
+    /// bucket that hangs do not hold the memory that all responses share.
+    is_slow: AtomicBool,
+    trial: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct Slots {
+    by_key: BTreeMap<Key, Slot>,
+    /// The keys by their last use.
+    by_use: BTreeMap<u64, Key>,
+    uses: u64,
+    bytes: u64,
+    /// The part of `bytes` that was read ahead, and not needed yet.
+    ahead_bytes: u64,
+}
+
+struct Slot {
+    block: Pending,
+    bytes: u64,
+    last_use: u64,
+    is_ahead: bool,
+}
+
+fn key(extent: &Extent) -> Key {
+    (extent.object, extent.offset)
+}
+
+impl Slots {
+    fn insert(&mut self, key: Key, mut slot: Slot) {
+        self.uses += 1;
+        slot.last_use = self.uses;
+        self.bytes += slot.bytes;
+        self.ahead_bytes += if slot.is_ahead { slot.bytes } else { 0 };
+        self.by_use.insert(slot.last_use, key);
+        self.by_key.insert(key, slot);
+    }
+
+    fn remove(&mut self, key: Key) -> Option<Slot> {
+        let slot = self.by_key.remove(&key)?;
+        self.by_use.remove(&slot.last_use);
+        self.bytes -= slot.bytes;
+        self.ahead_bytes -= if slot.is_ahead { slot.bytes } else { 0 };
+        Some(slot)
+    }
+
+    /// Marks a block as used last.
+    fn touch(&mut self, key: Key, is_needed: bool) -> Option<Pending> {
+        let mut slot = self.remove(key)?;
+        slot.is_ahead &= !is_needed;
+        let block = slot.block.clone();
+        self.insert(key, slot);
+        Some(block)
+    }
+
+    fn evict(&mut self, capacity_bytes: u64) {
+        while let Some(key) = self
+            .by_use
+            .values()
+            .next()
+            .copied()
+            .filter(|_| self.bytes > capacity_bytes)
+        {
+            self.remove(key);
+        }
+    }
+}
+
+/// Splits extents into runs that one request can fetch.
+pub(super) fn spans(extents: impl IntoIterator<Item = Extent>) -> Vec<Vec<Extent>> {
+    let mut spans: Vec<Vec<Extent>> = Vec::new();
+    for extent in extents {
+        let continues = |span: &&mut Vec<Extent>| {
+            span.first().zip(span.last()).is_some_and(|(first, last)| {
+                (last.object, last.range().end) == key(&extent) && extent.offset - first.offset < SPAN_BYTES
+            })
+        };
+        match spans.last_mut().filter(continues) {
+            Some(span) => span.push(extent),
+            None => spans.push(vec![extent]),
+        }
+    }
+    spans
+}
+
+impl Cache {
+    pub(super) fn new(client: Arc<Client>, capacity_bytes: u64) -> Self {
+        Self {
+            client,
+            capacity_bytes: capacity_bytes.max(2 * SPAN_BYTES),
+            slots: Mutex::default(),
+            downloads: Semaphore::new(CONCURRENT_DOWNLOADS as usize),
+            is_slow: AtomicBool::new(false),
+            trial: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Adds the blocks for a read of `max_bytes` to `blocks`. Downloads outlast the deadline, so a retry gets further.
+    pub(crate) async fn load(
+        self: &Arc<Self>,
+        group: u64,
+        missing: &Missing,
+        (max_bytes, deadline): (u64, Instant),
+        blocks: &mut Blocks,
+    ) -> Result<(), Fault> {
+        let until = missing.at.saturating_add(max_bytes.max(1));
+        let (needed, following) = missing
+            .extents
+            .split_at(missing.extents.partition_point(|extent| extent.start < until));
+        let is_slow = self.is_slow.load(Ordering::Relaxed);
+        let trial = is_slow.then(|| self.trial.try_lock());
+        let may_wait = !matches!(trial, Some(Err(_)));
+        let ahead = if max_bytes >= AHEAD_FROM_BYTES && !is_slow {
+            following
+        } else {
+            &[]
+        };
+        let pending = try_join_all(self.request(group, needed, ahead, may_wait).ok_or(TIERED)?);
+        let Ok(loaded) = timeout_at(if may_wait { deadline } else { Instant::now() }, pending).await else {
+            if may_wait {
+                self.is_slow.store(true, Ordering::Relaxed);
+                self.client
+                    .note_outage("reads from the bucket take too long".to_owned());
+            }
+            return Err(TIERED);
+        };
+        for (extent, block) in needed.iter().zip(loaded.map_err(|_| TIERED)?) {
+            blocks.insert(extent, block);
+        }
+        Ok(())
+    }
+
+    /// Starts the downloads that are missing, if it may, and returns the needed blocks.
+    fn request(
+        self: &Arc<Self>,
+        group: u64,
+        needed: &[Extent],
+        ahead: &[Extent],
+        may_start: bool,
+    ) -> Option<Vec<Pending>> {
+        let mut slots = self.slots.lock();
+        let needed_until = needed.last()?.end;
+        if may_start {
+            let room_bytes = (self.capacity_bytes / 2).saturating_sub(slots.ahead_bytes);
+            let ahead = if room_bytes >= SPAN_BYTES { ahead } else { &[] };
+            let lacking = needed
+                .iter()
+                .chain(ahead)
+                .filter(|extent| !slots.by_key.contains_key(&key(extent)));
+            let (mut ahead_spans, mut ahead_bytes) = (0, 0);
+            for span in spans(lacking.copied()) {
+                let start = span.first()?.start;
+                let is_far = start >= needed_until + AHEAD_BYTES || ahead_spans == AHEAD_SPANS;
+                if start >= needed_until && (is_far || ahead_bytes + SPAN_BYTES > room_bytes) {
+                    break;
+                }
+                ahead_spans += usize::from(start >= needed_until);
+                ahead_bytes += span.iter().map(|extent| extent.bytes).sum::<u64>();
+                self.download(&mut slots, group, span);
+            }
+        }
+        for extent in ahead
+            .iter()
+            .take_while(|extent| extent.start < needed_until + AHEAD_BYTES)
+        {
+            slots.touch(key(extent), false);
+        }
+        let pending = needed.iter().map(|extent| slots.touch(key(extent), true)).collect();
+        slots.evict(self.capacity_bytes);
+        pending
+    }
+
+    fn download(self: &Arc<Self>, slots: &mut Slots, group: u64, span: Vec<Extent>) {
+        let mut senders = Vec::with_capacity(span.len());
+        for extent in &span {
+            let (sender, receiver) = oneshot::channel();
+            senders.push(sender);
+            let slot = Slot {
+                block: receiver.shared(),
+                bytes: extent.bytes + OVERHEAD_BYTES,
+                last_use: 0,
+                is_ahead: true,
+            };
+            slots.insert(key(extent), slot);
+        }
+        let cache = Arc::clone(self);
+        tokio::spawn(async move {
+            let bytes: u64 = span.iter().map(|extent| extent.bytes).sum();
+            let shares = (bytes * u64::from(CONCURRENT_DOWNLOADS)).div_ceil(cache.capacity_bytes);
+            let _permit = cache
+                .downloads
+                .acquire_many(shares.min(CONCURRENT_DOWNLOADS.into()) as u32)
+                .await;
+            if senders.iter().all(oneshot::Sender::is_closed) {
+                return;
+            }
+            if let Ok(blocks) = cache.client.get_blocks(group, &span).await {
+                cache.is_slow.store(false, Ordering::Relaxed);
+                for (sender, block) in senders.into_iter().zip(blocks) {
+                    // It may have been evicted.
+                    let _ = sender.send(Arc::new(block));
+                }
+            } else {
+                let mut slots = cache.slots.lock();
+                span.iter().for_each(|extent| drop(slots.remove(key(extent))));
+            }
+        });
+    }
+}

@@ -1,0 +1,160 @@
+//! What a group's leader does for the cold tier, and when. All progress is in the group's state, so a new leader goes on.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use weir_proto::control::tier_report::Disk;
+use weir_storage::tier::{self, State};
+
+use super::{Tier, TierError, TierOptions};
+use crate::control::Survey;
+use crate::group::Group;
+use crate::limits::HOUSEKEEPING_INTERVAL;
+use crate::router::Router;
+
+/// The shortest pause between two rounds.
+const MIN_PAUSE: Duration = Duration::from_millis(100);
+
+/// The longest pause after failed rounds.
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
+
+/// Scans are this part of `tier_after` apart, and at most [`MAX_SCAN_PAUSE`].
+const SCANS_PER_AGE: u32 = 8;
+const MAX_SCAN_PAUSE: Duration = Duration::from_secs(600);
+
+/// A scan takes at most this part of the time, however many streams there are.
+const SCAN_SHARE: u32 = 20;
+
+/// Younger payload stays even on a disk that fills, as live readers are about to read it.
+const MIN_AGE: Duration = Duration::from_secs(2);
+
+/// How often a leader looks for orphans that no failure of its own has left.
+pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+
+/// If none of so many objects is in the bucket, it is the wrong one.
+const SAMPLED_OBJECTS: usize = 3;
+
+/// Works for each group while this node leads it.
+pub(crate) async fn lead_groups(router: Arc<Router>, survey: Arc<Survey>, options: TierOptions) {
+    let lead = |group: Arc<Group>| {
+        let (tier, now) = (Arc::clone(&router.context().tier), Instant::now());
+        let leader = Leader {
+            group,
+            tier,
+            survey: Arc::clone(&survey),
+            age: options.after,
+            has_checked_bucket: false,
+            scanned: None,
+            // The previous leader may have left orphans.
+            sweep_at: now + options.grace,
+            options: options.clone(),
+        };
+        leader.run()
+    };
+    router.for_each_led_group(lead).await;
+}
+
+pub(super) struct Leader {
+    pub(super) group: Arc<Group>,
+    pub(super) tier: Arc<Tier>,
+    pub(super) options: TierOptions,
+    survey: Arc<Survey>,
+    /// The age at which payload is due now.
+    pub(super) age: Duration,
+    has_checked_bucket: bool,
+    scanned: Option<Scanned>,
+    pub(super) sweep_at: Instant,
+}
+
+/// The last scan for payload to upload.
+pub(super) struct Scanned {
+    pub(super) ended_at: Instant,
+    /// The time spent on reading records.
+    pub(super) took: Duration,
+    /// The log's position at its start, if it left no payload in rows. Until that moves, another scan would find nothing.
+    pub(super) clean_at: Option<u64>,
+}
+
+impl Leader {
+    async fn run(mut self) {
+        let usual = (self.options.after / SCANS_PER_AGE).clamp(MIN_PAUSE, HOUSEKEEPING_INTERVAL);
+        let mut pause = usual;
+        while self.group.leads() {
+            pause = match self.round().await {
+                Ok(()) => usual,
+                Err(error) => {
+                    tracing::debug!(group = self.group.id(), %error, "a round of the cold tier failed");
+                    MAX_RETRY_PAUSE.min(pause * 2)
+                }
+            };
+            sleep(pause).await;
+        }
+    }
+
+    async fn round(&mut self) -> Result<(), TierError> {
+        if !self.group.has_tier_rules() {
+            return Ok(());
+        }
+        self.check_bucket().await?;
+        // A bucket that refuses deletes must not stop uploads.
+        let deleted = self.delete().await;
+        if self.state().await?.recalls {
+            self.recall().await?;
+        } else if self.is_scan_due() {
+            self.scanned = Some(self.upload().await?);
+        }
+        deleted
+    }
+
+    pub(super) async fn state(&self) -> Result<State, TierError> {
+        Ok(self.group.read_store(tier::state).await?)
+    }
+
+    /// Fails if this node's bucket is not the one that has the group's objects. Uploads would split them over two.
+    async fn check_bucket(&mut self) -> Result<(), TierError> {
+        if self.has_checked_bucket {
+            return Ok(());
+        }
+        let mut found = Ok(());
+        for id in self
+            .group
+            .read_after_barrier(|store| tier::live_objects(store, SAMPLED_OBJECTS))
+            .await?
+        {
+            found = self.tier.client.find(self.group.id(), id).await;
+            if found.is_ok() {
+                break;
+            }
+        }
+        self.has_checked_bucket = found.is_ok();
+        Ok(found?)
+    }
+
+    /// The fullest disk among the group's replicas. A node with a full disk does not lead, so the leader's own says too little.
+    pub(super) fn disk(&self) -> Disk {
+        let others = self.group.other_replicas().into_iter();
+        let others = others.filter_map(|(_, node)| self.survey.disk_of(node));
+        others.fold(self.tier.seen.lock().disk(), Ord::max)
+    }
+
+    /// Also adapts the age: while a disk fills, each scan halves it, so that the oldest payload goes first.
+    fn is_scan_due(&mut self) -> bool {
+        let (after, is_filling) = (self.options.after, self.disk() != Disk::Ample);
+        let pause = if is_filling {
+            Duration::ZERO
+        } else {
+            MAX_SCAN_PAUSE.min(after / SCANS_PER_AGE)
+        };
+        let is_due = self.scanned.as_ref().is_none_or(|scanned| {
+            let has_changed = scanned.clean_at != Some(self.group.applied());
+            has_changed && scanned.ended_at.elapsed() >= pause.max(scanned.took * SCAN_SHARE)
+        });
+        if !is_filling {
+            self.age = after.min(self.age * 2);
+        } else if is_due {
+            self.age = after.min(MIN_AGE).max(self.age / 2);
+        }
+        is_due
+    }
+}

@@ -1,0 +1,50 @@
+//! Object storage, for backups and the cold tier.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `url` | `s3://bucket/path` |
+//! | `s3` | [`Bucket`] on S3 and compatible servers, configured by the `AWS_*` variables |
+//! | `error` | failures, with the server's reason |
+//! | `folder` | files in a directory or in a bucket, behind one blocking interface |
+//! | `transfer` | blocking reads and writes of large objects, in bounded memory |
+//!
+//! Invariants:
+//! - An object appears whole or not at all.
+//! - A read returns all that was asked for, or fails.
+//! - No message contains a credential.
+
+mod error;
+mod folder;
+mod s3;
+mod transfer;
+mod url;
+
+use std::ops::Range;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+
+pub use crate::error::BucketError;
+pub use crate::folder::{FileWriter, Folder};
+pub use crate::s3::S3;
+pub use crate::url::BucketUrl;
+
+/// Objects below a path of a bucket. Keys are relative to that path. A request that fails may have taken effect, or do so later.
+#[async_trait]
+pub trait Bucket: Send + Sync + 'static {
+    /// The bucket and the path, for messages.
+    fn url(&self) -> String;
+
+    /// Stores an object.
+    async fn put(&self, key: &str, data: Bytes) -> Result<(), BucketError>;
+
+    /// Reads a range that lies within an object.
+    async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, BucketError>;
+
+    /// Deletes an object, if it exists.
+    async fn delete(&self, key: &str) -> Result<(), BucketError>;
+
+    /// The keys below a folder, relative to it. Fetches the listing's pages as they are needed.
+    fn list(&self, folder: &str) -> BoxStream<'static, Result<String, BucketError>>;
+}

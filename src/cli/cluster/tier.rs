@@ -1,0 +1,127 @@
+//! `tier`: the cold tier's figures, and undoing it.
+
+use bytesize::ByteSize;
+use clap::{Args, Subcommand};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::api::{self, Status};
+use super::wait;
+use crate::client::{Client, ClientError, report};
+
+/// Show the cold tier, or bring its data back.
+#[derive(Debug, Args)]
+pub(super) struct TierArgs {
+    #[command(subcommand)]
+    operation: Option<Operation>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Operation {
+    /// Stop uploading, and bring all data back from the bucket to the nodes' disks
+    Recall {
+        /// Wait until the bucket has none of it, so that tier_url can be removed
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Upload old data again, after a recall
+    Resume,
+}
+
+/// `tier` in `/v1/cluster`.
+#[derive(Debug, Deserialize)]
+pub(super) struct Tier {
+    url: String,
+    groups: usize,
+    recalling_groups: usize,
+    local_bytes: u64,
+    tiered_bytes: u64,
+    objects: u64,
+    object_bytes: u64,
+    requests_per_gib: Option<u64>,
+}
+
+impl Tier {
+    /// The lines of `weir cluster status`.
+    pub(super) fn lines(&self) -> String {
+        let mode = match self.recalling_groups {
+            0 => String::new(),
+            all if all == self.groups => ", recalled".to_owned(),
+            some => format!(", recalled in {some} of {} groups", self.groups),
+        };
+        let requests = self
+            .requests_per_gib
+            .map(|requests| format!(", {requests} requests per GiB"));
+        format!(
+            "cold tier     {}{mode}\nstored        {} local, {} tiered\nbucket        {} in {} objects{}\n",
+            if self.url.is_empty() { "no tier_url" } else { &self.url },
+            ByteSize(self.local_bytes),
+            ByteSize(self.tiered_bytes),
+            ByteSize(self.object_bytes),
+            self.objects,
+            requests.unwrap_or_default(),
+        )
+    }
+}
+
+pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result<(), ClientError> {
+    let ask = || api::get::<Status>(client, "/v1/cluster");
+    let (value, status) = match args.operation {
+        None => ask().await?,
+        Some(Operation::Resume) => return order(client, "resume", "old data is uploaded again", json).await,
+        Some(Operation::Recall { wait: false }) => {
+            return order(
+                client,
+                "recall",
+                "the data is coming back; `weir cluster tier` shows how much is left",
+                json,
+            )
+            .await;
+        }
+        Some(Operation::Recall { wait: true }) => {
+            api::post(client, "/v1/cluster/tier/recall", &json!({})).await?;
+            wait::until(ask, |(_, status)| pending(status)).await?
+        }
+    };
+    let lines = status
+        .tier
+        .as_ref()
+        .map_or_else(|| "no node has a tier_url\n".to_owned(), Tier::lines);
+    let warnings = status
+        .warnings
+        .iter()
+        .map(|warning| format!("warning       {warning}\n"));
+    let text: String = std::iter::once(lines).chain(warnings).collect();
+    report(json, value.get("tier").unwrap_or(&Value::Null), text.trim_end())
+}
+
+async fn order(client: &Client, order: &str, text: &str, json: bool) -> Result<(), ClientError> {
+    let response = api::post(client, &format!("/v1/cluster/tier/{order}"), &json!({})).await?;
+    report(json, &response, text)
+}
+
+/// What a recall still waits for.
+fn pending(status: &Status) -> Option<String> {
+    let tier = status
+        .tier
+        .as_ref()
+        .filter(|tier| tier.recalling_groups == status.groups);
+    let text = match tier {
+        None => "not all groups have reported the recall yet".to_owned(),
+        Some(Tier { objects: 0, .. }) => return None,
+        Some(Tier { tiered_bytes: 0, .. }) => {
+            "all data is back; the objects are deleted after their grace period".to_owned()
+        }
+        // Rounded, so that the line changes now and then, and not with every poll.
+        Some(tier) => format!(
+            "less than {} are left",
+            ByteSize(tier.tiered_bytes.saturating_add(1).next_power_of_two())
+        ),
+    };
+    Some(
+        status
+            .warnings
+            .iter()
+            .fold(text, |text, warning| format!("{text}; {warning}")),
+    )
+}

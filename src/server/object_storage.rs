@@ -1,0 +1,63 @@
+//! What the configuration puts in object storage: the cold tier, and the backup that a new cluster begins with.
+
+use std::sync::Arc;
+
+use weir_bucket::{BucketError, Folder, S3};
+use weir_cluster::meta::NodeUuid;
+use weir_cluster::{NodeSetup, Restore, Series, TierOptions};
+
+use crate::config::{Config, Storage};
+use crate::data_dir;
+
+/// Clients that are configured, and have sent nothing yet.
+pub(crate) struct ObjectStorage {
+    tier: Option<TierOptions>,
+    restore: Option<Restore>,
+}
+
+impl ObjectStorage {
+    /// # Errors
+    /// What is wrong with the configuration or the `AWS_*` variables.
+    pub(crate) fn new(config: &Config) -> Result<Self, String> {
+        if config.storage != Storage::Redb && (config.tier_url.is_some() || config.restore_from.is_some()) {
+            return Err("tier_url and restore_from need storage 'redb'".to_owned());
+        }
+        let url = config.tier_url.clone();
+        let bucket = url
+            .clone()
+            .map(S3::from_env)
+            .transpose()
+            .map_err(|error| format!("tier_url: {error}"))?;
+        let restore = config.restore_from.as_deref().map(|backup| {
+            let mut restore = Restore::new(Folder::parse(backup)?);
+            restore.tier = url.map(Folder::bucket).transpose()?;
+            Ok(restore)
+        });
+        Ok(Self {
+            tier: bucket.map(|bucket| TierOptions::new(Arc::new(bucket), config.tier_after)),
+            restore: restore
+                .transpose()
+                .map_err(|error: BucketError| format!("restore_from: {error}"))?,
+        })
+    }
+
+    /// Adds both to a node's setup.
+    pub(crate) fn set_up(&self, setup: NodeSetup, config: &Config) -> NodeSetup {
+        let (setup, dir) = (setup.with_tier(self.tier.clone()), config.data_dir.clone());
+        let Some(mut restore) = self.restore.clone() else {
+            return setup;
+        };
+        setup.with_restore(move |node: NodeUuid| {
+            restore.backup = Series(restore.backup).latest().map_err(|error| error.to_string())?;
+            restore.node = Some(node);
+            tracing::info!(backup = %restore.backup.path().display(), "restoring a backup as a new cluster");
+            let restored = data_dir::while_unfinished(&dir, || restore.run(&dir).map_err(|error| error.to_string()))?;
+            tracing::info!(
+                cluster = restored.cluster,
+                forks_left_out = restored.left_out.len(),
+                "the backup is restored"
+            );
+            Ok(())
+        })
+    }
+}

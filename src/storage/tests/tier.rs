@@ -1,0 +1,386 @@
+//! The cold tier's index. A store with a tier is compared with one without, through random histories.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use proptest::prelude::*;
+use weir_protocol::{CreateError, Offset, ReadError, ReadFrom, ReadResult, StreamName, Unmet};
+use weir_storage::tier::{self, Block, Blocks, Command, Extent, ObjectId, Pack, Publish, Recall, TIERED};
+use weir_storage::{Batch, Boundary, ExportVerifier, Op, Outcome, ResolvedOrigin, RulesVersion, ScrubCursor};
+
+use crate::support::*;
+
+/// A store, its bucket, and all that it has applied.
+struct Tiered {
+    store: Store,
+    bucket: BTreeMap<ObjectId, Bytes>,
+    log: Vec<weir_storage::Command>,
+    uploads: u64,
+}
+
+impl Tiered {
+    fn new() -> Self {
+        let mut tiered = Self {
+            store: Store::new(Kind::Redb),
+            bucket: BTreeMap::new(),
+            log: Vec::new(),
+            uploads: 0,
+        };
+        tiered.apply(Op::Upgrade(RulesVersion::NEWEST));
+        tiered
+    }
+
+    /// Leaves the change in the memtable.
+    fn apply(&mut self, op: Op) -> Outcome {
+        let batch = Batch {
+            durable: false,
+            ..self.store.batch(vec![op])
+        };
+        self.log.extend(batch.commands.clone());
+        self.store.storage().apply(batch).unwrap().outcomes.remove(0)
+    }
+
+    fn command(&mut self, change: impl FnOnce(&mut Command)) {
+        let mut command = Command::default();
+        change(&mut command);
+        assert_eq!(self.apply(Op::Tier(Box::new(command))), Outcome::Tier);
+    }
+
+    fn state(&self) -> tier::State {
+        tier::state(&**self.store.storage()).unwrap()
+    }
+
+    fn candidates(&self, age: Duration) -> Vec<tier::Candidate> {
+        self.store
+            .storage()
+            .scan_tier(None, age, self.store.at())
+            .unwrap()
+            .candidates
+    }
+
+    fn block(&self, extent: &Extent) -> Block {
+        let range = extent.offset as usize..extent.range().end as usize;
+        Block::decode(extent, self.bucket[&extent.object].slice(range)).unwrap()
+    }
+
+    /// Stores an object with `permille` of each stream, and with the objects that are due for repacking.
+    fn upload(&mut self, permille: u64) -> Option<Publish> {
+        self.uploads += 1;
+        let (epoch, random, storage) = (self.state().epoch, self.uploads, self.store.storage());
+        let mut pack = Pack::new(ObjectId { epoch, random }, 0);
+        for mut stream in self.candidates(Duration::ZERO) {
+            stream.until = stream.until * permille / 1000;
+            storage.pack(&mut pack, &mut stream).unwrap();
+        }
+        for object in tier::repack_queue(&**storage, permille as usize % 3).unwrap() {
+            for extent in tier::extents_in(&**storage, object.id).unwrap() {
+                pack.add_block(&extent, &self.block(&extent));
+            }
+        }
+        let (data, publish) = pack.finish()?;
+        self.bucket.insert(publish.id, data);
+        Some(publish)
+    }
+
+    fn offload(&mut self) {
+        let publish = self.upload(1000);
+        self.command(|command| command.publish = publish);
+    }
+
+    fn recall(&mut self, extents: usize) {
+        let mut recalls = Vec::new();
+        for stream in self.candidates(Duration::ZERO) {
+            let Some(tiered) = stream.last_tiered else { continue };
+            for extent in tier::last_extents(&**self.store.storage(), stream.id, tiered, (extents, 4 << 20)).unwrap() {
+                recalls.push(Recall {
+                    stream: stream.name.to_string(),
+                    end: extent.end,
+                    block: self.block(&extent).encoded().clone(),
+                });
+            }
+        }
+        self.command(|command| (command.set_recalls, command.recalls) = (Some(true), recalls));
+    }
+
+    fn collect(&mut self, extents: u32) {
+        self.command(|command| command.collect = extents);
+        let dead = tier::dead_objects(&**self.store.storage(), u64::MAX, 100).unwrap();
+        self.bucket.retain(|id, _| !dead.contains(id));
+        self.command(|command| command.forget = dead);
+    }
+
+    fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadError> {
+        let mut blocks = Blocks::default();
+        loop {
+            let result = self
+                .store
+                .storage()
+                .read_tiered(name, from, max_bytes, self.store.at(), &blocks);
+            let Some(missing) = blocks.take_missing() else {
+                return result.map(|result| result.value);
+            };
+            assert_eq!(result.err(), Some(TIERED.into()));
+            blocks.insert(&missing.extents[0], Arc::new(self.block(&missing.extents[0])));
+        }
+    }
+}
+
+/// A result without the way in which it is cut into runs.
+fn flat(result: Result<ReadResult, ReadError>) -> Result<(Vec<String>, ReadResult), ReadError> {
+    result.map(|result| {
+        (
+            texts(&result),
+            ReadResult {
+                runs: Vec::new(),
+                ..result
+            },
+        )
+    })
+}
+
+/// Verifies and scrubs a store, and returns its hash.
+fn verified_digest(store: &Store) -> u128 {
+    let export = store.storage().export().unwrap().unwrap();
+    let mut verifier = ExportVerifier::default();
+    verifier
+        .put(export.piece(&Bytes::new(), usize::MAX).unwrap().0)
+        .unwrap();
+    verifier.finish().unwrap();
+    assert_eq!(
+        Vec::from_iter(verifier.into_objects().into_values()),
+        export.objects().unwrap()
+    );
+    let mut cursor = ScrubCursor::default();
+    while !cursor.is_done() {
+        assert_eq!(store.storage().scrub(&mut cursor, 1 << 30).unwrap().damage, []);
+    }
+    export.digest().unwrap()
+}
+
+const NAMES: [&str; 4] = ["a", "b", "c", "d"];
+
+#[derive(Debug, Clone)]
+enum Step {
+    Append(usize, Vec<usize>),
+    Fork(usize, usize, u64),
+    Trim(usize, u64),
+    Delete(usize),
+    Upload(u64),
+    Publish,
+    Offload,
+    Recall(usize),
+    Resume,
+    Collect(u32),
+    Checkpoint,
+    Maintain,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let (stream, permille) = (0..NAMES.len(), 0..=1000_u64);
+    let size = prop_oneof![40 => 1..40_usize, 4 => 30_000..140_000_usize, 1 => Just(1_200_000)];
+    prop_oneof![
+        10 => (stream.clone(), prop::collection::vec(size, 1..4)).prop_map(|(name, sizes)| Step::Append(name, sizes)),
+        3 => (stream.clone(), stream.clone(), permille.clone()).prop_map(|(name, source, at)| Step::Fork(name, source, at)),
+        3 => (stream.clone(), permille.clone()).prop_map(|(name, at)| Step::Trim(name, at)),
+        2 => stream.prop_map(Step::Delete),
+        3 => permille.prop_map(Step::Upload),
+        3 => Just(Step::Publish),
+        3 => Just(Step::Offload),
+        2 => (1..3_usize).prop_map(Step::Recall),
+        4 => Just(Step::Resume),
+        2 => (1..4_u32).prop_map(Step::Collect),
+        1 => Just(Step::Checkpoint),
+        1 => Just(Step::Maintain),
+    ]
+}
+
+/// The message boundary at about `permille` of a stream, and the stream's id.
+fn boundary(plain: &Store, stream: &str, permille: u64) -> Option<(Offset, u64)> {
+    let all = plain.read(stream, ReadFrom::Start, ALL).ok()?;
+    let lengths: Vec<u64> = texts(&all).iter().map(|text| text.len() as u64).collect();
+    let before = &lengths[..lengths.len() * permille as usize / 1000];
+    Some((
+        offset(all.start.position() + before.iter().sum::<u64>()),
+        all.incarnation.id,
+    ))
+}
+
+fn run(steps: Vec<Step>) {
+    let (plain, mut tiered, mut uploaded) = (Store::new(Kind::Memory), Tiered::new(), Vec::new());
+    plain.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
+    let both = |tiered: &mut Tiered, op: Op| assert_eq!(plain.apply(vec![op.clone()]).outcomes, [tiered.apply(op)]);
+    for (number, step) in steps.into_iter().enumerate() {
+        match step {
+            Step::Append(stream, sizes) => {
+                let messages: Vec<String> = sizes
+                    .iter()
+                    .map(|size| (number % 10).to_string().repeat(*size))
+                    .collect();
+                let messages: Vec<&str> = messages.iter().map(String::as_str).collect();
+                both(&mut tiered, Op::Create(name(NAMES[stream]), json_stream()));
+                both(&mut tiered, Op::Append(name(NAMES[stream]), json(&messages)));
+            }
+            Step::Fork(stream, source, permille) => {
+                let Some((base, source_id)) = boundary(&plain, NAMES[source], permille) else {
+                    continue;
+                };
+                let (stream, create) = (name(NAMES[stream]), fork(NAMES[source], Some(base.position()), 0));
+                let mut outcome = tiered.apply(Op::Create(stream.clone(), create.clone()));
+                if outcome == Outcome::Create(Err(CreateError::Elsewhere)) {
+                    let found = ResolvedOrigin::Boundary(Boundary { source_id, base });
+                    outcome = tiered.apply(Op::Fork(stream.clone(), create.clone(), found));
+                }
+                assert_eq!(plain.apply(vec![Op::Create(stream, create)]).outcomes, [outcome]);
+            }
+            Step::Trim(stream, permille) => {
+                let before = boundary(&plain, NAMES[stream], permille).map_or(Offset::ZERO, |(at, _)| at);
+                both(&mut tiered, Op::Trim(name(NAMES[stream]), before));
+            }
+            Step::Delete(stream) => both(&mut tiered, Op::Delete(name(NAMES[stream]))),
+            Step::Upload(permille) => uploaded.extend(tiered.upload(permille)),
+            Step::Publish => tiered.command(|command| command.publish = uploaded.pop()),
+            Step::Offload => tiered.offload(),
+            Step::Recall(extents) => tiered.recall(extents),
+            Step::Resume => tiered.command(|command| command.set_recalls = Some(false)),
+            Step::Collect(extents) => tiered.collect(extents),
+            Step::Checkpoint => tiered.store.reopen(),
+            Step::Maintain => tiered.store.maintain(),
+        }
+        for stream in NAMES {
+            let middle = boundary(&plain, stream, 500).map_or(0, |(at, _)| at.position());
+            for (from, max_bytes) in [(ReadFrom::Start, ALL), (at(middle), 50), (at(middle + 1), 100_000)] {
+                let (actual, expected) = (
+                    tiered.read(&name(stream), from, max_bytes),
+                    plain.read(stream, from, max_bytes),
+                );
+                assert!(
+                    flat(actual) == flat(expected),
+                    "{stream} from {from:?} after step {number}"
+                );
+            }
+        }
+    }
+
+    // A replica that applies the log in one batch, as after a restart.
+    let replica = Store::new(Kind::Redb);
+    let batch = Batch {
+        commands: tiered.log.clone(),
+        ..Batch::default()
+    };
+    replica.storage().apply(batch).unwrap();
+    let digest = verified_digest(&tiered.store);
+    assert_eq!(verified_digest(&replica), digest);
+    for store in [&replica, &tiered.store] {
+        store.maintain();
+        assert_eq!(verified_digest(store), digest);
+    }
+
+    while tiered
+        .candidates(Duration::ZERO)
+        .iter()
+        .any(|stream| stream.last_tiered.is_some())
+    {
+        tiered.recall(8);
+    }
+    tiered.collect(10_000);
+    let state = tiered.state();
+    assert_eq!((state.payload_bytes, state.objects, state.object_bytes), (0, 0, 0));
+    assert_eq!(
+        tiered.store.storage().entries("T", "U", 10).unwrap().len(),
+        usize::from(state != tier::State::default())
+    );
+    tiered.store.reopen();
+    tiered.store.maintain();
+    verified_digest(&tiered.store);
+    for stream in NAMES {
+        assert!(
+            flat(tiered.store.read(stream, ReadFrom::Start, ALL)) == flat(plain.read(stream, ReadFrom::Start, ALL))
+        );
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, max_shrink_iters: 200, ..ProptestConfig::default() })]
+
+    #[test]
+    fn readers_cannot_tell_where_payload_is(steps in prop::collection::vec(step(), 1..60)) {
+        run(steps);
+    }
+}
+
+fn with_text(texts: &[(&str, &str)]) -> Tiered {
+    let mut tiered = Tiered::new();
+    for (stream, text) in texts {
+        tiered.apply(Op::Create(name(stream), text_stream().with(message(text))));
+    }
+    tiered
+}
+
+#[test]
+fn earlier_rules_have_no_tier() {
+    let outcomes = Store::new(Kind::Redb).apply(vec![Op::Tier(Box::default())]).outcomes;
+    assert_eq!(outcomes, [Outcome::If(Err(Unmet::Unsupported))]);
+}
+
+#[test]
+fn rows_leave_the_file_and_a_wrong_block_is_not_taken() {
+    let mut tiered = with_text(&[("a", &"x".repeat(500_000)), ("b", &"x".repeat(500_000))]);
+    tiered.offload();
+    tiered.store.reopen();
+    tiered.store.maintain();
+    let export = tiered.store.storage().export().unwrap().unwrap();
+    assert!(export.piece(&Bytes::new(), usize::MAX).unwrap().0.len() < 2000);
+    assert_eq!(tiered.store.read("a", ReadFrom::Start, ALL), Err(TIERED.into()));
+
+    let id = *tiered.bucket.keys().next().unwrap();
+    let extents = tier::extents_in(&**tiered.store.storage(), id).unwrap();
+    let (first, second) = (tiered.block(&extents[0]), tiered.block(&extents[1]));
+    assert_eq!(first.encoded(), second.encoded());
+    let swapped = Extent {
+        stream_id: extents[1].stream_id,
+        ..extents[0]
+    };
+    assert!(Block::decode(&swapped, first.encoded().clone()).is_none());
+    assert!(Block::decode(&extents[0], first.encoded().slice(1..)).is_none());
+}
+
+#[test]
+fn an_upload_is_not_published_after_a_fence_or_for_another_incarnation() {
+    let mut tiered = with_text(&[("a", "first")]);
+    let publish = tiered.upload(1000);
+    tiered.command(|command| (command.fence, command.publish) = (true, publish));
+    assert_eq!(
+        (tiered.state().objects, tiered.store.texts("a")),
+        (0, vec!["first".to_owned()])
+    );
+
+    let publish = tiered.upload(1000);
+    tiered.apply(Op::Delete(name("a")));
+    tiered.apply(Op::Create(name("a"), text_stream().with(message("again"))));
+    tiered.command(|command| command.publish = publish);
+    assert_eq!(tiered.store.texts("a"), ["again"]);
+    assert_eq!(
+        tier::dead_objects(&**tiered.store.storage(), u64::MAX, 9)
+            .unwrap()
+            .len(),
+        1
+    );
+}
+
+#[test]
+fn only_old_payload_is_due() {
+    let mut tiered = with_text(&[("a", "old")]);
+    tiered.store.pass_seconds(100);
+    tiered.apply(Op::Append(name("a"), text("young")));
+    tiered.store.pass_seconds(10);
+    let due = |seconds| {
+        let found = tiered.candidates(Duration::from_secs(seconds)).pop();
+        found.map(|stream| (stream.due_bytes, stream.is_overdue))
+    };
+    assert_eq!(
+        [due(111), due(110), due(55), due(10)],
+        [None, Some((3, false)), Some((3, true)), Some((8, true))]
+    );
+}

@@ -1,0 +1,265 @@
+//! Extents, objects and their totals.
+
+use std::fmt;
+use std::ops::Range;
+
+use bytes::Bytes;
+use prost::Message;
+
+use super::{Index, Key};
+use crate::contract::Storage;
+use crate::entry::{self, KeyRange};
+use crate::error::StorageError;
+use crate::rows::Rows;
+
+/// Names an object within its group. Each attempt to upload draws a new one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Message)]
+pub struct ObjectId {
+    /// The [`State::epoch`] in which it may be published.
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    /// Tells it from the others of that epoch.
+    #[prost(fixed64, tag = "2")]
+    pub random: u64,
+}
+
+impl ObjectId {
+    /// The length of its text.
+    pub const DIGITS: usize = 32;
+
+    /// Parses exactly what [`fmt::Display`] writes.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let number = u128::from_str_radix(text, 16).ok()?;
+        let id = Self {
+            epoch: (number >> 64) as u64,
+            random: number as u64,
+        };
+        (id.to_string() == text).then_some(id)
+    }
+}
+
+impl fmt::Display for ObjectId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}{:016x}", self.epoch, self.random)
+    }
+}
+
+/// Consecutive bytes of a stream, stored as one [`super::Block`] of an object.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Extent {
+    /// The stream's id within its group.
+    #[prost(uint64, tag = "1")]
+    pub stream_id: u64,
+    /// Its first position in the stream.
+    #[prost(uint64, tag = "2")]
+    pub start: u64,
+    /// The position after its last byte.
+    #[prost(uint64, tag = "3")]
+    pub end: u64,
+    /// The object that has the block.
+    #[prost(message, required, tag = "4")]
+    pub object: ObjectId,
+    /// Where the block begins in the object.
+    #[prost(uint64, tag = "5")]
+    pub offset: u64,
+    /// The block's size.
+    #[prost(uint64, tag = "6")]
+    pub bytes: u64,
+    /// The block's checksum.
+    #[prost(fixed32, tag = "7")]
+    pub checksum: u32,
+}
+
+impl Extent {
+    /// The block's place in the object.
+    #[must_use]
+    pub fn range(&self) -> Range<u64> {
+        self.offset..self.offset + self.bytes
+    }
+
+    pub(super) fn key(&self) -> String {
+        let (stream_id, end) = (self.stream_id, self.end);
+        Key::Extent { stream_id, end }.encode()
+    }
+}
+
+/// A published object.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Object {
+    /// Its name.
+    #[prost(message, required, tag = "1")]
+    pub id: ObjectId,
+    /// Its size.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    /// The crc32c of all of it.
+    #[prost(fixed32, tag = "3")]
+    pub checksum: u32,
+    /// The size of the blocks that extents refer to.
+    #[prost(uint64, tag = "4")]
+    pub live_bytes: u64,
+    /// When it lost its last extent, in milliseconds of the steady clock.
+    #[prost(uint64, optional, tag = "5")]
+    pub dead_at: Option<u64>,
+}
+
+impl Object {
+    /// Whether `data` is this object.
+    #[must_use]
+    pub fn matches(&self, data: &[u8]) -> bool {
+        data.len() as u64 == self.bytes && crc32c::crc32c(data) == self.checksum
+    }
+
+    /// Whether most of it is dead.
+    #[must_use]
+    pub fn is_sparse(&self) -> bool {
+        self.live_bytes * 2 < self.bytes.saturating_sub(super::pack::MAGIC.len() as u64)
+    }
+}
+
+/// The tier of one group.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct State {
+    /// Fences uploads: see [`ObjectId::epoch`].
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    /// Whether payload is brought back, instead of uploaded.
+    #[prost(bool, tag = "2")]
+    pub recalls: bool,
+    /// No object is deleted before this time on the steady clock, as a backup may still need it.
+    #[prost(uint64, tag = "3")]
+    pub held_until: u64,
+    /// The payload in all extents.
+    #[prost(uint64, tag = "4")]
+    pub payload_bytes: u64,
+    /// The number of objects, with those that wait to be deleted.
+    #[prost(uint64, tag = "5")]
+    pub objects: u64,
+    /// Their size.
+    #[prost(uint64, tag = "6")]
+    pub object_bytes: u64,
+}
+
+/// The keys of the extents that an object was published with.
+#[derive(prost::Message)]
+pub(super) struct Contents {
+    #[prost(uint64, repeated, tag = "1")]
+    pub(super) stream_ids: Vec<u64>,
+    #[prost(uint64, repeated, tag = "2")]
+    pub(super) ends: Vec<u64>,
+}
+
+/// An entry that the verification of an export follows.
+pub(crate) enum Indexed {
+    Object(Object),
+    Extent(Extent),
+}
+
+impl Indexed {
+    pub(crate) fn decode(key: &str, value: &Bytes) -> Result<Option<Self>, StorageError> {
+        Ok(match key.get(..2) {
+            Some(Key::OBJECTS) => Some(Self::Object(entry::decode(value)?)),
+            Some(Key::EXTENTS) => Some(Self::Extent(entry::decode(value)?)),
+            _ => None,
+        })
+    }
+}
+
+impl<R: Rows> Index<'_, '_, R> {
+    /// Subtracts an extent that was dropped or moved from its object.
+    pub(super) fn release(&mut self, extent: &Extent) -> Result<(), StorageError> {
+        let object = self.overlay.entry(&Key::Object(extent.object).encode())?;
+        let mut object: Object = object.ok_or_else(|| StorageError::Damaged("an extent has no object".to_owned()))?;
+        object.live_bytes = object.live_bytes.saturating_sub(extent.bytes);
+        self.put_object(object);
+        Ok(())
+    }
+
+    pub(super) fn drop_extent(&mut self, extent: &Extent) -> Result<(), StorageError> {
+        self.overlay.put_entry(extent.key(), None);
+        self.state.payload_bytes = self.state.payload_bytes.saturating_sub(extent.end - extent.start);
+        self.release(extent)
+    }
+
+    /// Stores an object, and queues it for deletion or repacking if that is due.
+    pub(super) fn put_object(&mut self, mut object: Object) {
+        let id = object.id;
+        if object.live_bytes == 0 {
+            let at = *object.dead_at.get_or_insert(self.now);
+            self.overlay
+                .put_entry(Key::Dead { at, id }.encode(), entry::encode(&id));
+            self.overlay.put_entry(Key::Repack(id).encode(), None);
+        } else if object.is_sparse() {
+            self.overlay.put_entry(Key::Repack(id).encode(), entry::encode(&id));
+        }
+        self.overlay.put_entry(Key::Object(id).encode(), entry::encode(&object));
+    }
+}
+
+pub(super) fn list<M: Message + Default>(
+    storage: &dyn Storage,
+    (from, until): KeyRange,
+    limit: usize,
+) -> Result<Vec<M>, StorageError> {
+    entry::decode_all(&storage.entries(&from, &until, limit)?)
+}
+
+fn get<M: Message + Default>(storage: &dyn Storage, key: Key) -> Result<Option<M>, StorageError> {
+    Ok(list(storage, entry::only(key.encode()), 1)?.pop())
+}
+
+/// The state of a store's tier.
+///
+/// # Errors
+/// [`StorageError`].
+pub fn state(storage: &dyn Storage) -> Result<State, StorageError> {
+    Ok(get(storage, Key::State)?.unwrap_or_default())
+}
+
+/// An object that is published, and not yet forgotten.
+///
+/// # Errors
+/// [`StorageError`].
+pub fn object(storage: &dyn Storage, id: ObjectId) -> Result<Option<Object>, StorageError> {
+    get(storage, Key::Object(id))
+}
+
+/// Up to `limit` objects that have extents, and so must be in the bucket.
+///
+/// # Errors
+/// [`StorageError`].
+pub fn live_objects(storage: &dyn Storage, limit: usize) -> Result<Vec<ObjectId>, StorageError> {
+    let (mut found, mut from) = (Vec::new(), Key::objects().0);
+    while found.len() < limit {
+        let Some(object) = list::<Object>(storage, (from, Key::objects().1), 1)?.pop() else {
+            break;
+        };
+        from = entry::successor(&Key::Object(object.id).encode());
+        found.extend(object.dead_at.is_none().then_some(object.id));
+    }
+    Ok(found)
+}
+
+/// Up to `limit` objects that are small or mostly dead.
+///
+/// # Errors
+/// [`StorageError`].
+pub fn repack_queue(storage: &dyn Storage, limit: usize) -> Result<Vec<Object>, StorageError> {
+    let ids = list(storage, Key::repacks(), limit)?.into_iter();
+    ids.filter_map(|id| object(storage, id).transpose()).collect()
+}
+
+/// The extents that refer to an object, in its order.
+///
+/// # Errors
+/// [`StorageError`].
+pub fn extents_in(storage: &dyn Storage, id: ObjectId) -> Result<Vec<Extent>, StorageError> {
+    let Contents { stream_ids, ends } = get(storage, Key::Contents(id))?.unwrap_or_default();
+    let mut extents = Vec::new();
+    for (stream_id, end) in stream_ids.into_iter().zip(ends) {
+        let extent: Option<Extent> = get(storage, Key::Extent { stream_id, end })?;
+        extents.extend(extent.filter(|extent| extent.object == id));
+    }
+    Ok(extents)
+}

@@ -1,0 +1,114 @@
+//! Adds an uploaded object to the index. The streams may have changed since it was packed, so each extent is checked again.
+
+use weir_protocol::StreamName;
+
+use super::index::Contents;
+use super::{Extent, Index, Key, OBJECT_BYTES, OBJECT_EXTENTS, Object, ObjectId};
+use crate::entry;
+use crate::error::StorageError;
+use crate::rows::Rows;
+
+/// An object with less than this part of both limits is merged into a later one.
+const SMALL_PART: u64 = 4;
+
+/// An object that is stored and verified.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Publish {
+    /// Its name.
+    #[prost(message, required, tag = "1")]
+    pub id: ObjectId,
+    /// Its size.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    /// See [`Object::checksum`].
+    #[prost(fixed32, tag = "3")]
+    pub checksum: u32,
+    /// Its blocks, in order.
+    #[prost(message, repeated, tag = "4")]
+    pub parts: Vec<Part>,
+}
+
+/// A block of a new object.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Part {
+    /// The new extent.
+    #[prost(message, required, tag = "1")]
+    pub extent: Extent,
+    /// The stream whose rows it replaces, unless it is moved.
+    #[prost(string, tag = "2")]
+    pub stream: String,
+    /// The object from which it is moved.
+    #[prost(message, optional, tag = "3")]
+    pub from: Option<ObjectId>,
+}
+
+impl<R: Rows> Index<'_, '_, R> {
+    pub(super) fn publish(&mut self, publish: Publish) -> Result<(), StorageError> {
+        let id = publish.id;
+        let is_known = self.overlay.entry::<Object>(&Key::Object(id).encode())?.is_some();
+        if is_known || id.epoch != self.state.epoch || self.state.recalls {
+            return Ok(());
+        }
+        let is_small = publish.bytes < OBJECT_BYTES / SMALL_PART
+            && (publish.parts.len() as u64) < OBJECT_EXTENTS as u64 / SMALL_PART;
+        let (mut contents, mut live_bytes) = (Contents::default(), 0);
+        for Part { extent, stream, from } in publish.parts {
+            let is_taken = match from {
+                Some(from) => self.take_from(from, &extent)?,
+                None => self.offload(&stream, &extent)?,
+            };
+            if is_taken {
+                self.overlay.put_entry(extent.key(), entry::encode(&extent));
+                contents.stream_ids.push(extent.stream_id);
+                contents.ends.push(extent.end);
+                live_bytes += extent.bytes;
+            }
+        }
+        self.overlay
+            .put_entry(Key::Contents(id).encode(), entry::encode(&contents));
+        if is_small {
+            self.overlay.put_entry(Key::Repack(id).encode(), entry::encode(&id));
+        }
+        self.state.objects += 1;
+        self.state.object_bytes += publish.bytes;
+        self.put_object(Object {
+            id,
+            bytes: publish.bytes,
+            checksum: publish.checksum,
+            live_bytes,
+            dead_at: None,
+        });
+        Ok(())
+    }
+
+    /// Releases an extent's old object, if it is still there.
+    fn take_from(&mut self, from: ObjectId, extent: &Extent) -> Result<bool, StorageError> {
+        let old: Option<Extent> = self.overlay.entry(&extent.key())?;
+        let Some(old) = old.filter(|old| (old.object, old.checksum) == (from, extent.checksum)) else {
+            return Ok(false);
+        };
+        self.release(&old)?;
+        Ok(true)
+    }
+
+    /// Frees an extent's rows, if it continues the stream's tiered prefix and has a byte that is still needed.
+    fn offload(&mut self, name: &str, extent: &Extent) -> Result<bool, StorageError> {
+        let Ok(name) = StreamName::new(name) else {
+            return Ok(false);
+        };
+        let Some(mut record) = self.overlay.load(&name)?.filter(|record| record.id == extent.stream_id) else {
+            return Ok(false);
+        };
+        let replaced = record.local_before(extent.end);
+        let continues = extent.start >= record.history.tiered_until
+            && extent.end <= record.tail.position()
+            && replaced.first().is_some_and(|first| first.start >= extent.start);
+        if continues {
+            record.history.tiered_until = extent.end;
+            self.overlay.free(record.id, replaced);
+            self.overlay.put_stream(&name, record);
+            self.state.payload_bytes += extent.end - extent.start;
+        }
+        Ok(continues)
+    }
+}

@@ -1,0 +1,102 @@
+//! Reads through blocks that the caller has fetched. The rules of reading see them as rows, so a response is the same
+//! wherever its bytes are stored.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use weir_protocol::{Fault, StreamName};
+
+use super::{Block, Extent, Key};
+use crate::entry;
+use crate::error::StorageError;
+use crate::record::StreamRecord;
+use crate::rows::{Lookup, Rows, VisitRow};
+
+/// A read needs a block that it was not given.
+pub const TIERED: Fault = Fault::Unavailable("this part of the stream is in object storage, which cannot be read now");
+
+/// How many extents one attempt reports as missing.
+const MISSING_EXTENTS: usize = 128;
+
+/// The blocks of one read, and what its last attempt lacked.
+#[derive(Debug, Default)]
+pub struct Blocks {
+    /// By stream id and start. Repacking moves a block, but never changes it.
+    fetched: BTreeMap<(u64, u64), Arc<Block>>,
+    missing: RefCell<Option<Missing>>,
+}
+
+/// Where a read stopped for lack of a block.
+#[derive(Debug)]
+pub struct Missing {
+    /// The position in the stream.
+    pub at: u64,
+    /// The extent that has it, and some that follow.
+    pub extents: Vec<Extent>,
+}
+
+impl Blocks {
+    /// Adds a block for the next attempt.
+    pub fn insert(&mut self, extent: &Extent, block: Arc<Block>) {
+        self.fetched.insert((extent.stream_id, extent.start), block);
+    }
+
+    /// Takes what the last attempt lacked.
+    pub fn take_missing(&mut self) -> Option<Missing> {
+        self.missing.take()
+    }
+}
+
+/// A view with fetched blocks.
+pub(crate) struct WithBlocks<'a, R> {
+    pub(crate) view: &'a R,
+    pub(crate) blocks: &'a Blocks,
+}
+
+impl<R: Rows> Lookup for WithBlocks<'_, R> {
+    fn stream(&self, name: &StreamName) -> Result<Option<StreamRecord>, StorageError> {
+        self.view.stream(name)
+    }
+
+    fn rows(&self, id: u64, from: u64, visit: VisitRow<'_>) -> Result<(), StorageError> {
+        self.view.rows(id, from, visit)
+    }
+
+    fn tiered_rows(&self, id: u64, positions: Range<u64>, visit: VisitRow<'_>) -> Result<(), StorageError> {
+        let mut at = positions.start;
+        while at < positions.end {
+            let holder = self.blocks.fetched.range((id, 0)..=(id, at)).next_back();
+            let rows = holder.map_or(&[][..], |(_, block)| &block.rows);
+            let rows = &rows[rows.partition_point(|row| row.end() <= at)..];
+            if rows.is_empty() {
+                return Err(self.missing(id, at..positions.end));
+            }
+            for row in rows {
+                at = row.end();
+                if visit(row.as_ref()).is_break() {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<R: Rows> WithBlocks<'_, R> {
+    fn missing(&self, id: u64, positions: Range<u64>) -> StorageError {
+        let at = positions.start;
+        let (from, until) = Key::extents(id, at..u64::MAX);
+        let entries = self.view.entries(&from, &until, MISSING_EXTENTS);
+        match entries.and_then(|entries| entry::decode_all::<Extent>(&entries)) {
+            Ok(mut extents) if extents.first().is_some_and(|first| first.start <= at) => {
+                extents.retain(|extent| extent.start < positions.end);
+                self.blocks.missing.replace(Some(Missing { at, extents }));
+                StorageError::Tiered
+            }
+            Ok(_) => StorageError::Damaged(format!("a stream has no extent at position {at}")),
+            Err(error) => error,
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Backups in a bucket, and a cluster that begins with one.
+
+use std::fs;
+
+use serde_json::Value;
+
+use super::operator::{append, assert_holds, command, create, metric, status, stream, text};
+use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::s3::{Fault, S3, SECRET_KEY};
+use crate::harness::weir::program;
+
+const BACKED_UP: &str = "weir_backup_completed_timestamp_seconds";
+
+#[test]
+fn a_series_keeps_the_last_backups_and_starts_a_cluster_only_once() {
+    let s3 = S3::start();
+    let mut cluster = Cluster::start_with_variables(&["--groups", "2"], s3.variables());
+    let (series, large) = (s3.url("backups"), text(9 << 20));
+    let back_up = |cluster: &Cluster| {
+        let said = command(cluster, 0, &["backup", &series, "--keep", "2", "--json"])?;
+        let mut said = serde_json::Deserializer::from_str(&said).into_iter::<Value>();
+        let location = said.next().unwrap().unwrap()["location"].as_str().unwrap().to_owned();
+        Ok::<_, String>(location.rsplit('/').next().unwrap().to_owned())
+    };
+    let complete = || {
+        Vec::from_iter(
+            s3.keys("backups")
+                .iter()
+                .filter_map(|key| Some(key.strip_suffix("/backup.json")?.to_owned())),
+        )
+    };
+    // Names have whole seconds.
+    let next_second = || std::thread::sleep(std::time::Duration::from_secs(1));
+
+    assert_eq!(metric(&cluster, 1, BACKED_UP), 0);
+    create(&stream(&cluster, 0, "small"), "first");
+    let first = back_up(&cluster).unwrap();
+    eventually("all nodes know of the backup", || metric(&cluster, 1, BACKED_UP) > 0);
+    assert!(command(&cluster, 0, &["status"]).unwrap().contains("last backup"));
+    next_second();
+    let second = back_up(&cluster).unwrap();
+
+    create(&stream(&cluster, 0, "large"), &large);
+    (0..3).for_each(|_| append(&stream(&cluster, 0, "large"), &large));
+    s3.bucket().fault = Fault::RefusesParts;
+    next_second();
+    let said = back_up(&cluster).unwrap_err();
+    assert!(said.contains("AccessDenied"), "{said}");
+    assert_eq!((complete(), s3.keys("backups").len()), (vec![first, second.clone()], 6));
+    assert!(s3.bucket().uploads.is_empty(), "the parts of a failed upload stay");
+
+    s3.bucket().fault = Fault::Flaky;
+    let third = back_up(&cluster).unwrap();
+    assert_eq!((complete(), s3.keys("backups").len()), (vec![second, third.clone()], 6));
+    assert_eq!(s3.bucket().completed_uploads, 1);
+    assert!(
+        command(&cluster, 0, &["verify", &series])
+            .unwrap()
+            .contains(&format!("{third} has an intact backup"))
+    );
+    s3.bucket().fault = Fault::Corrupts;
+    assert!(
+        command(&cluster, 0, &["verify", &series])
+            .unwrap_err()
+            .contains("is damaged")
+    );
+    s3.bucket().fault = Fault::None;
+    for taken in [series.clone(), format!("{series}/{third}")] {
+        assert!(
+            command(&cluster, 0, &["backup", &taken])
+                .unwrap_err()
+                .contains("something in it already")
+        );
+    }
+
+    let original = status(&cluster, 0)["cluster"].clone();
+    cluster.stop_all();
+    (0..NODES).for_each(|node| fs::remove_dir_all(cluster.data_dir(node)).unwrap());
+    // A backup that is not there must not leave an empty cluster.
+    cluster.set_flags(&["--restore-from", &s3.url("typo")]);
+    let waiting = [1, 2].map(|node| cluster.spawn(node));
+    assert!(cluster.start_with(0, &[]).is_some_and(|code| code != 0));
+    assert!(
+        fs::read_to_string(cluster.log_path(0))
+            .unwrap()
+            .contains("is no backup")
+    );
+    drop(waiting);
+    cluster.kill_all();
+    cluster.set_flags(&["--restore-from", &series]);
+    cluster.start_all();
+    cluster.wait_until_settled();
+    let restored = status(&cluster, 0)["cluster"].clone();
+    assert_ne!(restored, original);
+    assert_holds(&stream(&cluster, 2, "large"), &large.repeat(4));
+
+    // The setting stays in a StatefulSet, whose first pod may lose its volume.
+    append(&stream(&cluster, 0, "small"), " and later");
+    cluster.kill(0);
+    fs::remove_dir_all(cluster.data_dir(0)).unwrap();
+    cluster.start_all();
+    assert_eq!(status(&cluster, 0)["cluster"], restored);
+    assert_holds(&stream(&cluster, 0, "small"), "first and later");
+
+    // The original's backups are not the restored cluster's to remove.
+    command(&cluster, 1, &["backup", &series, "--keep", "1"]).unwrap();
+    assert_eq!(complete().len(), 3);
+}
+
+#[test]
+fn a_wrong_bucket_is_named_with_its_cause() {
+    let s3 = S3::start();
+    let url = s3.url("backup");
+    for (url, variable, code, expected) in [
+        (&*url, None, 1, "is no backup"),
+        ("s3://no-such-bucket/backup", None, 1, "NoSuchBucket"),
+        (&url, Some(("AWS_ACCESS_KEY_ID", "wrong")), 1, "check AWS_ACCESS_KEY_ID"),
+        (
+            &url,
+            Some(("AWS_ENDPOINT_URL_S3", "127.0.0.1:9")),
+            2,
+            "AWS_ENDPOINT_URL must be",
+        ),
+        (&url, Some(("AWS_CA_BUNDLE", "/no/such/file")), 2, "/no/such/file"),
+        ("gs://bucket/backup", None, 2, "s3://bucket/path"),
+        ("s3:/bucket/backup", None, 2, "s3://bucket/path"),
+    ] {
+        let output = program()
+            .args(["cluster", "verify", url])
+            .envs(s3.variables())
+            .envs(variable)
+            .output()
+            .unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(said.contains(expected) && !said.contains(SECRET_KEY), "{url}: {said}");
+        assert_eq!(output.status.code(), Some(code), "{url}: {said}");
+    }
+}

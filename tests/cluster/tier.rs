@@ -1,0 +1,326 @@
+//! The cold tier: the same responses from the bucket, a bucket that fails, deleting, backups, and the way back.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::thread::sleep;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::operator::{admin, append, assert_holds, client, command, create, delete, metric, status, stream, text};
+use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::s3::{Fault, S3};
+use crate::harness::scratch;
+
+fn offset(position: usize) -> String {
+    format!("0000000000000000_{position:016}")
+}
+
+fn tier(cluster: &Cluster, field: &str) -> u64 {
+    status(cluster, 0)["tier"][field].as_u64().unwrap()
+}
+
+/// The bytes of all streams, and how many of them are tiered.
+fn usage(cluster: &Cluster) -> (u64, u64) {
+    let usage: Value = serde_json::from_str(&admin(cluster, 0, "/v1/usage").1).unwrap();
+    (
+        usage["bytes"].as_u64().unwrap(),
+        usage["tiered_bytes"].as_u64().unwrap(),
+    )
+}
+
+fn wait_until_tiered(cluster: &Cluster) {
+    eventually(
+        "everything is tiered",
+        || matches!(usage(cluster), (all, tiered) if all == tiered),
+    );
+}
+
+fn fork(url: &str, source: &str, position: usize, sub_offset: usize) {
+    let request = client()
+        .put(url)
+        .header("stream-forked-from", format!("/v1/stream/{source}"));
+    let request = request.header("stream-fork-offset", offset(position));
+    assert_eq!(
+        request
+            .header("stream-fork-sub-offset", sub_offset)
+            .send()
+            .unwrap()
+            .status(),
+        201,
+        "{url}"
+    );
+}
+
+/// The status, the headers that do not change with time, and the body.
+fn response(url: &str) -> (u16, BTreeMap<String, String>, Vec<u8>) {
+    let response = client().get(url).send().unwrap();
+    let headers = response
+        .headers()
+        .iter()
+        .map(|(name, value)| (name.to_string(), value.to_str().unwrap().to_owned()));
+    let headers = headers
+        .filter(|(name, _)| !["date", "x-request-id", "stream-cursor"].contains(&name.as_str()))
+        .collect();
+    (response.status().as_u16(), headers, response.bytes().unwrap().to_vec())
+}
+
+/// The data of all events of a closed stream. Where they are cut is up to the server.
+fn events(url: &str) -> String {
+    let text = client()
+        .get(format!("{url}?offset=-1&live=sse"))
+        .send()
+        .unwrap()
+        .text()
+        .unwrap();
+    let data = text
+        .split("\n\n")
+        .filter_map(|event| event.split_once("event: data\ndata:"));
+    Vec::from_iter(data.map(|(_, data)| data.lines().next().unwrap().trim_matches(['[', ']']))).join(",")
+}
+
+fn restart_all(cluster: &mut Cluster, flags: &[&str]) {
+    cluster.stop_all();
+    cluster.set_flags(flags);
+    cluster.start_all();
+    cluster.wait_until_settled();
+}
+
+#[test]
+fn responses_are_the_same_from_the_bucket_and_after_a_recall() {
+    let s3 = S3::start();
+    let mut cluster = Cluster::start_with_variables(&["--groups", "2"], s3.variables());
+    let url = |cluster: &Cluster, name: &str| stream(cluster, 0, name);
+    // One message is larger than a block, and the stream larger than an object.
+    create(&url(&cluster, "large"), &text(3 << 20));
+    (0..30).for_each(|number| append(&url(&cluster, "large"), &text(200_000 + number)));
+    let numbers = Vec::from_iter((100_000..130_000).map(|number| number.to_string())).join(",");
+    let json = client()
+        .put(url(&cluster, "json"))
+        .header("content-type", "application/json");
+    assert_eq!(
+        json.header("stream-closed", "true")
+            .body(format!("[{numbers}]"))
+            .send()
+            .unwrap()
+            .status(),
+        201
+    );
+    let mut names = vec!["large".to_owned(), "json".to_owned()];
+    for number in 0..40 {
+        names.push(format!("small-{number}"));
+        create(&url(&cluster, &format!("small-{number}")), &text(number + 1));
+    }
+    // Some are in their source's group, and some are not.
+    for number in 0..4 {
+        let name = format!("fork-{number}");
+        fork(&url(&cluster, &name), "small-39", 0, 10 + number);
+        append(&url(&cluster, &name), "own");
+        names.push(name);
+    }
+    delete(&url(&cluster, "small-39"));
+    let queries = names.iter().map(|name| format!("{name}?offset=-1")).chain([
+        format!("large?offset={}", offset(3 << 20)),
+        format!("large?offset={}&live=long-poll", offset((3 << 20) + 200_000)),
+        format!("json?offset={}&max_bytes=70", offset(7 * 20_000)),
+        format!("json?offset={}", offset(3)),
+    ]);
+    let expected = Vec::from_iter(queries.map(|query| (response(&url(&cluster, &query)), query)));
+    let assert_same = |cluster: &Cluster, node: usize| {
+        for (expected, query) in &expected {
+            let actual = response(&stream(cluster, node, query));
+            assert_eq!((actual.0, &actual.1), (expected.0, &expected.1), "{query}");
+            assert!(actual.2 == expected.2, "{query} has other data");
+        }
+        assert!(events(&stream(cluster, node, "json")) == numbers);
+    };
+    assert!(
+        command(&cluster, 0, &["tier", "recall"])
+            .unwrap_err()
+            .contains("no node has a tier_url")
+    );
+
+    let tier_url = s3.url("tier");
+    restart_all(&mut cluster, &["--tier-url", &tier_url, "--tier-after", "1s"]);
+    wait_until_tiered(&cluster);
+    assert!(
+        s3.keys("tier").len() <= 6,
+        "small streams share objects: {:?}",
+        s3.keys("tier")
+    );
+    (0..NODES).for_each(|node| assert_same(&cluster, node));
+    for number in 0..4 {
+        let name = format!("late-fork-{number}");
+        fork(&url(&cluster, &name), "json", 7, 2);
+        assert_eq!(
+            response(&url(&cluster, &format!("{name}?offset=-1"))).2,
+            b"[100000,100001,100002]"
+        );
+    }
+    command(&cluster, 0, &["scrub"]).unwrap();
+    cluster.assert_replicas_equal();
+    let said = command(&cluster, 1, &["status"]).unwrap();
+    assert!(
+        said.contains(&tier_url) && said.contains("requests per GiB") && !said.contains("warning"),
+        "{said}"
+    );
+    eventually("the nodes' metrics add up to the usage", || {
+        (0..NODES)
+            .map(|node| metric(&cluster, node, "weir_tier_tiered_bytes"))
+            .sum::<u64>()
+            == usage(&cluster).1
+    });
+
+    restart_all(&mut cluster, &[]);
+    assert_eq!(response(&url(&cluster, "json?offset=-1")).0, 503);
+    assert!(
+        command(&cluster, 0, &["status"])
+            .unwrap()
+            .contains("this node has no tier_url")
+    );
+
+    restart_all(&mut cluster, &["--tier-url", &tier_url, "--tier-after", "1s"]);
+    command(&cluster, 2, &["tier", "recall"]).unwrap();
+    let leader = cluster.leader_of(1);
+    cluster.kill(leader);
+    cluster.start_all();
+    command(&cluster, 2, &["tier", "recall", "--wait"]).unwrap();
+    eventually("the bucket is empty", || s3.keys("tier").is_empty());
+    restart_all(&mut cluster, &[]);
+    s3.bucket().fault = Fault::Down;
+    (0..NODES).for_each(|node| assert_same(&cluster, node));
+    cluster.assert_replicas_equal();
+}
+
+#[test]
+fn a_failing_bucket_affects_cold_reads_only() {
+    let s3 = S3::start();
+    s3.bucket().fault = Fault::KeepsObjects;
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
+    let has_problem = |cluster: &Cluster, node: usize| metric(cluster, node, "weir_tier_problem") == 1;
+    eventually("the missing permission is reported", || has_problem(&cluster, 0));
+    let log = fs::read_to_string(cluster.log_path(0)).unwrap();
+    assert!(
+        log.contains("cannot delete from") && log.contains("AccessDenied"),
+        "{log}"
+    );
+    assert!(command(&cluster, 0, &["status"]).unwrap().contains("AccessDenied"));
+
+    // Uploads that the bucket stores and does not confirm leave orphans, and no row is dropped for them.
+    s3.bucket().fault = Fault::Unconfirmed;
+    let data = text(100_000);
+    create(&stream(&cluster, 0, "cold"), &data);
+    let stored = || s3.keys("tier").iter().filter(|key| key.contains("/1/")).count();
+    eventually("two attempts have left objects", || stored() >= 2);
+    assert_eq!(usage(&cluster).1, 0);
+    s3.bucket().fault = Fault::None;
+    wait_until_tiered(&cluster);
+    eventually("the orphans are swept", || stored() == 1);
+
+    for fault in [Fault::Down, Fault::Hangs, Fault::Corrupts, Fault::Empty] {
+        s3.bucket().fault = fault;
+        let (hot, cold) = (
+            stream(&cluster, 1, &format!("hot-{fault:?}")),
+            stream(&cluster, 1, "cold"),
+        );
+        for query in ["offset=-1", "offset=-1&live=long-poll", "offset=-1&live=sse"] {
+            let (status, headers, _) = response(&format!("{cold}?{query}"));
+            assert!(
+                status == 503 && headers.contains_key("retry-after"),
+                "{fault:?}, {query}: {status}"
+            );
+        }
+        assert!(has_problem(&cluster, 1), "{fault:?}");
+        create(&hot, "young");
+        assert_holds(&hot, "young");
+        assert_eq!(client().head(&cold).send().unwrap().status(), 200);
+        delete(&hot);
+    }
+    // A new replica needs the index only.
+    s3.bucket().fault = Fault::Down;
+    cluster.kill(2);
+    fs::remove_dir_all(cluster.data_dir(2)).unwrap();
+    cluster.start_all();
+    eventually("the new node has a replica", || {
+        admin(&cluster, 2, "/v1/cluster/groups/1/hash").0 == 200
+    });
+
+    s3.bucket().fault = Fault::None;
+    (0..NODES).for_each(|node| assert_holds(&stream(&cluster, node, "cold"), &data));
+    eventually("no node has a problem", || {
+        !(0..NODES).any(|node| has_problem(&cluster, node))
+    });
+    eventually("an idle cluster sends nothing", || {
+        let before = s3.bucket().requests;
+        sleep(Duration::from_secs(5));
+        s3.bucket().requests == before
+    });
+}
+
+#[test]
+fn objects_are_freed_and_a_restored_cluster_keeps_its_own() {
+    let s3 = S3::start();
+    let (tier_url, backup) = (s3.url("tier"), s3.url("backup"));
+    let flags = ["--groups", "1", "--tier-url", &tier_url, "--tier-after", "2s"];
+    let cluster = Cluster::start_with_variables(&flags, s3.variables());
+    let (data, names) = (text(1 << 20), ["kept", "deleted", "trimmed", "expired"]);
+    for name in names {
+        let request = client()
+            .put(stream(&cluster, 0, name))
+            .header("content-type", "text/plain");
+        let request = if name == "expired" {
+            request.header("stream-ttl", "20")
+        } else {
+            request
+        };
+        assert_eq!(request.body(data.clone()).send().unwrap().status(), 201);
+    }
+    wait_until_tiered(&cluster);
+    command(&cluster, 0, &["backup", &backup]).unwrap();
+
+    delete(&stream(&cluster, 0, "deleted"));
+    let trim = client()
+        .post(stream(&cluster, 0, "trimmed"))
+        .header("weir-trim-before", offset(data.len()));
+    assert!(trim.send().unwrap().status().is_success());
+    eventually("what is left is repacked", || {
+        tier(&cluster, "object_bytes") < 2 * data.len() as u64 + 1000
+    });
+    assert_holds(&stream(&cluster, 1, "kept"), &data);
+    delete(&stream(&cluster, 0, "kept"));
+    eventually("all objects are deleted", || {
+        s3.keys("tier").is_empty() && tier(&cluster, "objects") == 0
+    });
+
+    command(&cluster, 0, &["verify", &backup]).unwrap();
+    let home = scratch();
+    let dirs = Vec::from_iter((1..=NODES).map(|node| home.path().join(format!("node-{node}"))));
+    let restore = [
+        "restore",
+        &backup,
+        "--data-dir",
+        dirs[0].to_str().unwrap(),
+        "--tier-url",
+        &tier_url,
+    ];
+    assert!(
+        command(&cluster, 0, &restore[..4])
+            .unwrap_err()
+            .contains("needs a bucket")
+    );
+    command(&cluster, 0, &restore).unwrap();
+    let restored = Cluster::start_in_with_variables(home, dirs, &flags, s3.variables());
+    for name in &names[..3] {
+        assert_holds(&stream(&restored, 2, name), &data);
+    }
+    // Both clusters use one path, and each sweeps once it leads.
+    create(&stream(&cluster, 0, "kept"), "again");
+    wait_until_tiered(&cluster);
+    names[..3].iter().for_each(|name| delete(&stream(&restored, 0, name)));
+    let id = status(&cluster, 0)["cluster"].as_str().unwrap().to_owned();
+    eventually("the restored cluster has deleted its objects", || {
+        s3.keys("tier").iter().all(|key| key.starts_with(&id))
+    });
+    assert_holds(&stream(&cluster, 2, "kept"), "again");
+}
