@@ -8,6 +8,7 @@
 //! | `one_clock` | Seeds in which one clock is wrong, and clients name instants |
 //! | `upgrade` | Rolling upgrades to a newer program |
 //! | `window` | Kills leaders between two steps of the work for subscriptions |
+//! | `tier`, `bucket` | Faults in each step of the cold tier's work, and its invariants; a bucket that fails |
 //! | `world` | The simulation step by step: faults, restarts, phases |
 //! | `node` | One node: its hardware and its process |
 //! | `admin` | A node's admin API for policies and usage |
@@ -30,6 +31,7 @@
 //!   from production.
 
 mod admin;
+pub mod bucket;
 pub mod clock;
 pub mod encryption;
 pub mod fault;
@@ -46,6 +48,7 @@ pub mod plan;
 pub mod runner;
 pub mod script;
 pub mod seed;
+pub mod tier;
 pub mod trace;
 pub mod upgrade;
 pub mod webhook;

@@ -12,7 +12,9 @@ use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use tokio::sync::Notify;
 use turmoil::net::TcpListener;
-use weir_cluster::{Network, Node, NodeOptions, Platform, Probe, StorageKind, Threads, Versions};
+use weir_cluster::{
+    Network, Node, NodeOptions, NodeSetup, Platform, Probe, StorageKind, Threads, TierOptions, Versions,
+};
 use weir_http::{FrontEnd, Settings, ShutdownSignal};
 use weir_journal::Journal;
 use weir_subscription::Transport;
@@ -70,6 +72,8 @@ pub struct Machine {
     pub poster: Arc<Poster>,
     /// When the first process starts, in milliseconds.
     pub starts_ms: Cell<u64>,
+    /// Its cold tier.
+    pub tier: Option<TierOptions>,
 }
 
 /// A command of an operator.
@@ -79,6 +83,8 @@ pub enum Order {
     Lead(u64, u64),
     /// Raise the cluster version.
     Raise,
+    /// Recall the cold tier's payload, or upload it again.
+    Recall(bool),
 }
 
 impl Machine {
@@ -167,7 +173,7 @@ async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<d
     let listening = listen_for_peers(tls.clone()).await?;
     let options = options(machine, plan, listening, SimNetwork(tls));
     let program = options.versions;
-    let node = Arc::new(Node::open(options).await?);
+    let node = Arc::new(Node::open(NodeSetup::from(options).with_tier(machine.tier.clone())).await?);
     if machine.program.get() != program {
         // The program was replaced while the node was opening, so the node missed the request to stop.
         node.close().await?;
@@ -208,6 +214,10 @@ async fn obey(machine: &Machine, node: &Node) {
             Some(Order::Raise) => {
                 let told = node.admin().upgrade().await;
                 trace::line(&format!("the cluster version is to rise: {told:?}"));
+            }
+            Some(Order::Recall(recalls)) => {
+                let told = node.admin().set_recalls(recalls).await;
+                trace::line(&format!("the cold tier is to recall ({recalls}): {told:?}"));
             }
             None => {}
         }

@@ -23,6 +23,7 @@ use crate::node::{Machine, Order};
 use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::script::{Phase, Script};
+use crate::tier::Tier;
 use crate::trace;
 use crate::upgrade::Step;
 use crate::window;
@@ -101,6 +102,7 @@ pub struct World {
     links: Links,
     script: Rc<Script>,
     invariants: Invariants,
+    tier: Option<Tier>,
     rng: Rng,
     now_ms: u64,
     /// When the load began.
@@ -130,9 +132,13 @@ impl World {
             .enable_random_order();
         let mut sim = builder.build();
         let invariants = Invariants::new(plan.seed, plan.look_at_one_of);
+        let tier = plan
+            .variant
+            .tier
+            .then(|| Tier::of(plan.seed, plan.load.as_millis() as u64));
         let mut machines = Vec::new();
         for number in 1..=plan.cluster.nodes {
-            let machine = Rc::new(machine(&plan, number, &invariants));
+            let machine = Rc::new(machine(&plan, number, &invariants, tier.as_ref()));
             let (host, cluster) = (Rc::clone(&machine), plan.cluster.clone());
             sim.host(node_name(number), move || {
                 crate::node::run(Rc::clone(&host), cluster.clone())
@@ -148,6 +154,7 @@ impl World {
             machines,
             script,
             invariants,
+            tier,
             rng: Rng::of(plan.seed, "world"),
             now_ms: 0,
             load_ms: None,
@@ -237,10 +244,22 @@ impl World {
         self.until("the last reads end", 2 * END_LIMIT_MS, |world| {
             world.script.phase() == Phase::Done
         })?;
+        self.end_tier()?;
         self.until("replicas are level", HEAL_LIMIT_MS, |world| world.is_well())?;
         self.invariants.check_states(&self.machines)?;
         self.record_states();
         Ok(())
+    }
+
+    /// Restarts all nodes, as new leaders look for orphans. Then nothing that is dead may stay in the bucket.
+    fn end_tier(&mut self) -> Result<(), Violation> {
+        if self.tier.is_none() {
+            return Ok(());
+        }
+        (0..self.machines.len()).for_each(|at| self.end(at, false));
+        self.until("dead objects and orphans are deleted", END_LIMIT_MS, |world| {
+            world.is_led() && world.tier.as_ref().is_some_and(|tier| tier.is_tidy(&world.machines))
+        })
     }
 
     fn pass(&mut self, time_ms: u64) -> Result<(), Violation> {
@@ -308,6 +327,9 @@ impl World {
         self.begin_again();
         self.end_faults();
         self.invariants.check(&self.machines)?;
+        if let Some(tier) = &mut self.tier {
+            tier.check(self.now_ms, &self.machines)?;
+        }
         if self.now_ms.is_multiple_of(1000) {
             trace::line("tick");
         }
@@ -409,6 +431,13 @@ impl World {
             trace::line(&format!("fault {name} on n{}", at + 1));
             *self.begun.entry(name.to_owned()).or_default() += 1;
             self.begin(&Fault::Kill(vec![at + 1]), 0);
+        }
+        if let Some((fault, name)) =
+            (self.tier.as_mut()).and_then(|tier| tier.look(since, &self.machines, self.plan.latency_ms.1))
+        {
+            trace::line(&format!("fault {fault:?} in {name}"));
+            *self.begun.entry(name.to_owned()).or_default() += 1;
+            self.begin(&fault, 4 * self.plan.cluster.election_timeout.as_millis() as u64);
         }
         Ok(())
     }
@@ -579,6 +608,9 @@ impl World {
 
     /// Ends every fault, and restarts stopped nodes.
     fn heal(&mut self) -> Result<(), Violation> {
+        let troubles = self.tier.iter_mut().flat_map(Tier::heal);
+        self.begun
+            .extend(troubles.map(|(name, count)| (name.to_owned(), count)));
         for ((_, id), (end, fault)) in std::mem::take(&mut self.ends) {
             self.undo(id, &end, &fault);
         }
@@ -656,7 +688,7 @@ impl World {
 /// The host of the clients.
 pub const CLIENTS: &str = "clients";
 
-fn machine(plan: &Plan, number: usize, invariants: &Invariants) -> Machine {
+fn machine(plan: &Plan, number: usize, invariants: &Invariants, tier: Option<&Tier>) -> Machine {
     let disk =
         SimDisk::new(number as u64, Rng::of(plan.seed, "disk").draw() ^ number as u64).traced(crate::trace::hash);
     disk.set_capacity(CAPACITY);
@@ -680,5 +712,6 @@ fn machine(plan: &Plan, number: usize, invariants: &Invariants) -> Machine {
         ordered: Notify::new(),
         poster: Arc::default(),
         starts_ms: Cell::new(plan.starts_ms[number - 1]),
+        tier: tier.map(|tier| tier.options(number)),
     }
 }

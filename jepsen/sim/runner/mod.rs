@@ -77,6 +77,9 @@ pub struct Variant {
     /// Plant a bug: disks that do not sync, and say that they did
     #[arg(long)]
     pub lying_disks: bool,
+    /// Give the nodes a cold tier, with faults of its own
+    #[arg(long)]
+    pub tier: bool,
 }
 
 impl Variant {
@@ -85,7 +88,8 @@ impl Variant {
     pub fn arguments(self) -> Vec<String> {
         let workload = self.workload.map(|workload| format!("--workload={}", workload.name()));
         let planted = self.lying_disks.then(|| "--lying-disks".to_owned());
-        workload.into_iter().chain(planted).collect()
+        let tier = self.tier.then(|| "--tier".to_owned());
+        workload.into_iter().chain(planted).chain(tier).collect()
     }
 }
 

@@ -62,18 +62,45 @@ fn trims_and_policies_drop_only_what_they_may() {
     }
 }
 
+/// Nodes die and leaders change in each step of upload, publication and deletion, while the bucket fails.
+#[test]
+fn the_cold_tier_loses_nothing_and_leaves_nothing() {
+    let mut text = String::new();
+    for (workload, count) in [(&[][..], seeds() / 2), (&["--workload", "retention"], seeds() / 15)] {
+        let count = count.to_string();
+        text += &must_hold(&[&["many", "--tier", "--from", "1", "--count", &count], workload].concat());
+        assert!(text.contains(&format!("{count} seeds, 0 failed")), "{text}");
+    }
+    for step in ["sending", "stored", "verified", "read", "deleting", "deleted", "listed"] {
+        assert!(text.contains(&format!("tier-{step} ")), "{step}: {text}");
+    }
+    for trouble in ["refuses", "delays", "acts-silently", "lies"] {
+        assert!(text.contains(&format!("bucket-{trouble} ")), "{trouble}: {text}");
+    }
+}
+
 #[cfg(feature = "mutants")]
 #[test]
 fn planted_bugs_are_found() {
-    for (bug, workload, found) in [
-        ("keep-generation", "subscriptions", "wakes: "),
-        ("forget-note-early", "subscriptions", "delivery: "),
-        ("settle-any-incarnation", "subscriptions", "delivery: "),
-        ("free-fork-prefix", "retention", "retention: "),
+    for (bug, variant, found) in [
+        ("keep-generation", "--workload=subscriptions", "wakes: "),
+        ("forget-note-early", "--workload=subscriptions", "delivery: "),
+        ("settle-any-incarnation", "--workload=subscriptions", "delivery: "),
+        ("free-fork-prefix", "--workload=retention", "retention: "),
+        (
+            "drop-before-publishing",
+            "--tier",
+            "the bucket has what the index names",
+        ),
+        (
+            "delete-while-referenced",
+            "--tier",
+            "the bucket has what the index names",
+        ),
     ] {
         let _turn = TURN.lock();
         let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
-        command.args(["many", "--workload", workload, "--count", "8"]);
+        command.args(["many", variant, "--count", "8"]);
         let output = command.env("WEIR_MUTANT", bug).output().expect("cargo has built it");
         let text = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(1), "{bug}: {text}");
