@@ -64,6 +64,30 @@ auth:
   # Your Secret with the operator's token under the key "token".
   secretName: ""
 
+# How nodes and backups reach a bucket, for backup.url, config.tier_url and config.restore_from.
+objectStorage:
+  # Your Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Leave it empty with workload identity.
+  secretName: ""
+  # For example {AWS_REGION: eu-west-1}, or {AWS_ENDPOINT_URL: "https://s3.example.org"}.
+  env: {}
+serviceAccount:
+  # For workload identity, for example {eks.amazonaws.com/role-arn: ROLE}. Nodes and backups share the account.
+  annotations: {}
+
+backup:
+  # Schedules backups to s3://BUCKET/PATH. To start a new cluster from the latest, set config.restore_from to the same URL.
+  url: ""
+  schedule: "0 3 * * *"
+  timeZone: Etc/UTC
+  # How many backups stay. Each is a full copy.
+  keep: 7
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 1Gi}
+  # For the backup's pods, for example to keep a service mesh's sidecar out.
+  podLabels: {}
+  podAnnotations: {}
+
 # The Service for clients, on port 4437.
 service:
   type: ClusterIP

@@ -121,6 +121,30 @@ groups:
           summary: "{{ $value }} quotas are used up: writes below their prefixes are refused"
           action: "weir policy list names them, and weir usage shows the largest streams. Trim or delete some, or raise the quota."
 
+      # 26 hours fit a daily backup. Change both rules for another schedule.
+      - alert: WeirBackupTooOld
+        expr: time() - max by (job) (weir_backup_completed_timestamp_seconds > 0) > 26 * 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "the last complete backup is {{ $value | humanizeDuration }} old"
+          action: "The log of the last weir cluster backup says why it failed. Older backups stay until one succeeds."
+
+      - alert: WeirNeverBackedUp
+        expr: max by (job) (weir_backup_completed_timestamp_seconds) == 0
+        for: 26h
+        labels: { severity: warning }
+        annotations:
+          summary: "no backup of this cluster has been completed"
+          action: "Schedule weir cluster backup, or read the log of the job that runs it."
+
+      - alert: WeirColdTierFails
+        expr: weir_tier_problem == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its bucket: reads of old data get 503, and its disk fills"
+          action: "weir cluster tier gives the cause. Writes and reads of recent data go on."
+
       - alert: WeirErrors
         expr: |
           sum by (job) (rate(weir_http_requests_total{status=~"5.."}[5m]))

@@ -7,8 +7,9 @@ from pathlib import Path
 import yaml
 
 import helm
-from helm import MONITORED, SECURE
+from helm import BACKED_UP, MONITORED, SECURE
 from rules_network import is_subset
+from world import variables
 
 PASSED_TO_THE_POD = {
     "imagePullSecrets": [{"name": "registry"}],
@@ -20,6 +21,8 @@ ISSUER = 'a "b" $(POD_NAME) $$ {{ c }}: d, é\\'
 CUSTOM = {
     **SECURE,
     **PASSED_TO_THE_POD,
+    **BACKED_UP,
+    "serviceAccount": {"annotations": {"eks.amazonaws.com/role-arn": "arn:aws:iam::1:role/weir"}},
     "image": {"repository": "registry.example:5000/weir"},
     "replicas": 5,
     "storage": {"size": "1024Gi", "className": "fast"},
@@ -34,6 +37,8 @@ CUSTOM = {
         "keep_log_bytes": 21_600_000_000,
         "max_read_bytes": 0,
         "compat": False,
+        "tier_url": "s3://acme/tier",
+        "restore_from": "s3://acme/backups",
         "log_format": None,
         "auth_anonymous": ["read:a", "read:b"],
         "auth_jwt_issuer": ISSUER,
@@ -51,6 +56,8 @@ CUSTOM_VARIABLES = {
     "WEIR_AUTH_ANONYMOUS": "read:a,read:b",
     "WEIR_AUTH_JWT_ISSUER": ISSUER,
     "WEIR_DRAIN_TIMEOUT": "90s",
+    "WEIR_RESTORE_FROM": "s3://acme/backups",
+    "AWS_REGION": "eu-west-1",
     "RUST_BACKTRACE": "1",
 }
 # Switches off what the rules demand.
@@ -81,6 +88,10 @@ BAD_VALUES = [
     ({"config": {"tls_cert": "/a"}}, "use the values under tls"),
     ({"config": {"data_dir": "/tmp"}}, "already sets WEIR_DATA_DIR"),
     ({"podLabels": {"app.kubernetes.io/name": "a"}}, "selects the pods"),
+    ({"backup": {"url": "/backups"}}, "url"),
+    ({"backup": {"url": "s3://a/b", "keep": 0}}, "keep"),
+    ({"backup": {"url": "s3://a/b/"}, "config": {"tier_url": "s3://a/b"}}, "must differ"),
+    ({"objectStorage": {"env": {"region": "a"}}}, "region"),
     ({"serviceMonitor": {"enabled": True}}, "networkPolicy.adminFrom"),
     (SECURE | MONITORED, "tokenSecretName is required"),
     (MONITORED | {"tls": {"enabled": True, "secretName": "a"}}, "tlsConfig is required"),
@@ -104,6 +115,7 @@ def broken(chart, worlds):
             f"overlay {overlay}", essentials(worlds[f"chart-{overlay}"]), essentials(worlds[overlay])
         )
     yield from ignored_values(worlds["chart-custom"], helm.render(chart, RELAXED))
+    yield from broken_backups(worlds["chart-custom"], worlds["chart-cluster"])
     yield from unsafe_upgrades(chart, worlds["chart-cluster"])
     yield from accepted_mistakes(chart)
 
@@ -156,6 +168,27 @@ def ignored_values(custom, relaxed):
         ("switched off", relaxed.all("Certificate") + relaxed.all("Issuer") + relaxed.all("NetworkPolicy"), []),
     ]:
         yield from differences(what, actual, expected)
+
+
+def broken_backups(custom, plain):
+    (job,), pod = custom.all("CronJob"), custom.backup
+    (container,), labels = pod["spec"]["containers"], pod["metadata"]["labels"]
+    environment = variables(container, {"name": "backup", "namespace": custom.namespace, "labels": labels})
+    keys, ingress = [{"secretRef": {"name": "bucket-keys"}}], custom.all("NetworkPolicy")[0]["spec"]["ingress"]
+    admitted = {"ports": [{"port": "admin"}], "from": [{"podSelector": {"matchLabels": labels}}]}
+    annotations = custom.all("ServiceAccount")[0]["metadata"]["annotations"]
+    for what, actual, expected in [
+        ("jobs without backup.url", plain.all("CronJob"), []),
+        ("the job's name fits", len(job["metadata"]["name"]) <= 52, True),
+        ("arguments", container["args"], ["cluster", "backup", "s3://acme/backups", "--keep", "3"]),
+        ("keys", (container["envFrom"], custom.container["envFrom"]), (keys, keys)),
+        ("region", environment["AWS_REGION"], "eu-west-1"),
+        ("workload identity", annotations, CUSTOM["serviceAccount"]["annotations"]),
+        ("service account", pod["spec"]["serviceAccountName"], custom.pod["serviceAccountName"]),
+        ("admitted", admitted in ingress, True),
+        ("taken for a node", is_subset(custom.workload["spec"]["selector"]["matchLabels"], labels), False),
+    ]:
+        yield from differences(f"backup: {what}", actual, expected)
 
 
 def copy_as(chart, target, **fields):

@@ -16,6 +16,10 @@ SECURE = MONITORED | {
     "auth": {"enabled": True, "secretName": "weir-logins"},
     "serviceMonitor": {"enabled": True, "tokenSecretName": "weir-metrics"},
 }
+BACKED_UP = {
+    "backup": {"url": "s3://acme/backups", "keep": 3},
+    "objectStorage": {"secretName": "bucket-keys", "env": {"AWS_REGION": "eu-west-1"}},
+}
 
 
 class Refused(Exception):

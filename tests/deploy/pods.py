@@ -38,7 +38,11 @@ def start(sandbox, pod, claims):
     metadata, spec = pod["metadata"], pod["spec"]
     volumes = dict(claims)
     for volume in spec.get("volumes", []):
-        if "secret" in volume:
+        if items := volume.get("secret", {}).get("items"):
+            target = volumes[volume["name"]] = sandbox.directory(f"projected/{metadata['name']}/{volume['name']}")
+            for item in items:
+                shutil.copy(secret(sandbox, volume["secret"]["secretName"]) / item["key"], target / item["path"])
+        elif "secret" in volume:
             volumes[volume["name"]] = secret(sandbox, volume["secret"]["secretName"])
         elif "projected" in volume:
             target = volumes[volume["name"]] = sandbox.directory(f"projected/{metadata['name']}/{volume['name']}")

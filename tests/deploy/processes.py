@@ -86,10 +86,26 @@ def scrape(sandbox, world, node):
     assert status == 200 and "weir_ready 1" in text, (status, text)
 
 
+def back_up(sandbox, world, node):
+    """Runs the CronJob's pod. The sandbox has no bucket, so it writes to a volume."""
+    sandbox.publish([f"{world.name}-peers.{world.namespace}.svc"], node.address)
+    spec, volume = world.backup["spec"], sandbox.directory("volumes/backups")
+    (container,) = spec["containers"]
+    container = container | {
+        "args": ["/backups" if word.startswith("s3://") else word for word in container["args"]],
+        "volumeMounts": [*(container["volumeMounts"] or []), {"name": "backups", "mountPath": "/backups"}],
+    }
+    metadata = {"name": f"{world.name}-backup", "namespace": world.namespace, "labels": {}}
+    spec = spec | {"subdomain": "jobs", "containers": [container], "volumes": spec["volumes"] or []}
+    job = pods.start(sandbox, {"metadata": metadata, "spec": spec}, {"backups": volume})
+    assert job.process.wait(180) == 0, job.log.read_text()
+    assert len(list(volume.glob("*/backup.json"))) == 1
+
+
 def run_chart(sandbox, chart, secure):
     values, release = (helm.SECURE, "secure") if secure else (helm.MONITORED, "weir")
     # Fewer groups start sooner. api_server.py runs the default number.
-    values = values | {"config": {"groups": 2}}
+    values = values | helm.BACKED_UP | {"config": {"groups": 2}}
     world, access = helm.render(chart, values, release=release, namespace="streams"), {}
 
     def start(ordinal):
@@ -112,6 +128,7 @@ def run_chart(sandbox, chart, secure):
         access["token"] = create("chat", "--allow", "all:chat").strip()
         (pods.secret(sandbox, "weir-metrics") / "token").write_text(create("prometheus", "--allow", "read:metrics"))
     scrape(sandbox, world, nodes[0])
+    back_up(sandbox, world, nodes[1])
     exercise(nodes, start, world.pod["terminationGracePeriodSeconds"], **access)
 
 

@@ -117,12 +117,13 @@ def only_nodes_reach_the_inner_ports(world):
     if spec.get("policyTypes") != ["Ingress"]:
         yield "the NetworkPolicy should govern ingress and nothing else"
     open_ports, inner_ports = [], []
+    backups = world.backup and [{"podSelector": {"matchLabels": world.backup["metadata"]["labels"]}}]
     for entry in spec.get("ingress", []):
         names = [port.get("port") for port in entry.get("ports", [])]
         if not names:
             yield "the NetworkPolicy opens every port"
         sources = entry.get("from", [])
-        if sources and sources == world.admitted and names == ["admin"]:
+        if sources and sources in (world.admitted, backups) and names == ["admin"]:
             continue
         (inner_ports if sources else open_ports).extend(names)
         for source in sources:

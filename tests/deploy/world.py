@@ -56,6 +56,11 @@ class World:
         return self.pod["containers"][0]
 
     @property
+    def backup(self):
+        """The template of the pods that take backups, or None."""
+        return next((job["spec"]["jobTemplate"]["spec"]["template"] for job in self.all("CronJob")), None)
+
+    @property
     def ports(self):
         """The container's ports by name."""
         return {port.get("name"): port["containerPort"] for port in self.container.get("ports", [])}

@@ -44,6 +44,11 @@
     {{- fail "serviceMonitor.tlsConfig is required with tls.secretName: set serverName to a name in your certificate, and ca unless the CA is public" }}
   {{- end }}
 {{- end }}
+{{- with (.Values.backup).url }}
+  {{- if eq (trimSuffix "/" .) (($.Values.config).tier_url | default "" | trimSuffix "/") }}
+    {{- fail "backup.url must differ from config.tier_url: use another bucket, or another path" }}
+  {{- end }}
+{{- end }}
 {{- include "weir.checkConfig" . }}
 {{- end }}
 

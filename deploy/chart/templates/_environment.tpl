@@ -41,8 +41,22 @@ then keeps the settings that worked.
 - {name: WEIR_{{ upper $key }}, value: {{ include "weir.setting" $value | quote }}}
 {{- end }}
 {{- end }}
+{{- include "weir.bucketEnvironment" . }}
 {{- with .Values.extraEnv }}
 {{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{/* How nodes and backups reach object storage. */}}
+{{- define "weir.bucketEnvironment" -}}
+{{- range $name, $value := (.Values.objectStorage).env }}
+- {name: {{ $name }}, value: {{ include "weir.setting" $value | quote }}}
+{{- end }}
+{{- end }}
+
+{{- define "weir.bucketKeys" -}}
+{{- with (.Values.objectStorage).secretName -}}
+envFrom: [{secretRef: {name: {{ quote . }}}}]
 {{- end }}
 {{- end }}
 

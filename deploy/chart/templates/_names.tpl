@@ -9,6 +9,16 @@ app.kubernetes.io/name: {{ .Chart.Name | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/* Another name than the nodes', or the Services and the disruption budget would select these pods. */}}
+{{- define "weir.backupSelector" -}}
+app.kubernetes.io/name: {{ printf "%s-backup" .Chart.Name | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "weir.image" -}}
+{{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+{{- end }}
+
 {{/* The namespace and labels of an object. Pods do not get these, or every chart version would restart them. */}}
 {{- define "weir.metadata" -}}
 namespace: {{ .Release.Namespace | quote }}

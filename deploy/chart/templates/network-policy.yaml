@@ -14,6 +14,12 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- include "weir.selector" . | nindent 14 }}
+    {{- if (.Values.backup).url }}
+    - ports: [{port: admin}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "weir.backupSelector" . | nindent 14 }}
+    {{- end }}
     {{- with .Values.networkPolicy.adminFrom }}
     - ports: [{port: admin}]
       from: {{- toYaml . | nindent 8 }}

@@ -3,4 +3,7 @@ kind: ServiceAccount
 metadata:
   name: {{ include "weir.name" . }}
   {{- include "weir.metadata" . | nindent 2 }}
+  {{- with (.Values.serviceAccount).annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 automountServiceAccountToken: false

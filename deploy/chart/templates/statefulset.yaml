@@ -59,9 +59,10 @@ spec:
           labelSelector: {{ $selector }}
       containers:
         - name: weir
-          image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+          image: {{ include "weir.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [serve]
+          {{- include "weir.bucketKeys" . | nindent 10 }}
           env: {{- include "weir.environment" . | nindent 12 }}
           ports:
             - {name: clients, containerPort: 4437}

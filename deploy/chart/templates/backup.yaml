@@ -1,0 +1,85 @@
+{{- $name := include "weir.name" . }}
+{{- $backup := .Values.backup | default dict }}
+{{- if $backup.url -}}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- /* Kubernetes allows a CronJob 52 characters. */}}
+  name: {{ gt (len $name) 45 | ternary (printf "%s-%s" (trunc 36 $name) (sha256sum $name | trunc 8)) $name }}-backup
+  {{- include "weir.metadata" . | nindent 2 }}
+spec:
+  schedule: {{ quote $backup.schedule }}
+  timeZone: {{ quote $backup.timeZone }}
+  suspend: {{ eq (int .Values.replicas) 0 }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 3
+      template:
+        metadata:
+          labels:
+            {{- merge (include "weir.backupSelector" . | fromYaml) ($backup.podLabels | default dict) | toYaml | nindent 12 }}
+          {{- with $backup.podAnnotations }}
+          annotations: {{- toYaml . | nindent 12 }}
+          {{- end }}
+        spec:
+          restartPolicy: Never
+          serviceAccountName: {{ $name }}
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          securityContext: {{- toYaml .Values.podSecurityContext | nindent 12 }}
+          {{- range $field, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+          {{- if $value }}
+          {{- dict $field $value | toYaml | nindent 10 }}
+          {{- end }}
+          {{- end }}
+          containers:
+            - name: backup
+              image: {{ include "weir.image" . }}
+              imagePullPolicy: {{ .Values.image.pullPolicy }}
+              args: [cluster, backup, {{ include "weir.setting" $backup.url | quote }}, --keep, "{{ int $backup.keep }}"]
+              {{- include "weir.bucketKeys" . | nindent 14 }}
+              env:
+                - name: WEIR_ADMIN_URL
+                  value: {{ .Values.tls.enabled | ternary "https" "http" }}://{{ $name }}-peers.{{ .Release.Namespace }}.svc:4439
+                {{- if .Values.tls.enabled }}
+                {{- /* The command trusts the nodes' own certificate, whatever its names and issuer. The key is not mounted. */}}
+                - {name: WEIR_TLS_CERT, value: /etc/weir/tls/tls.crt}
+                - {name: WEIR_TLS_KEY, value: /etc/weir/tls/tls.key}
+                {{- end }}
+                {{- if .Values.auth.enabled }}
+                - {name: WEIR_TOKEN_FILE, value: /etc/weir/logins/token}
+                {{- end }}
+                {{- with include "weir.bucketEnvironment" . }}
+                {{- . | trim | nindent 16 }}
+                {{- end }}
+              resources: {{- toYaml $backup.resources | nindent 16 }}
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: {drop: [ALL]}
+              volumeMounts:
+                {{- if .Values.tls.enabled }}
+                - {name: tls, mountPath: /etc/weir/tls, readOnly: true}
+                {{- end }}
+                {{- if .Values.auth.enabled }}
+                - {name: logins, mountPath: /etc/weir/logins, readOnly: true}
+                {{- end }}
+                {{- with .Values.extraVolumeMounts }}
+                {{- toYaml . | nindent 16 }}
+                {{- end }}
+          volumes:
+            {{- if .Values.tls.enabled }}
+            - name: tls
+              secret:
+                secretName: {{ include "weir.tlsSecret" . | quote }}
+                items: [{key: tls.crt, path: tls.crt}]
+            {{- end }}
+            {{- if .Values.auth.enabled }}
+            - name: logins
+              secret: {secretName: {{ .Values.auth.secretName | quote }}, defaultMode: 0440}
+            {{- end }}
+            {{- with .Values.extraVolumes }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+{{- end }}
