@@ -35,6 +35,21 @@ test("the overview charts traffic", async () => {
   assert.ok((await card("Appends").locator("canvas").evaluate(colouredPixels)) > 0)
 })
 
+test("the overview shows a cold tier, its problem and the last backup", async (t) => {
+  await admin("cluster/backup/complete", {})
+  // These nodes have no bucket. tests/cluster/tier.rs checks what nodes with one report.
+  const figures = { local_bytes: 2e6, tiered_bytes: 5e9, objects: 700, object_bytes: 6e9, requests_per_gib: 130 }
+  const tier = { url: "s3://acme/tier", groups: 3, recalling_groups: 0, ...figures }
+  const warnings = [`node 2 cannot use the cold tier: ${MARKUP}`]
+  const json = { ...(await admin("cluster")), tier, warnings }
+  await page.route("**/v1/cluster", (route) => route.fulfill({ json }))
+  t.after(() => page.unroute("**/v1/cluster"))
+  await open("")
+  await shows("Local, per replica 2 MB Tiered 5 GB In 700 objects 6 GB Requests per GiB 130")
+  await shows("The cluster is serving, but the cold tier has a problem")
+  await shows(/Last backup \d+ s ago/)
+})
+
 test("the cluster page transfers a group and decommissions a node", async () => {
   await open("cluster")
   await shows("zone-a zone-b zone-c", card("Groups"))

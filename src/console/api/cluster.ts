@@ -25,6 +25,17 @@ export interface ReplicaProblem {
   repair_error: string | null
 }
 
+export interface Tier {
+  url: string
+  groups: number
+  recalling_groups: number
+  local_bytes: number
+  tiered_bytes: number
+  objects: number
+  object_bytes: number
+  requests_per_gib: number | null
+}
+
 export interface Cluster {
   answered_by: number
   cluster_version: number
@@ -40,6 +51,9 @@ export interface Cluster {
   problems: ReplicaProblem[]
   warnings: string[]
   missing_nodes: number
+  tier?: Tier
+  /** In seconds since 1970. */
+  backed_up_at?: number
 }
 
 export interface Group {

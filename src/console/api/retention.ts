@@ -15,6 +15,7 @@ interface StreamUsage {
 }
 
 export interface Usage extends Totals {
+  tiered_bytes: number
   prefixes: (Totals & { prefix: string })[]
   truncated: boolean
   largest: StreamUsage[]

@@ -1,12 +1,13 @@
 import { getCluster } from "../api/cluster"
 import { listSubscriptions } from "../api/subscriptions"
-import { formatBytes, formatCount } from "../lib/format"
+import { formatBytes, formatCount, formatDuration } from "../lib/format"
 import { useQuery } from "../lib/useQuery"
 import { Facts } from "../ui/Facts"
 import { Loaded } from "../ui/Loaded"
 import { PageHeader } from "../ui/PageHeader"
 import { Chart } from "./Chart"
 import { CHARTS } from "./charts"
+import { ColdTier } from "./ColdTier"
 import { diagnose } from "./findings"
 import { Health } from "./Health"
 import { useMetrics } from "./MetricsProvider"
@@ -31,8 +32,13 @@ export function OverviewPage() {
                 "Groups with a leader": `${cluster.groups - cluster.groups_without_leader.length} of ${cluster.groups}`,
                 [`Readers on ${node}`]: metrics && formatCount(metrics.sum("weir_http_live_subscribers")),
                 [`Free disk on ${node}`]: freeBytes !== undefined && formatBytes(freeBytes),
+                "Last backup":
+                  metrics &&
+                  cluster.backed_up_at &&
+                  `${formatDuration(Math.max(0, metrics.atSeconds - cluster.backed_up_at))} ago`,
               }}
             />
+            {cluster.tier && <ColdTier tier={cluster.tier} />}
           </>
         )}
       </Loaded>

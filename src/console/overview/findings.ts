@@ -31,6 +31,7 @@ export function diagnose(cluster: Cluster, metrics?: Metrics, subscriptions: Sub
       ...finding,
       view: "cluster" as const,
     })),
+    ...tierFindings(cluster),
     ...(metrics ? metricFindings(metrics) : []),
     ...subscriptionFindings(subscriptions, metrics),
   ]
@@ -137,7 +138,7 @@ function* layoutFindings(cluster: Cluster, explained: boolean): Iterable<Finding
       advice: "Let it finish before you stop a node: `weir cluster status --wait` returns then.",
     }
   }
-  for (const warning of cluster.warnings) {
+  for (const warning of cluster.warnings.filter((warning) => !isAboutTier(warning))) {
     yield {
       tone: "info",
       title: "the layout has a risk",
@@ -151,6 +152,19 @@ function* layoutFindings(cluster: Cluster, explained: boolean): Iterable<Finding
       title: "all nodes support a newer cluster version",
       advice: "Wait for `upgrade_after`, or run `weir cluster upgrade`. Older binaries are refused afterwards.",
     }
+  }
+}
+
+const isAboutTier = (warning: string): boolean => /cold tier|tier_url/.test(warning)
+
+function* tierFindings({ warnings }: Cluster): Iterable<Finding> {
+  const reasons = warnings.filter(isAboutTier)
+  if (reasons.length === 0) return
+  yield {
+    tone: "warning",
+    title: "the cold tier has a problem",
+    detail: formatReasons(reasons),
+    advice: "Reads of old data may get 503, and disks fill. Check `tier_url`, the `AWS_*` variables and the bucket.",
   }
 }
 

@@ -29,7 +29,7 @@ export function UsagePage({ prefix }: { prefix: string }) {
   )
 }
 
-function Report({ bytes, streams, prefixes, truncated, largest, busiest }: Usage) {
+function Report({ bytes, tiered_bytes, streams, prefixes, truncated, largest, busiest }: Usage) {
   const stream = (name: string, value: number, unit = "") => ({
     name,
     value,
@@ -44,7 +44,14 @@ function Report({ bytes, streams, prefixes, truncated, largest, busiest }: Usage
   }))
   return (
     <>
-      <Facts layout="tiles" facts={{ "Stored, per replica": formatBytes(bytes), Streams: formatCount(streams) }} />
+      <Facts
+        layout="tiles"
+        facts={{
+          "Stored, per replica": formatBytes(bytes - tiered_bytes),
+          "In the cold tier": tiered_bytes > 0 && formatBytes(tiered_bytes),
+          Streams: formatCount(streams),
+        }}
+      />
       {truncated && (
         <Notice tone="info">There are too many prefixes on this level. Only the first by name are ranked.</Notice>
       )}
