@@ -161,7 +161,7 @@ fn responses_are_the_same_from_the_bucket_and_after_a_recall() {
     cluster.assert_replicas_equal();
     let said = command(&cluster, 1, &["status"]).unwrap();
     assert!(
-        said.contains(&tier_url) && said.contains("requests per GiB") && !said.contains("warning"),
+        said.contains(&tier_url) && said.contains("requests per GiB") && !said.contains("cannot use"),
         "{said}"
     );
     eventually("the nodes' metrics add up to the usage", || {

@@ -45,6 +45,7 @@ def render(chart, values, image=None, release="weir", namespace="weir"):
     arguments = ["template", release, chart, "--namespace", namespace, "--kube-version", "1.30.4-gke.1"]
     objects = kubectl.parse(run(arguments, with_image(values)))
     world = World(objects, image, [], values.get("networkPolicy", {}).get("adminFrom", []))
+    world.bucket_keys = values.get("objectStorage", {}).get("secretName", "")
     if certificate := world.named("Certificate", world.name):
         world.certified = certificate["spec"]["dnsNames"]
     return world

@@ -80,6 +80,8 @@ def ports_are_listened_on(world):
 @rule
 def the_environment_exists(world):
     for source in world.container.get("envFrom", []):
+        if source == {"secretRef": {"name": world.bucket_keys}}:
+            continue
         reference = source.get("configMapRef", {})
         if world.named("ConfigMap", reference.get("name")) is None:
             yield f"envFrom names {source}, which is no ConfigMap of the overlay"
