@@ -44,6 +44,7 @@ pub(crate) async fn lead_groups(router: Arc<Router>, survey: Arc<Survey>, option
             tier,
             survey: Arc::clone(&survey),
             age: options.after,
+            aged_at: now,
             has_checked_bucket: false,
             scanned: None,
             // The previous leader may have left orphans.
@@ -62,6 +63,8 @@ pub(super) struct Leader {
     survey: Arc<Survey>,
     /// The age at which payload is due now.
     pub(super) age: Duration,
+    /// When `age` was adapted last.
+    aged_at: Instant,
     has_checked_bucket: bool,
     scanned: Option<Scanned>,
     pub(super) sweep_at: Instant,
@@ -138,23 +141,46 @@ impl Leader {
         others.fold(self.tier.seen.lock().disk(), Ord::max)
     }
 
-    /// Also adapts the age: while a disk fills, each scan halves it, so that the oldest payload goes first.
+    /// Also adapts the age.
     fn is_scan_due(&mut self) -> bool {
-        let (after, is_filling) = (self.options.after, self.disk() != Disk::Ample);
-        let pause = if is_filling {
-            Duration::ZERO
-        } else {
-            MAX_SCAN_PAUSE.min(after / SCANS_PER_AGE)
+        let (after, disk) = (self.options.after, self.disk());
+        let pause = match disk {
+            Disk::Ample => MAX_SCAN_PAUSE.min(after / SCANS_PER_AGE),
+            Disk::Filling | Disk::Tight => Duration::ZERO,
         };
         let is_due = self.scanned.as_ref().is_none_or(|scanned| {
             let has_changed = scanned.clean_at != Some(self.group.applied());
             has_changed && scanned.ended_at.elapsed() >= pause.max(scanned.took * SCAN_SHARE)
         });
-        if !is_filling {
-            self.age = after.min(self.age * 2);
-        } else if is_due {
-            self.age = after.min(MIN_AGE).max(self.age / 2);
+        if is_due || disk == Disk::Ample {
+            self.age = after.min(next_age(self.age, disk, self.aged_at.elapsed()));
+            self.aged_at = Instant::now();
         }
         is_due
+    }
+}
+
+/// While a disk fills, each scan lowers the age, so that the oldest payload goes first. Afterwards it grows only as fast as the
+/// payload that is left, so that the first scan finds some when the disk fills again.
+fn next_age(age: Duration, disk: Disk, elapsed: Duration) -> Duration {
+    match disk {
+        Disk::Ample => age + elapsed,
+        Disk::Filling => MIN_AGE.max(age / 2),
+        Disk::Tight => MIN_AGE.max(age / 8),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_age_falls_with_each_scan_and_rises_with_time() {
+        let next = |age, disk| next_age(Duration::from_secs(age), disk, Duration::from_secs(1)).as_secs();
+        assert_eq!(
+            [Disk::Ample, Disk::Filling, Disk::Tight].map(|disk| next(80, disk)),
+            [81, 40, 10]
+        );
+        assert_eq!(next(3, Disk::Tight), MIN_AGE.as_secs());
     }
 }

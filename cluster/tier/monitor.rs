@@ -7,9 +7,10 @@ use tokio::time::sleep;
 use weir_proto::control::{self as pb, tier_report::Disk};
 use weir_storage::tier;
 
+use super::Tier;
 use crate::blocking::blocking;
 use crate::control::ReplicaManager;
-use crate::disk_space::Room;
+use crate::disk_space::{DiskSpace, Room};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 
 /// The longest pause between two checks of a bucket that fails.
@@ -69,6 +70,14 @@ pub(crate) async fn watch_node(manager: Arc<ReplicaManager>) {
             *context.tier.seen.lock() = report;
         }
         sleep(HOUSEKEEPING_INTERVAL).await;
+    }
+}
+
+impl Tier {
+    /// Whether the pages that uploads free should return to the disk at once. Otherwise they wait for a minute, in which the
+    /// journal and the other stores may run out of space.
+    pub(crate) fn wants_space(&self, disk: &DiskSpace) -> bool {
+        self.options.is_some() && disk.is_scarce() && disk.look().is_some_and(|room| level(room, 0) != Disk::Ample)
     }
 }
 
