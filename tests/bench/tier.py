@@ -65,8 +65,8 @@ def connect(cluster: WeirServe, number: int) -> http.client.HTTPConnection:
     return http.client.HTTPConnection("127.0.0.1", cluster.ports[number % NODES], timeout=PATIENCE_S)
 
 
-def status(cluster: WeirServe, *args: str) -> Any:
-    return ask_cluster(cluster.weir, cluster.url(cluster.ports[0] + 1), "status", *args)
+def status(cluster: WeirServe) -> Any:
+    return ask_cluster(cluster.weir, cluster.url(cluster.ports[0] + 1), "status")
 
 
 def append(connection: http.client.HTTPConnection, stream: Stream, body: bytes) -> int:
