@@ -43,6 +43,13 @@ pub(super) struct Status {
     pub(super) backed_up_at: Option<u64>,
 }
 
+impl Status {
+    /// The warnings, as `status` and `tier` print them.
+    pub(super) fn warning_lines(&self) -> impl Iterator<Item = String> {
+        self.warnings.iter().map(|warning| format!("warning       {warning}\n"))
+    }
+}
+
 /// A replica that is not healthy.
 #[derive(Debug, Deserialize)]
 pub(super) struct Problem {

@@ -45,16 +45,12 @@ pub(super) async fn status(client: &Client, args: &StatusArgs, json: bool) -> Re
         .problems
         .iter()
         .map(|problem| format!("problem       {problem}\n"));
-    let warnings = status
-        .warnings
-        .iter()
-        .map(|warning| format!("warning       {warning}\n"));
     let backup = status.backed_up_at.map(|at| {
         let at = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at));
         format!("last backup   {at}\n")
     });
     let storage = status.tier.iter().map(Tier::lines).chain(backup);
-    let findings: String = storage.chain(problems).chain(warnings).collect();
+    let findings: String = storage.chain(problems).chain(status.warning_lines()).collect();
     let text = format!(
         "cluster       {}\nversion       {}\nanswered by   node {}\nmeta group    led by {leader}\n\
          groups        {}, {without}\nreplicas      {} of each group are wanted\nmoves         {}\nsettled       {}\n{findings}\n{}",

@@ -87,11 +87,7 @@ pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result
         .tier
         .as_ref()
         .map_or_else(|| "no node has a tier_url\n".to_owned(), Tier::lines);
-    let warnings = status
-        .warnings
-        .iter()
-        .map(|warning| format!("warning       {warning}\n"));
-    let text: String = std::iter::once(lines).chain(warnings).collect();
+    let text: String = std::iter::once(lines).chain(status.warning_lines()).collect();
     report(json, value.get("tier").unwrap_or(&Value::Null), text.trim_end())
 }
 
