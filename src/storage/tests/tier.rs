@@ -310,6 +310,11 @@ proptest! {
     }
 }
 
+#[test]
+fn a_tier_whose_streams_are_deleted_leaves_no_entry() {
+    run(vec![Step::Append(0, vec![1]), Step::Offload, Step::Delete(0)]);
+}
+
 fn with_text(texts: &[(&str, &str)]) -> Tiered {
     let mut tiered = Tiered::new();
     for (stream, text) in texts {

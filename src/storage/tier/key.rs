@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::ObjectId;
-use crate::entry::KeyRange;
+use crate::entry::{self, KeyRange};
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Key {
@@ -53,7 +53,7 @@ impl Key {
 
     /// A stream's extents that end after the start of `positions`, and not after their end.
     pub(super) fn extents(stream_id: u64, positions: Range<u64>) -> KeyRange {
-        let after = |end| Self::Extent { stream_id, end }.encode() + "\0";
+        let after = |end| entry::successor(&Self::Extent { stream_id, end }.encode());
         (after(positions.start), after(positions.end))
     }
 

@@ -99,9 +99,9 @@ pub(crate) fn apply(overlay: &mut Overlay<'_, impl Rows>, command: Command, at: 
         index.forget(id)?;
     }
     if index.state != before {
-        index
-            .overlay
-            .put_entry(Key::State.encode(), entry::encode(&index.state));
+        // The initial state has no entry, however a group came to it.
+        let value = entry::encode(&index.state).filter(|value| !value.is_empty());
+        index.overlay.put_entry(Key::State.encode(), value);
     }
     Ok(())
 }
