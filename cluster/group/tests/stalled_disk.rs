@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::timeout;
 use weir_journal::{Journal, RealDisk};
 use weir_protocol::StreamName;
@@ -18,7 +18,7 @@ use crate::raft::tests::stalled_disk::write_unless;
 use crate::raft::{RaftSettings, Replica, ReplicaOptions};
 
 /// A journal that writes nothing while `is_stalled` is set.
-fn open_journal(dir: &std::path::Path, is_stalled: &Arc<AtomicBool>) -> Arc<Journal> {
+fn open_journal(dir: &std::path::Path, is_stalled: &Arc<Mutex<bool>>) -> Arc<Journal> {
     let opened = Journal::open_stepped(&dir.join("journal"), journal_options(), Arc::new(RealDisk));
     let (journal, _, stepper) = opened.unwrap();
     write_unless(is_stalled, journal, stepper)
@@ -48,7 +48,7 @@ async fn open_replica(journal: Arc<Journal>) -> LocalReplica {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_is_in_the_log_once_however_long_that_takes() {
     let dir = tempfile::tempdir().unwrap();
-    let is_stalled = Arc::new(AtomicBool::new(false));
+    let is_stalled = Arc::new(Mutex::new(false));
     let journal = open_journal(dir.path(), &is_stalled);
     let local = Arc::new(open_replica(Arc::clone(&journal)).await);
     let group = Group::start(1, Arc::new(context(journal, Addresses::default())));
@@ -60,11 +60,11 @@ async fn a_write_is_in_the_log_once_however_long_that_takes() {
     timeout(PATIENCE, touch()).await.unwrap().unwrap().unwrap();
     let before = local.replica.status().last_log;
 
-    is_stalled.store(true, Ordering::SeqCst);
+    *is_stalled.lock() = true;
     let writing = touch();
     tokio::time::sleep(Duration::from_secs(7)).await;
     assert!(!writing.is_finished());
-    is_stalled.store(false, Ordering::SeqCst);
+    *is_stalled.lock() = false;
     timeout(PATIENCE, writing).await.unwrap().unwrap().unwrap();
     timeout(PATIENCE, touch()).await.unwrap().unwrap().unwrap();
     assert_eq!(local.replica.status().last_log, before + 2);

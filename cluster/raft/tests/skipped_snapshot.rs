@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::timeout;
 use weir_journal::{Identity, Journal, MIN_SEGMENT_BYTES, Options, RealDisk};
@@ -51,7 +51,7 @@ async fn a_snapshot_of_entries_that_are_not_durable_yet_is_not_acknowledged() {
     options.segment_bytes = MIN_SEGMENT_BYTES;
     let opened = Journal::open_stepped(&dir.path().join("journal"), options, Arc::new(RealDisk));
     let (journal, _, stepper) = opened.unwrap();
-    let is_stalled = Arc::new(AtomicBool::new(false));
+    let is_stalled = Arc::new(Mutex::new(false));
     let journal = write_unless(&is_stalled, journal, stepper);
     let own = store(&dir, "own.redb");
     let streams = RedbStorage::open(&own).unwrap();
@@ -104,7 +104,7 @@ async fn a_snapshot_of_entries_that_are_not_durable_yet_is_not_acknowledged() {
     // The vote must be on the disk before anything is taken from this leader.
     let first = replica.raft().append_entries(append(1..=1)).await.unwrap();
     assert!(matches!(first, AppendEntriesResponse::Success), "{first:?}");
-    is_stalled.store(true, Ordering::SeqCst);
+    *is_stalled.lock() = true;
     let (raft, request) = (replica.raft().clone(), append(1..=LAST));
     let appended = tokio::spawn(async move { raft.append_entries(request).await });
     let mut metrics = replica.raft().metrics();
@@ -140,7 +140,7 @@ async fn a_snapshot_of_entries_that_are_not_durable_yet_is_not_acknowledged() {
         "acknowledged before anything was on the disk: {early:?}"
     );
 
-    is_stalled.store(false, Ordering::SeqCst);
+    *is_stalled.lock() = false;
     timeout(PATIENCE, sent).await.unwrap().unwrap();
     timeout(PATIENCE, appended).await.unwrap().unwrap().unwrap();
     replica.close().await.unwrap();

@@ -2,14 +2,15 @@
 //! votes and read indexes.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use parking_lot::RwLock;
+use futures_util::future::join_all;
+use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use weir_journal::{Identity, Journal, MIN_SEGMENT_BYTES, Options, RealDisk, Stepper};
 use weir_proto::peer::Frame;
 use weir_proto::raft as pb;
@@ -47,16 +48,19 @@ impl Incoming for Stream {
     }
 }
 
-/// Runs a journal's writer until the journal is dropped, except while `is_stalled` is set.
-pub(crate) fn write_unless(is_stalled: &Arc<AtomicBool>, journal: Journal, mut stepper: Stepper) -> Arc<Journal> {
+/// Runs a journal's writer until the journal is dropped, except while `is_stalled` is set. It writes under the lock, so no
+/// write is under way once a test has set it.
+pub(crate) fn write_unless(is_stalled: &Arc<Mutex<bool>>, journal: Journal, mut stepper: Stepper) -> Arc<Journal> {
     let (stalled, journal) = (Arc::clone(is_stalled), Arc::new(journal));
     let end = Arc::downgrade(&journal);
     std::thread::spawn(move || {
         while end.upgrade().is_some() {
-            if !stalled.load(Ordering::SeqCst) {
+            let is_stalled = stalled.lock();
+            if !*is_stalled {
                 stepper.write();
                 stepper.prepare();
             }
+            drop(is_stalled);
             std::thread::sleep(Duration::from_millis(1));
         }
     });
@@ -105,7 +109,7 @@ async fn unanswered_heartbeats_leave_room_for_others() {
     options.segment_bytes = MIN_SEGMENT_BYTES;
     let opened = Journal::open_stepped(&dir.path().join("journal"), options, Arc::new(RealDisk));
     let (journal, _, stepper) = opened.unwrap();
-    let is_stalled = Arc::new(AtomicBool::new(false));
+    let is_stalled = Arc::new(Mutex::new(false));
     let journal = write_unless(&is_stalled, journal, stepper);
     let replica = open_calm(journal, Addresses::default()).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -130,8 +134,11 @@ async fn unanswered_heartbeats_leave_room_for_others() {
     };
     let send = |class, body| leader.start(address, class, Method::Append, body, PATIENCE * 3);
     assert!(send(TrafficClass::Control, append(HEARTBEAT)).await.is_ok());
-    is_stalled.store(true, Ordering::SeqCst);
+    *is_stalled.lock() = true;
     let mut entries = tokio::spawn(send(TrafficClass::Bulk, append(1..4)));
+    // They travel on another stream. A heartbeat that overtook them would get its response.
+    let arrival = replica.raft().wait(Some(PATIENCE));
+    arrival.log_index(Some(3), "the entries arrive").await.unwrap();
     assert!(
         tokio::time::timeout(Duration::from_millis(200), &mut entries)
             .await
@@ -150,7 +157,8 @@ async fn unanswered_heartbeats_leave_room_for_others() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     // These were given up, not acknowledged.
-    for heartbeat in heartbeats.into_iter().filter(|heartbeat| heartbeat.is_finished()) {
+    let (ended, waiting): (Vec<_>, Vec<_>) = heartbeats.into_iter().partition(JoinHandle::is_finished);
+    for heartbeat in ended {
         let refused = heartbeat.await.unwrap();
         assert!(
             matches!(
@@ -163,8 +171,10 @@ async fn unanswered_heartbeats_leave_room_for_others() {
             "{refused:?}"
         );
     }
-    is_stalled.store(false, Ordering::SeqCst);
+    *is_stalled.lock() = false;
     assert!(tokio::time::timeout(PATIENCE, entries).await.unwrap().unwrap().is_ok());
+    // The queue has no room for another heartbeat until these have left it.
+    tokio::time::timeout(PATIENCE, join_all(waiting)).await.unwrap();
     assert!(send(TrafficClass::Control, append(HEARTBEAT)).await.is_ok());
     stop.send(true).unwrap();
     replica.close().await.unwrap();
