@@ -154,6 +154,15 @@ impl Group {
         Ok(self.with_storage(&local, read).await??)
     }
 
+    /// Reads the local store as it is.
+    pub(crate) async fn read_store<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn Storage) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let local = self.local().ok_or(NOT_SERVING)?;
+        Ok(self.with_storage(&local, read).await??)
+    }
+
     /// Runs `read` where it may block.
     pub(super) async fn with_storage<T: Send + 'static>(
         &self,

@@ -3,9 +3,8 @@
 use tokio::time::Instant;
 use weir_protocol::{Fault, ReadError};
 use weir_storage::tier::{Blocks, Command, TIERED};
-use weir_storage::{Op, Outcome, RulesVersion, Storage, StorageError};
+use weir_storage::{Op, Outcome, RulesVersion, Storage};
 
-use super::failover::NOT_SERVING;
 use super::{Group, LocalReplica, mixed_up};
 use crate::limits::TIERED_READ_TIMEOUT;
 use crate::write::SWITCHING;
@@ -29,15 +28,6 @@ impl Group {
     pub(crate) fn applied(&self) -> u64 {
         let applied = self.local().and_then(|local| local.replica.view().applied);
         applied.map_or(0, |id| id.index)
-    }
-
-    /// Reads the local store as it is.
-    pub(crate) async fn read_store<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(&dyn Storage) -> Result<T, StorageError> + Send + 'static,
-    ) -> Result<T, Fault> {
-        let local = self.local().ok_or(NOT_SERVING)?;
-        Ok(self.with_storage(&local, read).await??)
     }
 
     /// Runs a read of `max_bytes`, and repeats it with the blocks that it needs from the cold tier.
