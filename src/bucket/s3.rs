@@ -4,14 +4,14 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ::url::{Host, Url};
+use ::url::Url;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::{BackoffConfig, ClientOptions, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
-use weir_tls::{ClientFiles, TlsError};
+use weir_tls::ClientFiles;
 
 use crate::{Bucket, BucketError, BucketUrl};
 
@@ -107,21 +107,10 @@ fn client(endpoint: Option<&Url>) -> Result<reqwest::Client, BucketError> {
             .map(PathBuf::from),
         identity: None,
     };
-    let tls = match files.config(&["http/1.1"]) {
-        Err(TlsError::NoSystemRoots) if endpoint.is_some_and(|url| url.scheme() == "http") => weir_tls::trust_nobody(),
-        tls => tls.map_err(|error| BucketError::Invalid(format!("the bucket's CAs: {error}")))?,
-    };
-    let builder = reqwest::Client::builder()
-        .user_agent(concat!("weir/", env!("CARGO_PKG_VERSION")))
-        .tls_backend_preconfigured(tls)
+    let builder = weir_tls::http_client(endpoint, &files, &["http/1.1"])
+        .map_err(|error| BucketError::Invalid(format!("the bucket's CAs: {error}")))?
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(READ_TIMEOUT);
-    let is_loopback = endpoint.and_then(Url::host).is_some_and(|host| match host {
-        Host::Domain(name) => name == "localhost",
-        Host::Ipv4(address) => address.is_loopback(),
-        Host::Ipv6(address) => address.is_loopback(),
-    });
-    let builder = if is_loopback { builder.no_proxy() } else { builder };
     builder.build().map_err(|error| BucketError::Invalid(error.to_string()))
 }
 

@@ -3,31 +3,13 @@
 use std::time::Duration;
 
 use reqwest::{Client, Url};
-use weir_tls::{ClientFiles, TlsError};
-
-use crate::loopback::is_this_machine;
+use weir_tls::ClientFiles;
 
 /// A client for the server of `url`.
 pub(crate) fn client(url: &Url, files: &ClientFiles, timeout: Duration) -> Result<Client, String> {
-    let is_encrypted = url.scheme() == "https";
-    let tls = match files.config(&["h2", "http/1.1"]) {
-        Ok(tls) => tls,
-        // A plain address needs no CA, unless it redirects to an encrypted one.
-        Err(TlsError::NoSystemRoots) if !is_encrypted => weir_tls::trust_nobody(),
-        Err(error) => return Err(error.to_string()),
-    };
-    let builder = Client::builder()
-        // Firewalls in front of some providers refuse requests without it.
-        .user_agent(concat!("weir/", env!("CARGO_PKG_VERSION")))
-        .tls_backend_preconfigured(tls)
-        // A redirect must not take the encryption away.
-        .https_only(is_encrypted)
-        .timeout(timeout);
-    let builder = if is_this_machine(url) {
-        builder.no_proxy()
-    } else {
-        builder
-    };
+    let builder = weir_tls::http_client(Some(url), files, &["h2", "http/1.1"]).map_err(|error| error.to_string())?;
+    // A redirect must not take the encryption away.
+    let builder = builder.https_only(url.scheme() == "https").timeout(timeout);
     builder.build().map_err(describe)
 }
 

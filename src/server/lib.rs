@@ -21,7 +21,6 @@
 //! | `open_files` | limits of open files and connections |
 //! | `signals` | signals and other events that end the process |
 //! | `exit` | exit codes |
-//! | `loopback` | URLs of this machine |
 //!
 //! Invariants:
 //! - No process serves a data directory that another process has locked.
@@ -37,7 +36,6 @@ mod failure_log;
 mod http_client;
 mod key_set;
 mod logins;
-mod loopback;
 mod object_storage;
 pub mod open_files;
 mod peer_tls;
@@ -49,4 +47,4 @@ pub mod text;
 mod traces;
 
 pub use logins::LoginsError;
-pub use loopback::is_this_machine;
+pub use weir_tls::is_this_machine;
