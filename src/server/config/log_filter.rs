@@ -80,18 +80,19 @@ fn is_package(name: &str) -> bool {
     }
 }
 
-/// The filter for this process. openraft logs its internal events at `info` and `warn`, several lines for every election.
-/// They are left out unless the filter names openraft.
+/// Libraries that log routine events, with the level that leaves those out: openraft has several lines for every election,
+/// and `object_store` one for every retry.
+const NOISY: [(&str, &str); 2] = [("openraft", "error"), ("object_store", "warn")];
+
+/// The filter for this process. At the usual levels, it quiets the [`NOISY`] libraries that `log_filter` does not name.
 pub(crate) fn without_noise(log_filter: &str) -> Cow<'_, str> {
-    let names_it = log_filter.contains("openraft");
     let is_usual = log_filter
         .split(',')
         .any(|directive| matches!(directive, "info" | "warn"));
-    if is_usual && !names_it {
-        Cow::Owned(format!("{log_filter},openraft=error"))
-    } else {
-        Cow::Borrowed(log_filter)
-    }
+    let quieted = NOISY.iter().filter(|(name, _)| is_usual && !log_filter.contains(name));
+    quieted.fold(log_filter.into(), |filter, (name, level)| {
+        format!("{filter},{name}={level}").into()
+    })
 }
 
 #[cfg(test)]
@@ -128,11 +129,15 @@ mod tests {
     }
 
     #[test]
-    fn openraft_is_heard_when_it_is_asked_for() {
+    fn noisy_libraries_are_heard_when_they_are_asked_for() {
         for (filter, expected) in [
-            ("info", "info,openraft=error"),
-            ("info,weir_http=debug", "info,weir_http=debug,openraft=error"),
-            ("info,openraft=info", "info,openraft=info"),
+            ("info", "info,openraft=error,object_store=warn"),
+            (
+                "info,weir_http=debug",
+                "info,weir_http=debug,openraft=error,object_store=warn",
+            ),
+            ("info,openraft=info", "info,openraft=info,object_store=warn"),
+            ("warn,object_store=info", "warn,object_store=info,openraft=error"),
             ("debug", "debug"),
             ("off", "off"),
             ("error", "error"),
