@@ -59,6 +59,8 @@ pub struct Health {
     pub problems: Vec<ReplicaProblem>,
     /// Risks, and trouble with the cold tier. Neither stops writes now.
     pub warnings: Vec<String>,
+    /// Those of the warnings that concern the cold tier.
+    pub tier_warnings: Vec<String>,
 }
 
 /// A node's own repairs, for its metrics.
@@ -108,8 +110,12 @@ impl Admin {
             format!("node {node} has been unreachable for longer than replace_after: its replicas move to spare nodes, if there are any")
         });
         let warnings = dead.chain(zone_warnings(&state)).chain(size_warning(&state));
-        let warnings = warnings.chain(self.tier_warnings()).collect();
-        Health { problems, warnings }
+        let tier_warnings = self.tier_warnings();
+        Health {
+            problems,
+            warnings: warnings.chain(tier_warnings.clone()).collect(),
+            tier_warnings,
+        }
     }
 
     /// This node's repairs. Sends no requests.

@@ -206,6 +206,8 @@ fn a_failing_bucket_affects_cold_reads_only() {
         "{log}"
     );
     assert!(command(&cluster, 0, &["status"]).unwrap().contains("AccessDenied"));
+    let warnings = status(&cluster, 0)["tier_warnings"].to_string();
+    assert!(warnings.contains("AccessDenied"), "{warnings}");
 
     // Uploads that the bucket stores and does not confirm leave orphans, and no row is dropped for them.
     s3.bucket().fault = Fault::Unconfirmed;

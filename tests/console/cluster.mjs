@@ -41,7 +41,7 @@ test("the overview shows a cold tier, its problem and the last backup", async (t
   const figures = { local_bytes: 2e6, tiered_bytes: 5e9, objects: 700, object_bytes: 6e9, requests_per_gib: 130 }
   const tier = { url: "s3://acme/tier", groups: 3, recalling_groups: 0, ...figures }
   const warnings = [`node 2 cannot use the cold tier: ${MARKUP}`]
-  const json = { ...(await admin("cluster")), tier, warnings }
+  const json = { ...(await admin("cluster")), tier, warnings, tier_warnings: warnings }
   await page.route("**/v1/cluster", (route) => route.fulfill({ json }))
   t.after(() => page.unroute("**/v1/cluster"))
   await open("")

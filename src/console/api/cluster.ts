@@ -50,6 +50,8 @@ export interface Cluster {
   nodes: ClusterNode[]
   problems: ReplicaProblem[]
   warnings: string[]
+  /** Those of `warnings` that concern the cold tier. */
+  tier_warnings: string[]
   missing_nodes: number
   tier?: Tier
   /** In seconds since 1970. */

@@ -138,7 +138,7 @@ function* layoutFindings(cluster: Cluster, explained: boolean): Iterable<Finding
       advice: "Let it finish before you stop a node: `weir cluster status --wait` returns then.",
     }
   }
-  for (const warning of cluster.warnings.filter((warning) => !isAboutTier(warning))) {
+  for (const warning of cluster.warnings.filter((warning) => !cluster.tier_warnings.includes(warning))) {
     yield {
       tone: "info",
       title: "the layout has a risk",
@@ -155,15 +155,12 @@ function* layoutFindings(cluster: Cluster, explained: boolean): Iterable<Finding
   }
 }
 
-const isAboutTier = (warning: string): boolean => /cold tier|tier_url/.test(warning)
-
-function* tierFindings({ warnings }: Cluster): Iterable<Finding> {
-  const reasons = warnings.filter(isAboutTier)
-  if (reasons.length === 0) return
+function* tierFindings({ tier_warnings }: Cluster): Iterable<Finding> {
+  if (tier_warnings.length === 0) return
   yield {
     tone: "warning",
     title: "the cold tier has a problem",
-    detail: formatReasons(reasons),
+    detail: formatReasons(tier_warnings),
     advice: "Reads of old data may get 503, and disks fill. Check `tier_url`, the `AWS_*` variables and the bucket.",
   }
 }
