@@ -172,9 +172,11 @@ impl Streams for ClusterStreams {
     async fn read_windowed(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
         let group = self.router.group(name)?;
         match self.read_from(&group, name, read, &mut MemoryPermit::default()).await {
-            // A replica that lags may not know an offset that another replica returned. Only an up-to-date one can tell
-            // that the offset does not exist.
-            Err(ReadError::OffsetBeyondTail) if read.consistency == Consistency::Eventual => {
+            // A replica that lags may not know an offset that another replica returned, or even its stream. Only an
+            // up-to-date one can tell that the offset does not exist.
+            Err(ReadError::OffsetBeyondTail | ReadError::NotFound)
+                if read.consistency == Consistency::Eventual && matches!(read.from, ReadFrom::At(_)) =>
+            {
                 let consistency = Consistency::Linearizable;
                 let read = Read { consistency, ..read };
                 self.read_from(&group, name, read, &mut MemoryPermit::default()).await

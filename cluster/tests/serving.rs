@@ -43,17 +43,20 @@ async fn every_node_takes_writes_and_shows_them_at_once() {
     replicas_are_equal(&nodes).await;
 }
 
+fn eventual(from: Offset) -> Read {
+    Read {
+        from: ReadFrom::At(from),
+        max_bytes: 1000,
+        consistency: Consistency::Eventual,
+        renews: false,
+    }
+}
+
 /// A replica that lags does not know the offset yet. It must not reject it, but ask a replica that may know it.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_offset_of_one_node_is_good_on_all_whatever_freshness_is_asked_for() {
     let (_places, nodes) = three().await;
     nodes[0].streams().create(&name("o"), create_text()).await.unwrap();
-    let eventual = |from| Read {
-        from: ReadFrom::At(from),
-        max_bytes: 1000,
-        consistency: Consistency::Eventual,
-        renews: false,
-    };
     for round in 0..300 {
         let tail = append(&nodes[round % 3], "o", "x").await.next_offset;
         for node in &nodes {
@@ -67,6 +70,24 @@ async fn an_offset_of_one_node_is_good_on_all_whatever_freshness_is_asked_for() 
             .read(&name("o"), eventual(Offset::new(301).unwrap()))
             .await;
         assert_eq!(beyond, Err(ReadError::OffsetBeyondTail));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offset_is_good_on_a_replica_that_lacks_its_stream() {
+    let (_places, nodes) = three().await;
+    for round in 0..100 {
+        let stream = name(&format!("new-{round}"));
+        let created = nodes[round % 3].streams().create(&stream, create_text()).await;
+        let tail = created.unwrap().next_offset;
+        for node in &nodes {
+            let result = node.streams().read(&stream, eventual(tail)).await;
+            assert_eq!(result.map(|result| result.next_offset), Ok(tail), "round {round}");
+        }
+    }
+    for node in &nodes {
+        let missing = node.streams().read(&name("missing"), eventual(Offset::ZERO)).await;
+        assert_eq!(missing, Err(ReadError::NotFound));
     }
 }
 
