@@ -4,8 +4,7 @@
 //!
 //! 1. `src/http/append` parses the request and calls `Streams::append_if`.
 //! 2. `streams` implements the trait. `router` finds the stream's group.
-//! 3. `group/propose` accepts the write. `group/fast_path` sends it at once when no other write is in flight; otherwise
-//!    `group/batch` puts all queued writes into one batch.
+//! 3. `group/propose` accepts the write. `group/batch` puts all queued writes into one batch.
 //! 4. `group/attempt` proposes the batch to the group's leader. If the leader is on another node, the batch goes
 //!    through `peer/peers` here, and `peer/server`, `control/serve` and `group/serve` there.
 //! 5. `raft/replica` makes the batch one log entry. `raft/log_store` appends it to the journal, while `raft/network` sends

@@ -14,7 +14,6 @@ use weir_proto::entry as pb;
 use weir_protocol::{Fault, Payload, Timestamp};
 use weir_storage::{Op, Outcome, tier};
 
-use super::fast_path::InFlightGuard;
 use super::trace::Spans;
 use crate::codec::op_to_pb;
 use crate::limits::{BATCHES_UNDER_WAY, LARGE_BATCHES_UNDER_WAY, MAX_BATCH_BYTES, MAX_BATCH_COMMANDS};
@@ -90,7 +89,7 @@ pub(super) struct Batch {
 
 impl Batch {
     /// An empty batch, to which `first` will be added.
-    pub(super) fn begin(client: u64, first: &Proposal) -> Self {
+    fn begin(client: u64, first: &Proposal) -> Self {
         Self {
             message: pb::Batch {
                 client,
@@ -104,7 +103,7 @@ impl Batch {
     }
 
     /// Assigns a request id to a proposal and adds it.
-    pub(super) fn add(&mut self, proposal: Proposal, request_ids: &mut RequestIds) {
+    fn add(&mut self, proposal: Proposal, request_ids: &mut RequestIds) {
         let id = request_ids.next();
         self.bytes += encoded_bytes(&proposal.op);
         self.message.proposals.push(pb::Proposal {
@@ -205,7 +204,7 @@ fn payload_bytes(payload: &Payload) -> u64 {
 /// (`FuturesUnordered` wakes its own task after it has polled all its futures, and the runtime wakes another thread for a
 /// task that is woken while it runs.)
 #[derive(Default)]
-pub(super) struct Batches(Vec<(BoxFuture<'static, ()>, u64, InFlightGuard)>);
+pub(super) struct Batches(Vec<(BoxFuture<'static, ()>, u64)>);
 
 impl Batches {
     pub(super) fn is_empty(&self) -> bool {
@@ -213,18 +212,13 @@ impl Batches {
     }
 
     /// Adds a batch with `bytes` of payload.
-    pub(super) fn push(
-        &mut self,
-        drive: impl Future<Output = ()> + Send + 'static,
-        bytes: u64,
-        counted: InFlightGuard,
-    ) {
-        self.0.push((Box::pin(drive), bytes, counted));
+    pub(super) fn push(&mut self, drive: impl Future<Output = ()> + Send + 'static, bytes: u64) {
+        self.0.push((Box::pin(drive), bytes));
     }
 
     /// Whether another batch may start.
     pub(super) fn takes_another(&self) -> bool {
-        let bytes: u64 = self.0.iter().map(|(_, bytes, _)| bytes).sum();
+        let bytes: u64 = self.0.iter().map(|(_, bytes)| bytes).sum();
         let limit = match bytes {
             ..MAX_BATCH_BYTES => BATCHES_UNDER_WAY,
             _ => LARGE_BATCHES_UNDER_WAY,
@@ -239,7 +233,7 @@ impl Batches {
         poll_fn(|cx| {
             let polled = work.as_mut().poll(cx);
             if polled.is_pending() {
-                self.0.retain_mut(|(batch, ..)| batch.as_mut().poll(cx).is_pending());
+                self.0.retain_mut(|(batch, _)| batch.as_mut().poll(cx).is_pending());
             }
             polled
         })
@@ -253,7 +247,7 @@ impl Batches {
         }
         poll_fn(|cx| {
             let mut batches = self.0.iter_mut();
-            let ended = batches.position(|(batch, ..)| batch.as_mut().poll(cx).is_ready());
+            let ended = batches.position(|(batch, _)| batch.as_mut().poll(cx).is_ready());
             ended.map_or(Poll::Pending, |place| {
                 drop(self.0.swap_remove(place));
                 Poll::Ready(Some(()))

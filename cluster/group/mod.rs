@@ -3,7 +3,6 @@
 //! | file | contents |
 //! |---|---|
 //! | `propose`, `batch` | writes: queueing, batching, waiting for the outcome |
-//! | `fast_path` | a write with no others in flight, sent without the batching task |
 //! | `attempt`, `leader_hint` | sending a batch to the leader, and retries; where a refusal says the leader is |
 //! | `read`, `read_barrier` | reads; the read index that makes them linearizable |
 //! | `list` | one level of the hierarchy of names; a stream's forks |
@@ -31,7 +30,6 @@ mod batch;
 mod copy;
 mod dedup_table;
 mod failover;
-mod fast_path;
 mod fork;
 mod health;
 mod housekeeping;

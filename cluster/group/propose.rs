@@ -1,8 +1,7 @@
 //! Writes. A task per group batches them into few log entries, sends the batches to the leader, and returns the
 //! outcomes.
 //!
-//! `batch` decides what goes into a batch, and `attempt` gets it applied. When no other write is in flight, `fast_path`
-//! skips the task.
+//! `batch` decides what goes into a batch, and `attempt` gets it applied.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
@@ -15,7 +14,6 @@ use weir_storage::{Op, Outcome};
 
 use super::Group;
 use super::batch::{Batches, Limits, Proposal, RequestIds, encoded_bytes, gather};
-use super::fast_path::{self, InFlightWrites};
 use super::read_barrier::NO_MAJORITY;
 use super::trace::Spans;
 use crate::limits::{
@@ -28,8 +26,6 @@ pub(super) struct Proposer {
     queue: Mutex<Option<mpsc::Sender<Proposal>>>,
     /// Becomes true when the last batch has its response.
     ended: signal::Receiver<bool>,
-    request_ids: Arc<Mutex<RequestIds>>,
-    in_flight: Arc<InFlightWrites>,
     /// Deadline of all writes, set when the node shuts down.
     end_by: OnceLock<Instant>,
 }
@@ -38,8 +34,6 @@ pub(super) struct Proposer {
 pub(super) struct Proposals {
     queue: mpsc::Receiver<Proposal>,
     end: signal::Sender<bool>,
-    request_ids: Arc<Mutex<RequestIds>>,
-    in_flight: Arc<InFlightWrites>,
 }
 
 /// The fault for an outcome that belongs to another kind of command.
@@ -96,21 +90,12 @@ impl Proposer {
     pub(super) fn new() -> (Self, Proposals) {
         let (sender, queue) = mpsc::channel(MAX_WAITING_PROPOSALS);
         let (end, ended) = signal::channel(false);
-        let (request_ids, in_flight) = (Arc::default(), Arc::default());
-        let proposals = Proposals {
-            queue,
-            end,
-            request_ids: Arc::clone(&request_ids),
-            in_flight: Arc::clone(&in_flight),
-        };
         let proposer = Self {
             queue: Mutex::new(Some(sender)),
             ended,
-            request_ids,
-            in_flight,
             end_by: OnceLock::new(),
         };
-        (proposer, proposals)
+        (proposer, Proposals { queue, end })
     }
 
     async fn propose(&self, group: &Group, op: Op, at: Option<Timestamp>) -> Result<Outcome, Fault> {
@@ -128,12 +113,10 @@ impl Proposer {
             deadline: Instant::now() + WRITE_TIMEOUT,
             spans: Spans::current(),
         };
-        if let Some(proposal) = fast_path::send(group, proposal, &queue, &self.request_ids, &self.in_flight).await {
-            queue.try_send(proposal).map_err(|error| match error {
-                mpsc::error::TrySendError::Full(_) => Fault::Overloaded,
-                mpsc::error::TrySendError::Closed(_) => closed,
-            })?;
-        }
+        queue.try_send(proposal).map_err(|error| match error {
+            mpsc::error::TrySendError::Full(_) => Fault::Overloaded,
+            mpsc::error::TrySendError::Closed(_) => closed,
+        })?;
         drop(queue);
         // The task ended while it had this write.
         answered.await.unwrap_or(Err(Fault::OutcomeUnknown))
@@ -150,12 +133,8 @@ impl Proposer {
 /// Builds batches until the group is closed or dropped. One task also drives all batches: they need hardly any CPU
 /// time, and waking another task on another thread would only add latency.
 pub(super) async fn run(group: Weak<Group>, proposals: Proposals) {
-    let Proposals {
-        mut queue,
-        end,
-        request_ids,
-        in_flight,
-    } = proposals;
+    let Proposals { mut queue, end } = proposals;
+    let request_ids: Arc<Mutex<RequestIds>> = Arc::default();
     let mut under_way = Batches::default();
     let mut was_uncontended = true;
     let mut held_back = None;
@@ -183,13 +162,9 @@ pub(super) async fn run(group: Weak<Group>, proposals: Proposals) {
         was_uncontended = batch.responses.len() == 1;
         // Awaited here, so that batches reach the leader in the order in which they were built.
         let attempt = under_way.beside(group.attempt(&mut batch, &request_ids)).await;
-        let (request_ids, bytes, counted) = (
-            Arc::clone(&request_ids),
-            batch.bytes,
-            in_flight.begin(batch.responses.len()),
-        );
+        let (request_ids, bytes) = (Arc::clone(&request_ids), batch.bytes);
         let drive = async move { group.drive(batch, attempt, &request_ids).await };
-        under_way.push(drive, bytes, counted);
+        under_way.push(drive, bytes);
     }
     while under_way.next().await.is_some() {}
     end.send_replace(true);

@@ -4,7 +4,7 @@
 //! Every route takes the same steps: authenticate, admit against the limits, and only then receive and parse the body.
 //!
 //! Nearly all requests of a busy server are appends and reads. Their method and path identify them, so they skip the router.
-//! 64 connections get 11 % more appends done with it (`tests/bench/short_cuts.py front_end`).
+//! 64 connections get 12 % more appends done with it (`tests/bench/short_cuts.py front_end`).
 
 use std::convert::Infallible;
 use std::pin::Pin;

@@ -42,9 +42,6 @@ class ShortCut(NamedTuple):
 
 APPEND_1 = ("--connections", 1, "--streams", 100)
 SHORT_CUTS = {
-    "fast_path": ShortCut(
-        "cluster/group/fast_path.rs", "self.is_dense.load(Ordering::Relaxed)", "OFF || ", "append", APPEND_1
-    ),
     "inline_commit": ShortCut("cluster/journal/inline_commit.rs", "is_quick && self", "!OFF && ", "append", APPEND_1),
     "front_end": ShortCut(
         "src/http/route.rs",

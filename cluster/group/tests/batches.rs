@@ -7,19 +7,17 @@ use tokio::time::timeout;
 
 use super::remote::PATIENCE;
 use crate::group::batch::Batches;
-use crate::group::fast_path::InFlightWrites;
 
 #[tokio::test]
 async fn a_batch_lets_go_while_the_next_one_waits_for_it() {
     let turn = Arc::new(Mutex::new(()));
-    let counts = Arc::new(InFlightWrites::default());
     let mut batches = Batches::default();
     let held = Arc::clone(&turn).lock_owned().await;
     let switches = async move {
         tokio::task::yield_now().await;
         drop(held);
     };
-    batches.push(switches, 0, counts.begin(1));
+    batches.push(switches, 0);
     let next = timeout(PATIENCE, batches.beside(turn.lock())).await;
     assert!(next.is_ok(), "it waits for ever");
     assert!(batches.is_empty());
