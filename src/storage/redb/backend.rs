@@ -2,8 +2,8 @@
 //!
 //! - Dropping a store undoes what was not durable. On close, redb would make it durable, but it may be ahead of the owner's
 //!   log, and lack what the owner writes only with checkpoints.
-//! - If the owner chooses so, a write on a full disk waits for space. After a failed write, redb refuses all others until
-//!   the file is opened again.
+//! - If the owner chooses so, a commit on a full disk waits for space (`deferred`). After a failed write, redb refuses all
+//!   others until the file is opened again.
 //! - Each page is verified when it is read (`pages`).
 //! - Free pages can become holes (`reclaim`).
 //! - Large transactions are synced in pieces, so that the owner's log never queues behind all of one.
@@ -20,6 +20,7 @@ use ::redb::{BackendError, Builder, Database, StorageBackend};
 
 use super::cached_read;
 use super::containment::{contain, reject};
+use super::deferred::Deferred;
 use super::fault;
 use super::files::{SparseFile, StoreFiles};
 use super::page_format::{HEADER_BYTES, Header, PAGE_BYTES};
@@ -44,6 +45,7 @@ pub(super) struct Control {
     file_bytes: AtomicU64,
     written_bytes: AtomicU64,
     file: OnceLock<Arc<dyn StorageBackend>>,
+    deferred: Deferred,
     pub(super) pages: Pages,
     damage: Mutex<Option<Damage>>,
     /// Opened with the store, as the path may name another file later.
@@ -63,7 +65,7 @@ impl Control {
         }))
     }
 
-    /// The file itself, without redb's cache.
+    /// The file itself, without redb's cache and the deferred writes.
     pub(super) fn file(&self) -> Result<&dyn StorageBackend, StorageError> {
         let file = self.file.get().map(|file| &**file);
         file.ok_or_else(|| StorageError::Io("the file is not open".to_owned()))
@@ -160,7 +162,9 @@ impl Control {
 
     /// See [`Pages::scrub`].
     pub(super) fn scrub_pages(&self, cursor: &mut PageCursor, max_bytes: u64) -> Result<ScrubbedPages, StorageError> {
-        Ok(self.pages.scrub(self.file()?, cursor, max_bytes))
+        let file = self.file()?;
+        let read = |offset, out: &mut [u8]| self.deferred.read(file, offset, out);
+        Ok(self.pages.scrub(&read, cursor, max_bytes))
     }
 
     /// From now on a write that finds no space waits for it.
@@ -186,6 +190,7 @@ pub(super) fn open(
         file: Arc::clone(file),
         control: Arc::clone(control),
         unsynced_bytes: Mutex::default(),
+        is_committing: AtomicBool::new(false),
     };
     let database = builder.create_with_backend(backend).map_err(fault)?;
     if needs_recovery && let Some(header) = read_header(&**file)? {
@@ -212,6 +217,8 @@ struct Backend {
     control: Arc<Control>,
     /// Locked during a sync. The system reports a failure only once, so a concurrent sync could miss it.
     unsynced_bytes: Mutex<u64>,
+    /// Whether the header was written since redb's last sync.
+    is_committing: AtomicBool,
 }
 
 impl Backend {
@@ -236,12 +243,16 @@ impl Backend {
         Ok(())
     }
 
+    fn waits_after(&self, error: &io::Error) -> bool {
+        is_space(error) && self.control.waits()
+    }
+
     fn write_with(&self, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
         let mut is_told = false;
         loop {
             self.check_usable()?;
             match write() {
-                Err(error) if is_space(&error) && self.control.waits_for_space.load(Ordering::Acquire) => {
+                Err(error) if self.waits_after(&error) => {
                     if !is_told {
                         tracing::warn!(%error, "a store waits for space on its disk");
                         is_told = true;
@@ -270,7 +281,7 @@ impl StorageBackend for Backend {
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         cached_read::abort_attempt();
-        let verified = match self.file.read(offset, out) {
+        let verified = match self.control.deferred.read(&*self.file, offset, out) {
             Ok(()) => self.control.pages.verify(offset, out),
             Err(error) if is_unreadable(&error) => Err(DamagedPage::at(offset)),
             Err(error) => return Err(error),
@@ -289,6 +300,10 @@ impl StorageBackend for Backend {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        // redb also syncs when it extends the file. That is for the length alone, and no read begins meanwhile.
+        if self.is_committing.swap(false, Ordering::AcqRel) {
+            self.write_with(|| self.control.deferred.drain(&*self.file))?;
+        }
         self.sync(&mut self.unsynced_bytes())
     }
 
@@ -297,7 +312,13 @@ impl StorageBackend for Backend {
         let pages = offset / PAGE_BYTES..(offset + bytes).div_ceil(PAGE_BYTES);
         self.control.marked().remove(pages);
         self.control.pages.forget(&(offset..offset + bytes));
-        self.write_with(|| self.file.write(offset, data))?;
+        self.is_committing.fetch_or(offset == 0, Ordering::AcqRel);
+        self.check_usable()?;
+        let earlier = self.control.deferred.drain(&*self.file);
+        match earlier.and_then(|()| self.file.write(offset, data)) {
+            Err(error) if self.waits_after(&error) => self.control.deferred.push(offset, data),
+            written => written?,
+        }
         self.control.pages.record(offset, data);
         self.control.written_bytes.fetch_add(bytes, Ordering::Relaxed);
         let mut unsynced_bytes = self.unsynced_bytes();

@@ -156,12 +156,17 @@ impl StoreFiles for RealFiles {
 mod tests {
     use std::collections::HashMap;
     use std::path::PathBuf;
-    use std::sync::{Arc, Mutex};
+    use std::sync::{Arc, Mutex, mpsc};
+    use std::thread;
+    use std::time::Duration;
+
+    use weir_protocol::{ReadFrom, StreamName};
 
     use super::*;
     use crate::contract::Storage as _;
     use crate::redb::tests::may_block::{append_bytes, create};
     use crate::redb::{RedbOptions, RedbStorage};
+    use crate::{Moment, ScrubCursor};
 
     /// What a power loss leaves of a file's unsynced changes.
     #[derive(Debug, Clone, Copy)]
@@ -185,6 +190,8 @@ mod tests {
     struct State {
         files: HashMap<PathBuf, Content>,
         left: usize,
+        is_full: bool,
+        refused_writes: usize,
     }
 
     impl Failing {
@@ -270,6 +277,12 @@ mod tests {
         }
 
         fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+            let mut state = self.0.0.lock().unwrap();
+            if state.is_full {
+                state.refused_writes += 1;
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            drop(state);
             let offset = usize::try_from(offset).unwrap();
             self.change(|content| content.now[offset..offset + data.len()].copy_from_slice(data))
         }
@@ -303,6 +316,65 @@ mod tests {
             digest(&RedbStorage::open_in(&options, Arc::new(files)).unwrap()),
             before
         );
+    }
+
+    /// Runs `work` on a thread of its own, so that the test fails if it blocks.
+    fn start(
+        store: &Arc<RedbStorage>,
+        work: impl FnOnce(&RedbStorage) + Send + 'static,
+    ) -> impl Fn(Duration) -> bool + 'static {
+        let (store, (done, is_done)) = (Arc::clone(store), mpsc::channel());
+        thread::spawn(move || {
+            work(&store);
+            drop(store);
+            done.send(()).unwrap();
+        });
+        move |timeout| is_done.recv_timeout(timeout).is_ok()
+    }
+
+    fn assert_intact(store: &RedbStorage, bytes: u64) {
+        let name = StreamName::new("s").unwrap();
+        let read = store.read(&name, ReadFrom::Start, u64::MAX, Moment::default());
+        assert_eq!(read.unwrap().stored_bytes(), bytes);
+        let mut cursor = ScrubCursor::default();
+        while !cursor.is_done() {
+            assert_eq!(store.scrub(&mut cursor, u64::MAX).unwrap().damage, []);
+        }
+    }
+
+    #[test]
+    fn reads_go_on_while_a_checkpoint_waits_for_space() {
+        const PATIENCE: Duration = Duration::from_secs(60);
+        let options = RedbOptions {
+            path: PathBuf::from("/streams.redb"),
+            cache_bytes: 1 << 20,
+            waits_for_space: true,
+        };
+        let files = Failing::default();
+        files.restart(Left::Nothing);
+        let store = Arc::new(RedbStorage::open_in(&options, Arc::new(files.clone())).unwrap());
+        create(&store);
+        // This leaves committed pages in redb's write buffer, which readers lock and write out.
+        append_bytes(&store, 2 << 20);
+        assert_eq!(store.flush(), Ok(true));
+        files.0.lock().unwrap().is_full = true;
+        assert!(start(&store, |store| assert_intact(store, 2 << 20))(PATIENCE));
+        assert!(files.0.lock().unwrap().refused_writes > 0);
+
+        // This extends the file.
+        append_bytes(&store, 10 << 20);
+        assert!(start(&store, |store| assert_eq!(store.flush(), Ok(true)))(PATIENCE));
+        let checkpoint_ends = start(&store, |store| store.checkpoint().unwrap());
+        assert!(!checkpoint_ends(Duration::from_millis(500)));
+        assert!(start(&store, |store| assert_intact(store, 12 << 20))(PATIENCE));
+        assert!(!checkpoint_ends(Duration::ZERO));
+
+        files.0.lock().unwrap().is_full = false;
+        assert!(checkpoint_ends(PATIENCE));
+        files.0.lock().unwrap().left = 0;
+        drop(store);
+        files.restart(Left::Nothing);
+        assert_intact(&RedbStorage::open_in(&options, Arc::new(files)).unwrap(), 12 << 20);
     }
 
     #[test]

@@ -14,6 +14,7 @@
 //! | `reclaim`, `allocator`, `page_set` | returning free pages to the file system; finding them |
 //! | `shrink` | copying the store into a smaller file |
 //! | `space` | checking the disk's free space before writes |
+//! | `deferred` | writes that wait in memory while the disk is full |
 //! | `export`, `import`, `chunk` | copying a whole store in chunks; their format and verification |
 //! | `digest` | the hash of a store |
 //! | `pages`, `page_format` | verifying each page that redb reads |
@@ -30,6 +31,7 @@ mod chunk;
 mod commit;
 mod compaction_candidates;
 mod containment;
+mod deferred;
 mod digest;
 mod export;
 mod files;

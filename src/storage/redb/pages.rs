@@ -8,10 +8,10 @@
 //! values are left out here, and a damaged payload affects neither its neighbours nor writes.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use ::redb::StorageBackend;
 use weir_mutant::Mutant;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -20,6 +20,9 @@ use super::tables::{decode_row, row_stream};
 
 /// How many pages one step of a scrub considers.
 const PAGES_PER_STEP: usize = 1024;
+
+/// Fills a buffer with the bytes at an offset.
+type ReadFile<'a> = &'a dyn Fn(u64, &mut [u8]) -> io::Result<()>;
 
 /// A page that differs from what was written, or cannot be read.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
@@ -204,7 +207,7 @@ impl Pages {
     }
 
     /// Verifies about `max_bytes` of pages in the file itself, bypassing redb's cache. Needs no transaction.
-    pub(super) fn scrub(&self, file: &dyn StorageBackend, cursor: &mut PageCursor, max_bytes: u64) -> ScrubbedPages {
+    pub(super) fn scrub(&self, read: ReadFile<'_>, cursor: &mut PageCursor, max_bytes: u64) -> ScrubbedPages {
         let mut step = ScrubbedPages::default();
         for _ in 0..PAGES_PER_STEP {
             let mut state = self.state();
@@ -220,7 +223,7 @@ impl Pages {
             let expected = *expected;
             drop(state);
             cursor.has_read = true;
-            step.damaged.extend(self.scrub_page(file, offset, expected).err());
+            step.damaged.extend(self.scrub_page(read, offset, expected).err());
             step.bytes += expected.bytes();
             if step.bytes >= max_bytes {
                 break;
@@ -229,9 +232,9 @@ impl Pages {
         step
     }
 
-    fn scrub_page(&self, file: &dyn StorageBackend, offset: u64, expected: Expected) -> Result<(), DamagedPage> {
+    fn scrub_page(&self, read: ReadFile<'_>, offset: u64, expected: Expected) -> Result<(), DamagedPage> {
         let mut page = vec![0; expected.bytes() as usize];
-        let is_read = file.read(offset, &mut page).is_ok();
+        let is_read = read(offset, &mut page).is_ok();
         // The page may have been freed and reused during the read.
         if self.state().expected.get(&offset) != Some(&expected) {
             return Ok(());
