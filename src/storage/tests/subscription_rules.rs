@@ -20,7 +20,11 @@ const STREAMS: [&str; 5] = ["a", "b", "in/a", "in/b", "wakes"];
 /// the change needs a new version. It also fails if only the random steps changed.
 #[test]
 fn the_rules_of_subscriptions_are_those_of_their_version() {
-    for (version, expected) in [(3, 13_960_089_329_484_135_551), (4, 8_944_753_868_154_173_270)] {
+    for (version, expected) in [
+        (3, 13_960_089_329_484_135_551),
+        (4, 8_944_753_868_154_173_270),
+        (5, 3_236_906_184_540_347_657),
+    ] {
         let mut rules = Xxh3::new();
         for seed in 0..150 {
             let mut history = History::new(RulesVersion::new(version).unwrap(), seed);

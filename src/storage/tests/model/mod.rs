@@ -73,17 +73,29 @@ fn the_rules_are_those_of_their_version() {
         (2, 12_074_146_133_104_418_725),
         (3, 12_074_146_133_104_418_725),
         (4, 332_111_905_468_630_682),
+        (5, 332_111_905_468_630_682),
     ] {
-        let mut runner = TestRunner::deterministic();
-        let mut rules = Xxh3::new();
-        for _ in 0..100 {
-            let mut run = Run::new(Kind::Memory, RulesVersion::new(version).unwrap());
-            let steps = steps().new_tree(&mut runner).unwrap().current();
-            steps.iter().for_each(|step| run.step(step));
-            rules.update(run.applications.as_bytes());
-        }
-        assert_eq!(rules.digest(), expected, "version {version}");
+        assert_eq!(digest_of_rules(version, &steps()), expected, "version {version}");
     }
+}
+
+#[test]
+fn the_rules_of_retention_are_those_of_their_version() {
+    assert_eq!(digest_of_rules(5, &steps_with_retention()), 17_271_012_040_190_554_442);
+}
+
+/// Hashes the commands and outcomes of fixed histories, which stay at this version.
+fn digest_of_rules(version: u32, steps: &impl Strategy<Value = Vec<Step>>) -> u64 {
+    let mut runner = TestRunner::deterministic();
+    let mut rules = Xxh3::new();
+    for _ in 0..100 {
+        let mut run = Run::new(Kind::Memory, RulesVersion::new(version).unwrap());
+        let mut steps = steps.new_tree(&mut runner).unwrap().current();
+        steps.retain(|step| !matches!(step, Step::Upgrade));
+        steps.iter().for_each(|step| run.step(step));
+        rules.update(run.applications.as_bytes());
+    }
+    rules.digest()
 }
 
 /// A backend and its model.
