@@ -16,8 +16,8 @@ use std::ops::Range;
 use ::redb::StorageBackend;
 
 use super::backend::read_header;
-use super::page_format::{Child, PAGE_BYTES, Regions, offset_at, u32_at};
-use super::pages::DamagedPage;
+use super::page_format::{PAGE_BYTES, offset_at, u32_at};
+use super::walk::visit;
 use crate::error::StorageError;
 
 const STATE_TABLE: &[u8] = b"allocator_state";
@@ -68,30 +68,6 @@ impl Allocator {
         })?;
         Ok(is_known.then_some(allocator))
     }
-}
-
-/// Calls `each` with the keys and values of a tree, whose pages it verifies.
-fn visit(
-    file: &dyn StorageBackend,
-    regions: Regions,
-    root: Child,
-    each: &mut dyn FnMut(&[u8], &[u8]),
-) -> Result<(), StorageError> {
-    let damaged = || StorageError::Damaged(DamagedPage::at(root.offset).to_string());
-    let bytes = PAGE_BYTES << root.order;
-    if root.offset.saturating_add(bytes) > file.len()? {
-        return Err(damaged());
-    }
-    let mut page = vec![0; bytes as usize];
-    if file.read(root.offset, &mut page).is_err() || root.tree.checksum(&page) != Some(root.checksum) {
-        return Err(damaged());
-    }
-    if let Some(entries) = root.tree.entries(&page) {
-        entries.into_iter().for_each(|(key, value)| each(key, value));
-        return Ok(());
-    }
-    let mut children = regions.children(&page, root.tree).into_iter();
-    children.try_for_each(|child| visit(file, regions, child, each))
 }
 
 /// Returns the number of allocated pages.

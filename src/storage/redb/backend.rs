@@ -164,7 +164,7 @@ impl Control {
     pub(super) fn scrub_pages(&self, cursor: &mut PageCursor, max_bytes: u64) -> Result<ScrubbedPages, StorageError> {
         let file = self.file()?;
         let read = |offset, out: &mut [u8]| self.deferred.read(file, offset, out);
-        Ok(self.pages.scrub(&read, cursor, max_bytes))
+        Ok(self.pages.scrub(file, &read, cursor, max_bytes)?)
     }
 
     /// From now on a write that finds no space waits for it.
@@ -270,7 +270,7 @@ fn is_space(error: &io::Error) -> bool {
 }
 
 /// Whether the error is that of a bad sector or a truncated file.
-fn is_unreadable(error: &io::Error) -> bool {
+pub(super) fn is_unreadable(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::UnexpectedEof || error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
 }
 
@@ -282,7 +282,7 @@ impl StorageBackend for Backend {
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         cached_read::abort_attempt();
         let verified = match self.control.deferred.read(&*self.file, offset, out) {
-            Ok(()) => self.control.pages.verify(offset, out),
+            Ok(()) => self.control.pages.verify(&*self.file, offset, out),
             Err(error) if is_unreadable(&error) => Err(DamagedPage::at(offset)),
             Err(error) => return Err(error),
         };

@@ -29,6 +29,9 @@ pub(super) fn begin(database: &Database, end: End) -> Result<WriteTransaction, S
         End::Durable | End::Checkpoint => Durability::Immediate,
     };
     transaction.set_durability(durability).map_err(fault)?;
+    // After a failed sync, the page cache shows pages that are not on the disk. With one phase, the header would name them
+    // already, and recovery would find their checksums right until they are evicted.
+    transaction.set_two_phase_commit(end != End::Lazy);
     transaction.set_quick_repair(end == End::Checkpoint);
     Ok(transaction)
 }

@@ -18,6 +18,7 @@
 //! | `export`, `import`, `chunk` | copying a whole store in chunks; their format and verification |
 //! | `digest` | the hash of a store |
 //! | `pages`, `page_format` | verifying each page that redb reads |
+//! | `walk` | following redb's trees in the file itself |
 //! | `containment` | failing only the read that meets a damaged page |
 //! | `cached_read` | reads that must not wait for the disk |
 //! | `scrub`, `patch` | verifying a whole store; replacing damaged rows |
@@ -53,6 +54,7 @@ mod tables;
 #[cfg(test)]
 mod tests;
 mod view;
+mod walk;
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The parts of redb's file format that `pages` and `allocator` need. redb documents it in its `docs/design.md`.
+//! The parts of redb's file format that `pages`, `walk` and `allocator` need. redb documents it in its `docs/design.md`.
 //!
 //! The file is a Merkle tree: the header has the checksums of two catalogs, a catalog has those of its tables' roots, and a
 //! branch has those of its children. Parsers return `None` for bytes that do not have the expected structure.
@@ -35,7 +35,7 @@ const CATALOG: Tree = Tree {
 };
 
 /// The shape of the table `rows`.
-pub(super) const ROWS: Tree = Tree {
+const ROWS: Tree = Tree {
     key_bytes: Some(16),
     value_bytes: None,
     is_catalog: false,
@@ -55,8 +55,9 @@ pub(super) struct Child {
 /// The file's header.
 pub(super) struct Header {
     pub(super) regions: Regions,
-    pub(super) roots: Vec<Child>,
-    /// The catalog of redb's own tables, which is one of the roots.
+    /// The catalog of the store's tables.
+    pub(super) data_root: Option<Child>,
+    /// The catalog of redb's own tables.
     pub(super) system_root: Option<Child>,
     /// Whether the last commit is known to be complete. Otherwise redb verifies the file, and may roll the commit back.
     pub(super) is_two_phase: bool,
@@ -93,13 +94,9 @@ impl Header {
             header_pages: u32_at(bytes, 16)?.into(),
             data_pages: u32_at(bytes, 20)?.into(),
         };
-        let roots = [(slot[1], 8), (slot[2], 40)]
-            .into_iter()
-            .filter(|(exists, _)| *exists != 0);
-        let roots = roots.map(|(_, at)| regions.child(slot, at, at + 8, CATALOG));
         Some(Self {
             regions,
-            roots: roots.collect::<Option<_>>()?,
+            data_root: regions.child(slot, 8, 16, CATALOG).filter(|_| slot[1] != 0),
             system_root: regions.child(slot, 40, 48, CATALOG).filter(|_| slot[2] != 0),
             is_two_phase: flags & TWO_PHASE_COMMIT != 0,
         })
@@ -135,6 +132,15 @@ impl Regions {
         let definitions = tree.is_catalog.then(|| tree.values(page)).flatten().unwrap_or_default();
         let roots = definitions.into_iter().map(|value| self.table_root(&page[value]));
         roots.flatten().collect()
+    }
+
+    /// The child of a verified branch under which `key` is, in a tree whose keys have its width and sort as bytes. `None`
+    /// for a leaf.
+    pub(super) fn child_for(self, page: &[u8], tree: Tree, key: &[u8]) -> Option<Child> {
+        let count = key_count(page).filter(|_| page.first() == Some(&BRANCH))?;
+        let keys = page.get(8 + 24 * (count + 1)..)?.chunks_exact(key.len()).take(count);
+        let number = keys.take_while(|last_of_child| *last_of_child < key).count();
+        self.children(page, tree).get(number).copied()
     }
 
     /// `None` for an empty table.
@@ -204,27 +210,21 @@ impl Tree {
 
 /// A leaf of the table `rows`.
 pub(super) struct RowsLeaf<'a> {
-    /// Everything before the values.
-    pub(super) index: &'a [u8],
     pub(super) rows: Vec<(&'a [u8; 16], &'a [u8])>,
 }
 
 impl<'a> RowsLeaf<'a> {
-    /// A page does not name its table, but only `rows` has ascending keys of two small big-endian numbers. All
-    /// other tables have text or little-endian numbers there.
+    /// Reads a page with the layout of `rows`. Success says nothing about the page's table.
     pub(super) fn parse(page: &'a [u8]) -> Option<Self> {
         let values = ROWS.values(page)?;
         let index = &page[..values.first()?.start];
         let (keys, _) = index[4 + 4 * values.len()..].as_chunks::<16>();
-        let has_stream_id = |key: &[u8; 16]| key[..4] == [0; 4] && key[4..8] != [0; 4] && key[8] == 0;
-        let is_rows = keys.iter().all(has_stream_id) && keys.is_sorted_by(|left, right| left < right);
-        is_rows.then(|| Self {
-            index,
-            rows: keys
-                .iter()
-                .zip(values)
-                .map(|(key, value)| (key, &page[value]))
-                .collect(),
-        })
+        let rows = keys.iter().zip(values).map(|(key, value)| (key, &page[value]));
+        Some(Self { rows: rows.collect() })
+    }
+
+    /// Everything before the values, if the page is such a leaf.
+    pub(super) fn index(page: &[u8]) -> &[u8] {
+        page.get(..4 + 20 * key_count(page).unwrap_or(0)).unwrap_or(page)
     }
 }

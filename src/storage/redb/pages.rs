@@ -4,19 +4,25 @@
 //! would hide a stream, and the next write would copy the page with a new, valid checksum.
 //!
 //! redb reads a parent before its children, so the expected checksum of every page is known in time: from the parent, or from
-//! the page's own write. That takes about 30 bytes of memory per page in use. Rows have checksums of their own, so their
-//! values are left out here, and a damaged payload affects neither its neighbours nor writes.
+//! the page's own write. That takes about 30 bytes of memory per page in use.
+//!
+//! A page is damaged if, and only if, it does not have that checksum. Its table matters only then: rows have checksums of
+//! their own, so redb still gets a leaf of `rows` whose keys are intact, and a damaged payload affects neither its
+//! neighbours nor writes.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use ::redb::StorageBackend;
 use weir_mutant::Mutant;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::page_format::{self, Child, Header, PAGE_BYTES, Regions, RowsLeaf, Tree};
-use super::tables::{decode_row, row_stream};
+use super::backend::is_unreadable;
+use super::page_format::{Child, Header, PAGE_BYTES, Regions, RowsLeaf, Tree};
+use super::tables::{decode_row, row_start, row_stream};
+use super::walk;
 
 /// How many pages one step of a scrub considers.
 const PAGES_PER_STEP: usize = 1024;
@@ -46,10 +52,30 @@ impl DamagedPage {
 struct Expected {
     checksum: u32,
     order: u8,
-    /// Set until the page is first read: `checksum` is then redb's. Otherwise it is the page's [`fingerprint`].
-    tree: Option<Tree>,
+    source: Source,
     /// The scrub during which the page was last read or written.
     scrub: u8,
+    /// Set by a scrub before it reads the page. A write clears it, even if it brings the same bytes back.
+    is_pinned: bool,
+}
+
+/// Where an expected checksum comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// It is redb's, as the page was not read yet.
+    Parent(Tree),
+    /// It is the [`fingerprint`] of the page as it was written or verified.
+    Page {
+        /// The fingerprint of [`RowsLeaf::index`]. A write does not tell its table, so every page has one.
+        index: [u8; 4],
+    },
+}
+
+impl Source {
+    fn of(page: &[u8]) -> Self {
+        let index = fingerprint(RowsLeaf::index(page)).to_le_bytes();
+        Self::Page { index }
+    }
 }
 
 impl Expected {
@@ -58,24 +84,38 @@ impl Expected {
     }
 
     fn matches(self, page: &[u8]) -> bool {
-        match self.tree {
-            None => fingerprint(page) == self.checksum,
-            Some(tree) => {
-                tree.checksum(page) == Some(self.checksum) || (tree == page_format::ROWS && damaged_row(page).is_some())
-            }
+        let checksum = match self.source {
+            Source::Parent(tree) => tree.checksum(page),
+            Source::Page { .. } => Some(fingerprint(page)),
+        };
+        checksum == Some(self.checksum) || weir_mutant::is(Mutant::SkipVerification)
+    }
+
+    /// Examines a page that does not match. `None` unless it is a leaf of `rows` in which the rows' own checksums cover
+    /// the damage.
+    fn damaged_rows(self, file: &dyn StorageBackend, offset: u64, page: &[u8]) -> Option<DamagedPage> {
+        let rows = RowsLeaf::parse(page)?.rows;
+        if !walk::leads_to_rows(file, offset, rows.first()?.0) {
+            return None;
         }
+        let damaged = rows.iter().find(|(key, value)| decode_row(key, value).is_err());
+        let stream_id = damaged.map(|(key, _)| row_stream(key));
+        let is_covered = match self.source {
+            Source::Page { .. } => self.source == Source::of(page),
+            // redb's checksum does not tell keys from values. A row's own covers its key, but searches need the order.
+            Source::Parent(_) => {
+                let is_possible = |key| (1..1 << 32).contains(&row_stream(key)) && row_start(key) < 1 << 56;
+                stream_id.is_some()
+                    && rows.iter().all(|(key, _)| is_possible(key))
+                    && rows.is_sorted_by(|left, right| left.0 < right.0)
+            }
+        };
+        is_covered.then_some(DamagedPage { offset, stream_id })
     }
 }
 
-fn fingerprint(page: &[u8]) -> u32 {
-    xxh3_64(RowsLeaf::parse(page).map_or(page, |leaf| leaf.index)) as u32
-}
-
-/// The stream id of a row in this page whose own checksum is wrong.
-fn damaged_row(page: &[u8]) -> Option<u64> {
-    let mut rows = RowsLeaf::parse(page)?.rows.into_iter();
-    let (key, _) = rows.find(|(key, value)| decode_row(key, value).is_err())?;
-    Some(row_stream(key))
+fn fingerprint(bytes: &[u8]) -> u32 {
+    xxh3_64(bytes) as u32
 }
 
 /// The expected checksums of a file's pages.
@@ -97,13 +137,14 @@ impl State {
         (offset.saturating_add(page.bytes()) > range.start).then_some(*offset)
     }
 
-    fn add_children(&mut self, children: Vec<Child>) {
+    fn add_children(&mut self, children: impl IntoIterator<Item = Child>) {
         for child in children {
             let page = Expected {
                 checksum: child.checksum,
                 order: child.order,
-                tree: Some(child.tree),
+                source: Source::Parent(child.tree),
                 scrub: self.scrub.wrapping_sub(1),
+                is_pinned: false,
             };
             let range = child.offset..child.offset.saturating_add(page.bytes());
             if self.last_overlapping(&range).is_none() {
@@ -112,17 +153,15 @@ impl State {
         }
     }
 
-    fn add_verified(&mut self, offset: u64, order: u8, checksum: u32) {
-        let (tree, scrub) = (None, self.scrub);
-        self.expected.insert(
-            offset,
-            Expected {
-                checksum,
-                order,
-                tree,
-                scrub,
-            },
-        );
+    fn add_verified(&mut self, offset: u64, order: u8, (checksum, source): (u32, Source)) {
+        let page = Expected {
+            checksum,
+            order,
+            source,
+            scrub: self.scrub,
+            is_pinned: false,
+        };
+        self.expected.insert(offset, page);
     }
 }
 
@@ -153,7 +192,7 @@ impl Pages {
         let mut state = self.state();
         state.expected.clear();
         state.regions = header.regions;
-        state.add_children(header.roots);
+        state.add_children(header.data_root.into_iter().chain(header.system_root));
     }
 
     /// Must precede a change of these bytes, so that a concurrent scrub does not take it for damage.
@@ -168,36 +207,40 @@ impl Pages {
     pub(super) fn record(&self, offset: u64, page: &[u8]) {
         let pages = page.len() as u64 / PAGE_BYTES;
         if offset > 0 && pages.is_power_of_two() {
-            let checksum = fingerprint(page);
-            self.state().add_verified(offset, pages.ilog2() as u8, checksum);
+            let checksums = (fingerprint(page), Source::of(page));
+            self.state().add_verified(offset, pages.ilog2() as u8, checksums);
         }
     }
 
-    /// Verifies a page that redb has read.
-    pub(super) fn verify(&self, offset: u64, page: &[u8]) -> Result<(), DamagedPage> {
+    /// Verifies a page that redb has read. Damage that rows' own checksums cover is left to the reads of these rows.
+    pub(super) fn verify(&self, file: &dyn StorageBackend, offset: u64, page: &[u8]) -> Result<(), DamagedPage> {
         let expected = self.state().expected.get(&offset).copied();
-        match expected.filter(|expected| expected.bytes() == page.len() as u64) {
-            Some(expected) => self.verify_against(expected, offset, page),
-            None => Ok(()),
-        }
-    }
-
-    fn verify_against(&self, expected: Expected, offset: u64, page: &[u8]) -> Result<(), DamagedPage> {
-        if !expected.matches(page) && !weir_mutant::is(Mutant::SkipVerification) {
+        let Some(expected) = expected.filter(|expected| expected.bytes() == page.len() as u64) else {
+            return Ok(());
+        };
+        if expected.matches(page) {
+            self.accept(expected, offset, page);
+        } else if expected.damaged_rows(file, offset, page).is_none() {
             return Err(DamagedPage::at(offset));
         }
-        let checksum = expected.tree.map_or(expected.checksum, |_| fingerprint(page));
-        let mut state = self.state();
-        if state
-            .expected
-            .get(&offset)
-            .is_some_and(|now| now.checksum == expected.checksum)
-        {
-            state.add_verified(offset, expected.order, checksum);
-            let children = expected.tree.map(|tree| state.regions.children(page, tree));
-            state.add_children(children.unwrap_or_default());
-        }
         Ok(())
+    }
+
+    /// Records that a page matches, and learns the checksums of its children.
+    fn accept(&self, expected: Expected, offset: u64, page: &[u8]) {
+        let checksums = match expected.source {
+            Source::Parent(_) => (fingerprint(page), Source::of(page)),
+            Source::Page { .. } => (expected.checksum, expected.source),
+        };
+        let mut state = self.state();
+        let now = state.expected.get(&offset);
+        if now.is_some_and(|now| (now.checksum, now.source) == (expected.checksum, expected.source)) {
+            state.add_verified(offset, expected.order, checksums);
+            if let Source::Parent(tree) = expected.source {
+                let children = state.regions.children(page, tree);
+                state.add_children(children);
+            }
+        }
     }
 
     /// Starts a scrub. It skips the pages that are read or written from now on.
@@ -207,7 +250,16 @@ impl Pages {
     }
 
     /// Verifies about `max_bytes` of pages in the file itself, bypassing redb's cache. Needs no transaction.
-    pub(super) fn scrub(&self, read: ReadFile<'_>, cursor: &mut PageCursor, max_bytes: u64) -> ScrubbedPages {
+    ///
+    /// # Errors
+    /// Those of `read` that say nothing about the page.
+    pub(super) fn scrub(
+        &self,
+        file: &dyn StorageBackend,
+        read: ReadFile<'_>,
+        cursor: &mut PageCursor,
+        max_bytes: u64,
+    ) -> io::Result<ScrubbedPages> {
         let mut step = ScrubbedPages::default();
         for _ in 0..PAGES_PER_STEP {
             let mut state = self.state();
@@ -220,32 +272,42 @@ impl Pages {
             if std::mem::replace(&mut expected.scrub, scrub) == scrub {
                 continue;
             }
+            expected.is_pinned = true;
             let expected = *expected;
             drop(state);
             cursor.has_read = true;
-            step.damaged.extend(self.scrub_page(read, offset, expected).err());
+            step.damaged.extend(self.scrub_page(file, read, offset, expected)?);
             step.bytes += expected.bytes();
             if step.bytes >= max_bytes {
                 break;
             }
         }
-        step
+        Ok(step)
     }
 
-    fn scrub_page(&self, read: ReadFile<'_>, offset: u64, expected: Expected) -> Result<(), DamagedPage> {
+    fn scrub_page(
+        &self,
+        file: &dyn StorageBackend,
+        read: ReadFile<'_>,
+        offset: u64,
+        expected: Expected,
+    ) -> io::Result<Option<DamagedPage>> {
         let mut page = vec![0; expected.bytes() as usize];
-        let is_read = read(offset, &mut page).is_ok();
+        let result = read(offset, &mut page);
         // The page may have been freed and reused during the read.
         if self.state().expected.get(&offset) != Some(&expected) {
-            return Ok(());
+            return Ok(None);
         }
-        if !is_read {
-            return Err(DamagedPage::at(offset));
-        }
-        self.verify_against(expected, offset, &page)?;
-        match damaged_row(&page) {
-            None => Ok(()),
-            stream_id => Err(DamagedPage { offset, stream_id }),
+        match result {
+            Ok(()) if expected.matches(&page) => {
+                self.accept(expected, offset, &page);
+                Ok(None)
+            }
+            Ok(()) => Ok(expected
+                .damaged_rows(file, offset, &page)
+                .or(Some(DamagedPage::at(offset)))),
+            Err(error) if is_unreadable(&error) => Ok(Some(DamagedPage::at(offset))),
+            Err(error) => Err(error),
         }
     }
 }

@@ -34,7 +34,8 @@ use crate::row::{PayloadRef, Row, RowHead, RowRef};
 use crate::version::RulesVersion;
 
 pub(super) const STREAMS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("streams");
-pub(super) const ROWS: TableDefinition<'_, &[u8; 16], &[u8]> = TableDefinition::new("rows");
+pub(super) const ROWS: TableDefinition<'_, &[u8; 16], &[u8]> = TableDefinition::new(ROWS_NAME);
+pub(super) const ROWS_NAME: &str = "rows";
 pub(super) const PRODUCERS: TableDefinition<'_, (u64, &str), (u64, u64)> = TableDefinition::new("producers");
 pub(super) const FORKS: TableDefinition<'_, (u64, &str), ()> = TableDefinition::new("forks");
 pub(super) const OUTBOX: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("outbox");

@@ -213,6 +213,34 @@ fn a_scrub_reads_the_file_behind_the_cache() {
 }
 
 #[test]
+fn damaged_payload_affects_neither_its_neighbours_nor_writes() {
+    for is_reopened in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("store");
+        let mut store = open(&path);
+        fill(&store);
+        if is_reopened {
+            drop(store);
+            store = open(&path);
+        }
+        let damaged = [0, 37, 64, STREAMS - 1];
+        for number in damaged {
+            flip_text(&path, &format!("payload {number:03}"));
+        }
+        let stream = |number: usize| name(&format!("stream/{number}"));
+        for number in 0..STREAMS {
+            let read = store.read(&stream(number), ReadFrom::Start, 1 << 20, Moment::default());
+            let expected = (!damaged.contains(&number)).then(|| vec![payload(number)]);
+            assert_eq!(read.ok().as_ref().map(texts), expected, "{number}");
+        }
+        apply(
+            &store,
+            (0..STREAMS).map(|number| Op::Append(stream(number), text("more"))),
+        );
+    }
+}
+
+#[test]
 fn a_write_does_not_build_on_a_damaged_table() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");

@@ -14,6 +14,7 @@
 //! | `between` | forks between groups |
 //! | `recovery` | the file backend with damaged files |
 //! | `damage` | the redb backend with flipped bits; scrubs, exports and patches |
+//! | `healthy` | no report of damage without a fault |
 //! | `model/` | random operations, compared with a simple model |
 //! | `crash/` | processes that are killed while they write |
 //! | `support` | helpers |
@@ -29,6 +30,7 @@ mod damage;
 mod deletes;
 mod expiry;
 mod forks;
+mod healthy;
 mod keeping;
 mod lists;
 mod lost_wakes;

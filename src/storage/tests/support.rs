@@ -10,8 +10,8 @@ use weir_protocol::{
     Lifetime, Offset, Payload, ProducerHeaders, ReadError, ReadFrom, ReadResult, StreamName, StreamSeq, Timestamp,
 };
 use weir_storage::{
-    Applied, Batch, Command, FileOptions, FileStorage, MemoryStorage, Moment, Op, RedbOptions, RedbStorage, Storage,
-    StorageError,
+    Applied, Batch, Command, FileOptions, FileStorage, MemoryStorage, Moment, Op, RedbOptions, RedbStorage,
+    ScrubCursor, Storage, StorageError,
 };
 
 /// The backends. All pass the same tests.
@@ -176,6 +176,20 @@ impl Store {
     pub(crate) fn maintain(&self) {
         while self.storage().maintain().unwrap() {}
     }
+}
+
+/// Scrubs a store. Neither that nor anything before may have found damage.
+pub(crate) fn assert_healthy(storage: &dyn Storage) {
+    let mut cursor = ScrubCursor::default();
+    while !cursor.is_done() {
+        assert_eq!(storage.scrub(&mut cursor, 100_000).unwrap().damage, []);
+    }
+    assert_eq!(storage.damage(), None);
+}
+
+/// Creates and deletes streams, so that the next ones have ids as in a store that has been in use.
+pub(crate) fn past_streams() -> impl Iterator<Item = Op> {
+    (0..30).flat_map(|_| [Op::Create(name("past"), text_stream()), Op::Delete(name("past"))])
 }
 
 /// Messages as text.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use weir_protocol::{CreateError, Offset, ReadError, ReadFrom, ReadResult, StreamName, Unmet};
 use weir_storage::tier::{self, Block, Blocks, Command, Extent, ObjectId, Pack, Publish, Recall, TIERED};
-use weir_storage::{Batch, Boundary, ExportVerifier, Op, Outcome, ResolvedOrigin, RulesVersion, ScrubCursor};
+use weir_storage::{Batch, Boundary, ExportVerifier, Op, Outcome, ResolvedOrigin, RulesVersion};
 
 use crate::support::*;
 
@@ -152,10 +152,7 @@ fn verified_digest(store: &Store) -> u128 {
         Vec::from_iter(verifier.into_objects().into_values()),
         export.objects().unwrap()
     );
-    let mut cursor = ScrubCursor::default();
-    while !cursor.is_done() {
-        assert_eq!(store.storage().scrub(&mut cursor, 1 << 30).unwrap().damage, []);
-    }
+    assert_healthy(&**store.storage());
     export.digest().unwrap()
 }
 
@@ -211,6 +208,7 @@ fn run(steps: Vec<Step>) {
     let (plain, mut tiered, mut uploaded) = (Store::new(Kind::Memory), Tiered::new(), Vec::new());
     plain.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
     let both = |tiered: &mut Tiered, op: Op| assert_eq!(plain.apply(vec![op.clone()]).outcomes, [tiered.apply(op)]);
+    past_streams().for_each(|op| both(&mut tiered, op));
     for (number, step) in steps.into_iter().enumerate() {
         match step {
             Step::Append(stream, sizes) => {
@@ -245,9 +243,14 @@ fn run(steps: Vec<Step>) {
             Step::Recall(extents) => tiered.recall(extents),
             Step::Resume => tiered.command(|command| command.set_recalls = Some(false)),
             Step::Collect(extents) => tiered.collect(extents),
-            Step::Checkpoint => tiered.store.reopen(),
+            Step::Checkpoint => {
+                tiered.store.storage().checkpoint().unwrap();
+                assert_healthy(&**tiered.store.storage());
+                tiered.store.reopen();
+            }
             Step::Maintain => tiered.store.maintain(),
         }
+        assert_healthy(&**tiered.store.storage());
         for stream in NAMES {
             let middle = boundary(&plain, stream, 500).map_or(0, |(at, _)| at.position());
             for (from, max_bytes) in [(ReadFrom::Start, ALL), (at(middle), 50), (at(middle + 1), 100_000)] {

@@ -3,9 +3,7 @@
 use bytes::Bytes;
 use weir_protocol::{CreateError, Lifetime, ReadError, Retention, Timestamp, Unmet, Window};
 use weir_storage::retention::{self, Command, Limits, Policy, PolicySet, Sweep, UsageQuery};
-use weir_storage::{
-    Fetched, Op, Outcome, RedbOptions, RedbStorage, RemoteRange, Retain, RulesVersion, ScrubCursor, Storage,
-};
+use weir_storage::{Fetched, Op, Outcome, RedbOptions, RedbStorage, RemoteRange, Retain, RulesVersion, Storage};
 
 use crate::suite;
 use crate::support::*;
@@ -70,10 +68,7 @@ fn settle(store: &mut Store) {
     store.storage().checkpoint().unwrap();
     store.maintain();
     store.reopen();
-    let mut cursor = ScrubCursor::default();
-    while !cursor.is_done() {
-        assert_eq!(store.storage().scrub(&mut cursor, 100_000).unwrap().damage, []);
-    }
+    assert_healthy(&**store.storage());
 }
 
 /// The stream `s`, with ten messages of 50,000 bytes.

@@ -1,4 +1,4 @@
-//! Runs random operations on a simple model and on every backend, and compares all outcomes.
+//! Runs random operations on a simple model and on every backend, and compares all outcomes. No scrub may find damage.
 
 mod retention;
 mod steps;
@@ -12,13 +12,15 @@ use proptest::strategy::{Strategy, ValueTree as _};
 use proptest::test_runner::{Config, TestRunner};
 use weir_protocol::{ListRequest, ReadError, ReadFrom, ReadResult, StreamName, TailEvent};
 use weir_storage::retention::Sweep;
-use weir_storage::{Batch, Change, Command, Op, PendingCheckpoint, RedbOptions, RedbStorage, RulesVersion};
+use weir_storage::{
+    Batch, Change, Command, Op, PendingCheckpoint, RedbOptions, RedbStorage, RulesVersion, ScrubCursor,
+};
 use xxhash_rust::xxh3::Xxh3;
 
 use self::steps::{Step, all_names, earlier, steps, steps_with_retention};
 use self::world::Seen;
 pub(crate) use self::world::World;
-use crate::support::{Kind, Store};
+use crate::support::{Kind, Store, assert_healthy, past_streams};
 
 /// Number of random runs for a persistent backend. `WEIR_MODEL_CASES` overrides it.
 const CASES: u32 = 40;
@@ -134,8 +136,18 @@ impl Run {
     }
 
     fn all(mut self, steps: &[Step]) {
+        let past = self.store.batch(past_streams().collect());
+        past.commands.iter().for_each(|command| drop(self.world.apply(command)));
+        self.world.take_changes();
+        self.store.storage().apply(past).unwrap();
+        // A slow scrub, between whose steps everything else happens.
+        let mut cursor = ScrubCursor::default();
         for step in steps {
             self.step(step);
+            assert_eq!(self.store.storage().scrub(&mut cursor, 10_000).unwrap().damage, []);
+            if cursor.is_done() {
+                cursor = ScrubCursor::default();
+            }
         }
         self.compare();
         self.reopen();
@@ -160,6 +172,8 @@ impl Run {
         // A pending checkpoint keeps the store open. Some of them are dropped without being run.
         self.pending.truncate(1);
         self.end_checkpoints();
+        self.store.storage().checkpoint().unwrap();
+        assert_healthy(&**self.store.storage());
         self.store.reopen();
     }
 
@@ -267,6 +281,7 @@ impl Run {
     fn compare(&self) {
         let (storage, now) = (self.store.storage(), self.store.at());
         assert_eq!(storage.applied().unwrap(), self.applied);
+        assert_healthy(&**storage);
         self.world.compare_usage(&**storage, now);
         for name in all_names() {
             assert_eq!(storage.head(&name, now), self.world.head(&name, now));

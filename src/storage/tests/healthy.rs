@@ -1,0 +1,82 @@
+//! A store without a fault reports no damage, whatever is done to it during a scrub.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::Instant;
+
+use weir_storage::{
+    Batch, Command, DiskPressure, Moment, Op, Reclaimed, RedbOptions, RedbStorage, RulesVersion, Storage,
+};
+
+use crate::support::*;
+
+/// The keys of several tables begin with a stream's id, and some ids make their pages look like those of `rows`.
+#[test]
+fn a_trim_is_no_damage_whatever_the_id_of_its_stream() {
+    let mut store = Store::new(Kind::Redb);
+    store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
+    for number in 0..40 {
+        let stream = number.to_string();
+        store.created(&stream, text_stream().with(message("trimmed")));
+        store.apply(vec![Op::Append(name(&stream), text(&"kept".repeat(100)))]);
+        store.apply(vec![Op::Trim(name(&stream), offset(7))]);
+        assert_healthy(&**store.storage());
+        store.reopen();
+        assert_healthy(&**store.storage());
+        store.maintain();
+    }
+}
+
+/// One round of everything that writes, frees, reuses or replaces pages.
+fn churn(store: &dyn Storage, round: u64) {
+    let stream = |number: u64| name(&number.to_string());
+    let mut ops = vec![Op::Create(stream(round), text_stream())];
+    ops.extend((0..8).map(|_| Op::Append(stream(round), text(&"x".repeat(40_000)))));
+    ops.extend((0..70).map(|_| Op::Append(stream(round), text("small"))));
+    ops.extend(round.checked_sub(1).map(|old| Op::Trim(stream(old), offset(120_000))));
+    if round % 10 == 9 {
+        ops.extend((round - 9..round).map(|old| Op::Delete(stream(old))));
+    }
+    let at = Moment::default();
+    let batch = Batch {
+        commands: ops.into_iter().map(|op| Command { at, op }).collect(),
+        ..Batch::default()
+    };
+    store.apply(batch).unwrap();
+    store.flush().unwrap();
+    while store.maintain().unwrap() {}
+    if round % 2 == 1 {
+        store.checkpoint().unwrap();
+        while store.reclaim(Instant::now(), DiskPressure::High).unwrap() == Reclaimed::More {}
+    }
+    if round % 16 == 15 {
+        assert_eq!(store.rewrite(), Ok(true));
+    }
+}
+
+#[test]
+fn scrubs_beside_writes_and_housekeeping_find_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = RedbOptions {
+        path: dir.path().join("store"),
+        cache_bytes: 1 << 18,
+        waits_for_space: true,
+    };
+    let (store, scrubs) = (RedbStorage::open(&options).unwrap(), AtomicUsize::new(0));
+    store
+        .apply_one(Op::Upgrade(RulesVersion::NEWEST), Moment::default())
+        .unwrap();
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for round in (0..400).take_while(|round| *round < 50 || scrubs.load(Ordering::Relaxed) < 5) {
+                churn(&store, round);
+                assert_eq!(store.damage(), None, "round {round}");
+            }
+        });
+        while !writer.is_finished() {
+            assert_healthy(&store);
+            scrubs.fetch_add(1, Ordering::Relaxed);
+        }
+    });
+    assert_healthy(&store);
+}
