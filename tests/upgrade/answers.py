@@ -133,6 +133,45 @@ CONTROL_REQUESTS: tuple[tuple[str, str, object], ...] = (
 )
 
 
+# Requests that need cluster version 5, in the form of `REQUESTS`.
+SECOND = f"{0:016}_{4:016}"
+EXTENDED_REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
+    ("PUT", "kept/a", {**TEXT, "Weir-Retain-Bytes": "1000", "Weir-Retain-Seconds": "3600"}, b"one "),
+    ("POST", "kept/a", {**TEXT, "Stream-Expected-Offset": SECOND}, b"two "),
+    ("POST", "kept/a", {"Weir-Trim-Before": SECOND}, b""),
+    ("HEAD", "kept/a", {}, b""),
+    ("GET", "kept/a?offset=-1&tail=1", {}, b""),
+    ("GET", "kept/a?offset=-1&live=false", {}, b""),
+    ("PUT", "kept/b/fork", {"Stream-Forked-From": "kept/a"}, b""),
+    ("POST", "kept/b/fork", {"Weir-Trim-Before": "now"}, b""),
+    # The requests from here on have no effect.
+    ("GET", f"kept/a?offset={START}", {}, b""),
+    ("GET", "kept/a?offset=-1&tail=0", {}, b""),
+    ("GET", "kept/a?offset=-1", {"Stream-Incarnation": "other"}, b""),
+    ("POST", "kept/a", {**TEXT, "Stream-Incarnation": "other"}, b"x"),
+    ("POST", "kept/a", {**TEXT, "Stream-Expected-Offset": "-1"}, b"x"),
+    ("DELETE", "kept/a", {"Stream-Expected-Offset": "-1"}, b""),
+    ("POST", "kept/a", {"Weir-Trim-Before": BEYOND}, b""),
+    ("PUT", "kept/a", {**TEXT, "Weir-Retain-Bytes": "1"}, b""),
+    ("PUT", "new", {**TEXT, "Weir-Retain-Seconds": "0"}, b""),
+    ("PUT", "new", {"Stream-Forked-From": "kept/a", "Stream-Fork-Offset": START}, b""),
+)
+POLICY = b'{"prefix":"kept","retain_bytes":1000,"retain_seconds":3600,"max_bytes":1000,"max_streams":1'
+EXTENDED_ADMIN_REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
+    ("POST", "/v1/policies", JSON, POLICY + b',"dry_run":true}'),
+    ("POST", "/v1/policies", JSON, POLICY + b"}"),
+    ("POST", "/v1/policies", JSON, b'{"prefix":"other","retain_all":true}'),
+    ("POST", "/v1/policies/delete", JSON, b'{"prefix":"other"}'),
+    ("GET", "/v1/usage?prefix=kept&limit=5", {}, b""),
+    ("POST", "/v1/cluster/backup/complete", JSON, b"{}"),
+    ("GET", "/v1/cluster", {}, b""),
+    ("POST", "/v1/cluster/scrub", JSON, b"{}"),
+    ("GET", "/v1/cluster/scrub", {}, b""),
+    ("GET", "/v1/whoami", {}, b""),
+    ("GET", "/v1/subscriptions", {}, b""),
+)
+
+
 # The headers of every response, and the fields of every problem document. Lists of single responses omit them.
 ALWAYS = (
     "access-control-allow-origin",
@@ -163,6 +202,32 @@ def clients(node: Node) -> Iterator[Item]:
 def operators(node: Node) -> Iterator[Item]:
     """The admin API."""
     yield from _answered(node.admin, [Request(*request) for request in ADMIN_REQUESTS], with_fields=True)
+
+
+def extensions(node: Node) -> Iterator[Item]:
+    """Trims, limits, preconditions and policies, on both ports of a server with a cold tier."""
+    requests = [Request(method, ROOT + name, headers, body) for method, name, headers, body in EXTENDED_REQUESTS]
+    lists = [Request("GET", f"/v1/streams?{query}") for query in ("prefix=kept/&delimiter=/", "forked_from=kept/a")]
+    yield from _single(_answered(node.client, [*requests, *lists], with_fields=True))
+    # With less, one of the tier's figures is null.
+    send(node.client, Request("PUT", f"{ROOT}cold", BYTES, bytes(1 << 20)))
+    wait_until(lambda: _has_uploaded(node), "the figures of an upload")
+    yield from _single(_answered(node.admin, [Request(*request) for request in EXTENDED_ADMIN_REQUESTS], True))
+    beyond, policies = Request("POST", f"{ROOT}kept/a", TEXT, b"x" * 1000), Request("GET", "/v1/policies")
+    wait_until(lambda: send(node.client, beyond).status == 413, "the quota to be enforced")
+    yield from _single(_answered(node.client, [beyond]))
+    yield from _single(_answered(node.admin, [policies], with_fields=True))
+
+
+def recall(node: Node) -> Iterator[Item]:
+    """The routes that empty the cold tier, and fill it again."""
+    requests = [Request("POST", f"/v1/cluster/tier/{action}", JSON, b"{}") for action in ("recall", "resume")]
+    yield from _single(_answered(node.admin, requests, with_fields=True))
+
+
+def _has_uploaded(node: Node) -> bool:
+    figures = json.loads(send(node.admin, Request("GET", "/v1/cluster")).body).get("tier", {})
+    return bool(figures.get("tiered_bytes") and figures.get("requests_per_gib"))
 
 
 def subscribers(node: Node) -> Iterator[Item]:

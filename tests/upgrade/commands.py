@@ -61,7 +61,14 @@ DEFAULTS = (
     "webhook_networks",
 )
 # Values for keys that are empty by default. The other such keys are addresses or paths.
-VALUES = {"auth_anonymous": "read:public", "public_url": "https://example.org", "zone": "a"}
+VALUES = {
+    "admin_hosts": "weir.example",
+    "auth_anonymous": "read:public",
+    "auth_jwt_grants": "read:public",
+    "public_url": "https://example.org",
+    "tier_url": "s3://bucket/a",
+    "zone": "a",
+}
 
 
 def configuration(weir: Path) -> Iterator[Item]:
@@ -202,6 +209,16 @@ def printed_of_backup(node: Node) -> Iterator[Item]:
         copy, new = f"{home}/copy", f"{home}/new"
         yield from _printed_to_operators(node, [("cluster", "backup", copy)])
         yield from _printed_to_operators(node, [("cluster", "restore", copy, "--data-dir", new)])
+
+
+def printed_of_retention(node: Node) -> Iterator[Item]:
+    """What the commands for trims, policies, usage and the cold tier print with `--json`. The node has the stream `kept/a`."""
+    yield from _printed(node, "stream", [("trim", "kept/a", "--before", f"{0:016}_{6:016}"), ("info", "kept/a")])
+    limits = ("--retain-age", "1h", "--retain-bytes", "1MB", "--max-bytes", "1MB", "--max-streams", "9", "--yes")
+    policies = [("policy", "set", "other", *limits), ("policy", "delete", "other", "--yes"), ("policy", "list")]
+    yield from _printed_to_operators(node, [*policies, ("usage", "kept"), ("cluster", "tier")])
+    with tempfile.TemporaryDirectory(prefix="weir-") as home:
+        yield from _printed_to_operators(node, [("cluster", "backup", home), ("cluster", "verify", home)])
 
 
 def printed_of_tokens(node: Node) -> Iterator[Item]:

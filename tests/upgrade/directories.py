@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import tokens
+from bucket import Bucket, serving
 from nodes import Node, claimed
 
 DATA = Path(__file__).parent / "data"
@@ -20,7 +21,7 @@ DATA = Path(__file__).parent / "data"
 # ephemeral range. The first one serves as a lock for all of them. It is also where a cluster's webhooks go; single nodes have
 # ports of their own for that, as several are read at a time.
 PORTS = range(31_400, 31_404)
-WEBHOOKS = range(31_404, 31_412)
+WEBHOOKS = range(31_404, 31_416)
 NODES = 3
 
 
@@ -46,6 +47,16 @@ class Recording:
         """Whether it also has tokens and subscriptions."""
         return self.version >= 3
 
+    @property
+    def has_retention(self) -> bool:
+        """Whether it also has trims, limits, policies and conditional writes."""
+        return self.version >= 5
+
+    @property
+    def has_tier(self) -> bool:
+        """Whether it also has a cold tier, and the objects of its bucket."""
+        return self.version >= 5 and self.storage == "redb"
+
 
 RECORDINGS = {
     "redb-ended": Recording("redb", 1, False),
@@ -63,12 +74,22 @@ RECORDINGS = {
     "4/redb-ended": Recording("redb", 1, False, 4, WEBHOOKS[6]),
     "4/backup": Recording("redb", 1, False, 4, WEBHOOKS[7], is_backup=True),
     "4/cluster": Recording("redb", NODES, True, 4, PORTS[0]),
+    "5/redb-killed": Recording("redb", 1, True, 5, WEBHOOKS[8]),
+    "5/file-killed": Recording("file", 1, True, 5, WEBHOOKS[9]),
+    "5/raised": Recording("redb", 1, False, 5, WEBHOOKS[10], "redb-killed"),
+    "5/backup": Recording("redb", 1, False, 5, WEBHOOKS[11], is_backup=True),
+    "5/cluster": Recording("redb", NODES, True, 5, PORTS[0]),
 }
 
 
 def held(port: int | None) -> AbstractContextManager[socket.socket | None]:
     """Holds a recording's port, if it has one."""
     return nullcontext() if port is None else claimed(port)
+
+
+def bucket_of(recording: Recording, home: Path) -> AbstractContextManager[Bucket | None]:
+    """Serves a recording's bucket, if it has one."""
+    return serving(home / "bucket") if recording.has_tier else nullcontext()
 
 
 def servers(recording: Recording, weir: Path, home: Path, more: Sequence[str] = ()) -> list[Node]:
@@ -104,6 +125,7 @@ def _servers(recording: Recording, weir: Path, home: Path, more: Sequence[str]) 
 def pack(name: str, home: Path) -> None:
     """Packs data directories. Journal segments are mostly zeros, and stay sparse in the archive and when unpacked."""
     nodes = sorted(path.name for path in home.iterdir() if path.is_dir())
+    (DATA / name).parent.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="weir-") as holes:
         # tar looks for zeros only in files that have holes.
         subprocess.run(["cp", "-a", "--sparse=always", *(home / node for node in nodes), holes], check=True)

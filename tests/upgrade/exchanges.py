@@ -22,20 +22,32 @@ TOLD = (
     "stream-closed",
     "stream-ttl",
     "stream-expires-at",
+    "stream-earliest-offset",
+    "weir-retain-bytes",
+    "weir-retain-seconds",
     "producer-epoch",
     "producer-seq",
     "producer-expected-seq",
     "producer-received-seq",
 )
+# Recorded from cluster version 5 on, for successful reads.
+INCARNATION = "stream-incarnation"
+# A restore changes these headers for all streams, and a new stream has other ones in each run.
+IDENTITY = ("etag", INCARNATION)
 LIST = "/v1/streams"
+POLICIES = "/v1/policies"
+USAGE = "/v1/usage"
 TOKENS = "/v1/tokens"
 SUBSCRIPTIONS = "/v1/stream/__ds/"
 # Streams that workers read to learn of wakes.
 WAKES = "/v1/stream/wakes/"
 # Their responses are compared field by field.
-IN_JSON = (LIST, TOKENS, SUBSCRIPTIONS, WAKES)
+IN_JSON = (LIST, TOKENS, POLICIES, USAGE, SUBSCRIPTIONS, WAKES)
 # Fields that are different each time, or say in words what others say as well.
-VARYING = ("at", "failure", "failures", "last_failure", "message", "token", "ts", "wake_id")
+VARYING: tuple[str, ...] = ("at", "failure", "failures", "last_failure", "message", "token", "ts", "wake_id")
+VARYING += ("lease_expires_at", "next_attempt_at")
+# The same for usage. How much is tiered also depends on the free disk space.
+VARYING += ("busiest", "bytes_per_minute", "tiered_bytes")
 # Longer bodies are recorded by their hash.
 SHORT_BYTES = 300
 # How long something may take that happens by itself.
@@ -49,14 +61,16 @@ Probe = tuple[Request, int | bytes | None]
 
 def address(node: Node, target: str) -> str:
     """The port that serves a path."""
-    return node.admin if target.startswith(TOKENS) else node.client
+    return node.admin if target.startswith((TOKENS, POLICIES, USAGE)) else node.client
 
 
-def describe(answer: Answer, target: str) -> Recorded:
-    """The parts of a response that are compared. Tags of new streams are excluded, because they are always different."""
-    told = {name: answer.headers[name] for name in TOLD if name in answer.headers}
+def describe(answer: Answer, request: Request) -> Recorded:
+    """The parts of a response that are compared."""
+    target = request.target
+    names = (*TOLD, INCARNATION) if request.method in ("GET", "HEAD") and answer.status == 200 else TOLD
+    told = {name: answer.headers[name] for name in names if name in answer.headers}
     if "/new/" in target:
-        told.pop("etag", None)
+        told = {name: value for name, value in told.items() if name not in IDENTITY}
     recorded: Recorded = {"status": answer.status, "headers": told}
     if answer.headers.get("content-type") == "application/problem+json":
         if answer.body:
@@ -107,7 +121,7 @@ def _record(address: str, request: Request, wanted: int | bytes | None) -> Recor
         answer = send(address, request)
     if wanted is not None:
         recorded["by_itself"] = True
-    recorded["answer"] = describe(answer, request.target)
+    recorded["answer"] = describe(answer, request)
     if "json" in recorded["answer"]:
         varying = (*VARYING, "created_at") if answer.status == 201 else VARYING
         recorded["answer"]["json"] = lasting(recorded["answer"]["json"], varying)
@@ -157,10 +171,13 @@ def _ask(address: str, request: Request, exchange: Recorded) -> Recorded:
     """The answer, or the last one where it may take a while to be the right one."""
     end = time.monotonic() + (PATIENCE_S if exchange.get("by_itself") else 0)
     while True:
-        found = describe(send(address, request), request.target)
-        old_tag = exchange.get("etag_before_restore")
-        if old_tag and found["headers"].get("etag", old_tag) != old_tag:
-            del found["headers"]["etag"]
+        found = describe(send(address, request), request)
+        before_restore = exchange.get("before_restore", {})
+        for name, old in before_restore.items():
+            if found["headers"].get(name, old) != old:
+                del found["headers"][name]
+        if INCARNATION not in exchange["answer"]["headers"] | before_restore:
+            found["headers"].pop(INCARNATION, None)
         if is_same(found, exchange["answer"]) or time.monotonic() > end:
             return found
         time.sleep(POLL_S)

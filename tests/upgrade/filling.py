@@ -5,11 +5,15 @@ from __future__ import annotations
 import shutil
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
+import retention
 import story
 import subscriptions
+import tier
 import tokens
+from bucket import Bucket
 from directories import Recording, servers, unpack
 from exchanges import address
 from nodes import Failure, Node, running, send, settle, upgrade
@@ -40,6 +44,8 @@ def first_chapter(recording: Recording) -> Iterator[story.Write]:
     if recording.has_logins:
         yield from tokens.first_chapter()
         yield from subscriptions.first_chapter(recording.port or 0)
+    if recording.has_retention:
+        yield from retention.first_chapter()
 
 
 def second_chapter(recording: Recording) -> Iterator[story.Write]:
@@ -49,6 +55,23 @@ def second_chapter(recording: Recording) -> Iterator[story.Write]:
     if recording.has_logins:
         yield from tokens.second_chapter()
         yield from subscriptions.second_chapter()
+    if recording.has_retention:
+        yield from retention.second_chapter()
+
+
+def settle_first_chapter(recording: Recording, nodes: Sequence[Node], bucket: Bucket | None) -> None:
+    """Waits for what the nodes do by themselves: they enforce limits, and fill the bucket."""
+    if recording.has_retention:
+        retention.wait_for_limits(nodes[0])
+    if bucket:
+        tier.fill(nodes[0], bucket, lambda writes: write(nodes, writes))
+
+
+def last_chapter(nodes: Sequence[Node], bucket: Bucket | None) -> None:
+    """Waits for the second chapter's uploads, and writes what stays local."""
+    if bucket:
+        tier.wait_for_uploads(nodes[0])
+        write(nodes, tier.last_chapter())
 
 
 def begin(recording: Recording, node: Node) -> None:
@@ -60,16 +83,21 @@ def begin(recording: Recording, node: Node) -> None:
         raise Failure(f"this program's cluster version is {version}, the recording's {recording.version}")
 
 
-Claims = Mapping[str, subscriptions.Claim]
+@dataclass(frozen=True)
+class Clients:
+    """What clients remember from the time of the recording."""
+
+    claims: Mapping[str, subscriptions.Claim]
+    incarnation: str = ""
 
 
-def work(recording: Recording, node: Node) -> Claims:
-    """Has workers take wakes, and returns what they need to go on."""
+def work(recording: Recording, node: Node) -> Clients:
+    """Has workers take wakes, and returns what clients need to go on."""
     if not recording.has_logins:
-        return {}
+        return Clients({})
     claims = subscriptions.work(node)
     time.sleep(QUIET_S)
-    return claims
+    return Clients(claims, retention.incarnation(node) if recording.has_retention else "")
 
 
 def in_the_past(nodes: Sequence[Node]) -> Sequence[Node]:
@@ -82,17 +110,21 @@ def in_the_past(nodes: Sequence[Node]) -> Sequence[Node]:
     return nodes
 
 
-def fill_one(recording: Recording, weir: Path, home: Path) -> Claims:
+def fill_one(recording: Recording, weir: Path, home: Path, bucket: Bucket | None) -> Clients:
     """One node: both chapters, and its end."""
     if recording.older is not None:
         unpack(recording.older, home)
     node = in_the_past(servers(recording, weir, home))[0]
+    if bucket:
+        tier.connect([node], bucket, tier.AT_ONCE)
     with running([node]):
         begin(recording, node)
         write([node], first_chapter(recording))
+        settle_first_chapter(recording, [node], bucket)
         time.sleep(UPKEEP_S)
         write([node], second_chapter(recording))
-        claims = work(recording, node)
+        clients = work(recording, node)
+        last_chapter([node], bucket)
         if recording.is_backup:
             node.operate("cluster", "backup", str(home / "backup")).check_returncode()
         if recording.is_killed:
@@ -101,19 +133,24 @@ def fill_one(recording: Recording, weir: Path, home: Path) -> Claims:
             node.end()
     if recording.is_backup:
         shutil.rmtree(home / "node-1")
-    return claims
+        if bucket:
+            shutil.rmtree(bucket.directory)
+    return clients
 
 
-def fill_three(recording: Recording, weir: Path, home: Path) -> Claims:
+def fill_three(recording: Recording, weir: Path, home: Path, bucket: Bucket | None) -> Clients:
     """Three nodes, of which the last misses the first chapter and gets a snapshot. The first ends gracefully before the last
     writes, the others are killed after them."""
     nodes = in_the_past(servers(recording, weir, home, SHORT_LOG))
+    if bucket:
+        tier.connect(nodes, bucket, tier.AT_ONCE)
     with running(nodes):
         settle(nodes)
         begin(recording, nodes[0])
         first, second, last = nodes
         last.kill()
         write([first, second], first_chapter(recording))
+        settle_first_chapter(recording, [first, second], bucket)
         # The log is purged up to an older checkpoint, so several are needed before the last node's missing entries are gone.
         for turn in range(CHECKPOINTS):
             time.sleep(UPKEEP_S)
@@ -124,9 +161,10 @@ def fill_three(recording: Recording, weir: Path, home: Path) -> Claims:
         if "install_full_snapshot" not in last.log.read_text():
             raise Failure("the last node got no snapshot")
         write(nodes, second_chapter(recording))
-        claims = work(recording, second)
+        clients = work(recording, second)
         first.end()
+        last_chapter([second, last], bucket)
         write([second, last], [story.post("text", story.TEXT, b"written by two\n")] * 2)
         for node in (second, last):
             node.kill()
-    return claims
+    return clients

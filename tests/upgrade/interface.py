@@ -7,16 +7,19 @@
 from __future__ import annotations
 
 import argparse
+import re
 import sys
 import tempfile
-from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from itertools import chain
 from pathlib import Path
 
 import answers
 import commands
+import tier
 import tokens
+from bucket import serving
+from listing import Parts, grouped, parse, render
 from nodes import Failure, Node, running
 
 FILE = Path(__file__).parent / "interface.txt"
@@ -24,7 +27,6 @@ REFERENCE = Path(__file__).parents[2] / "src" / "docs" / "reference"
 
 # A name, how it is found, and what it has.
 Section = tuple[str, str, Iterable[commands.Item]]
-WIDTH = 120
 
 
 def sections(weir: Path, home: Path) -> Iterator[Section]:
@@ -52,6 +54,15 @@ def sections(weir: Path, home: Path) -> Iterator[Section]:
     with running([node]):
         yield "printed JSON of tokens", "the fields of what --json prints", commands.printed_of_tokens(node)
         yield "logins", "requests to both ports of a server that needs them", answers.logins(node)
+    node = Node(weir, ["dev", *listen, "--data-dir", str(home / "tiered")], home / "tiered.log")
+    with serving(home / "bucket") as bucket:
+        tier.connect([node], bucket, tier.AT_ONCE)
+        with running([node]):
+            yield "retention", "requests to both ports of a server with a cold tier", answers.extensions(node)
+            yield "printed JSON of retention", "the fields of what --json prints", commands.printed_of_retention(node)
+            metrics = (item for item in answers.metrics(node) if item[0].startswith("weir_tier_"))
+            yield "metrics of the cold tier", "GET /metrics after that", metrics
+            yield "recall", "requests to the admin port", answers.recall(node)
     more = "the tables of the reference, which the program's own tests compare with it: not all can be had at will"
     yield "all codes of src/server", more, answers.documented(REFERENCE / "admin.md", REFERENCE / "commands.md")
     yield "all codes of src/http", more, answers.documented(REFERENCE / "errors.md")
@@ -70,17 +81,6 @@ def printed(node: Node) -> Iterator[commands.Item]:
     )
 
 
-Parts = dict[str, set[str]]
-
-
-def grouped(items: Iterable[commands.Item]) -> Parts:
-    """The parts of each thing."""
-    parts: Parts = defaultdict(set)
-    for thing, part in items:
-        parts[thing].add(part)
-    return parts
-
-
 def make(weir: Path, home: Path) -> None:
     """Writes the file: each thing on a line, its parts behind it, indented."""
     text = [
@@ -88,34 +88,14 @@ def make(weir: Path, home: Path) -> None:
     ]
     for name, source, items in sections(weir, home):
         text += ["", f"[{name}]", f"# {source}"]
-        for thing, parts in sorted(grouped(items).items()):
-            text += [thing, *wrapped(sorted(parts))]
+        text += render(grouped(items))
     FILE.write_text("\n".join(text) + "\n")
-
-
-def wrapped(parts: Iterable[str]) -> Iterator[str]:
-    """Lines of no more than `WIDTH` characters where that is possible."""
-    line = ""
-    for part in parts:
-        if line and len(line) + len(part) + 3 > WIDTH:
-            yield line
-            line = ""
-        line = f"{line} | {part}" if line else f"    {part}"
-    yield line
 
 
 def recorded() -> dict[str, Parts]:
     """What the file has, by section."""
-    found: dict[str, Parts] = {}
-    thing = ""
-    for line in FILE.read_text().splitlines():
-        if line.startswith("["):
-            section = found.setdefault(line.strip("[]"), {})
-        elif line.startswith("    "):
-            section.setdefault(thing, set()).update(part.strip() for part in line.split(" | "))
-        elif not line.startswith("#"):
-            thing = line
-    return found
+    _, *pieces = re.split(r"^\[(.*)\]$", FILE.read_text(), flags=re.MULTILINE)
+    return {name: parse(text.splitlines()) for name, text in zip(pieces[::2], pieces[1::2], strict=True)}
 
 
 def check(weir: Path, home: Path) -> None:

@@ -12,14 +12,19 @@ from dataclasses import dataclass, field
 from threading import Event, Thread
 
 from nodes import Answer, Failure, Request, send_on
-from story import JSON, ROOT
+from story import JSON, ROOT, TEXT, trim
+from story import offset as offset_at
 
 STREAMS = 4
 PRODUCERS = 8
 # Time limits: for one request, and for a client until its next success, whatever happens to one node.
 REQUEST_TIMEOUT_S = 45
 PATIENCE_S = 60
-START = f"{0:016}_{0:016}"
+START = offset_at(0)
+# The stream that is trimmed has lines of this length, and keeps so many of them.
+LINE_BYTES = 10
+KEPT_LINES = 100
+TRIMMED = "trimmed"
 
 # Who wrote a message, and its number; the number is the producer's sequence number.
 Message = tuple[int, int]
@@ -133,8 +138,9 @@ class Stream:
 class Load:
     """Everybody who uses the cluster while its nodes are replaced."""
 
-    def __init__(self, addresses: Sequence[str], seed: int) -> None:
+    def __init__(self, addresses: Sequence[str], seed: int, has_trims: bool) -> None:
         self.tally = Tally()
+        self.has_trims = has_trims
         self.addresses = addresses
         self.random = random.Random(seed)
         self.streams = [Stream(f"load/{number}") for number in range(STREAMS)]
@@ -143,6 +149,7 @@ class Load:
         self._stop = Event()
         self._threads: list[Thread] = []
         self._lives = 0
+        self._line_count = 0
         client = self._client()
         for stream in self.streams:
             client.insist(Request("PUT", ROOT + stream.name, JSON), 201, 200)
@@ -162,6 +169,8 @@ class Load:
             for live in ("long-poll", "sse"):
                 self._begin(self._follow(stream, live))
         self._begin(self._live())
+        if self.has_trims:
+            self._begin(self._trim())
 
     def _client(self) -> Client:
         return Client(self.addresses, self.tally, self.random.getrandbits(64))
@@ -236,6 +245,35 @@ class Load:
             client.insist(Request("DELETE", ROOT + fork), 204, 404)
             yield
 
+    def _trim(self) -> Iterator[None]:
+        """A stream that is trimmed as it grows. Its tiered parts die, so objects are repacked and deleted."""
+        client = self._client()
+        client.insist(Request("PUT", ROOT + TRIMMED, TEXT), 201, 200)
+        while True:
+            producer = {"Producer-Id": "p", "Producer-Epoch": "0", "Producer-Seq": str(self._line_count)}
+            headers = {**TEXT, **producer, "Stream-Expected-Offset": offset_at(self._line_count * LINE_BYTES)}
+            client.insist(
+                Request("POST", ROOT + TRIMMED, headers, _lines(self._line_count, self._line_count + 1)), 200, 204
+            )
+            self._line_count += 1
+            client.insist(trim(TRIMMED, self._first_line * LINE_BYTES).request, 204)
+            self._check_trimmed(client)
+            yield
+            time.sleep(client.random.uniform(0.01, 0.04))
+
+    @property
+    def _first_line(self) -> int:
+        """Half of the lines are trimmed from the start, so that short rehearsals trim too."""
+        return max(self._line_count - KEPT_LINES, self._line_count // 2)
+
+    def _check_trimmed(self, client: Client) -> None:
+        """Exactly the lines after the last trim are there."""
+        found = client.insist(Request("GET", f"{ROOT}{TRIMMED}?offset=-1"), 200).body
+        if found != _lines(self._first_line, self._line_count):
+            raise Failure(f"{TRIMMED} has {found!r} instead of the lines from {self._first_line} to {self._line_count}")
+        if self._first_line:
+            client.insist(Request("GET", f"{ROOT}{TRIMMED}?offset={offset_at(self._first_line * LINE_BYTES - 1)}"), 410)
+
     def check(self) -> None:
         """Fails when anybody has found something wrong so far."""
         if self.failures:
@@ -248,6 +286,9 @@ class Load:
         for thread in self._threads:
             thread.join(REQUEST_TIMEOUT_S + PATIENCE_S)
         self.check()
+        if self.has_trims:
+            for address in self.addresses:
+                self._check_trimmed(Client([address], self.tally, 0))
         total = 0
         for stream in self.streams:
             for address in self.addresses:
@@ -259,6 +300,10 @@ class Load:
                 if seen != found[: len(seen)] or not seen:
                     raise Failure(f"who followed {stream.name} by {live} was given something else, or nothing")
         return total
+
+
+def _lines(start: int, end: int) -> bytes:
+    return b"".join(b"%0*d\n" % (LINE_BYTES - 1, number) for number in range(start, end))
 
 
 def events(body: bytes, offset: str) -> tuple[list[Message], str]:

@@ -84,6 +84,31 @@ fn a_backup_of_cluster_version_4_is_restored_whole() {
 }
 
 #[test]
+fn a_store_of_cluster_version_5_and_its_cold_tier_open_whole() {
+    check("recordings.py", &["5/redb-killed"]);
+}
+
+#[test]
+fn files_of_cluster_version_5_open_whole() {
+    check("recordings.py", &["5/file-killed"]);
+}
+
+#[test]
+fn a_store_that_was_raised_to_cluster_version_5_and_tiered_opens_whole() {
+    check("recordings.py", &["5/raised"]);
+}
+
+#[test]
+fn a_cluster_of_version_5_and_its_cold_tier_open_whole() {
+    check("recordings.py", &["5/cluster"]);
+}
+
+#[test]
+fn a_backup_with_tiered_data_is_restored_whole() {
+    check("recordings.py", &["5/backup"]);
+}
+
+#[test]
 fn nothing_that_programs_rely_on_is_gone() {
     check("interface.py", &[]);
 }

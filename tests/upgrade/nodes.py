@@ -77,7 +77,7 @@ def wait_until(is_so: Callable[[], bool], what: str, timeout_s: float = START_TI
 
 def environment() -> dict[str, str]:
     """The environment for the programs, without variables that would configure them."""
-    return {name: value for name, value in os.environ.items() if not name.startswith("WEIR_")}
+    return {name: value for name, value in os.environ.items() if not name.startswith(("WEIR_", "AWS_"))}
 
 
 def run(
@@ -232,6 +232,13 @@ def compare_replicas(node: Node) -> None:
         if "DIFFERENT" in done.stdout or time.monotonic() > end:
             raise Failure(f"the replicas are not equal: {done.stdout}{done.stderr}")
         time.sleep(POLL_S)
+
+
+def scrub(node: Node) -> None:
+    """Checks that a scrub finds no damage."""
+    done = node.operate("cluster", "scrub", "--json")
+    if done.returncode != 0 or any(each["repaired"] or each["problems"] for each in json.loads(done.stdout)["nodes"]):
+        raise Failure(f"weir cluster scrub ended with {done.returncode}: {done.stdout}{done.stderr}")
 
 
 def has_upgrade(program: Path) -> bool:

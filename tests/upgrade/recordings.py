@@ -11,19 +11,22 @@ import json
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from itertools import chain
 from pathlib import Path
 from typing import Protocol
 
 import probes
+import retention
 import subscriptions
+import tier
 import tokens
-from directories import DATA, RECORDINGS, Recording, held, pack, servers, unpack
-from exchanges import LIST, Probe, Recorded, compare, covers, lasting, record
-from filling import Claims, fill_one, fill_three
-from nodes import Failure, Node, compare_replicas, has_upgrade, run, running, upgrade
+from bucket import TIER_URL, Bucket
+from directories import DATA, RECORDINGS, Recording, bucket_of, held, pack, servers, unpack
+from exchanges import IDENTITY, LIST, Probe, Recorded, compare, covers, lasting, record
+from filling import Clients, fill_one, fill_three
+from nodes import Failure, Node, compare_replicas, has_upgrade, run, running, scrub, upgrade
 
 
 class Examiner(Protocol):
@@ -39,12 +42,12 @@ class Examiner(Protocol):
 class Recorder:
     """Writes them down."""
 
-    def __init__(self, questions: Mapping[str, Callable[[], Iterable[Probe]]]) -> None:
+    def __init__(self, questions: Mapping[str, Sequence[Probe]]) -> None:
         self.questions = questions
         self.told: dict[str, list[Recorded]] = {}
 
     def ask(self, part: str, nodes: Sequence[Node]) -> None:
-        self.told[part] = record(nodes[0], self.questions[part]())
+        self.told[part] = record(nodes[0], self.questions[part])
 
     def take(self, part: str, found: Recorded) -> None:
         self.told[part] = [found]
@@ -59,10 +62,10 @@ class Comparer:
         if RECORDINGS[name].is_backup:
             # A restore begins new wakes, with random ids.
             self.told["webhook"] = lasting(self.told["webhook"], ("wake_id", "callback_token"))
-            # A restore changes all entity tags.
+            # A restore changes all entity tags and incarnations.
             for exchange in chain(self.told["stored"], self.told["writes"], self.told["stored still"]):
-                if "etag" in exchange["answer"]["headers"]:
-                    exchange["etag_before_restore"] = exchange["answer"]["headers"].pop("etag")
+                headers = exchange["answer"]["headers"]
+                exchange["before_restore"] = {name: headers.pop(name) for name in IDENTITY if name in headers}
                 # It also announces pending wakes again, at the time of the test.
                 listed = exchange["answer"]["json"]["streams"] if exchange["ask"].startswith(f"GET {LIST}") else []
                 for stream in listed:
@@ -84,23 +87,33 @@ def make(name: str, recording: Recording, weir: Path) -> None:
     """Fills a data directory, and asks the same program what it holds."""
     with tempfile.TemporaryDirectory(prefix="weir-") as home, held(recording.port):
         fill = fill_one if recording.nodes == 1 else fill_three
-        claims = fill(recording, weir, Path(home))
+        with bucket_of(recording, Path(home)) as bucket:
+            clients = fill(recording, weir, Path(home), bucket)
         pack(name, Path(home))
     version = run(weir, ["--version"]).stdout.strip()
-    recorder = Recorder(questions(recording, claims))
+    recorder = Recorder(questions(recording, clients))
     visit(name, recording, weir, recorder)
     (DATA / f"{name}.json").write_text(render(version, recorder.told))
 
 
-def questions(recording: Recording, claims: Claims) -> Mapping[str, Callable[[], Iterable[Probe]]]:
+def questions(recording: Recording, clients: Clients) -> Mapping[str, Sequence[Probe]]:
     """The requests of each part."""
-    if not recording.has_logins:
-        return {"stored": probes.stored, "writes": probes.writes, "stored still": probes.stored_still}
-    return {
-        "stored": lambda: chain(probes.stored(), tokens.stored(), subscriptions.stored()),
-        "writes": lambda: chain(subscriptions.writes(claims), tokens.writes(), probes.writes()),
-        "stored still": lambda: chain(probes.stored_still(), tokens.stored_still(), subscriptions.stored_still()),
-    }
+    stored, writes, still = list(probes.stored()), list(probes.writes()), list(probes.stored_still())
+    if recording.has_logins:
+        stored += chain(tokens.stored(), subscriptions.stored())
+        writes = [*subscriptions.writes(clients.claims), *tokens.writes(), *writes]
+        still += chain(tokens.stored_still(), subscriptions.stored_still())
+    if recording.is_backup:
+        stored = [*subscriptions.restored(), *stored]
+    if recording.has_retention:
+        stored += retention.stored()
+        writes += retention.writes(clients.incarnation)
+        still += retention.stored_still()
+    if recording.has_tier:
+        stored += tier.stored()
+        writes += tier.writes()
+        still += tier.stored_still()
+    return {"stored": stored, "writes": writes, "stored still": still}
 
 
 def render(program: str, told: dict[str, list[Recorded]]) -> str:
@@ -117,23 +130,30 @@ def check(name: str, recording: Recording, weir: Path) -> None:
     visit(name, recording, weir, Comparer(name))
 
 
-def restore(weir: Path, home: Path) -> None:
-    """Makes a data directory of a recorded backup."""
-    done = run(weir, ["cluster", "restore", str(home / "backup"), "--data-dir", str(home / "node-1")])
+def restore(weir: Path, home: Path, bucket: Bucket | None) -> None:
+    """Makes a data directory of a recorded backup. Its tiered data goes to the bucket."""
+    arguments = ["cluster", "restore", str(home / "backup"), "--data-dir", str(home / "node-1")]
+    if bucket:
+        arguments += ["--tier-url", TIER_URL]
+    done = run(weir, arguments, variables=bucket.variables if bucket else None)
     if done.returncode != 0:
         raise Failure(f"the backup was not restored: {done.stderr}")
 
 
 def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> None:
     """Opens an unpacked recording twice, and asks for all that it holds, has it written on, and asks again: also after the
-    cluster version was raised."""
+    cluster version was raised, and after the cold tier was repacked and recalled."""
     with tempfile.TemporaryDirectory(prefix="weir-") as directory, ExitStack() as stack:
         home = Path(directory)
         unpack(name, home)
+        bucket = stack.enter_context(bucket_of(recording, home))
         if recording.is_backup:
-            restore(weir, home)
+            restore(weir, home, bucket)
+        objects = bucket.sizes() if bucket else {}
         port = stack.enter_context(held(recording.port))
         nodes = servers(recording, weir, home)
+        if bucket:
+            tier.connect(nodes, bucket, tier.NEVER)
         with running(nodes):
             examiner.ask("stored", nodes)
             if recording.has_logins and port:
@@ -148,10 +168,22 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
         with running(nodes):
             examiner.ask("stored still", nodes)
             if has_upgrade(weir):
-                upgrade(nodes[0])
+                version = upgrade(nodes[0])
                 examiner.ask("stored still", nodes)
+                # Later programs also scrub the bucket, with the recorded objects in it.
+                if bucket and version > recording.version:
+                    scrub(nodes[0])
             if recording.nodes > 1:
                 compare_replicas(nodes[0])
+        if bucket:
+            tier.connect(nodes, bucket, tier.AT_ONCE)
+            with running(nodes):
+                tier.wait_for_repack(bucket, objects)
+                examiner.ask("stored still", nodes)
+                tier.recall(nodes[0])
+                examiner.ask("stored still", nodes)
+                if recording.nodes > 1:
+                    compare_replicas(nodes[0])
 
 
 def main() -> int:

@@ -14,10 +14,13 @@ import sys
 import tempfile
 import time
 from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
 
+import tier
+from bucket import Bucket, serving
 from load import Load, during
-from nodes import Failure, Node, compare_replicas, free_ports, has_upgrade, running, settle, upgrade, wait_until
+from nodes import Failure, Node, compare_replicas, free_ports, has_upgrade, run, running, settle, upgrade, wait_until
 
 ROOT = Path(__file__).parents[2]
 NODES = 3
@@ -86,6 +89,13 @@ def roll(cluster: Cluster, load: Load, program: Path, name: str, pause_s: float)
         during(step, load, f"{name}, node {number} {how} and replaced")
 
 
+def wait_for_upload(bucket: Bucket | None) -> None:
+    """Waits for a new object, as a rehearsal proves nothing about a tier that has stopped."""
+    if bucket:
+        before = bucket.sizes().keys()
+        wait_until(lambda: any(tier.is_object(key) for key in bucket.sizes().keys() - before), "a new object")
+
+
 def finish(cluster: Cluster, load: Load, when: str) -> None:
     """Ends the load, and compares all that there is to compare."""
     count = load.finish()
@@ -96,16 +106,22 @@ def finish(cluster: Cluster, load: Load, when: str) -> None:
 
 def rehearse(old: Path, new: Path, groups: int, pause_s: float, seed: int) -> None:
     """All of it."""
-    with tempfile.TemporaryDirectory(prefix="weir-upgrade-") as directory:
+    # Trims and the cold tier came with the same release.
+    has_tier = run(old, ["cluster", "tier", "--help"]).returncode == 0
+    with tempfile.TemporaryDirectory(prefix="weir-upgrade-") as directory, ExitStack() as stack:
         cluster = Cluster(old, Path(directory), groups)
+        bucket = stack.enter_context(serving(Path(directory, "bucket"))) if has_tier else None
+        if bucket:
+            tier.connect(cluster.nodes, bucket, tier.AT_ONCE)
         with running(cluster.nodes):
             settle(cluster.nodes)
             clients = [node.client for node in cluster.nodes]
-            load = Load(clients, seed)
+            load = Load(clients, seed, has_trims=has_tier)
             during(lambda: time.sleep(pause_s), load, "before")
-            roll(cluster, load, new, "forth", pause_s)
-            roll(cluster, load, old, "back", pause_s)
-            roll(cluster, load, new, "forth again", pause_s)
+            wait_for_upload(bucket)
+            for program, name in ((new, "forth"), (old, "back"), (new, "forth again")):
+                roll(cluster, load, program, name, pause_s)
+                wait_for_upload(bucket)
             finish(cluster, load, "after the nodes were replaced")
             if not has_upgrade(new):
                 print("the new program has no `weir cluster upgrade`: nothing more to do")
@@ -113,7 +129,11 @@ def rehearse(old: Path, new: Path, groups: int, pause_s: float, seed: int) -> No
             load.go_on()
             during(lambda: upgrade(cluster.nodes[0]), load, "the cluster version is raised")
             during(lambda: time.sleep(pause_s), load, "after that")
+            wait_for_upload(bucket)
             finish(cluster, load, "after the upgrade")
+            if bucket:
+                tier.recall(cluster.nodes[0])
+                finish(cluster, load, "after the cold tier was recalled")
 
 
 def programs(options: argparse.Namespace) -> Sequence[Path]:
@@ -125,7 +145,7 @@ def programs(options: argparse.Namespace) -> Sequence[Path]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("commit", nargs="?", default="b036653", help="what to upgrade from (default: %(default)s)")
+    parser.add_argument("commit", nargs="?", default="a78b4d9", help="what to upgrade from (default: %(default)s)")
     parser.add_argument("--old", type=Path, metavar="PROGRAM", help="instead of building the commit")
     parser.add_argument("--new", type=Path, metavar="PROGRAM", help="instead of building this work tree")
     parser.add_argument("--groups", type=int, default=4, help="how many groups the cluster has (default: %(default)s)")

@@ -78,11 +78,21 @@ def delete(name: str) -> Write:
     return Write(Request("DELETE", ROOT + name), 204)
 
 
+def offset(position: int) -> str:
+    """A position as the protocol writes it."""
+    return f"{0:016}_{position:016}"
+
+
+def trim(name: str, before: int) -> Write:
+    """Drops what lies before a position."""
+    return post(name, {"Weir-Trim-Before": offset(before)})
+
+
 def fork(name: str, source: str, body: bytes = b"", **more: str) -> Write:
     """Forks a stream: `offset` and `sub` are the headers of that name."""
     headers = {"Stream-Forked-From": ROOT + source}
     if "offset" in more:
-        headers["Stream-Fork-Offset"] = f"0000000000000000_{int(more['offset']):016}"
+        headers["Stream-Fork-Offset"] = offset(int(more["offset"]))
     if "sub" in more:
         headers["Stream-Fork-Sub-Offset"] = more["sub"]
     return put(name, headers, body)

@@ -146,6 +146,12 @@ def receiving(port: socket.socket) -> Iterator[Callable[[], Recorded]]:
         thread.join()
 
 
+def restored() -> Iterator[Probe]:
+    """What happens by itself after a restore: the pending wake is announced again, and the webhook fails again."""
+    yield Request("GET", f"{WAKES}held?offset=-1"), b"},{"
+    yield ask("GET", OWED), b'"condition":"failing"'
+
+
 def stored() -> Iterator[Probe]:
     """All subscriptions, the keys of their webhooks, and the events for workers."""
     yield Request("GET", f"{SUBSCRIPTIONS}subscriptions"), None
