@@ -138,6 +138,7 @@ async fn look(peers: &Peers, time: &ClusterTime, node: u64, state: &MetaState) -
 }
 
 /// Pings the other nodes periodically. Holds only weak references, so that it does not keep a closed node alive.
+#[derive(Clone)]
 pub(crate) struct FailureDetector {
     pub(crate) commands: Weak<Commands>,
     pub(crate) machine: Weak<MetaGroupState>,

@@ -40,6 +40,7 @@
 //! | `repair/` | scrubs, and rebuilding replicas that are damaged or out of space |
 //! | `codec/` | encoding of commands, outcomes and reads |
 //! | `node/` | a node's lifecycle: open, bootstrap, background tasks, close |
+//! | `background/` | runs background work, also for each group that the node leads; restarts it after a panic |
 //! | `control/` | the control plane: bootstrap, membership, placement of replicas, upgrades |
 //! | `meta/` | a crate: the control plane's rules, without I/O |
 //! | `admin/`, `report` | what operators see and do; a node's metrics |
@@ -65,6 +66,7 @@
 
 mod admin;
 mod agreement;
+mod background;
 mod backup;
 mod blocking;
 mod clock;
@@ -100,6 +102,7 @@ pub use admin::{
     Admin, AdminError, ClusterStatus, GroupStatus, Health, NodeScrub, NodeStatus, NotReady, RepairReport, ReplicaHash,
     ReplicaLine, ReplicaProblem, SurveyedNode, TierStatus,
 };
+pub use background::Supervisor;
 pub use backup::{
     BackupError, GroupFile, Manifest, Restore, Restored, Series, Target as BackupTarget, Token as BackupToken,
     group_file, is_unfinished_part, restore, verify_group,

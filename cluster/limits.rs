@@ -43,11 +43,11 @@ pub(crate) const MAINTENANCE_PAUSE: Duration = Duration::from_millis(5);
 /// How often a group's leader checks for releases: messages to other groups about forks that are gone.
 pub(crate) const RELAY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Pause before a round that was triggered by a release, so that others can join it.
+/// Pause before a round of releases, so that others can join it.
 pub(crate) const RELAY_PAUSE: Duration = Duration::from_millis(10);
 
-/// Every so many rounds, the leader also looks for references without a fork.
-pub(crate) const RELAY_ROUNDS_PER_PROBE: u64 = 5;
+/// How often a group's leader looks for references without a fork.
+pub(crate) const REFERENCE_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Concurrent releases of one group.
 pub(crate) const RELEASES_PER_ROUND: usize = 64;

@@ -126,7 +126,7 @@ impl Probe {
     /// Holds back this node's commands for subscriptions, as a busy machine would, so that others overtake them.
     pub fn delay_subscription_commands(&self, delay: fn(&weir_subscription::Command) -> Option<std::time::Duration>) {
         // The first one stays.
-        let _ = self.manager.context().work.delay.set(delay);
+        let _ = self.manager.context().command_delay.set(delay);
     }
 
     /// How many watches of streams a replica on this node has.

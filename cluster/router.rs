@@ -1,18 +1,14 @@
 //! Finds the group of a stream.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use tokio::sync::Notify;
-use tokio::task::JoinSet;
-use tokio::time::sleep;
 use weir_protocol::{Fault, StreamName};
 
+use crate::background::{Duty, Supervisor};
 use crate::control::ReplicaManager;
 pub(crate) use crate::group::mixed_up;
 use crate::group::{Group, NodeContext};
-use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::routing::Routing;
 
 /// Finds groups by the routing table.
@@ -34,30 +30,15 @@ impl Router {
         self.manager.groups()
     }
 
-    /// Keeps a task of `work` running for each group that this node leads, so that one without a majority delays no other.
-    /// A task that ends is started again a second later.
-    pub(crate) async fn for_each_led_group<F>(&self, work: impl Fn(Arc<Group>) -> F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        let (mut tasks, mut busy) = (JoinSet::new(), BTreeSet::new());
-        loop {
-            sleep(HOUSEKEEPING_INTERVAL).await;
-            while let Some(ended) = tasks.try_join_next() {
-                busy.retain(|group| ended.as_ref().is_ok_and(|ended| ended != group));
-            }
-            for group in self.groups() {
-                let id = group.id();
-                if group.leads() && busy.insert(id) {
-                    tasks.spawn(work(group).map(move |()| id));
-                }
-            }
-        }
-    }
-
-    /// Notified when an outbox may have a release for another group.
-    pub(crate) fn releases(&self) -> &Notify {
-        &self.manager.context().releases
+    /// Runs rounds of `duty` for each group while this node leads it: see [`Supervisor::spawn_for_leaders`].
+    pub(crate) fn spawn_for_leaders<F: Future<Output = Duration> + Send + 'static>(
+        &self,
+        supervisor: &Supervisor,
+        duty: Duty,
+        round: impl Fn(Arc<Group>) -> Option<F> + Send + Sync + 'static,
+    ) {
+        let manager = Arc::clone(&self.manager);
+        supervisor.spawn_for_leaders(duty, move || manager.groups(), round);
     }
 
     /// The group of a stream.

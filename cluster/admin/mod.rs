@@ -115,7 +115,8 @@ impl Admin {
             time: Arc::clone(&manager.context().time),
             node: node.0,
         };
-        tokio::spawn(failure_detector.run());
+        let supervisor = &manager.context().supervisor;
+        supervisor.spawn("failure-detector", failure_detector, FailureDetector::run);
         Self {
             commands,
             machine,

@@ -20,6 +20,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const CALM_PAUSE: Duration = Duration::from_secs(5);
 
 /// Searches for the other members of the meta group.
+#[derive(Clone)]
 pub(crate) struct Locator {
     pub(crate) commands: Arc<Commands>,
     pub(crate) peers: Arc<Peers>,

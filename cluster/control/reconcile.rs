@@ -35,6 +35,7 @@ const BALANCE_EVERY: u64 = 20;
 const MAX_MOVES: usize = 4;
 
 /// Dependencies of a round.
+#[derive(Clone)]
 pub(crate) struct Reconciler {
     pub(crate) commands: Arc<Commands>,
     pub(crate) machine: Arc<MetaGroupState>,

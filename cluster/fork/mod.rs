@@ -32,7 +32,7 @@ use std::sync::Arc;
 use self::outbox_relay::OutboxRelay;
 use crate::router::Router;
 
-pub(crate) use outbox_relay::run;
+pub(crate) use outbox_relay::spawn;
 
 /// Handles forks whose source, or whose source's data, is in another group.
 pub(crate) struct Forks {

@@ -3,18 +3,19 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::task::{AbortHandle, JoinSet};
 use weir_protocol::Fault;
 use weir_storage::{Op, Outcome, Probed, Reference, ReferenceCursor};
 
 use super::Forks;
+use crate::background::{Duty, Supervisor};
 use crate::group::Group;
 use crate::limits::{
-    MAX_CONFIRMED_REFERENCES, REFERENCE_PROBE_AGE_MS, REFERENCES_PER_ROUND, RELAY_INTERVAL, RELAY_PAUSE,
-    RELAY_ROUNDS_PER_PROBE, RELEASES_PER_ROUND,
+    MAX_CONFIRMED_REFERENCES, REFERENCE_PROBE_AGE_MS, REFERENCE_PROBE_INTERVAL, REFERENCES_PER_ROUND, RELAY_INTERVAL,
+    RELAY_PAUSE, RELEASES_PER_ROUND,
 };
 use crate::router::mixed_up;
 
@@ -46,38 +47,30 @@ impl OutboxRelay {
     }
 }
 
-/// Runs rounds for all groups that this node leads, forever. A slow round holds up only its own group.
-pub(crate) async fn run(forks: Arc<Forks>) {
-    let mut rounds: JoinSet<()> = JoinSet::new();
-    let mut running: HashMap<u64, AbortHandle> = HashMap::new();
-    for number in 1_u64.. {
-        // A release may remove a stream that is itself a fork from another group, and so cause the next release. The
-        // notification passes such a chain on without waiting for the interval.
-        let released = forks.router.releases().notified();
-        let is_early = tokio::time::timeout(RELAY_INTERVAL, released).await.is_ok();
-        if is_early {
-            tokio::time::sleep(RELAY_PAUSE).await;
-        }
-        while rounds.try_join_next().is_some() {}
-        running.retain(|_, round| !round.is_finished());
-        let probes = !is_early && number % RELAY_ROUNDS_PER_PROBE == 0;
-        for group in forks.router.groups() {
-            if !group.leads() || running.contains_key(&group.id()) {
-                continue;
-            }
-            let (id, forks) = (group.id(), Arc::clone(&forks));
-            let round = rounds.spawn(async move {
-                let mut result = forks.relay_outbox(&group).await;
-                if probes {
-                    result = result.and(forks.reconcile(&group).await);
-                }
-                if let Err(error) = result {
-                    tracing::debug!(group = group.id(), %error, "forks of other groups are not settled yet");
-                }
-            });
-            running.insert(id, round);
-        }
+/// Starts the background work.
+pub(crate) fn spawn(forks: &Arc<Forks>, supervisor: &Supervisor) {
+    // A release may remove a stream that is itself a fork from another group, and so cause the next release. The trigger
+    // passes such a chain on without waiting for the interval.
+    let relay = Duty::every(RELAY_INTERVAL, "fork-relay").and_on(&forks.router.context().releases);
+    let probe = Duty::every(REFERENCE_PROBE_INTERVAL, "fork-probe");
+    for (duty, probes) in [(relay, false), (probe, true)] {
+        let shared = Arc::clone(forks);
+        let round = move |group| Some(round(Arc::clone(&shared), group, probes));
+        forks.router.spawn_for_leaders(supervisor, duty, round);
     }
+}
+
+async fn round(forks: Arc<Forks>, group: Arc<Group>, probes: bool) -> Duration {
+    let result = if probes {
+        forks.reconcile(&group).await
+    } else {
+        tokio::time::sleep(RELAY_PAUSE).await;
+        forks.relay_outbox(&group).await
+    };
+    if let Err(error) = result {
+        tracing::debug!(group = group.id(), %error, "forks of other groups are not settled yet");
+    }
+    Duration::MAX
 }
 
 impl Forks {

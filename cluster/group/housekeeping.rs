@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use weir_protocol::Timestamp;
 use weir_storage::{Expired, Moment, Op, Outcome, StorageError};
@@ -53,22 +54,6 @@ pub(super) async fn make_checkpoints(group: Weak<Group>) {
     }
 }
 
-/// Removes expired streams periodically, until the group is dropped.
-pub(super) async fn expire_streams(group: Weak<Group>) {
-    loop {
-        tokio::time::sleep(HOUSEKEEPING_INTERVAL).await;
-        let Some(group) = group.upgrade() else {
-            return;
-        };
-        let leads = group.local().filter(|local| local.replica.is_leader());
-        if let Some(local) = leads
-            && group.upgrade(&local).await.is_ok()
-        {
-            expire(&group, &local).await;
-        }
-    }
-}
-
 /// Maintains the store after checkpoints, until the group is dropped. This may take long, so it has a task of its own.
 pub(super) async fn maintain_store(group: Weak<Group>) {
     loop {
@@ -94,6 +79,16 @@ pub(super) async fn maintain_store(group: Weak<Group>) {
 }
 
 impl Group {
+    /// A leader's round: switches to the cluster's version, and removes expired streams.
+    pub(crate) async fn expire_streams(self: Arc<Self>) -> Duration {
+        if let Some(local) = self.local()
+            && self.upgrade(&local).await.is_ok()
+        {
+            expire(&self, &local).await;
+        }
+        HOUSEKEEPING_INTERVAL
+    }
+
     /// Flushes the local store's memtable, unless the store is being written. Returns whether it did.
     pub(crate) async fn flush(&self) -> bool {
         let Some(local) = self.local().filter(|local| !local.has_failed.load(Ordering::Relaxed)) else {
@@ -117,7 +112,7 @@ impl Group {
         let is_failure = self.is_current(local) && !self.survives_failure(local);
         if is_failure {
             tracing::error!(group = self.id, error, "{what}");
-            self.context.failed.send_replace(Some(error.to_owned()));
+            self.context.supervisor.failed().send_replace(Some(error.to_owned()));
         }
         is_failure
     }

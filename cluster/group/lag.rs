@@ -1,6 +1,5 @@
 //! A follower that falls behind: it forwards reads, and refuses entries for which its disk has no space.
 
-use std::sync::Weak;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +10,7 @@ use weir_journal::SpaceStatus;
 use weir_proto::{entry, raft};
 
 use super::batch::batch_needs_room;
-use super::{Group, LocalReplica, catch_up};
+use super::{Group, LocalReplica};
 use crate::limits::FULL_FOR;
 use crate::peer::{Method, Status};
 use crate::raft::command_of;
@@ -75,7 +74,7 @@ impl Group {
         let mut state = local.lag.0.lock();
         if state.behind_since.is_none() {
             state.behind_since = Some(Instant::now());
-            tokio::spawn(catch_up(Weak::clone(&self.this)));
+            self.start_catching_up();
         }
     }
 

@@ -61,7 +61,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{Notify, Semaphore, watch as signal};
+use tokio::sync::{Notify, Semaphore};
 use weir_journal::{Journal, SpaceStatus};
 use weir_proto::entry as pb;
 use weir_protocol::{StreamName, TailWatch};
@@ -73,6 +73,8 @@ use self::lag::Lag;
 use self::propose::Proposer;
 use self::read_barrier::ReadBarrier;
 use self::renew::Renewals;
+use self::streams_state::Triggers;
+use crate::background::{Led, Supervisor, Trigger};
 use crate::disk_space::DiskSpace;
 use crate::limits::{LEADER_PAUSE, MAX_GROUP_REMOTE_READS, MIN_REUSABLE_BYTES};
 use crate::peer::Peers;
@@ -89,7 +91,7 @@ pub(crate) use propose::mixed_up;
 pub(crate) use serve::GroupRequest;
 pub(crate) use staging::rebuild_file;
 pub(crate) use streams_state::{StoreKind, StreamsState};
-pub(crate) use subscription::{Conditions, Work};
+pub(crate) use subscription::{CommandDelay, Conditions};
 pub(crate) use watch::Watchers;
 
 /// Shared by all groups of a node.
@@ -111,12 +113,13 @@ pub(crate) struct NodeContext {
     pub(crate) blocking_reads: bool,
     /// Limits concurrent reads. A read holds a permit while it runs.
     pub(crate) reads: Arc<Semaphore>,
-    /// Signalled when deleted forks may have to be released in other groups.
-    pub(crate) releases: Arc<Notify>,
-    /// Told when there is something to do for subscriptions.
-    pub(crate) work: Arc<Work>,
-    /// Told when a store fails.
-    pub(crate) failed: signal::Sender<Option<String>>,
+    /// Raised when deleted forks may have to be released in other groups.
+    pub(crate) releases: Arc<Trigger>,
+    /// Raised when a group has work for subscriptions.
+    pub(crate) subscription_work: Arc<Trigger>,
+    pub(crate) command_delay: CommandDelay,
+    /// For tasks that end when their group is dropped. Also told when a store fails.
+    pub(crate) supervisor: Supervisor,
 }
 
 /// One group.
@@ -221,6 +224,16 @@ async fn catch_up(group: Weak<Group>) {
     }
 }
 
+impl Led for Group {
+    fn id(&self) -> u64 {
+        self.id
+    }
+
+    fn leads(&self) -> bool {
+        Self::leads(self)
+    }
+}
+
 impl Group {
     /// Starts the group's background tasks. They end when the last handle is dropped. Must be called within a runtime.
     pub(crate) fn start(id: u64, context: Arc<NodeContext>) -> Arc<Self> {
@@ -243,13 +256,12 @@ impl Group {
             upgrading: tokio::sync::Mutex::default(),
             conditions: Mutex::default(),
         });
-        tokio::spawn(propose::run(Arc::downgrade(&group), proposals));
-        tokio::spawn(read_barrier::run(Arc::downgrade(&group), reads));
-        tokio::spawn(renew::run(Arc::downgrade(&group)));
-        tokio::spawn(housekeeping::make_checkpoints(Arc::downgrade(&group)));
-        tokio::spawn(housekeeping::expire_streams(Arc::downgrade(&group)));
-        tokio::spawn(housekeeping::maintain_store(Arc::downgrade(&group)));
-        tokio::spawn(subscription::keep_count(Arc::downgrade(&group)));
+        let (supervisor, this) = (&group.context.supervisor, || Arc::downgrade(&group));
+        supervisor.spawn_critical("propose", propose::run(this(), proposals));
+        supervisor.spawn_critical("read-barrier", read_barrier::run(this(), reads));
+        supervisor.spawn_critical("checkpoint", housekeeping::make_checkpoints(this()));
+        supervisor.spawn("renew", this(), renew::run);
+        supervisor.spawn("maintain", this(), housekeeping::maintain_store);
         group
     }
 
@@ -296,8 +308,11 @@ impl Group {
     pub(crate) fn set_local(&self, local: Option<Arc<LocalReplica>>) {
         let is_new = local.is_some();
         if let Some(local) = &local {
-            local.machine.tell_of_releases(Arc::clone(&self.context.releases));
-            local.machine.tell_of_work(self.id, Arc::clone(&self.context.work));
+            local.machine.set_triggers(Triggers {
+                group: self.id,
+                releases: Arc::clone(&self.context.releases),
+                subscription_work: Arc::clone(&self.context.subscription_work),
+            });
         }
         // The clock takes over the times of all groups, as groups keep references for each other by the same clock.
         if let Some(steady) = local.as_ref().and_then(|local| local.machine.steady()) {
@@ -305,8 +320,13 @@ impl Group {
         }
         *self.local.write() = local;
         if is_new {
-            tokio::spawn(catch_up(Weak::clone(&self.this)));
+            self.start_catching_up();
         }
+    }
+
+    fn start_catching_up(&self) {
+        let this = Weak::clone(&self.this);
+        self.context.supervisor.spawn("catch-up", this, catch_up);
     }
 
     /// Subscribes to a stream's changes.

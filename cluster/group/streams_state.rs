@@ -9,7 +9,6 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use prost::Message as _;
-use tokio::sync::Notify;
 use weir_proto::entry::{self as pb, proposal};
 use weir_proto::raft;
 use weir_protocol::Timestamp;
@@ -22,9 +21,9 @@ use xxhash_rust::xxh3::Xxh3;
 use super::dedup_table::{DedupTable, Lookup};
 use super::snapshot::{Outgoing, Sink, UnsupportedSnapshot};
 use super::staging::{StagedFile, Staging};
-use super::subscription::Work;
 use super::trace::{Commits, Spans};
 use super::watch::Watchers;
+use crate::background::Trigger;
 use crate::codec::{Malformed, op_from_pb};
 use crate::raft::{
     ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotMark, SnapshotSink, SnapshotSource,
@@ -39,6 +38,13 @@ pub(crate) enum StoreKind {
     Fixed,
     /// A redb file.
     Redb(RedbOptions, Arc<dyn StoreFiles>),
+}
+
+/// See the fields of [`super::NodeContext`].
+pub(super) struct Triggers {
+    pub(super) group: u64,
+    pub(super) releases: Arc<Trigger>,
+    pub(super) subscription_work: Arc<Trigger>,
 }
 
 /// The streams of one replica.
@@ -56,10 +62,7 @@ pub(crate) struct StreamsState {
     watchers: Arc<Watchers>,
     /// Whether committed entries wait for disk space.
     is_short: AtomicBool,
-    /// Signalled when the outbox may have new releases.
-    releases: OnceLock<Arc<Notify>>,
-    /// Told when there is something to do for subscriptions.
-    work: OnceLock<(u64, Arc<Work>)>,
+    triggers: OnceLock<Triggers>,
     /// The newest rules that may come into force here.
     newest: RulesVersion,
     /// Version of the rules in force, and the steady clock at the last command: copies that are read without a lock.
@@ -157,8 +160,7 @@ impl StreamsState {
             replacing: Mutex::default(),
             watchers,
             is_short: AtomicBool::new(false),
-            releases: OnceLock::new(),
-            work: OnceLock::new(),
+            triggers: OnceLock::new(),
             newest: RulesVersion::NEWEST,
             rules: AtomicU32::default(),
             steady: AtomicU64::default(),
@@ -191,15 +193,10 @@ impl StreamsState {
         }
     }
 
-    /// Sets `releases` to be notified when the outbox may have new releases.
-    pub(crate) fn tell_of_releases(&self, releases: Arc<Notify>) {
-        // The first one stays, as all groups of a node share it.
-        let _ = self.releases.set(releases);
-    }
-
-    /// Registers `work`, which is notified when this group has something to do for subscriptions.
-    pub(crate) fn tell_of_work(&self, group: u64, work: Arc<Work>) {
-        let _ = self.work.set((group, work));
+    /// Sets what is raised when the group's leader has new work.
+    pub(super) fn set_triggers(&self, triggers: Triggers) {
+        // A replica belongs to one group, so a second call would set the same.
+        let _ = self.triggers.set(triggers);
     }
 
     /// The version of the rules in force.
@@ -291,11 +288,13 @@ impl StreamsState {
             has_work,
         } = self.store().apply(batch).map_err(io_error)?;
         self.watchers.tell(changes);
-        if outcomes.iter().any(may_release) {
-            self.releases.get().inspect(|releases| releases.notify_one());
-        }
-        if has_work {
-            self.work.get().inspect(|(group, work)| work.tell(*group));
+        if let Some(triggers) = self.triggers.get() {
+            if outcomes.iter().any(may_release) {
+                triggers.releases.raise(triggers.group);
+            }
+            if has_work {
+                triggers.subscription_work.raise(triggers.group);
+            }
         }
         chunk.pending.clear();
         for slot in chunk.slots.iter_mut().flatten() {

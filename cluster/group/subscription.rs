@@ -1,13 +1,11 @@
 //! Commands and reads of subscriptions in one group.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{OnceLock, Weak};
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use prost::Message as _;
-use tokio::sync::Notify;
 use tokio::time::Instant;
 use weir_proto::entry as pb;
 use weir_protocol::{Consistency, Fault, StreamName};
@@ -23,48 +21,11 @@ use crate::peer::{Method, Status};
 
 const NOT_HERE: Fault = Fault::Unavailable("this node has no replica of the subscription any more");
 
-/// The groups that have something to do for subscriptions.
-#[derive(Default)]
-pub(crate) struct Work {
-    groups: Mutex<BTreeSet<u64>>,
-    told: Notify,
-    /// See [`crate::Probe::delay_subscription_commands`].
-    pub(crate) delay: OnceLock<fn(&Command) -> Option<Duration>>,
-}
-
-impl Work {
-    pub(crate) fn tell(&self, group: u64) {
-        self.groups.lock().insert(group);
-        self.told.notify_one();
-    }
-
-    /// Waits until there are any, and takes them.
-    pub(crate) async fn next(&self) -> BTreeSet<u64> {
-        self.told.notified().await;
-        std::mem::take(&mut self.groups.lock())
-    }
-}
+/// See [`crate::Probe::delay_subscription_commands`].
+pub(crate) type CommandDelay = OnceLock<fn(&Command) -> Option<Duration>>;
 
 /// How many subscriptions are in each condition, by its name.
 pub(crate) type Conditions = BTreeMap<&'static str, u64>;
-
-/// Counts the subscriptions from time to time, where this node leads, until the group is dropped.
-pub(super) async fn keep_count(group: Weak<Group>) {
-    let mut pause = SUBSCRIPTION_COUNT_INTERVAL;
-    loop {
-        tokio::time::sleep(pause).await;
-        let Some(group) = group.upgrade() else {
-            return;
-        };
-        let began = Instant::now();
-        if group.leads()
-            && let Ok(counted) = group.count_conditions().await
-        {
-            *group.conditions.lock() = counted;
-        }
-        pause = SUBSCRIPTION_COUNT_INTERVAL.max(began.elapsed() * SUBSCRIPTION_COUNT_PAUSES);
-    }
-}
 
 fn list(
     storage: &dyn Storage,
@@ -91,6 +52,16 @@ fn read_for_peer(storage: &dyn Storage, request: pb::SubscriptionRequest) -> Res
 }
 
 impl Group {
+    /// Counts the subscriptions, and then pauses in proportion to the time that this took.
+    pub(crate) async fn count_subscriptions(self: Arc<Self>) -> Duration {
+        let began = Instant::now();
+        if let Ok(counted) = self.count_conditions().await {
+            *self.conditions.lock() = counted;
+        }
+        tokio::time::sleep(began.elapsed() * SUBSCRIPTION_COUNT_PAUSES).await;
+        SUBSCRIPTION_COUNT_INTERVAL
+    }
+
     /// Has a command applied for the subscription or stream `key`.
     pub(crate) async fn command(&self, key: &str, action: Action) -> Result<Response, Refusal> {
         let (draw, second_draw) = uuid::Uuid::new_v4().as_u64_pair();
@@ -110,7 +81,7 @@ impl Group {
             second_draw,
             action: Some(action),
         };
-        if let Some(delay) = self.context.work.delay.get().and_then(|delay| delay(&command)) {
+        if let Some(delay) = self.context.command_delay.get().and_then(|delay| delay(&command)) {
             tokio::time::sleep(delay).await;
         }
         match self.propose(Op::Subscription(command)).await? {

@@ -20,6 +20,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps this node's addresses and zone in the meta group's state up to date.
+#[derive(Clone)]
 pub(super) struct Announcer {
     pub(super) commands: Arc<Commands>,
     pub(super) machine: Arc<MetaGroupState>,

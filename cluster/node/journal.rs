@@ -10,6 +10,7 @@ use weir_journal::{Disk, Identity as Owner, Journal, Options};
 
 use super::memory::MemoryBudget;
 use super::options::OpenError;
+use crate::background::Supervisor;
 use crate::blocking::blocking;
 use crate::control::{Identity, Member};
 use crate::disk_space::{DiskSpace, SparingDisk};
@@ -31,6 +32,7 @@ pub(super) async fn open_journal(
     (in_memory, disk, space): (bool, &Arc<dyn Disk>, &Arc<DiskSpace>),
     threads: Threads,
     memory: MemoryBudget,
+    supervisor: &Supervisor,
 ) -> Result<Arc<Journal>, OpenError> {
     let path = dir.join("journal");
     // Checked before a new journal is created in its place, which the next start would take for the old one.
@@ -63,7 +65,7 @@ pub(super) async fn open_journal(
             let opened = blocking(move || Journal::open(&path, options, disk)).await;
             let (journal, recovered) = opened.map_err(OpenError::Thread)??;
             let journal = Arc::new(journal);
-            commit_inline(&journal);
+            commit_inline(&journal, supervisor);
             (journal, recovered)
         }
         Threads::None(steps) => {
@@ -82,7 +84,8 @@ pub(super) async fn open_journal(
             "the end of the journal was torn, as a crash leaves it, and was cut off"
         );
     }
-    tokio::spawn(size_segments(Arc::downgrade(&journal), Arc::clone(space)));
+    let sized = (Arc::downgrade(&journal), Arc::clone(space));
+    supervisor.spawn("journal-size", sized, |(journal, space)| size_segments(journal, space));
     Ok(journal)
 }
 
@@ -110,14 +113,14 @@ fn has_segments(disk: &dyn Disk, path: &Path) -> bool {
 /// Lets a task write a submission that is alone in the queue. The task runs on the thread that submitted, after the tasks
 /// that are ready there, and the task that it completes runs there next. A callback within the submission itself would find
 /// that task still running, and the runtime wakes another thread for a task that is woken while it runs.
-fn commit_inline(journal: &Arc<Journal>) {
+fn commit_inline(journal: &Arc<Journal>, supervisor: &Supervisor) {
     let (wake, mut woken) = mpsc::channel(1);
     journal.on_uncontended(move || {
         // If the channel is full, the task is about to be woken anyway.
         let _ = wake.try_send(());
     });
     let journal = Arc::downgrade(journal);
-    tokio::spawn(async move {
+    supervisor.spawn_critical("journal-commit", async move {
         while woken.recv().await.is_some() {
             // Tasks that are about to submit run first. Also, the runtime runs only a few tasks in a row that wake each
             // other, and this would be the last of them. Yielding resets that count.

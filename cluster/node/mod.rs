@@ -136,8 +136,8 @@ impl Node {
         )
     }
 
-    /// Waits until a store, a replica or the journal fails, and returns the reason. The process should then exit. Nothing
-    /// on its disk is lost.
+    /// Waits until a store, a replica, the journal or an essential task fails, and returns the reason. The process should then
+    /// exit. Nothing on its disk is lost.
     pub async fn failed(&self) -> String {
         let mut failed = self.failed.clone();
         let failure = match failed.wait_for(Option::is_some).await {

@@ -15,8 +15,9 @@ use super::journal::open_journal;
 use super::memory::MemoryBudget;
 use super::options::{NodeOptions, NodeSetup, OpenError};
 use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
-use super::tasks::{Tasks, first_failure, spawn_until};
+use super::tasks::{Tasks, first_failure};
 use super::{Node, force_new_cluster};
+use crate::background::Supervisor;
 use crate::blocking::{blocking, stay_on_this_thread};
 use crate::control::StorageKind;
 use crate::control::{
@@ -24,7 +25,7 @@ use crate::control::{
     ReplicaManager, StoreOptions, Survey, addresses, in_use, routing_table,
 };
 use crate::disk_space::DiskSpace;
-use crate::group::NodeContext;
+use crate::group::{CommandDelay, NodeContext};
 use crate::limits::READS_UNDER_WAY;
 use crate::peer::{Addresses, Peers};
 use crate::platform::{Network, Threads};
@@ -86,6 +87,8 @@ struct Opening {
     comes_back: bool,
     forces_new_cluster: bool,
     stop: signal::Sender<bool>,
+    /// Its tasks do not end with `stop`.
+    supervisor: Supervisor,
 }
 
 /// The state that a node recovers from its own disk.
@@ -101,7 +104,6 @@ struct Services {
     streams: Arc<ClusterStreams>,
     survey: Arc<Survey>,
     repairs: Arc<Repairs>,
-    failed: signal::Receiver<Option<String>>,
 }
 
 impl Opening {
@@ -128,7 +130,9 @@ impl Opening {
         let stores = store_options(&options, &data_dir, memory, Arc::clone(&flush_requested));
         let (stop, stopped) = signal::channel(false);
         let space = Arc::new(data_dir.space());
-        spawn_until(&stopped, Arc::clone(&space).run());
+        let supervisor = Supervisor::default();
+        let until_stopped = supervisor.until(stopped.clone());
+        until_stopped.spawn("disk-reserve", Arc::clone(&space), DiskSpace::run);
 
         let known = NodeState {
             versions: Arc::new(Compatibility::new(options.versions)),
@@ -143,7 +147,7 @@ impl Opening {
             known.clone(),
             memory,
         );
-        endpoint.open(options.peer_listener, &stopped);
+        endpoint.open(options.peer_listener, &stopped, &supervisor);
         let member = data_dir
             .belong(&introduced, &options.platform.network, versions, restore)
             .await?;
@@ -168,7 +172,13 @@ impl Opening {
             comes_back,
             forces_new_cluster,
             stop,
+            supervisor,
         })
+    }
+
+    /// The supervisor of tasks that end when the node is closed or dropped.
+    fn until_stopped(&self) -> Supervisor {
+        self.supervisor.until(self.stop.subscribe())
     }
 
     /// Recovers the journal and the meta group.
@@ -200,6 +210,7 @@ impl Opening {
             disk,
             self.threads.clone(),
             self.memory,
+            &self.supervisor,
         );
         let (checked, journal) = tokio::join!(checked, journal);
         checked?;
@@ -228,10 +239,9 @@ impl Opening {
         let (journal, meta) = (&recovered.journal, &recovered.meta);
         let (member, peers) = (&self.member, &self.peers);
         let (versions, time) = (&self.known.versions, &self.known.time);
-        let (fail, failed) = signal::channel(None);
         let routing = Routing::new(RoutingTable::default());
         let context = NodeContext {
-            rounds: Rounds::start(),
+            rounds: Rounds::start(&self.supervisor),
             time: Arc::clone(time),
             versions: Arc::clone(versions),
             peers: Arc::clone(&peers.peers),
@@ -249,16 +259,15 @@ impl Opening {
             blocking_reads: !self.data_dir.in_memory,
             reads: Arc::new(Semaphore::new(READS_UNDER_WAY)),
             releases: Arc::default(),
-            work: Arc::default(),
-            failed: fail,
+            subscription_work: Arc::default(),
+            command_delay: CommandDelay::new(),
+            supervisor: self.supervisor.clone(),
         };
         let manager = Arc::new(ReplicaManager::new(Arc::new(context), self.stores.clone()));
         let memtables = Arc::clone(&self.stores.memtables);
         self.space.count_memtables(move || memtables.used_bytes());
-        spawn_until(
-            &self.stop.subscribe(),
-            flush_memtables(Arc::clone(&manager), Arc::clone(&self.flush_requested)),
-        );
+        let flush = flush_memtables(Arc::clone(&manager), Arc::clone(&self.flush_requested));
+        self.until_stopped().spawn_critical("flush", flush);
         let streams = Arc::new(ClusterStreams::new(Router::new(routing, Arc::clone(&manager))));
         let survey = Arc::new(Survey::new(Arc::clone(&peers.peers), Arc::clone(time), member.node.0));
         let repairs = Arc::new(Repairs::new(
@@ -281,7 +290,6 @@ impl Opening {
             streams,
             survey,
             repairs,
-            failed,
         }
     }
 
@@ -298,7 +306,7 @@ impl Opening {
             peers: Arc::clone(&self.peers.peers),
             discovery: Arc::clone(&recovered.discovery),
         };
-        spawn_until(&self.stop.subscribe(), locator.run());
+        self.until_stopped().spawn("locate", locator, Locator::run);
         let mut states = meta.machine.states();
         let state = tokio::select! {
             bootstrapped = async {
@@ -329,6 +337,7 @@ impl Opening {
         let Recovered { journal, meta, .. } = recovered;
         let Services { manager, streams, .. } = services;
         let subscriptions = Arc::new(Service::new(Arc::clone(&streams), meta.machine.states()));
+        let supervisor = self.until_stopped();
         let tasks = Tasks {
             own: self.introduced.node,
             node: self.member.node,
@@ -347,10 +356,9 @@ impl Opening {
             streams: Arc::clone(&streams),
             subscriptions: Arc::clone(&subscriptions),
             upgrade_after: self.upgrade_after,
-            failed: manager.context().failed.clone(),
         };
         Node {
-            admin: tasks.spawn(&self.stop.subscribe()),
+            admin: tasks.spawn(&supervisor),
             streams,
             subscriptions,
             time: self.known.time,
@@ -358,7 +366,7 @@ impl Opening {
             meta: meta.replica,
             meta_machine: meta.machine,
             journal,
-            failed: services.failed,
+            failed: supervisor.failed().subscribe(),
             stop: self.stop,
         }
     }

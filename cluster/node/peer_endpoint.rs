@@ -7,6 +7,7 @@ use tokio::sync::watch as signal;
 
 use super::memory::MemoryBudget;
 use super::options::NodeOptions;
+use crate::background::Supervisor;
 use crate::control::{Dispatcher, Fitness, Hello, Identity, Member, MemberParts, Process, SharedDispatcher};
 use crate::peer::{ClusterName, serve};
 use crate::platform::PeerListener;
@@ -62,11 +63,11 @@ impl PeerEndpoint {
     }
 
     /// Serves other nodes until this node is closed. Until it is a member, it responds to `Hello` only.
-    pub(super) fn open(&self, listener: PeerListener, stopped: &signal::Receiver<bool>) {
+    pub(super) fn open(&self, listener: PeerListener, stopped: &signal::Receiver<bool>, supervisor: &Supervisor) {
         let (name, dispatcher) = (Arc::clone(&self.dispatcher.cluster), Arc::clone(&self.dispatcher));
         let versions = Arc::clone(&dispatcher.versions);
         let stopped = stopped.clone();
-        tokio::spawn(async move {
+        supervisor.spawn_critical("peer-port", async move {
             if let Err(error) = serve(
                 listener,
                 name,

@@ -9,12 +9,14 @@ use weir_meta::{MetaState, NewNode, NodeId};
 
 use super::announce::Announcer;
 use crate::admin::Admin;
+use crate::background::{Duty, Supervisor};
 use crate::blocking::has_threads;
 use crate::control::{
     self, Commands, Fitness, MetaGroupState, Reconciler, ReplicaManager, Survey, Upgrader, addresses, reconcile,
     routing_table, watch_fitness,
 };
 use crate::fork;
+use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::peer::{Addresses, Peers};
 use crate::raft::Replica;
 use crate::repair::Repairs;
@@ -53,19 +55,18 @@ pub(super) struct Tasks {
     pub(super) streams: Arc<ClusterStreams>,
     pub(super) subscriptions: Arc<Service>,
     pub(super) upgrade_after: Duration,
-    pub(super) failed: signal::Sender<Option<String>>,
 }
 
 impl Tasks {
     /// Starts all of them. Returns the admin interface, which uses some.
-    pub(super) fn spawn(self, stopped: &signal::Receiver<bool>) -> Admin {
+    pub(super) fn spawn(self, supervisor: &Supervisor) -> Admin {
         let follower = Follower {
             states: self.states,
             addresses: self.addresses,
             routing: self.routing,
             versions: Arc::clone(&self.known.versions),
             manager: Arc::clone(&self.manager),
-            failed: self.failed.clone(),
+            failed: supervisor.failed().clone(),
         };
         let reconciler = Reconciler {
             repairs: Arc::clone(&self.repairs),
@@ -83,7 +84,7 @@ impl Tasks {
             fitness: Arc::clone(&self.known.fitness),
             after: self.upgrade_after,
         });
-        let fitness = watch_fitness(
+        let fitness = (
             Arc::clone(&self.known.fitness),
             self.known.time,
             Arc::clone(&self.manager),
@@ -97,28 +98,31 @@ impl Tasks {
             node: self.node,
             own: self.own,
         };
-        let failures = watch_failures(self.journal, self.meta, Arc::clone(&self.manager), self.failed);
-        spawn_until(stopped, follower.run());
-        spawn_until(stopped, reconcile(reconciler));
-        if let Some(options) = self.manager.context().tier.options.clone() {
-            let router = Arc::clone(&self.streams.router);
-            spawn_until(stopped, tier::check_bucket(Arc::clone(&self.manager)));
-            spawn_until(stopped, tier::watch_node(Arc::clone(&self.manager)));
-            spawn_until(stopped, tier::lead_groups(router, Arc::clone(&self.survey), options));
-        }
-        spawn_until(stopped, control::survey(self.survey, Arc::clone(&self.machine)));
-        spawn_until(stopped, Arc::clone(&upgrader).run());
-        spawn_until(stopped, fitness);
-        spawn_until(stopped, announcer.run());
-        spawn_until(stopped, failures);
+        let failed = supervisor.failed().clone();
+        let failures = watch_failures(self.journal, self.meta, Arc::clone(&self.manager), failed);
+        // The first opens and closes replicas, and the second ends the process when storage fails.
+        supervisor.spawn_critical("placement", follower.run());
+        supervisor.spawn_critical("storage-watch", failures);
+        supervisor.spawn("reconcile", reconciler, reconcile);
+        supervisor.spawn("upgrade", Arc::clone(&upgrader), Upgrader::run);
+        supervisor.spawn("announce", announcer, Announcer::run);
+        supervisor.spawn("fitness", fitness, |(fitness, time, manager, meta, survey)| {
+            watch_fitness(fitness, time, manager, meta, survey)
+        });
+        let survey = (Arc::clone(&self.survey), Arc::clone(&self.machine));
+        supervisor.spawn("survey", survey, |(survey, machine)| control::survey(survey, machine));
         // Repairs work on the operating system's files, which simulations do not have.
         if has_threads() {
-            spawn_until(stopped, Arc::clone(&self.repairs).run());
+            self.repairs.spawn(supervisor);
         }
-        spawn_until(stopped, fork::run(Arc::clone(&self.streams.forks)));
-        spawn_until(stopped, subscription::run(Arc::clone(&self.subscriptions)));
-        spawn_until(stopped, retention::sweep_groups(Arc::clone(&self.streams)));
-        spawn_until(stopped, retention::follow_policies(Arc::clone(&self.streams)));
+        let router = &self.streams.router;
+        let expiry = Duty::every(HOUSEKEEPING_INTERVAL, "expiry");
+        router.spawn_for_leaders(supervisor, expiry, |group| Some(group.expire_streams()));
+        tier::spawn(router, &self.manager, &self.survey, supervisor);
+        fork::spawn(&self.streams.forks, supervisor);
+        subscription::spawn(&self.subscriptions, supervisor);
+        retention::spawn_sweeps(&self.streams, supervisor);
+        supervisor.spawn("policies", Arc::clone(&self.streams), retention::follow_policies);
         let admin = Admin::new(
             self.commands,
             self.machine,
@@ -128,22 +132,10 @@ impl Tasks {
             self.subscriptions,
             self.repairs,
         );
-        spawn_until(stopped, watch_start(admin.clone(), self.known.fitness));
+        let start = (admin.clone(), self.known.fitness);
+        supervisor.spawn("readiness", start, |(admin, fitness)| watch_start(admin, fitness));
         admin
     }
-}
-
-/// Runs a task until the node is closed or dropped.
-pub(super) fn spawn_until(stopped: &signal::Receiver<bool>, task: impl Future<Output = ()> + Send + 'static) {
-    let mut stopped = stopped.clone();
-    tokio::spawn(async move {
-        tokio::select! {
-            // A task that ran once more would take the closed replicas for a failure.
-            biased;
-            _ = stopped.wait_for(|stop| *stop) => {}
-            () = task => {}
-        }
-    });
 }
 
 /// Applies each new state of the meta group to this node.
@@ -173,7 +165,7 @@ impl Follower {
     }
 }
 
-/// Has the other nodes learn when this one's replicas have caught up. Ends then.
+/// Reports readiness to the other nodes once the replicas have caught up.
 pub(super) async fn watch_start(admin: Admin, fitness: Arc<Fitness>) {
     while admin.is_ready().is_err() {
         tokio::time::sleep(WATCH_PAUSE).await;

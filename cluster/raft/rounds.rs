@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout};
 
 use super::replica::{Replica, WeirRaft};
 use super::types::{Command, TypeConfig};
+use crate::background::Supervisor;
 use crate::blocking::has_threads;
 
 /// The limit on waiting, as a multiple of the scheduling delay.
@@ -69,10 +70,10 @@ pub(super) struct Ticket {
 
 impl Rounds {
     /// Starts the task, which ends when the result is dropped. Must be called within a runtime.
-    pub(crate) fn start() -> Self {
+    pub(crate) fn start(supervisor: &Supervisor) -> Self {
         let (queue, queued) = mpsc::unbounded_channel();
         let is_dense = Arc::default();
-        tokio::spawn(run(queued, Arc::clone(&is_dense)));
+        supervisor.spawn_critical("group-commit", run(queued, Arc::clone(&is_dense)));
         Self {
             queue,
             in_flight: Arc::default(),

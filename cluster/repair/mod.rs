@@ -34,6 +34,7 @@ use weir_meta::{MetaState, NodeId};
 use weir_proto::control::{self as pb, replica_problem::Kind};
 use weir_storage::StorageError;
 
+use crate::background::Supervisor;
 use crate::control::{MetaGroupState, ReplicaManager, StorageKind, Survey, store_file};
 use crate::group::Ailment;
 
@@ -107,9 +108,13 @@ impl Repairs {
         *self.options.lock() = options;
     }
 
-    /// Runs forever.
-    pub(crate) async fn run(self: Arc<Self>) {
-        tokio::join!(self.run_scrubs(), self.supervise(), self.run_repairs());
+    /// Starts the background work.
+    pub(crate) fn spawn(self: &Arc<Self>, supervisor: &Supervisor) {
+        supervisor.spawn("scrub", Arc::clone(self), async |repairs| repairs.run_scrubs().await);
+        supervisor.spawn("health", Arc::clone(self), async |repairs| repairs.supervise().await);
+        // A repair closes a replica and replaces its files.
+        let repairs = Arc::clone(self);
+        supervisor.spawn_critical("repair", async move { repairs.run_repairs().await });
     }
 
     /// How many replicas were repaired, and how many bytes scrubbed, since the node started.

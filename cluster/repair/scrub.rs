@@ -60,6 +60,10 @@ impl Repairs {
     }
 
     pub(super) async fn run_scrubs(&self) {
+        // A requested scrub that a panic has ended begins again.
+        if self.requested_scrub.progress.lock().is_running {
+            self.requested_scrub.requested.notify_one();
+        }
         loop {
             tokio::select! {
                 () = self.requested_scrub.requested.notified() => self.scrub_all().await,
@@ -73,6 +77,7 @@ impl Repairs {
         let mut groups = self.manager.groups();
         groups.retain(|group| group.local().is_some());
         progress.lock().stores = groups.len() as u64;
+        progress.lock().stores_done = 0;
         for group in groups {
             let is_done = self
                 .scrub_and_stamp(&group, |step| progress.lock().bytes += step.bytes)

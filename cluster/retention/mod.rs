@@ -19,5 +19,5 @@ mod trim;
 
 pub(crate) use policies::{Copies, follow_policies};
 pub(crate) use quota::Quotas;
-pub(crate) use sweep::sweep_groups;
+pub(crate) use sweep::spawn_sweeps;
 pub(crate) use trim::trim;

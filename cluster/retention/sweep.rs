@@ -7,20 +7,24 @@ use tokio::time::timeout;
 use weir_protocol::{Consistency, Offset, Read, ReadFrom, StreamName, Streams as _};
 use weir_storage::retention::{Command, Limits, Sweep};
 
+use crate::background::{Duty, Supervisor};
 use crate::group::Group;
-use crate::limits::{SWEEP_LOOK_BACK_BYTES, SWEEP_READ_TIMEOUT, SWEPT_PER_COMMAND};
+use crate::limits::{HOUSEKEEPING_INTERVAL, SWEEP_LOOK_BACK_BYTES, SWEEP_READ_TIMEOUT, SWEPT_PER_COMMAND};
 use crate::streams::ClusterStreams;
 
 /// Sweeps share the node's read permits with clients.
 const CONCURRENT_READS: usize = 4;
 
-/// Sweeps each group that this node leads.
-pub(crate) async fn sweep_groups(streams: Arc<ClusterStreams>) {
-    let sweep = |group: Arc<Group>| {
-        let streams = Arc::clone(&streams);
-        async move { sweep_group(&streams, &group).await }
-    };
-    streams.router.for_each_led_group(sweep).await;
+/// Sweeps each group while this node leads it.
+pub(crate) fn spawn_sweeps(streams: &Arc<ClusterStreams>, supervisor: &Supervisor) {
+    let (duty, shared) = (Duty::every(HOUSEKEEPING_INTERVAL, "retention"), Arc::clone(streams));
+    streams.router.spawn_for_leaders(supervisor, duty, move |group| {
+        let streams = Arc::clone(&shared);
+        Some(async move {
+            sweep_group(&streams, &group).await;
+            HOUSEKEEPING_INTERVAL
+        })
+    });
 }
 
 /// Works off what was due at the start. Whatever fails stays queued for the next round.

@@ -5,7 +5,7 @@
 //! | `service` | shared state; the trait `Subscriptions` |
 //! | `create`, `get`, `update`, `delete`, `link` | operations of clients |
 //! | `claim`, `authenticate`, `acknowledge` | operations of workers |
-//! | `scheduler`, `pauses` | rounds of background work for the groups that this node leads; backoff of failed steps |
+//! | `duties`, `pauses` | rounds of background work for the groups that this node leads; backoff of failed steps |
 //! | `relay` | round: delivers change notifications to subscriptions |
 //! | `upkeep` | round: sets watches, announces wakes, ends leases |
 //! | `webhook`, `in_flight` | round: posts webhooks; limits on concurrent ones |
@@ -30,6 +30,7 @@ mod claim;
 mod counters;
 mod create;
 mod delete;
+mod duties;
 mod get;
 mod in_flight;
 mod keys;
@@ -40,14 +41,13 @@ mod pauses;
 mod positions;
 mod recheck;
 mod relay;
-mod scheduler;
 mod service;
 mod update;
 mod upkeep;
 mod watch;
 mod webhook;
 
+pub(crate) use duties::spawn;
 pub use keys::NextKey;
 pub(crate) use positions::seen;
-pub(crate) use scheduler::run;
 pub(crate) use service::Service;

@@ -8,9 +8,9 @@ use weir_protocol::Consistency;
 use weir_storage::subscriptions::{Links, Queue, QueueEntry, REPAIR_ID};
 use weir_subscription::{Action, Code, Nothing, Refusal};
 
+use super::duties::until;
 use super::pattern::is_gone;
 use super::recheck::Before;
-use super::scheduler::until;
 use super::{Service, counters};
 use crate::group::Group;
 use crate::limits::{SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, UPKEEP_PER_ROUND, WATCHES_PER_ROUND};

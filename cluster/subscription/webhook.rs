@@ -10,10 +10,10 @@ use weir_subscription::{
     Action, Code, Deliver, Delivery, Refusal, Subscription, Wake, WakeToken, Webhook, webhook_body,
 };
 
+use super::duties::until;
 use super::in_flight::{Lane, Permit};
 use super::pattern::is_gone;
 use super::recheck::Before;
-use super::scheduler::until;
 use super::{Service, counters};
 use crate::group::Group;
 use crate::limits::{
@@ -75,7 +75,7 @@ impl Service {
         }
         drop(permit);
         // Others may have waited for the permit.
-        self.router().context().work.tell(group.id());
+        self.router().context().subscription_work.raise(group.id());
     }
 
     async fn deliver(&self, group: &Group, head: &Subscription, permit: &mut Permit) -> Result<(), Refusal> {

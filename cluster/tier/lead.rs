@@ -7,8 +7,9 @@ use tokio::time::{Instant, sleep};
 use weir_proto::control::tier_report::Disk;
 use weir_storage::tier::{self, State};
 
-use super::{Tier, TierError, TierOptions};
-use crate::control::Survey;
+use super::{Tier, TierError, TierOptions, monitor};
+use crate::background::{Duty, Supervisor};
+use crate::control::{ReplicaManager, Survey};
 use crate::group::Group;
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::router::Router;
@@ -35,13 +36,17 @@ pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// If none of so many objects is in the bucket, it is the wrong one.
 const SAMPLED_OBJECTS: usize = 3;
 
-/// Works for each group while this node leads it.
-pub(crate) async fn lead_groups(router: Arc<Router>, survey: Arc<Survey>, options: TierOptions) {
-    let lead = |group: Arc<Group>| {
-        let (tier, now) = (Arc::clone(&router.context().tier), Instant::now());
+/// Starts the tier's background work, if the node has a bucket.
+pub(crate) fn spawn(router: &Router, manager: &Arc<ReplicaManager>, survey: &Arc<Survey>, supervisor: &Supervisor) {
+    let (tier, survey) = (Arc::clone(&router.context().tier), Arc::clone(survey));
+    let Some(options) = tier.options.clone() else { return };
+    supervisor.spawn("tier-check", Arc::clone(manager), monitor::check_bucket);
+    supervisor.spawn("tier-report", Arc::clone(manager), monitor::watch_node);
+    router.spawn_for_leaders(supervisor, Duty::every(HOUSEKEEPING_INTERVAL, "tier"), move |group| {
+        let now = Instant::now();
         let leader = Leader {
             group,
-            tier,
+            tier: Arc::clone(&tier),
             survey: Arc::clone(&survey),
             age: options.after,
             aged_at: now,
@@ -51,9 +56,8 @@ pub(crate) async fn lead_groups(router: Arc<Router>, survey: Arc<Survey>, option
             sweep_at: now + options.grace,
             options: options.clone(),
         };
-        leader.run()
-    };
-    router.for_each_led_group(lead).await;
+        Some(leader.run())
+    });
 }
 
 pub(super) struct Leader {
@@ -80,7 +84,8 @@ pub(super) struct Scanned {
 }
 
 impl Leader {
-    async fn run(mut self) {
+    /// One round of the duty lasts as long as the leadership.
+    async fn run(mut self) -> Duration {
         let usual = (self.options.after / SCANS_PER_AGE).clamp(MIN_PAUSE, HOUSEKEEPING_INTERVAL);
         let mut pause = usual;
         while self.group.leads() {
@@ -93,6 +98,7 @@ impl Leader {
             };
             sleep(pause).await;
         }
+        HOUSEKEEPING_INTERVAL
     }
 
     async fn round(&mut self) -> Result<(), TierError> {

@@ -38,8 +38,7 @@ use weir_protocol::Fault;
 
 use self::cache::Cache;
 pub(crate) use self::client::{Client, folder};
-pub(crate) use self::lead::lead_groups;
-pub(crate) use self::monitor::{check_bucket, watch_node};
+pub(crate) use self::lead::spawn;
 
 /// Bounds of the default grace period.
 const MIN_GRACE: Duration = Duration::from_secs(10);

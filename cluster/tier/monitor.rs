@@ -17,7 +17,7 @@ use crate::limits::HOUSEKEEPING_INTERVAL;
 const MAX_CHECK_PAUSE: Duration = Duration::from_secs(30);
 
 /// Checks the bucket at the start, and after a failure until it works again. A healthy node sends nothing.
-pub(crate) async fn check_bucket(manager: Arc<ReplicaManager>) {
+pub(super) async fn check_bucket(manager: Arc<ReplicaManager>) {
     let context = manager.context();
     let client = &context.tier.client;
     loop {
@@ -33,7 +33,7 @@ pub(crate) async fn check_bucket(manager: Arc<ReplicaManager>) {
 }
 
 /// Refreshes the report, so that nobody who asks for it waits for a disk.
-pub(crate) async fn watch_node(manager: Arc<ReplicaManager>) {
+pub(super) async fn watch_node(manager: Arc<ReplicaManager>) {
     let context = manager.context();
     loop {
         let groups = manager.groups().into_iter().filter_map(|group| {

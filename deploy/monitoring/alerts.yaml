@@ -145,6 +145,13 @@ groups:
           summary: "{{ $labels.instance }} cannot use its bucket: reads of old data get 503, and its disk fills"
           action: "weir cluster tier gives the cause. Writes and reads of recent data go on."
 
+      - alert: WeirTaskPanicked
+        expr: increase(weir_task_panics_total[30m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "the background task {{ $labels.task }} on {{ $labels.instance }} has panicked, and was restarted"
+          action: "This is a bug in Weir. Report it with the node's log, which has the message and its place."
+
       - alert: WeirErrors
         expr: |
           sum by (job) (rate(weir_http_requests_total{status=~"5.."}[5m]))

@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use weir_auth::jwt::{self, KeyError, Keys, Rules};
 use weir_auth::token::{SecretHash, Token};
 use weir_auth::{Grant, Grants, Limiter, Limits, Policy, Rights};
-use weir_cluster::Admin;
 use weir_cluster::meta::{MetaState, TokenInfo};
+use weir_cluster::{Admin, Supervisor};
 use weir_http::{Policies, TokenLease};
 
 use crate::config::{Config, Switch};
@@ -155,15 +155,23 @@ impl Logins {
 
     /// Keeps the policy up to date, in the background.
     pub(crate) fn follow(self: &Arc<Self>, node: Admin, key_set: Option<KeySet>) {
-        let logins = Arc::clone(self);
-        tokio::spawn(async move { tokio::join!(logins.follow_tokens(&node), logins.renew_lease(&node)) });
+        let supervisor = Supervisor::default();
+        supervisor.spawn("tokens", (Arc::clone(self), node), async |(logins, node)| {
+            tokio::join!(logins.follow_tokens(&node), logins.renew_lease(&node));
+        });
         if !self.files.is_empty() {
-            let logins = Arc::clone(self);
-            tokio::spawn(async move { logins.follow_files().await });
+            supervisor.spawn("secret-files", Arc::clone(self), async |logins| {
+                logins.follow_files().await
+            });
         }
         if let Some(key_set) = key_set {
-            let logins = Arc::clone(self);
-            tokio::spawn(async move { logins.follow_key_set(&key_set).await });
+            supervisor.spawn(
+                "jwks",
+                (Arc::clone(self), Arc::new(key_set)),
+                async |(logins, key_set)| {
+                    logins.follow_key_set(&key_set).await;
+                },
+            );
         }
     }
 

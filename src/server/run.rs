@@ -11,7 +11,9 @@ use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tower::util::BoxCloneService;
 use weir_auth::Limits;
-use weir_cluster::{Node, NodeOptions, OpenError, PeerListener, Platform, StorageKind, SystemClock, Versions};
+use weir_cluster::{
+    Node, NodeOptions, OpenError, PeerListener, Platform, StorageKind, Supervisor, SystemClock, Versions,
+};
 use weir_http::{ConnectionLimits, FrontEnd, Observer, STALL_TIMEOUT, ShutdownSignal, Trigger};
 use weir_tls::{ClientsTls, ServerFiles, TlsError};
 use weir_webhook::{Poster, SystemResolver};
@@ -299,7 +301,7 @@ impl<'a> Process<'a> {
                 tracing::error!(%cause, "the admin port is not served any more");
             }
         });
-        tokio::spawn(async move {
+        Supervisor::default().spawn("metrics", metrics, async |metrics| {
             let mut ticks = interval(METRICS_UPKEEP_INTERVAL);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {

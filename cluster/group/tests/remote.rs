@@ -15,7 +15,6 @@ use weir_proto::peer::Frame;
 use weir_protocol::{Consistency, Fault, HeadError, StreamName};
 use weir_storage::Op;
 
-use crate::SystemClock;
 use crate::disk_space::DiskSpace;
 use crate::group::{Group, NodeContext};
 use crate::limits::{LEADER_CHECK_INTERVAL, MAX_GROUP_REMOTE_READS};
@@ -24,6 +23,7 @@ use crate::platform::Network;
 use crate::raft::Rounds;
 use crate::routing::{Routing, RoutingTable};
 use crate::time::ClusterTime;
+use crate::{Supervisor, SystemClock};
 
 pub(crate) const CLUSTER: &str = "a cluster";
 
@@ -114,7 +114,7 @@ pub(crate) fn journal_options() -> Options {
 /// The context of node 1.
 pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContext {
     NodeContext {
-        rounds: Rounds::start(),
+        rounds: Rounds::start(&Supervisor::default()),
         tier: Arc::default(),
         time: Arc::new(ClusterTime::new(Arc::new(SystemClock))),
         versions: Arc::default(),
@@ -136,8 +136,9 @@ pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContex
         blocking_reads: false,
         reads: Arc::new(Semaphore::new(1)),
         releases: Arc::default(),
-        work: Arc::default(),
-        failed: signal::channel(None).0,
+        subscription_work: Arc::default(),
+        command_delay: Default::default(),
+        supervisor: Supervisor::default(),
     }
 }
 

@@ -1,0 +1,123 @@
+//! Runs a node's background work, and deals with its panics.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `leader` | work that runs for each group while this node leads it |
+//!
+//! Invariants:
+//! - No panic goes unnoticed: each is logged and counted.
+//! - No task stays dead in a running node. It is restarted, or the node fails.
+
+mod leader;
+#[cfg(test)]
+mod tests;
+
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
+use futures_util::FutureExt as _;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+pub(crate) use self::leader::{Duty, Led, Trigger};
+
+const PANICS: &str = "weir_task_panics_total";
+
+/// The delay before a restart doubles from the first to the second. A task that has run for the second starts over.
+const MIN_RESTART_DELAY: Duration = Duration::from_millis(500);
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(30);
+
+/// Starts background tasks. The default lets them run until they return.
+#[derive(Debug, Clone, Default)]
+pub struct Supervisor {
+    /// Tasks are cancelled when this becomes true, or its sender is dropped.
+    stopped: Option<watch::Receiver<bool>>,
+    /// Why the process must end.
+    failed: watch::Sender<Option<String>>,
+}
+
+impl Supervisor {
+    /// Runs `task(state)` in the background, and again after each panic, with backoff. Must be called within a runtime.
+    pub fn spawn<S, F>(&self, name: &'static str, state: S, task: impl Fn(S) -> F + Send + 'static)
+    where
+        S: Clone + Send + 'static,
+        F: Future<Output = ()> + Send,
+    {
+        self.start(name, async move {
+            let mut delays = restart_delays();
+            loop {
+                let (began, run) = (Instant::now(), task(state.clone()));
+                if catch_panic(name, run).await.is_ok() {
+                    return;
+                }
+                if began.elapsed() >= MAX_RESTART_DELAY {
+                    delays = restart_delays();
+                }
+                sleep(delays.next().unwrap_or(MAX_RESTART_DELAY)).await;
+            }
+        });
+    }
+
+    /// Runs a task that cannot be restarted, as its panic would leave the node's state in doubt. A panic fails the node.
+    pub(crate) fn spawn_critical(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        let failed = self.failed.clone();
+        self.start(name, async move {
+            if let Err(message) = catch_panic(name, task).await {
+                failed.send_replace(Some(format!("the task {name} panicked: {message}")));
+            }
+        });
+    }
+
+    /// A supervisor of the same node whose tasks also end when `stopped` becomes true, or its sender is dropped.
+    pub(crate) fn until(&self, stopped: watch::Receiver<bool>) -> Self {
+        Self {
+            stopped: Some(stopped),
+            failed: self.failed.clone(),
+        }
+    }
+
+    /// Carries the reason for which the node has failed.
+    pub(crate) fn failed(&self) -> &watch::Sender<Option<String>> {
+        &self.failed
+    }
+
+    fn start(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        metrics::describe_counter!(PANICS, "panics of background tasks");
+        // An alert on the increase needs the series before the first panic.
+        metrics::counter!(PANICS, "task" => name).increment(0);
+        let Some(mut stopped) = self.stopped.clone() else {
+            tokio::spawn(task);
+            return;
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                // A task that ran once more would take the closed replicas for a failure.
+                biased;
+                _ = stopped.wait_for(|stop| *stop) => {}
+                () = task => {}
+            }
+        });
+    }
+}
+
+fn restart_delays() -> ExponentialBackoff {
+    ExponentialBuilder::new()
+        .with_min_delay(MIN_RESTART_DELAY)
+        .with_max_delay(MAX_RESTART_DELAY)
+        .without_max_times()
+        .build()
+}
+
+/// Logs and counts a panic of `task`, and returns its message.
+async fn catch_panic<T>(name: &'static str, task: impl Future<Output = T>) -> Result<T, String> {
+    // Callers restart only tasks whose shared state is consistent between any two steps.
+    AssertUnwindSafe(task).catch_unwind().await.map_err(|payload| {
+        let formatted = payload.downcast_ref::<String>().map(String::as_str);
+        let message = formatted.or_else(|| payload.downcast_ref::<&str>().copied());
+        let message = message.unwrap_or("no message");
+        metrics::counter!(PANICS, "task" => name).increment(1);
+        tracing::error!(task = name, cause = message, "a background task panicked");
+        message.to_owned()
+    })
+}

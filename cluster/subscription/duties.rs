@@ -1,0 +1,67 @@
+//! A leader's background work for its group's subscriptions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::{Service, counters};
+use crate::background::{Duty, Supervisor};
+use crate::group::Group;
+use crate::limits::{SUBSCRIPTION_COUNT_INTERVAL, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE};
+
+/// Each kind of work has its own rounds, so a slow one delays no other.
+#[derive(Debug, Clone, Copy)]
+enum Task {
+    Relay,
+    Upkeep,
+    Webhooks,
+}
+
+/// Starts the background work.
+pub(crate) fn spawn(service: &Arc<Service>, supervisor: &Supervisor) {
+    let router = service.router();
+    for (task, name) in [
+        (Task::Relay, "subscription-relay"),
+        (Task::Upkeep, "subscription-upkeep"),
+        (Task::Webhooks, "webhooks"),
+    ] {
+        let duty = Duty::every(SUBSCRIPTION_INTERVAL, name).and_on(&router.context().subscription_work);
+        let service = Arc::clone(service);
+        router.spawn_for_leaders(supervisor, duty, move |group| {
+            (service.is_supported() && group.has_subscription_work()).then(|| Arc::clone(&service).round(group, task))
+        });
+    }
+    let duty = Duty::every(SUBSCRIPTION_COUNT_INTERVAL, "subscription-count");
+    router.spawn_for_leaders(supervisor, duty, |group| Some(group.count_subscriptions()));
+    supervisor.spawn("subscription-failures", Arc::clone(service), count_failures);
+}
+
+async fn count_failures(service: Arc<Service>) {
+    loop {
+        // Counting also forgets old pauses.
+        service.unseen_groups.count();
+        counters::failing(service.silent_groups.count() + service.held_up.count());
+        sleep(SUBSCRIPTION_INTERVAL).await;
+    }
+}
+
+impl Service {
+    /// Runs one task, and returns the delay until its next run.
+    async fn round(self: Arc<Self>, group: Arc<Group>, task: Task) -> Duration {
+        let done = match task {
+            Task::Relay => self.relay(&group).await,
+            Task::Upkeep => self.upkeep(&group).await,
+            Task::Webhooks => self.post_due(&group).await,
+        };
+        done.unwrap_or_else(|refusal| {
+            tracing::debug!(group = group.id(), ?task, %refusal, "a round of subscription work failed");
+            SUBSCRIPTION_PAUSE
+        })
+    }
+}
+
+/// How long it is until `at`, by the steady clock.
+pub(super) fn until(at: u64, now: u64) -> Duration {
+    Duration::from_millis(at.saturating_sub(now))
+}
