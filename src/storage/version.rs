@@ -26,7 +26,7 @@ impl RulesVersion {
     /// The version of a new store.
     pub const FIRST: Self = Self(1);
     /// The newest version that this program knows.
-    pub const NEWEST: Self = Self(5);
+    pub const NEWEST: Self = Self(6);
 
     /// # Errors
     /// [`StorageError::Newer`] when this program does not know it.

@@ -76,6 +76,7 @@ fn the_rules_are_those_of_their_version() {
         (3, 12_074_146_133_104_418_725),
         (4, 332_111_905_468_630_682),
         (5, 332_111_905_468_630_682),
+        (6, 332_111_905_468_630_682),
     ] {
         assert_eq!(digest_of_rules(version, &steps()), expected, "version {version}");
     }
