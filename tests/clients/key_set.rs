@@ -18,6 +18,7 @@ use tokio::runtime::Runtime;
 use weir_http::{ConnectionLimits, ShutdownSignal, Trigger};
 use weir_tls::{ClientsTls, ServerFiles};
 
+use crate::harness::alarms::{Injected, declare};
 use crate::harness::certificates::Authority;
 use crate::harness::{Storage, Weir, http, port, scratch};
 
@@ -165,6 +166,7 @@ fn jwts_follow_the_keys_at_a_url() {
     ended.recv_timeout(PATIENCE).unwrap();
     assert!(goes_on.try_recv().is_err());
 
+    declare(Injected::Fault);
     // The server is away, then there is another one with a certificate of another CA.
     drop(server);
     let fails = |why: &str| {

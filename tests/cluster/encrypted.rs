@@ -9,6 +9,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use tempfile::TempDir;
 
+use crate::harness::alarms::Injected;
 use crate::harness::certificates::Authority;
 use crate::harness::cluster::{Cluster, NODES, Ports, eventually};
 use crate::harness::weir::program;
@@ -133,6 +134,7 @@ fn a_node_is_cut_off_when_its_ca_is_withdrawn() {
     cluster.wait_until_settled();
     let client = http().no_proxy().build().unwrap();
     let url = |node, name: &str| format!("{}/v1/stream/{name}", cluster.url(node));
+    cluster.declare(Injected::Fault);
     members.trust(&[&kept]);
     for node in [0, 1] {
         let log = || fs::read_to_string(cluster.log_path(node)).unwrap();

@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use super::operator::{
     admin, append, assert_holds, client, command, create, delete, read_from, status, stores, stream,
 };
+use crate::harness::alarms::Injected;
 use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::tests::failure;
 use crate::harness::{Storage, Weir, scratch};
 
 /// A name that needs escaping in a metric's label, and its form in a URL.
@@ -38,6 +40,11 @@ fn store(cluster: &Cluster, node: usize) -> PathBuf {
 
 /// Flips a bit wherever the node's store has this text.
 fn damage(cluster: &Cluster, node: usize, text: &str) {
+    cluster.declare(Injected::Damage);
+    damage_undeclared(cluster, node, text);
+}
+
+fn damage_undeclared(cluster: &Cluster, node: usize, text: &str) {
     let path = store(cluster, node);
     let (bytes, file) = (
         fs::read(&path).unwrap(),
@@ -110,6 +117,22 @@ fn reads_and_backups_bypass_a_damaged_leader_and_it_is_rebuilt() {
     assert_whole(&cluster, &data);
 }
 
+/// Also pins the words by which the launchers recognise these reports.
+#[test]
+fn damage_and_repairs_fail_a_test_that_declared_only_a_fault() {
+    let (mut cluster, _) = stopped_cluster(&[]);
+    cluster.declare(Injected::Fault);
+    damage_undeclared(&cluster, 0, "message 07");
+    cluster.start_all();
+    command(&cluster, 0, &["scrub"]).unwrap();
+    wait_for_repairs(&cluster, 0, 1);
+    let said = failure(|| drop(cluster));
+    for (needed, text) in [("Damage", "replica is damaged"), ("FullDisk", "replica is repaired")] {
+        let is_listed = |line: &str| line.contains(&format!("Injected::{needed}")) && line.contains(text);
+        assert!(said.lines().any(is_listed), "{said}");
+    }
+}
+
 #[test]
 fn new_nodes_do_not_inherit_a_leaders_damage() {
     let (mut cluster, data) = stopped_cluster(&[]);
@@ -131,6 +154,7 @@ fn new_nodes_do_not_inherit_a_leaders_damage() {
 fn stores_that_cannot_open_or_apply_are_rebuilt_with_the_same_replica_ids() {
     let (mut cluster, mut data) = stopped_cluster(&["--cache-bytes", "1048576"]);
     let before: Vec<_> = (0..NODES).map(|node| store(&cluster, node)).collect();
+    cluster.declare(Injected::Damage);
     // Without these two, the group has no quorum.
     File::options()
         .write(true)

@@ -177,6 +177,9 @@ def main():
         scenario()
         shutil.rmtree(sandbox.directory("volumes"))
         print(f"deploy: passed: three nodes of {title}")
+    # tests/harness/program.rs looks for false alarms there. Every scenario kills a node.
+    logs = [log.read_text() for log in sandbox.logs.iterdir()]
+    print("test: injecting a fault", *logs, sep="\n", file=sys.stderr)
 
 
 if __name__ == "__main__":

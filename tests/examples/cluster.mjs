@@ -127,6 +127,7 @@ test("a reply survives a reload and a killed node", async () => {
   await page.reload()
   await replyGrows()
   await page.getByText(`Connected to 127.0.0.1:${basePort}`).waitFor()
+  console.error("test: injecting a fault")
   await run(killNode)
   await page.getByText(new RegExp(`Connected to 127.0.0.1:(?!${basePort})`)).waitFor()
   await replyGrows()

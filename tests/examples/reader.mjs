@@ -72,6 +72,8 @@ export function start(script, variables = {}) {
     },
   }
   for (const pipe of [child.stdout, child.stderr]) pipe.setEncoding("utf8").on("data", (s) => (terminal.output += s))
+  // tests/harness/program.rs looks for false alarms there.
+  child.stderr.on("data", (text) => running && process.stderr.write(text))
   terminals.push(terminal)
   return terminal
 }

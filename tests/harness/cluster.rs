@@ -1,7 +1,7 @@
 //! A cluster of three `weir serve` processes, each of which can be killed, paused and restarted.
 
 use std::collections::BTreeMap;
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
@@ -13,6 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use super::alarms::{Injected, Log};
 use super::http;
 use super::weir::{LOG_TAIL_BYTES, drain, program, read_addresses, wait_at_most};
 
@@ -88,6 +89,7 @@ pub(crate) struct Cluster {
     moved: Vec<Ports>,
     dirs: Vec<PathBuf>,
     processes: Vec<Option<Child>>,
+    logs: Vec<Log>,
     scratch: TempDir,
 }
 
@@ -124,6 +126,7 @@ impl Cluster {
             moved: Vec::new(),
             dirs,
             processes: (0..NODES).map(|_| None).collect(),
+            logs: Vec::from_iter((0..NODES).map(|node| Log::create(&log_path(&scratch, node)))),
             scratch,
         };
         cluster.start_all();
@@ -160,8 +163,14 @@ impl Cluster {
         self.processes[node].is_some()
     }
 
+    /// Declares what the test is about to inject, on any thread.
+    pub(crate) fn declare(&self, injected: Injected) {
+        self.logs[0].declare(injected);
+    }
+
     /// Ends a node like a crash: SIGKILL, without a graceful shutdown.
     pub(crate) fn kill(&mut self, node: usize) {
+        self.declare(Injected::Fault);
         let mut process = self.processes[node].take().expect("the node runs");
         process.kill().unwrap();
         process.wait().unwrap();
@@ -169,6 +178,7 @@ impl Cluster {
 
     /// Kills all running nodes like a power cut: it signals all of them before it waits for any.
     pub(crate) fn kill_all(&mut self) {
+        self.declare(Injected::Fault);
         let mut ended: Vec<Child> = self.processes.iter_mut().filter_map(Option::take).collect();
         ended.iter_mut().for_each(|process| process.kill().unwrap());
         for process in &mut ended {
@@ -213,6 +223,7 @@ impl Cluster {
 
     /// Gives these stopped nodes other addresses for their peers. Their clients find them where they were.
     pub(crate) fn move_away(&mut self, nodes: &[usize]) {
+        self.declare(Injected::Fault);
         let ports = Ports::choose();
         for node in nodes {
             self.peers[*node] = ports.peer(*node);
@@ -222,6 +233,7 @@ impl Cluster {
 
     /// Stops a node's clock, so to speak: SIGSTOP.
     pub(crate) fn pause(&self, node: usize) {
+        self.declare(Injected::Fault);
         self.signal(node, Signal::STOP);
     }
 
@@ -260,11 +272,6 @@ impl Cluster {
     }
 
     fn spawn_with(&mut self, node: usize, more: &[&str]) -> std::sync::mpsc::Receiver<String> {
-        let log = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(self.log_path(node))
-            .unwrap();
         let mut process = program()
             .current_dir(self.scratch.path())
             .arg("serve")
@@ -279,7 +286,7 @@ impl Cluster {
             .envs(self.variables.clone())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            .stderr(log)
+            .stderr(self.logs[node].writer())
             .spawn()
             .unwrap();
         let lines = drain(&mut process);
@@ -325,12 +332,20 @@ impl Cluster {
     }
 
     pub(crate) fn log_path(&self, node: usize) -> PathBuf {
-        self.scratch.path().join(format!("node-{}.log", node + 1))
+        log_path(&self.scratch, node)
     }
+}
+
+fn log_path(scratch: &TempDir, node: usize) -> PathBuf {
+    scratch.path().join(format!("node-{}.log", node + 1))
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        // The last nodes may notice the end of the first.
+        for log in &self.logs {
+            log.close();
+        }
         for process in self.processes.iter_mut().flatten() {
             let _ = process.kill();
         }
@@ -356,6 +371,7 @@ fn show_log(path: &Path) {
 pub(crate) struct DevCluster {
     process: Child,
     ports: Ports,
+    log: Log,
     scratch: TempDir,
 }
 
@@ -363,7 +379,7 @@ impl DevCluster {
     /// Starts it on an empty data directory, and waits until the cluster has settled.
     pub(crate) fn start(flags: &[&str]) -> Self {
         let (scratch, ports) = (super::scratch(), Ports::choose());
-        let log = fs::File::create(scratch.path().join("weir.log")).unwrap();
+        let log = Log::create(&scratch.path().join("weir.log"));
         let mut process = program()
             .current_dir(scratch.path())
             .args([
@@ -378,13 +394,14 @@ impl DevCluster {
             .args(flags)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            .stderr(log)
+            .stderr(log.writer())
             .spawn()
             .unwrap();
         let lines = drain(&mut process);
         let cluster = Self {
             process,
             ports,
+            log,
             scratch,
         };
         for node in 0..NODES {
@@ -415,6 +432,7 @@ impl DevCluster {
 
 impl Drop for DevCluster {
     fn drop(&mut self) {
+        self.log.close();
         // The nodes end together with their parent process.
         let _ = self.process.kill();
         let _ = self.process.wait();

@@ -12,6 +12,7 @@ use std::time::Duration;
 use rustix::fs::FallocateFlags;
 use tempfile::TempDir;
 
+use super::alarms::{Injected, declare};
 use super::program::run;
 
 /// A mounted image. Dropping it unmounts it; all programs that use it must have ended before.
@@ -21,7 +22,7 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Mounts an empty ext4 file system of this size.
+    /// Mounts an empty ext4 file system of this size, and declares that it will be full.
     ///
     /// # Errors
     /// When the user may not mount: without root, or as root in a container.
@@ -47,6 +48,7 @@ impl Disk {
                 String::from_utf8_lossy(&mounted.stderr).trim()
             ));
         }
+        declare(Injected::FullDisk);
         Ok(Self {
             mount,
             _scratch: scratch,

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `weir` | One `weir dev` process |
 //! | `cluster` | A cluster of three nodes |
+//! | `alarms` | Fails a test whose nodes report damage, repairs or errors without a cause |
 //! | `certificates` | A CA, and certificates that it signs |
 //! | `wire` | HTTP as raw bytes on a socket |
 //! | `nginx` | nginx as a proxy and as a cache |
@@ -12,7 +13,9 @@
 //! | `ports` | Ports that a test may leave and take again |
 //! | `program` | A program in another language that a test talks to |
 //! | `disk` | A small separate file system |
+//! | `tests` | Shows that false alarms do fail a test |
 
+pub(crate) mod alarms;
 pub(crate) mod certificates;
 pub(crate) mod cluster;
 pub(crate) mod disk;
@@ -21,6 +24,7 @@ pub(crate) mod packages;
 pub(crate) mod ports;
 pub(crate) mod program;
 pub(crate) mod s3;
+pub(crate) mod tests;
 pub(crate) mod weir;
 pub(crate) mod wire;
 

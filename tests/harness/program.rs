@@ -8,7 +8,11 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+use super::alarms::{Injected, Log};
 use super::weir::wait_at_most;
+
+/// A program that starts nodes passes their logs on to its stderr. It prints this line there before it injects a fault.
+pub(super) const FAULT_MARK: &str = "test: injecting a fault";
 
 /// A running program. Dropping it kills it.
 pub(crate) struct Program {
@@ -19,7 +23,8 @@ pub(crate) struct Program {
     errors: tempfile::NamedTempFile,
 }
 
-/// Runs a program to its end, and returns its output. Panics with the output if the program fails.
+/// Runs a program to its end, and returns its output. Panics with the output if the program fails, or if its
+/// stderr has a false alarm.
 pub(crate) fn run(command: &mut Command) -> String {
     let output = command.stdin(Stdio::null()).output();
     let output = output.unwrap_or_else(|error| panic!("{command:?}: {error}"));
@@ -30,6 +35,13 @@ pub(crate) fn run(command: &mut Command) -> String {
         "{command:?} ended with {}\n{stdout}\n{stderr}",
         output.status
     );
+    let log = Log::anonymous();
+    for line in stderr.lines() {
+        if line == FAULT_MARK {
+            log.declare(Injected::Fault);
+        }
+        writeln!(log.writer(), "{line}").unwrap();
+    }
     stdout
 }
 

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
+use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -18,6 +19,8 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use tokio::runtime::Runtime;
+
+use super::alarms::{Alarms, Injected};
 
 pub(crate) const BUCKET: &str = "weir-test";
 pub(crate) const ACCESS_KEY: &str = "weir-test-key";
@@ -66,7 +69,43 @@ pub(crate) struct S3 {
     /// A folder that no other test uses.
     root: String,
     bucket: Arc<Mutex<Bucket>>,
+    alarms: Alarms,
     _runtime: Runtime,
+}
+
+/// The locked bucket. It declares a fault that the test sets, and objects that the test changes or removes.
+pub(crate) struct LockedBucket<'a> {
+    bucket: MutexGuard<'a, Bucket>,
+    /// The objects before the first change.
+    before: Option<BTreeMap<String, Bytes>>,
+    alarms: &'a Alarms,
+}
+
+impl Deref for LockedBucket<'_> {
+    type Target = Bucket;
+
+    fn deref(&self) -> &Bucket {
+        &self.bucket
+    }
+}
+
+impl DerefMut for LockedBucket<'_> {
+    fn deref_mut(&mut self) -> &mut Bucket {
+        self.before.get_or_insert_with(|| self.bucket.objects.clone());
+        &mut self.bucket
+    }
+}
+
+impl Drop for LockedBucket<'_> {
+    fn drop(&mut self) {
+        let mut before = self.before.iter().flatten();
+        let is_damaged = before.any(|(key, object)| self.bucket.objects.get(key) != Some(object));
+        if is_damaged || matches!(self.fault, Fault::Corrupts | Fault::Empty) {
+            self.alarms.declare(Injected::Damage);
+        } else if self.fault != Fault::None {
+            self.alarms.declare(Injected::Fault);
+        }
+    }
 }
 
 impl S3 {
@@ -81,6 +120,7 @@ impl S3 {
             endpoint,
             root: format!("test-{}", fastrand::u64(..)),
             bucket,
+            alarms: Alarms::of_this_test(),
             _runtime: runtime,
         }
     }
@@ -101,8 +141,12 @@ impl S3 {
         format!("s3://{BUCKET}/{}/{path}", self.root)
     }
 
-    pub(crate) fn bucket(&self) -> MutexGuard<'_, Bucket> {
-        self.bucket.lock().unwrap()
+    pub(crate) fn bucket(&self) -> LockedBucket<'_> {
+        LockedBucket {
+            bucket: self.bucket.lock().unwrap(),
+            before: None,
+            alarms: &self.alarms,
+        }
     }
 
     /// The keys below a path, relative to it.

@@ -1,6 +1,6 @@
 //! A `weir dev` process that can be killed, stopped and restarted on the same port and data.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -12,12 +12,16 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
+use super::alarms::{Injected, Log};
+
 /// Time limit for a start, including recovery. It is generous, as the machine may be busy.
 pub(super) const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time limit for a graceful shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How much of the log a failed test prints, in bytes.
 pub(super) const LOG_TAIL_BYTES: usize = 8 * 1024;
+
+const LOG_FILE: &str = "weir.log";
 
 /// A storage backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +51,7 @@ pub(crate) struct Weir {
     data_dir: PathBuf,
     addresses: Addresses,
     process: Option<Child>,
+    log: Log,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -82,6 +87,7 @@ impl Weir {
         let mut weir = Self {
             storage,
             flags: flags.iter().map(ToString::to_string).collect(),
+            log: Log::create(&scratch.path().join(LOG_FILE)),
             scratch,
             data_dir,
             addresses: Addresses {
@@ -136,6 +142,7 @@ impl Weir {
 
     /// Ends the process like a crash: SIGKILL, without a graceful shutdown.
     pub(crate) fn kill(&mut self) {
+        self.log.declare(Injected::Fault);
         let mut process = self.process.take().expect("the server runs");
         process.kill().unwrap();
         process.wait().unwrap();
@@ -159,11 +166,6 @@ impl Weir {
     }
 
     fn launch(&mut self) {
-        let log = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(self.log_path())
-            .unwrap();
         let process = program()
             .current_dir(self.scratch.path())
             .arg("dev")
@@ -177,7 +179,7 @@ impl Weir {
             .args(&self.flags)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            .stderr(log)
+            .stderr(self.log.writer())
             .spawn()
             .unwrap();
         let process = self.process.insert(process);
@@ -211,7 +213,7 @@ impl Weir {
     }
 
     fn log_path(&self) -> PathBuf {
-        self.scratch.path().join("weir.log")
+        self.scratch.path().join(LOG_FILE)
     }
 }
 

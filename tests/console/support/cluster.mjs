@@ -33,6 +33,8 @@ class Node {
   }
 
   async kill() {
+    // See tests/harness/program.rs.
+    console.error("test: injecting a fault")
     this.process.ref()
     this.process.kill("SIGKILL")
     await once(this.process, "exit")

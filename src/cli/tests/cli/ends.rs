@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::alarms::{Injected, declare};
 use crate::support::{ANY, LONG, Server, eventually, get, run};
 
 fn start_refused(dir: &Path, listen: &str, admin_listen: &str, code: i32) -> String {
@@ -125,6 +126,7 @@ fn a_damaged_store_is_refused() {
 #[test]
 fn a_storage_that_fails_ends_it_and_loses_nothing() {
     let home = tempfile::tempdir().unwrap();
+    declare(Injected::Fault);
     // A journal segment has 64 MiB. The limit is a little higher, so that a write beyond it fails, with an error instead of
     // a signal.
     let mut server = Server::start_limited(home.path(), "trap '' XFSZ; ulimit -f 140000");

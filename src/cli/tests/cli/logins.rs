@@ -10,6 +10,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use reqwest::StatusCode;
 use reqwest::blocking::Client;
 
+use crate::alarms::{Injected, declare};
 use crate::many::{Ports, kill, process, three};
 use crate::support::{ANY, Done, LONG, Server, eventually, run, weir};
 
@@ -317,6 +318,7 @@ fn the_secrets_are_replaced_while_the_server_runs() {
     let other = "another operator's token of this test";
     assert_eq!((answers(OPERATOR, old), answers(other, new)), (ok, refused));
 
+    declare(Injected::Fault);
     // One file that cannot be used leaves both as they are.
     std::fs::write(&token, "short").unwrap();
     std::fs::write(&secret, new).unwrap();

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
 
+#[path = "../../../../tests/harness/alarms.rs"]
+mod alarms;
 mod backup;
 mod bench;
 mod browse;

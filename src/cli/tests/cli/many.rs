@@ -79,6 +79,7 @@ pub(crate) fn process(dir: &Path, node: u16) -> String {
 }
 
 pub(crate) fn kill(signal: &str, process: &str) {
+    crate::support::declare_signal(signal);
     let status = Command::new("kill").args([signal, process]).status().unwrap();
     assert!(status.success());
 }

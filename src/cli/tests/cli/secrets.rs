@@ -1,6 +1,7 @@
 //! Secrets, key sets and the rules for JWTs, as operators configure them.
 
 use std::fs;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use base64::Engine as _;
@@ -8,6 +9,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use rcgen::{KeyPair, PKCS_ED25519, SigningKey as _};
 use serde_json::json;
 
+use crate::alarms::{Injected, declare};
 use crate::logins::{OPERATOR, client, get, sign};
 use crate::support::{LONG, Server, eventually, run};
 
@@ -124,6 +126,7 @@ fn a_token_with_an_expiry_in_milliseconds_is_not_created() {
 
 #[test]
 fn a_broken_key_set_keeps_the_keys_and_an_empty_one_withdraws_them() {
+    declare(Injected::Fault);
     let home = tempfile::tempdir().unwrap();
     let server = start(
         home.path(),
@@ -147,6 +150,16 @@ fn a_broken_key_set_keeps_the_keys_and_an_empty_one_withdraws_them() {
         eventually(text, || state() == expected);
     }
     assert!(log_of(server).contains("its JWTs are refused until it can"));
+}
+
+#[test]
+fn an_error_in_the_log_fails_a_test_that_declared_no_fault() {
+    let home = tempfile::tempdir().unwrap();
+    let missing = home.path().join("keys");
+    let server = start(home.path(), &["--auth-jwks", missing.to_str().unwrap()]);
+    let failure = catch_unwind(AssertUnwindSafe(|| log_of(server))).unwrap_err();
+    let said = failure.downcast::<String>().unwrap();
+    assert!(said.starts_with("false alarms") && said.contains("auth_jwks"), "{said}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Runs the binary, as a server or for one command.
 
+use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
+use crate::alarms::{Injected, Log};
 use crate::ports::port;
 
 /// Timeout for operations that should take a moment.
@@ -139,6 +141,7 @@ pub(crate) struct Server {
     _home: Option<TempDir>,
     log: Option<JoinHandle<String>>,
     log_is_read: Arc<AtomicBool>,
+    alarms: Log,
 }
 
 impl Server {
@@ -197,10 +200,11 @@ impl Server {
         let mut stdout = BufReader::new(child.stdout.take().unwrap());
         let stderr = child.stderr.take().unwrap();
         let log_is_read = Arc::new(AtomicBool::new(true));
+        let alarms = Log::anonymous();
         // Reads the log constantly, so that the server never blocks on a full pipe.
         let log = {
-            let log_is_read = Arc::clone(&log_is_read);
-            thread::spawn(move || read_log(stderr, &log_is_read))
+            let (log_is_read, copy) = (Arc::clone(&log_is_read), alarms.writer());
+            thread::spawn(move || read_log(stderr, &log_is_read, copy))
         };
         let (url, admin) = match (announced(&mut stdout, "listening"), announced(&mut stdout, "admin")) {
             (Some(url), Some(admin)) => (url, admin),
@@ -215,6 +219,7 @@ impl Server {
             _home: None,
             log: Some(log),
             log_is_read,
+            alarms,
         }
     }
 
@@ -270,6 +275,7 @@ impl Server {
     }
 
     pub(crate) fn signal(&self, signal: &str) {
+        declare_signal(signal);
         let status = Command::new("kill")
             .args([signal, &self.child.id().to_string()])
             .status()
@@ -297,6 +303,7 @@ impl Server {
     }
 
     pub(crate) fn kill(&mut self) {
+        self.alarms.declare(Injected::Fault);
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
@@ -304,20 +311,37 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // The process may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        end_node(&mut self.child, &self.alarms);
     }
 }
 
+/// Declares a fault unless the signal asks for a graceful shutdown or a reload.
+pub(crate) fn declare_signal(signal: &str) {
+    if !["-TERM", "-INT", "-HUP"].contains(&signal) {
+        crate::alarms::declare(Injected::Fault);
+    }
+}
+
+/// Kills a node, unless it has ended already. For the test's other nodes that is a fault.
+fn end_node(child: &mut Child, log: &Log) {
+    if log.close() && child.try_wait().is_ok_and(|status| status.is_none()) {
+        log.declare(Injected::Fault);
+    }
+    let _ = child.kill();
+    let _ = child.wait();
+}
+
 /// Reads the log, until it ends or `is_wanted` is false.
-fn read_log(mut stderr: ChildStderr, is_wanted: &AtomicBool) -> String {
+fn read_log(mut stderr: ChildStderr, is_wanted: &AtomicBool, mut copy: File) -> String {
     let mut log = Vec::new();
     let mut part = [0; 8192];
     while is_wanted.load(Ordering::Acquire) {
         match stderr.read(&mut part).unwrap() {
             0 => break,
-            count => log.extend_from_slice(&part[..count]),
+            count => {
+                copy.write_all(&part[..count]).unwrap();
+                log.extend_from_slice(&part[..count]);
+            }
         }
     }
     String::from_utf8(log).unwrap()
@@ -356,15 +380,25 @@ pub(crate) struct Running {
     pub(crate) stdin: Option<ChildStdin>,
     pub(crate) out: Receiver<String>,
     pub(crate) err: Receiver<String>,
+    /// Present if the command runs nodes.
+    alarms: Option<Log>,
 }
 
 impl Running {
     pub(crate) fn start(mut command: Command) -> Self {
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        let out = lines(child.stdout.take().unwrap());
-        let err = lines(child.stderr.take().unwrap());
+        let is_node = command.get_args().any(|word| word == "dev" || word == "serve");
+        let alarms = is_node.then(Log::anonymous);
+        let out = lines(child.stdout.take().unwrap(), None);
+        let err = lines(child.stderr.take().unwrap(), alarms.as_ref().map(Log::writer));
         let stdin = child.stdin.take();
-        Self { child, stdin, out, err }
+        Self {
+            child,
+            stdin,
+            out,
+            err,
+            alarms,
+        }
     }
 
     /// Waits for a line on stderr that contains `part`.
@@ -379,6 +413,7 @@ impl Running {
 
     /// Kills the process.
     pub(crate) fn kill(&mut self) {
+        self.alarms.iter().for_each(|log| log.declare(Injected::Fault));
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
@@ -397,6 +432,9 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
+        if let Some(log) = &self.alarms {
+            end_node(&mut self.child, log);
+        }
         // The process may have ended already.
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -408,11 +446,15 @@ impl Drop for Running {
     }
 }
 
-fn lines(from: impl std::io::Read + Send + 'static) -> Receiver<String> {
+fn lines(from: impl std::io::Read + Send + 'static, copy: Option<File>) -> Receiver<String> {
     let (sender, receiver) = channel();
     thread::spawn(move || {
         for line in BufReader::new(from).lines() {
-            if sender.send(line.unwrap()).is_err() {
+            let line = line.unwrap();
+            if let Some(mut copy) = copy.as_ref() {
+                writeln!(copy, "{line}").unwrap();
+            }
+            if sender.send(line).is_err() {
                 return;
             }
         }

@@ -1,0 +1,49 @@
+//! The launchers fail a test on a false alarm.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::Command;
+
+use super::alarms::{Injected, declare};
+use super::cluster::eventually;
+use super::program::{FAULT_MARK, run};
+use super::{Storage, Weir, scratch};
+
+/// The message with which `action` fails the test.
+pub(crate) fn failure(action: impl FnOnce()) -> String {
+    let panic = catch_unwind(AssertUnwindSafe(action)).expect_err("the test would have passed");
+    *panic.downcast().unwrap()
+}
+
+#[test]
+fn an_error_fails_a_test_unless_a_fault_was_declared_before_it() {
+    let home = scratch();
+    let keys = home.path().join("missing").display().to_string();
+    let start = |format| {
+        let flags = ["--auth", "on", "--auth-jwks", &keys, "--log-format", format];
+        let weir = Weir::start_with(Storage::Memory, &flags, None);
+        eventually("the error is logged", || {
+            weir.log().contains("auth_jwks cannot be used")
+        });
+        weir
+    };
+    let weir = start("text");
+    assert!(failure(|| drop(weir)).contains("auth_jwks cannot be used"));
+    let weir = start("json");
+    declare(Injected::Fault);
+    assert!(failure(|| drop(weir)).contains("auth_jwks cannot be used"));
+    drop(start("text"));
+}
+
+#[test]
+fn the_nodes_of_another_program_are_watched_too() {
+    let logs = |lines: &[&str]| {
+        drop(run(Command::new("sh")
+            .args(["-c", "printf '%s\\n' \"$@\" >&2", "sh"])
+            .args(lines)))
+    };
+    let error = "node-2 | 2026-01-01T00:00:00.000000Z ERROR weir_server::run: the storage failed";
+    let damage = "2026-01-01T00:00:00.000000Z ERROR weir_cluster::repair::supervise: replica is damaged group=1";
+    assert!(failure(|| logs(&[error])).contains(error));
+    logs(&[FAULT_MARK, error]);
+    assert!(failure(|| logs(&[FAULT_MARK, damage])).contains(damage));
+}
