@@ -1,67 +1,18 @@
-//! An S3 server in memory, with the faults that tests ask for.
-//!
-//! It is stricter than S3 where that finds mistakes: a listing has two entries per page, and parts must be of equal size.
-//!
-//! With `WEIR_TEST_S3=http://127.0.0.1:PORT`, requests that pass the faults go on to that server instead. It needs the bucket
-//! [`BUCKET`], and must accept [`ACCESS_KEY`] with [`SECRET_KEY`].
+//! Runs the S3 server of the fault tests, whose file describes its faults and how to use another server instead.
+
+#[path = "../../jepsen/cluster/s3.rs"]
+mod server;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 
-use axum::Router;
-use axum::body::{Body, to_bytes};
-use axum::extract::{Query, Request, State};
-use axum::http::request::Parts;
-use axum::http::{Method, StatusCode};
-use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use tokio::runtime::Runtime;
 
+pub(crate) use self::server::{BUCKET, Bucket, Fault, SECRET_KEY};
 use super::alarms::{Alarms, Injected};
-
-pub(crate) const BUCKET: &str = "weir-test";
-pub(crate) const ACCESS_KEY: &str = "weir-test-key";
-pub(crate) const SECRET_KEY: &str = "weir-test-secret";
-
-const PAGE_ENTRIES: usize = 2;
-const MIN_PART_BYTES: usize = 5 << 20;
-
-/// What the server does wrong.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Fault {
-    #[default]
-    None,
-    /// Every third request gets 503.
-    Flaky,
-    /// All requests get 503.
-    Down,
-    /// No request gets a response.
-    Hangs,
-    /// Reads return a flipped bit.
-    Corrupts,
-    /// Reads find no object.
-    Empty,
-    /// Puts are stored, and get 500.
-    Unconfirmed,
-    /// The second part of an upload is refused.
-    RefusesParts,
-    /// Deletes are refused.
-    KeepsObjects,
-}
-
-#[derive(Default)]
-pub(crate) struct Bucket {
-    pub(crate) fault: Fault,
-    pub(crate) requests: u64,
-    /// By key. They have no content if another server stores them.
-    pub(crate) objects: BTreeMap<String, Bytes>,
-    /// The parts of unfinished uploads, by key.
-    pub(crate) uploads: BTreeMap<String, BTreeMap<u32, Bytes>>,
-    pub(crate) completed_uploads: u64,
-}
 
 /// The running server.
 pub(crate) struct S3 {
@@ -113,7 +64,7 @@ impl S3 {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let (endpoint, bucket) = (format!("http://{}", listener.local_addr().unwrap()), Arc::default());
-        let router = Router::new().fallback(serve).with_state(Arc::clone(&bucket));
+        let router = server::router(Arc::clone(&bucket));
         let runtime = Runtime::new().unwrap();
         runtime.spawn(async { axum::serve(tokio::net::TcpListener::from_std(listener).unwrap(), router).await });
         Self {
@@ -127,14 +78,7 @@ impl S3 {
 
     /// The variables with which Weir uses this server, and asks no other host.
     pub(crate) fn variables(&self) -> Vec<(&'static str, String)> {
-        vec![
-            ("AWS_ENDPOINT_URL", self.endpoint.clone()),
-            ("AWS_ENDPOINT_URL_S3", self.endpoint.clone()),
-            ("AWS_ACCESS_KEY_ID", ACCESS_KEY.to_owned()),
-            // As in a secret that was made from a file.
-            ("AWS_SECRET_ACCESS_KEY", format!("{SECRET_KEY}\n")),
-            ("AWS_SESSION_TOKEN", String::new()),
-        ]
+        server::variables(&self.endpoint)
     }
 
     pub(crate) fn url(&self, path: &str) -> String {
@@ -158,168 +102,4 @@ impl S3 {
             .filter_map(|key| Some(key.strip_prefix(&prefix)?.to_owned()))
             .collect()
     }
-}
-
-fn error(status: StatusCode, code: &str) -> Response {
-    (
-        status,
-        format!("<Error><Code>{code}</Code><Message>The test says so.</Message></Error>"),
-    )
-        .into_response()
-}
-
-async fn serve(State(bucket): State<Arc<Mutex<Bucket>>>, request: Request) -> Response {
-    let (parts, body) = request.into_parts();
-    let Ok(body) = to_bytes(body, usize::MAX).await else {
-        return error(StatusCode::BAD_REQUEST, "IncompleteBody");
-    };
-    let Query(query) = Query::<BTreeMap<String, String>>::try_from_uri(&parts.uri).unwrap();
-    let (fault, number) = {
-        let mut bucket = bucket.lock().unwrap();
-        bucket.requests += 1;
-        (bucket.fault, bucket.requests)
-    };
-    let reads = parts.method == Method::GET && !query.contains_key("list-type");
-    match fault {
-        Fault::Flaky if number.is_multiple_of(3) => return error(StatusCode::SERVICE_UNAVAILABLE, "SlowDown"),
-        Fault::Down => return error(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable"),
-        Fault::Empty if reads => return error(StatusCode::NOT_FOUND, "NoSuchKey"),
-        Fault::KeepsObjects if parts.method == Method::DELETE => return error(StatusCode::FORBIDDEN, "AccessDenied"),
-        Fault::RefusesParts if query.get("partNumber").is_some_and(|number| number == "2") => {
-            return error(StatusCode::FORBIDDEN, "AccessDenied");
-        }
-        _ => {}
-    }
-    if fault == Fault::Hangs {
-        while bucket.lock().unwrap().fault == Fault::Hangs {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        return error(StatusCode::GATEWAY_TIMEOUT, "RequestTimeout");
-    }
-    let response = match std::env::var("WEIR_TEST_S3") {
-        Ok(server) => {
-            let response = forward(&server, &parts, body.clone()).await;
-            if response.status().is_success() && parts.method != Method::GET {
-                bucket.lock().unwrap().respond(&parts, &query, body);
-            }
-            response
-        }
-        Err(_) => bucket.lock().unwrap().respond(&parts, &query, body),
-    };
-    match fault {
-        Fault::Unconfirmed if parts.method == Method::PUT => error(StatusCode::INTERNAL_SERVER_ERROR, "InternalError"),
-        Fault::Corrupts if reads && response.status().is_success() => {
-            let (head, body) = response.into_parts();
-            let mut data = to_bytes(body, usize::MAX).await.unwrap().to_vec();
-            *data.last_mut().unwrap() ^= 1;
-            Response::from_parts(head, data.into())
-        }
-        _ => response,
-    }
-}
-
-/// Keeps `Host`, which the signature covers.
-async fn forward(server: &str, parts: &Parts, body: Bytes) -> Response {
-    let client = reqwest::Client::builder().tls_backend_preconfigured(weir_tls::trust_nobody());
-    let request = client
-        .no_proxy()
-        .build()
-        .unwrap()
-        .request(parts.method.clone(), format!("{server}{}", parts.uri));
-    let response = request.headers(parts.headers.clone()).body(body).send().await.unwrap();
-    let (status, mut headers) = (response.status(), response.headers().clone());
-    headers.remove("transfer-encoding");
-    (status, headers, Body::from(response.bytes().await.unwrap())).into_response()
-}
-
-impl Bucket {
-    fn respond(&mut self, parts: &Parts, query: &BTreeMap<String, String>, body: Bytes) -> Response {
-        let header = |name: &str| parts.headers.get(name).map(|value| value.to_str().unwrap());
-        if !header("authorization").is_some_and(|signed| signed.contains(&format!("Credential={ACCESS_KEY}/"))) {
-            return error(StatusCode::FORBIDDEN, "InvalidAccessKeyId");
-        }
-        let path = &parts.uri.path()[1..];
-        let (BUCKET, key) = path.split_once('/').unwrap_or((path, "")) else {
-            return error(StatusCode::NOT_FOUND, "NoSuchBucket");
-        };
-        let (key, tag) = (key.to_owned(), [("etag", "\"1\"")]);
-        match (parts.method.as_str(), query.contains_key("uploadId")) {
-            ("GET", _) if key.is_empty() => self.list(query).into_response(),
-            ("GET", _) => match self.objects.get(&key) {
-                Some(object) => (tag, get(object, header("range"))).into_response(),
-                None => error(StatusCode::NOT_FOUND, "NoSuchKey"),
-            },
-            ("PUT", false) => {
-                self.objects.insert(key, body);
-                tag.into_response()
-            }
-            ("DELETE", false) => {
-                self.objects.remove(&key);
-                StatusCode::NO_CONTENT.into_response()
-            }
-            ("POST", false) => {
-                self.uploads.insert(key, BTreeMap::new());
-                "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>".into_response()
-            }
-            ("PUT", true) => {
-                let number = query["partNumber"].parse().unwrap();
-                self.uploads.get_mut(&key).unwrap().insert(number, body);
-                tag.into_response()
-            }
-            ("POST", true) => self.complete(key),
-            ("DELETE", true) => {
-                self.uploads.remove(&key);
-                StatusCode::NO_CONTENT.into_response()
-            }
-            _ => error(StatusCode::NOT_IMPLEMENTED, "NotImplemented"),
-        }
-    }
-
-    fn complete(&mut self, key: String) -> Response {
-        let parts = Vec::from_iter(self.uploads.remove(&key).unwrap().into_values());
-        if !parts[..parts.len() - 1]
-            .iter()
-            .all(|part| part.len() == parts[0].len().max(MIN_PART_BYTES))
-        {
-            return error(StatusCode::BAD_REQUEST, "EntityTooSmall");
-        }
-        self.objects.insert(key, parts.concat().into());
-        self.completed_uploads += 1;
-        "<CompleteMultipartUploadResult><ETag>\"1\"</ETag></CompleteMultipartUploadResult>".into_response()
-    }
-
-    fn list(&self, query: &BTreeMap<String, String>) -> String {
-        let given = |name: &str| query.get(name).map_or("", String::as_str);
-        let prefix = given("prefix");
-        let below = self.objects.keys().filter_map(|key| key.strip_prefix(prefix));
-        let names = below.map(|name| match name.find('/').filter(|_| given("delimiter") == "/") {
-            Some(slash) => &name[..=slash],
-            None => name,
-        });
-        let left = BTreeSet::from_iter(names.filter(|name| *name > given("continuation-token")));
-        let page = Vec::from_iter(left.iter().take(PAGE_ENTRIES));
-        let entry = |name: &&&str| match self.objects.get(&format!("{prefix}{name}")) {
-            Some(object) => format!(
-                "<Contents><Key>{prefix}{name}</Key><Size>{}</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>",
-                object.len()
-            ),
-            None => format!("<CommonPrefixes><Prefix>{prefix}{name}</Prefix></CommonPrefixes>"),
-        };
-        let next = page.last().filter(|_| left.len() > page.len());
-        let next = next.map(|last| format!("<NextContinuationToken>{last}</NextContinuationToken>"));
-        let entries: String = page.iter().map(entry).chain(next).collect();
-        format!("<ListBucketResult>{entries}</ListBucketResult>")
-    }
-}
-
-fn get(object: &Bytes, range: Option<&str>) -> Response {
-    let Some((first, last)) = range.and_then(|range| range.strip_prefix("bytes=")?.split_once('-')) else {
-        return object.clone().into_response();
-    };
-    let (first, last) = (
-        first.parse::<usize>().unwrap(),
-        last.parse::<usize>().unwrap().min(object.len() - 1),
-    );
-    let range = [("content-range", format!("bytes {first}-{last}/{}", object.len()))];
-    (StatusCode::PARTIAL_CONTENT, range, object.slice(first..=last)).into_response()
 }
