@@ -1,0 +1,199 @@
+"""The public items of crates, from rustdoc's JSON: each path with the facts that programs can rely on.
+
+A compatible change only adds facts. So a type that is exhaustive has one fact that names all its variants or fields. The
+exception is what an implementation of a trait must define: those facts begin with `REQUIRES`, and may only become fewer."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Container, Iterator, Mapping
+
+from listing import Parts, grouped
+from nodes import Failure
+from signatures import Json, Printer, enclosed
+
+REQUIRES = "requires "
+# Programs on stable Rust cannot name these traits.
+UNSTABLE = ("Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin")
+
+# An item's kind, and the path of its definition, which may be private.
+Definition = tuple[str, tuple[str, ...]]
+
+
+class Crate:
+    """One crate's JSON."""
+
+    def __init__(self, document: Json) -> None:
+        self.index = {int(key): item for key, item in document["index"].items()}
+        self.definitions = {int(key): (each["kind"], tuple(each["path"])) for key, each in document["paths"].items()}
+        self.root = self.index[document["root"]]
+
+
+class Api:
+    """All crates together, as one may re-export another's items."""
+
+    def __init__(self, documents: Mapping[str, Json], released: Container[str]) -> None:
+        self.crates = [Crate(document) for document in documents.values()]
+        self.released = released
+        self.items = {
+            definition: (crate, crate.index[key])
+            for crate in self.crates
+            for key, definition in crate.definitions.items()
+            if key in crate.index and crate.index[key]["crate_id"] == 0
+        }
+        self.paths: dict[Definition, set[str]] = defaultdict(set)
+        for crate in self.crates:
+            self._export(crate.definitions[crate.root["id"]], crate.root["name"], ())
+
+    def _export(self, definition: Definition, path: str, parents: tuple[Definition, ...]) -> None:
+        self.paths[definition].add(path)
+        if definition[0] == "module" and definition in self.items and definition not in parents:
+            for name, member in self._members(*self.items[definition]):
+                self._export(member, f"{path}::{name}", (*parents, definition))
+
+    def _members(self, crate: Crate, item: Json) -> Iterator[tuple[str, Definition]]:
+        [(kind, inner)] = item["inner"].items()
+        for key in inner["variants" if kind == "enum" else "items"]:
+            member = crate.index[key]
+            used = member["inner"].get("use")
+            if used and used["is_glob"] and used["id"] in crate.index:
+                yield from self._members(crate, crate.index[used["id"]])
+            elif used and used["is_glob"] and crate.definitions[used["id"]] in self.items:
+                yield from self._members(*self.items[crate.definitions[used["id"]]])
+            elif used:
+                yield used["name"], crate.definitions[used["id"]]
+            elif key in crate.definitions and not member["inner"].get("module", {}).get("is_stripped"):
+                yield member["name"], crate.definitions[key]
+
+    def _name(self, definition: Definition) -> str:
+        """A name that stays when the definition moves, or gets another public path."""
+        if definition in self.paths:
+            return min(self.paths[definition], key=lambda path: (path not in self.released, len(path), path))
+        origin, *modules, name = definition[1]
+        # The standard library has several items named `Error` and `Result`.
+        if origin in ("std", "core", "alloc"):
+            return f"{modules[0]}::{name}" if name in ("Error", "Result", "Write") else name
+        return f"{origin}::{name}"
+
+    def facts(self) -> Parts:
+        """By path."""
+        return grouped(self._facts())
+
+    def _facts(self) -> Iterator[tuple[str, str]]:
+        # A type without a public path is still reachable if a signature has it.
+        reachable = list(self.paths)
+
+        def printer(crate: Crate) -> Printer:
+            def name(key: int) -> str:
+                definition = crate.definitions[key]
+                if definition in self.items and definition not in self.paths and definition not in reachable:
+                    reachable.append(definition)
+                return self._name(definition)
+
+            return Printer(name)
+
+        impls: dict[Definition | None, list[tuple[Crate, Json]]] = defaultdict(list)
+        for crate in self.crates:
+            for item in crate.index.values():
+                if (impl := item["inner"].get("impl")) and item["crate_id"] == 0 and not impl["blanket_impl"]:
+                    owner = crate.definitions.get(impl["for"].get("resolved_path", {}).get("id"))
+                    impls[owner if owner in self.items else None].append((crate, impl))
+        for crate, impl in impls[None]:
+            yield from ((fact, "for a foreign type") for fact in _impl(crate, printer(crate), impl, is_foreign=True))
+        for definition in reachable:
+            name = self._name(definition)
+            yield from ((path, f"is {name}") for path in self.paths.get(definition, ()) if path != name)
+            if definition not in self.items:
+                yield name, f"is {definition[1][0]}'s {definition[1][-1]}"
+                continue
+            crate, item = self.items[definition]
+            yield from ((name, fact) for fact in _item(crate, printer(crate), item))
+            for crate, impl in impls[definition]:
+                yield from ((name, fact) for fact in _impl(crate, printer(crate), impl, is_foreign=False))
+
+
+def _item(crate: Crate, printer: Printer, item: Json) -> Iterator[str]:
+    [(kind, inner)] = item["inner"].items()
+    name = item["name"]
+    match kind:
+        case "module" | "macro" | "proc_macro" | "variant":
+            yield kind
+        case "function":
+            yield printer.function(name, inner)
+            if inner["header"]["is_const"]:
+                yield f"const fn {name}"
+        case "constant" | "assoc_const":
+            yield f"const {name}: {printer.type(inner['type'])}"
+        case "static":
+            yield f"static {'mut ' * inner['is_mutable']}{name}: {printer.type(inner['type'])}"
+        case "type_alias" | "assoc_type":
+            parameters, clauses = printer.generics(inner["generics"])
+            value = f" = {printer.type(inner['type'])}" if inner["type"] else ""
+            yield f"type {name}{parameters}{printer.bounds(': ', inner.get('bounds', []))}{value}{clauses}"
+        case "struct":
+            yield "struct" + "".join(printer.generics(inner["generics"]))
+            yield from _fields(crate, printer, item, inner["kind"], "")
+        case "enum":
+            yield "enum" + "".join(printer.generics(inner["generics"]))
+            yield from _variants(crate, printer, item)
+        case "trait":
+            yield from _trait(crate, printer, inner)
+        case _:
+            raise Failure(f"{name} is a {kind}, which is not compared yet")
+
+
+def _fields(crate: Crate, printer: Printer, item: Json, shape: Json, prefix: str) -> Iterator[str]:
+    """Of a struct or a variant."""
+    match shape:
+        case {"tuple": keys}:
+            brackets, has_private = "()", None in keys
+        case {"plain": inner} | {"struct": inner}:
+            brackets, has_private, keys = "{}", inner["has_stripped_fields"], inner["fields"]
+        case _:
+            brackets, has_private, keys = "", False, []
+    fields = {crate.index[key]["name"]: crate.index[key]["inner"]["struct_field"] for key in keys if key is not None}
+    yield from (f"{prefix}.{name}: {printer.type(value)}" for name, value in fields.items())
+    if not has_private and "non_exhaustive" not in item["attrs"]:
+        yield f"exhaustive {prefix}{brackets[:1]}{', '.join(sorted(fields))}{brackets[1:]}".strip()
+
+
+def _variants(crate: Crate, printer: Printer, item: Json) -> Iterator[str]:
+    variants = [crate.index[key] for key in item["inner"]["enum"]["variants"]]
+    if "non_exhaustive" not in item["attrs"]:
+        yield f"exhaustive {{{', '.join(sorted(variant['name'] for variant in variants))}}}"
+    # Without fields, a variant can be cast to its discriminant.
+    is_castable = all(variant["inner"]["variant"]["kind"] == "plain" for variant in variants)
+    discriminant = -1
+    for variant in variants:
+        name, inner = variant["name"], variant["inner"]["variant"]
+        discriminant = int(inner["discriminant"]["value"]) if inner["discriminant"] else discriminant + 1
+        yield f"{name} = {discriminant}" if is_castable else name
+        yield from _fields(crate, printer, variant, inner["kind"], name)
+
+
+def _trait(crate: Crate, printer: Printer, trait: Json) -> Iterator[str]:
+    parameters, clauses = printer.generics(trait["generics"])
+    yield f"{'unsafe ' * trait['is_unsafe']}trait{parameters}{printer.bounds(': ', trait['bounds'])}{clauses}"
+    if trait["is_dyn_compatible"]:
+        yield "dyn compatible"
+    for member in (crate.index[key] for key in trait["items"]):
+        yield from _item(crate, printer, member)
+        match member["inner"]:
+            case {"function": {"has_body": False}} | {"assoc_const": {"value": None}} | {"assoc_type": {"type": None}}:
+                yield REQUIRES + member["name"]
+
+
+def _impl(crate: Crate, printer: Printer, impl: Json, is_foreign: bool) -> Iterator[str]:
+    trait = impl["trait"]
+    if impl["is_negative"] or (trait and crate.definitions[trait["id"]][1][-1] in UNSTABLE):
+        return
+    parameters, clauses = printer.generics(impl["generics"])
+    has_arguments = is_foreign or impl["for"]["resolved_path"]["args"]
+    owner = f" for {printer.type(impl['for'])}" if has_arguments else ""
+    members = [crate.index[key] for key in impl["items"]]
+    if trait:
+        types = (fact for each in members if "assoc_type" in each["inner"] for fact in _item(crate, printer, each))
+        yield f"impl{parameters} {printer.path(trait)}{owner}{clauses}{enclosed(' { ', sorted(types), ' }')}"
+    else:
+        header = f"impl{parameters}{owner}{clauses}: " if parameters or owner else ""
+        yield from (header + fact for member in members for fact in _item(crate, printer, member))
