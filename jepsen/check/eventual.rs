@@ -31,11 +31,11 @@ pub(crate) fn check(view: &View<'_>) -> Check {
     findings.finish()
 }
 
-/// The periods in which replicas were moved, or rebuilt on an empty disk.
+/// The periods in which replicas were moved, or rebuilt on an empty disk. A node with unusable files empties its own.
 fn moves(view: &View<'_>) -> Vec<(u64, u64)> {
     let faults = &view.history.faults;
     let begins = faults.iter().filter(|(_, _, fault)| {
-        let moves = ["member", "replace", "wipe"]
+        let moves = ["member", "replace", "wipe", "damage", "old-copy", "rejoin"]
             .iter()
             .any(|kind| fault.name.starts_with(kind));
         moves && fault.stage == Stage::Begin
@@ -121,7 +121,7 @@ fn restarted(view: &View<'_>, node: u32, before: &Segment<'_>, now: &Segment<'_>
     let name = format!("n{node}");
     let between = before.operation.invoke_ns..=now.operation.return_ns;
     let restarts = |fault: &str| {
-        ["kill", "power", "restart", "disk", "pause-kill"]
+        ["kill", "power", "restart", "disk", "pause-kill", "journals"]
             .iter()
             .any(|kind| fault.starts_with(kind))
     };

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::verdict::{Check, Findings};
 use super::view::{Fate, Segment, Stream, View};
-use crate::history::{CRASH, Ended, Mark, MessageId, Op, Operation, Outcome, UNREPAIRED};
+use crate::history::{CRASH, Ended, Mark, MessageId, Op, Operation, Outcome};
 
 const NS_PER_MS: u64 = 1_000_000;
 
@@ -47,15 +47,6 @@ pub(crate) fn check(view: &View<'_>) -> Check {
         });
     }
     for (index, _, fault) in &history.faults {
-        if fault.name == UNREPAIRED && fault.effect.is_some() {
-            findings.error("unrepaired", &[*index], || {
-                format!(
-                    "the damage of {} has lasted: {}",
-                    fault.targets.join(" "),
-                    fault.evidence
-                )
-            });
-        }
         if fault.name == CRASH {
             findings.error("crash", &[*index], || {
                 format!("{} ended by itself: {}", fault.targets.join(" "), fault.evidence)

@@ -11,6 +11,7 @@
 //!   a checker that the workload is meant for found nothing to check.
 //! - A malformed history gets no verdict: the reader rejects it.
 
+mod alarms;
 mod append_order;
 mod batch;
 mod close;
@@ -28,6 +29,7 @@ mod observe;
 mod offsets;
 mod order;
 mod phantom;
+mod recovery;
 pub(crate) mod retention;
 mod run;
 mod state_hash;
@@ -48,7 +50,7 @@ use view::View;
 type Checker = fn(&View<'_>) -> Check;
 
 /// Every checker: its name, its function, and its promise.
-const CHECKERS: [(&str, Checker, &str); 22] = [
+const CHECKERS: [(&str, Checker, &str); 24] = [
     ("order", order::check, "any two reads agree wherever they overlap"),
     (
         "lost",
@@ -134,6 +136,16 @@ const CHECKERS: [(&str, Checker, &str); 22] = [
         "after healing everything works and agrees within the limit",
     ),
     ("state-hash", state_hash::check, "replicas at one index have one state"),
+    (
+        "alarms",
+        alarms::check,
+        "no alarm without a fault, and no damage without an alarm",
+    ),
+    (
+        "recovery",
+        recovery::check,
+        "recovery brings back what still exists, and destroys no last copy",
+    ),
     (
         "run",
         run::check,

@@ -137,6 +137,16 @@ impl Admin {
         serde_json::from_slice(&body).map_err(|error| Error::state(format!("{path}: {error}")))
     }
 
+    /// The value of a metric without labels; 0 if it is absent.
+    ///
+    /// # Errors
+    /// When the node does not respond.
+    pub(crate) async fn counter(&self, name: &str) -> Result<u64, Error> {
+        let body = self.call(Method::GET, "/metrics", None).await?;
+        let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok();
+        Ok(String::from_utf8_lossy(&body).lines().find_map(value).unwrap_or(0))
+    }
+
     async fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Bytes, Error> {
         let answer = self.ask(method, path, body).await?;
         succeeded(path, answer).map(|answer| answer.body)

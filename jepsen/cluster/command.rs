@@ -17,6 +17,15 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// # Errors
 /// When it cannot be started, takes too long, or exits with another code than 0.
 pub(crate) async fn run<S: AsRef<OsStr>>(program: &str, args: &[S]) -> Result<String, Error> {
+    run_with(program, args, &[]).await
+}
+
+/// Like [`run`], with further variables.
+pub(crate) async fn run_with<S: AsRef<OsStr>>(
+    program: &str,
+    args: &[S],
+    variables: &[(String, String)],
+) -> Result<String, Error> {
     let line = || {
         let args = args.iter().map(|arg| arg.as_ref().to_string_lossy());
         std::iter::once(program.into())
@@ -26,6 +35,7 @@ pub(crate) async fn run<S: AsRef<OsStr>>(program: &str, args: &[S]) -> Result<St
     };
     let failed = |said: String| Error::Command { command: line(), said };
     let mut command = Command::new(program);
+    command.envs(variables.iter().cloned());
     command.args(args).stdin(Stdio::null()).kill_on_drop(true);
     let output = timeout(COMMAND_TIMEOUT, command.output()).await;
     let output = output.map_err(|_| failed(format!("no end within {COMMAND_TIMEOUT:?}")))?;

@@ -8,17 +8,28 @@
 //! | `node` | One process: start, kill, pause, shutdown |
 //! | `binary` | Finds or builds the program to test |
 //! | `certificates` | The certificate of nodes that encrypt |
+//! | `bucket` | The bucket of the cold tier |
+//! | `s3` | The S3 server behind it |
+//! | `plain` | Requests for streams outside of the history |
 //! | `admin` | Client of the admin API |
 //! | `command` | Runs helper programs |
 //! | `error` | Errors of the harness itself |
 
 pub(crate) mod admin;
 pub(crate) mod binary;
+pub(crate) mod bucket;
 pub(crate) mod certificates;
 pub(crate) mod command;
 pub(crate) mod disk;
 pub(crate) mod error;
 pub(crate) mod node;
+pub(crate) mod plain;
+#[allow(
+    dead_code,
+    clippy::unwrap_used,
+    reason = "a test double, whose faults the end-to-end tests use"
+)]
+pub(crate) mod s3;
 pub(crate) mod sandbox;
 pub(crate) mod scratch;
 
@@ -37,6 +48,7 @@ use crate::net::proxy::{self, Pids};
 use crate::net::switch::Switch;
 use crate::net::{CLIENTS, Rules, wire};
 use admin::{Admin, Group, Member};
+use bucket::Bucket;
 use disk::Disk;
 use node::{Addresses, Ended, Launch, Node};
 
@@ -87,6 +99,8 @@ pub(crate) struct Setup {
     pub(crate) faketime: Option<PathBuf>,
     /// Whether nodes in namespaces get a disk of their own.
     pub(crate) has_disks: bool,
+    /// Whether the nodes have a cold tier.
+    pub(crate) has_tier: bool,
     /// Seed for all randomness in the network.
     pub(crate) seed: u64,
 }
@@ -98,6 +112,7 @@ pub(crate) struct Cluster {
     nodes: Vec<Node>,
     members: u32,
     pids: Pids,
+    bucket: Option<Bucket>,
     _switch: Option<Switch>,
 }
 
@@ -114,7 +129,13 @@ impl Cluster {
             Place::Namespaces => Some(wire::join(&setup.scratch, count as usize, &rules).await?),
             Place::Loopback => None,
         };
+        let bucket = match (setup.has_tier, setup.place) {
+            (false, _) => None,
+            (true, Place::Namespaces) => Some(Bucket::start(wire::address(CLIENTS)).await?),
+            (true, Place::Loopback) => Some(Bucket::start(Ipv4Addr::LOCALHOST).await?),
+        };
         let mut cluster = Self {
+            bucket,
             rules,
             nodes: Vec::new(),
             members: setup.nodes,
@@ -147,8 +168,12 @@ impl Cluster {
             binary: setup.binary.clone(),
             flags: setup.flags.clone(),
             variables: setup.variables.clone(),
+            bucket_variables: self.bucket.iter().flat_map(Bucket::variables).collect(),
             namespace: None,
         };
+        if self.bucket.is_some() {
+            launch.flags.extend(["--tier-url".to_owned(), Bucket::url()]);
+        }
         launch.flags.extend(["--groups".to_owned(), setup.groups.to_string()]);
         let mut clock = None;
         if let Some(library) = &setup.faketime {
@@ -232,6 +257,14 @@ impl Cluster {
         &self.nodes[id as usize - 1]
     }
 
+    /// The bucket of its cold tier.
+    ///
+    /// # Errors
+    /// When it has none.
+    pub(crate) fn bucket(&self) -> Result<&Bucket, Error> {
+        self.bucket.as_ref().ok_or_else(|| Error::state("the run has no tier"))
+    }
+
     /// The admin API of a node.
     pub(crate) fn admin(&self, id: u32) -> Admin {
         Admin::new(self.node(id).addresses.admin)
@@ -268,8 +301,13 @@ impl Cluster {
     /// # Errors
     /// When the program cannot be started.
     pub(crate) async fn start_node(&self, id: u32) -> Result<(), Error> {
+        self.start_node_with(id, &[]).await
+    }
+
+    /// Like [`Cluster::start_node`], with further flags for this start only.
+    pub(crate) async fn start_node_with(&self, id: u32, flags: &[&str]) -> Result<(), Error> {
         let mut held = self.node(id).hold().await;
-        held.start()?;
+        held.start(flags)?;
         if let Some(pid) = held.pid() {
             let mut pids = self.pids.lock();
             pids.insert(pid, id as usize);

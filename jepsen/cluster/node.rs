@@ -40,6 +40,8 @@ pub(crate) struct Launch {
     pub(crate) flags: Vec<String>,
     /// Variables.
     pub(crate) variables: Vec<(String, String)>,
+    /// The variables that name the run's bucket, for the node and for commands.
+    pub(crate) bucket_variables: Vec<(String, String)>,
     /// The network namespace's file, if it has one.
     pub(crate) namespace: Option<PathBuf>,
 }
@@ -123,6 +125,11 @@ impl Node {
         &self.data_dir
     }
 
+    /// The file with the output of all its starts.
+    pub(crate) fn log(&self) -> &Path {
+        &self.log
+    }
+
     /// Runs `weir cluster` against this node, and returns what it printed.
     ///
     /// # Errors
@@ -130,7 +137,8 @@ impl Node {
     pub(crate) async fn operate(&self, args: &[&str]) -> Result<String, Error> {
         let url = format!("http://{}", self.addresses.admin);
         let args = [&["cluster", "--admin-url", &url], args].concat();
-        super::command::run(&self.launch.binary.to_string_lossy(), &args).await
+        let program = self.launch.binary.to_string_lossy();
+        super::command::run_with(&program, &args, &self.launch.bucket_variables).await
     }
 
     /// Adds flags for all later starts.
@@ -212,6 +220,7 @@ impl Node {
             ])
             .args(&self.launch.flags)
             .envs(self.launch.variables.iter().map(|(name, value)| (name, value)))
+            .envs(self.launch.bucket_variables.iter().cloned())
             .env("RUST_BACKTRACE", "1")
             .stdin(Stdio::piped())
             .stdout(log)
@@ -278,15 +287,15 @@ impl Held<'_> {
         }
     }
 
-    /// Starts the process unless it is running.
+    /// Starts the process unless it is running, with further flags for this start only.
     ///
     /// # Errors
     /// When the program cannot be started.
-    pub(crate) fn start(&mut self) -> Result<bool, Error> {
+    pub(crate) fn start(&mut self, flags: &[&str]) -> Result<bool, Error> {
         if self.pid().is_some() {
             return Ok(false);
         }
-        let child = self.node.command()?.spawn();
+        let child = self.node.command()?.args(flags).spawn();
         let mut child = child.map_err(Error::io(self.node.launch.binary.display()))?;
         self.process.stdin = child.stdin.take();
         self.process.child = Some(child);

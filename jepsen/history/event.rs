@@ -6,6 +6,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::fault::{Fault, Mark, StateHash};
+use super::observation::Observation;
 use super::op::Op;
 use super::outcome::{Answer, Failure};
 
@@ -50,6 +51,8 @@ pub enum Body {
     Mark(Mark),
     /// `f` is `state-hash`.
     StateHash(StateHash),
+    /// `f` is `observation`.
+    Observation(Observation),
 }
 
 /// One event.
@@ -79,7 +82,7 @@ impl Event {
             Body::Invoke(_) => Phase::Invoke,
             Body::Ok(_) => Phase::Ok,
             Body::Fail(_) => Phase::Fail,
-            Body::Info(_) | Body::Fault(_) | Body::Mark(_) | Body::StateHash(_) => Phase::Info,
+            Body::Info(_) | Body::Fault(_) | Body::Mark(_) | Body::StateHash(_) | Body::Observation(_) => Phase::Info,
         }
     }
 }
@@ -133,6 +136,7 @@ impl Event {
             Body::Fault(fault) => serde_json::to_value(fault),
             Body::Mark(mark) => serde_json::to_value(mark),
             Body::StateHash(hash) => serde_json::to_value(hash),
+            Body::Observation(observation) => serde_json::to_value(observation),
         }
     }
 }
@@ -159,6 +163,7 @@ fn body(line: &Line<Box<RawValue>>) -> Result<Body, serde_json::Error> {
         ("fault", _) => serde_json::from_str(value).map(Body::Fault),
         ("mark", _) => serde_json::from_str(value).map(Body::Mark),
         ("state-hash", _) => serde_json::from_str(value).map(Body::StateHash),
+        ("observation", _) => serde_json::from_str(value).map(Body::Observation),
         // `Op` is serialized with its name outside the value, and so is the event. So the name is put around the text here.
         (f, Phase::Invoke) => {
             let tag = serde_json::to_string(f)?;

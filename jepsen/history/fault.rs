@@ -5,9 +5,6 @@ use serde::{Deserialize, Serialize};
 /// Name of an event that is not an injected fault: a process ended by itself, on undamaged files.
 pub const CRASH: &str = "crash";
 
-/// Name of an event that is not an injected fault: a scrub or a backup kept failing although only one replica was damaged.
-pub const UNREPAIRED: &str = "unrepaired";
-
 /// The begin or the end of a fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {

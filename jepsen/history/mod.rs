@@ -14,7 +14,8 @@
 //! - `process` is one client thread, with at most one open operation. After an unknown outcome a process never invokes
 //!   again, and its thread continues as a new process. [`Client`] does this automatically.
 //! - `node` is the number (from 1) of the node that got the request; absent if it does not matter.
-//! - `f` is the operation ([`Op`]), or `fault` ([`Fault`]), `mark` ([`Mark`]) or `state-hash` ([`StateHash`]).
+//! - `f` is the operation ([`Op`]), or `fault` ([`Fault`]), `mark` ([`Mark`]), `state-hash` ([`StateHash`]) or
+//!   `observation` ([`Observation`]).
 //! - `of` links a completion to its invoke. `ok` carries an [`Answer`], `fail` and `info` a [`Failure`].
 //! - `ok`: the operation took effect, exactly as the response says.
 //! - `fail`: it certainly has no effect, now or later (a 4xx; a refused connection).
@@ -46,9 +47,11 @@
 //! - **Faults** come in pairs with the same `id`: `begin` and `end`. The `end` (or the `begin` of an instantaneous fault)
 //!   says in `effect` whether the fault had an effect, and in `evidence` how that is known.
 
+mod alarm;
 mod edn;
 mod event;
 mod fault;
+mod observation;
 mod op;
 mod outcome;
 mod reader;
@@ -59,9 +62,11 @@ mod subscription;
 #[cfg(test)]
 mod tests;
 
+pub use alarm::Alarm;
 pub use edn::write_edn;
 pub use event::{Body, Event, Phase, Process};
-pub use fault::{CRASH, Fault, Mark, Stage, StateHash, UNREPAIRED};
+pub use fault::{CRASH, Fault, Mark, Stage, StateHash};
+pub use observation::{Observation, Reading};
 pub use op::{Consistency, From, LiveMode, MessageId, Op, Producer};
 pub use outcome::{Answer, Ended, Failure, Outcome};
 pub use reader::{History, HistoryError, Operation};

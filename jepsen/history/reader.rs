@@ -10,6 +10,7 @@ use thiserror::Error;
 
 use super::event::{Body, Event, Process};
 use super::fault::{Fault, Mark, StateHash};
+use super::observation::Observation;
 use super::op::Op;
 use super::outcome::Outcome;
 use super::run::Run;
@@ -52,6 +53,8 @@ pub struct History {
     pub marks: Vec<(u64, u64, Mark)>,
     /// The state hashes: index, node, hash.
     pub hashes: Vec<(u64, u32, StateHash)>,
+    /// The observations: index, node, observation.
+    pub observations: Vec<(u64, u32, Observation)>,
     /// Whether the last line was incomplete, because the run was killed. It is ignored.
     pub torn: bool,
 }
@@ -184,6 +187,10 @@ impl Joiner {
             (Body::StateHash(hash), Process::Nemesis) => {
                 let node = event.node.ok_or("a state hash of no node")?;
                 history.hashes.push((index, node, hash.clone()));
+            }
+            (Body::Observation(observation), Process::Nemesis) => {
+                let node = event.node.ok_or("an observation of no node")?;
+                history.observations.push((index, node, observation.clone()));
             }
             (Body::Invoke(op), Process::Client(process)) => {
                 self.invoke(process, history.operations.len())?;

@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use super::event::{Body, Event, Process};
 use super::fault::{Fault, Mark, StateHash};
+use super::observation::Observation;
 use super::op::{MessageId, Op};
 use super::outcome::{Answer, Failure};
 use super::run::Run;
@@ -104,6 +105,12 @@ impl Recorder {
     /// Records the state hash of a replica on `node`.
     pub fn state_hash(&self, node: u32, hash: StateHash) {
         self.write(Process::Nemesis, Some(node), "state-hash", None, Body::StateHash(hash));
+    }
+
+    /// Records what the harness has seen of `node`.
+    pub fn observe(&self, node: u32, observation: Observation) {
+        let body = Body::Observation(observation);
+        self.write(Process::Nemesis, Some(node), "observation", None, body);
     }
 
     /// Nanoseconds since the run began.

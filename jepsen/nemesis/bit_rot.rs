@@ -5,22 +5,17 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::time::Duration;
 
 use fastrand::Rng;
 
 use super::operator;
 use super::stage::{Stage, names};
 use crate::cluster::Error;
-use crate::history::UNREPAIRED;
 
 const PAGE_BYTES: usize = 4096;
 
 /// Most flipped bits per store. Many of them hit free pages.
 const MOST_BITS: usize = 24;
-
-/// Time limit for a backup, and for the repair.
-const LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) async fn strike(stage: &mut Stage) -> Result<(), Error> {
     let Some(&id) = stage.pick_expendable().await.first() else {
@@ -44,42 +39,21 @@ pub(super) async fn strike(stage: &mut Stage) -> Result<(), Error> {
         "{flipped} bits flipped{}",
         if restarts { " during a restart" } else { "" }
     )];
-    let mut results = Vec::new();
     if stage.rng.bool() {
         let backup = tempfile::tempdir().map_err(Error::io("a directory for a backup"))?;
         let path = backup.path().to_string_lossy();
-        results.push(insist(stage, id, &["backup", &path]).await);
-        results.push(stage.cluster.node(id).operate(&["verify", &path]).await);
+        if operator::demand(stage, id, &["backup", &path]).await {
+            operator::demand(stage, id, &["verify", &path]).await;
+        }
     }
     if stage.rng.bool() && operator::wait_at_rest(stage).await {
         let other = id % stage.cluster.size() + 1;
         stage.cluster.node(other).empty().await?;
         said.push(operator::join(stage, other).await?);
     }
-    results.push(insist(stage, id, &["scrub"]).await);
-    for result in results {
-        match result {
-            Ok(text) => said.push(text.trim().to_owned()),
-            Err(error) => {
-                let failure = stage.begin(UNREPAIRED, names(&[id]));
-                stage.end(failure, true, error.to_string());
-            }
-        }
-    }
+    operator::demand(stage, id, &["scrub"]).await;
     stage.end(open, flipped > 0, said.join("; "));
     Ok(())
-}
-
-/// Repeats a command of `weir cluster` until it succeeds: the node may still be starting.
-async fn insist(stage: &Stage, id: u32, args: &[&str]) -> Result<String, Error> {
-    let deadline = tokio::time::Instant::now() + LIMIT;
-    loop {
-        let result = stage.cluster.node(id).operate(args).await;
-        if result.is_ok() || tokio::time::Instant::now() >= deadline {
-            return result;
-        }
-        tokio::time::sleep(Duration::from_millis(500)).await;
-    }
 }
 
 /// Returns how many bits were flipped.

@@ -13,6 +13,10 @@
 //! | `disk` | Full, slow and read-only disks |
 //! | `damage` | Files with flipped bits, and truncated files |
 //! | `bit_rot` | Flipped bits in stores, which the cluster must repair, with backups and replaced nodes |
+//! | `rejoin` | A damaged journal, identity or meta state, on one node or on a majority |
+//! | `object` | A lost or damaged object of the cold tier |
+//! | `force` | A lost majority, and a forced new cluster |
+//! | `canary` | Streams with known content, at which damage is aimed |
 //! | `old_copy` | Files restored to an earlier state |
 //! | `wipe` | A lost disk |
 //! | `member` | Nodes that join and leave, and replicas that move |
@@ -21,16 +25,20 @@
 
 pub(crate) mod amnesia;
 pub(crate) mod bit_rot;
+pub(crate) mod canary;
 pub(crate) mod clock;
 pub(crate) mod damage;
 pub(crate) mod disk;
+pub(crate) mod force;
 pub(crate) mod member;
+pub(crate) mod object;
 pub(crate) mod old_copy;
 pub(crate) mod operator;
 pub(crate) mod packet;
 pub(crate) mod partition;
 pub(crate) mod power;
 pub(crate) mod process;
+pub(crate) mod rejoin;
 pub(crate) mod stage;
 pub(crate) mod transfer;
 pub(crate) mod wipe;
@@ -66,10 +74,14 @@ pub(crate) enum Kind {
     Restart,
     Amnesia,
     OneClock,
+    Rejoin,
+    Journals,
+    Object,
+    Force,
 }
 
 /// All kinds, with their names and descriptions.
-pub(crate) const KINDS: [(Kind, &str, &str); 19] = [
+pub(crate) const KINDS: [(Kind, &str, &str); 23] = [
     (
         Kind::Kill,
         "kill",
@@ -125,6 +137,26 @@ pub(crate) const KINDS: [(Kind, &str, &str); 19] = [
         "one-clock",
         "one wall clock that is wrong by minutes to a day, also when its node starts",
     ),
+    (
+        Kind::Rejoin,
+        "rejoin",
+        "a damaged journal, identity or meta state, from which the node must return by itself",
+    ),
+    (
+        Kind::Journals,
+        "journals",
+        "damaged journals on a majority, whose nodes must keep their files",
+    ),
+    (
+        Kind::Object,
+        "object",
+        "a lost or damaged object of the cold tier, a scrub, and a repair",
+    ),
+    (
+        Kind::Force,
+        "force",
+        "at the end, the loss of all nodes but one, which forces a new cluster",
+    ),
 ];
 
 impl Kind {
@@ -141,6 +173,7 @@ impl Kind {
         match self {
             Self::Kill | Self::Pause | Self::Partition | Self::Transfer | Self::Restart => None,
             Self::Damage | Self::BitRot | Self::OldCopy | Self::Wipe | Self::Amnesia | Self::Member => None,
+            Self::Rejoin | Self::Journals | Self::Object | Self::Force => None,
             Self::Packet => machine.switch.missing(),
             Self::Clock | Self::OneClock => machine.faketime.missing(),
             Self::Power | Self::PowerAll => machine.power.missing(),
@@ -152,6 +185,16 @@ impl Kind {
     /// Whether the fault needs a spare node.
     pub(crate) const fn needs_spare(self) -> bool {
         matches!(self, Self::Damage | Self::OldCopy | Self::Wipe | Self::Member)
+    }
+
+    /// Whether the fault needs a cold tier.
+    pub(crate) const fn needs_tier(self) -> bool {
+        matches!(self, Self::Object | Self::Force)
+    }
+
+    /// Whether the fault needs a replica of every group on every node.
+    pub(crate) const fn needs_full_replication(self) -> bool {
+        matches!(self, Self::Journals | Self::Force)
     }
 
     /// Whether each node needs a clock of its own.
@@ -184,6 +227,11 @@ impl Kind {
             Self::Amnesia => amnesia::strike(stage).await,
             Self::Member => member::strike(stage).await,
             Self::Transfer => transfer::strike(stage).await,
+            Self::Rejoin => rejoin::one(stage).await,
+            Self::Journals => rejoin::majority(stage).await,
+            Self::Object => object::strike(stage).await,
+            // The run injects it after the final reads.
+            Self::Force => Ok(()),
         }
     }
 }
@@ -223,7 +271,7 @@ pub(crate) async fn run(kinds: &[Kind], stage: &mut Stage) -> Result<(), Error> 
         return Ok(());
     }
     stage.quiet(Duration::ZERO).await;
-    let mut waiting: Vec<Kind> = Vec::new();
+    let (mut waiting, mut strikes) = (Vec::new(), 0);
     while !stage.is_over() {
         // Each kind comes once in random order, then all again, so that even a short run has them all.
         if waiting.is_empty() {
@@ -235,6 +283,10 @@ pub(crate) async fn run(kinds: &[Kind], stage: &mut Stage) -> Result<(), Error> 
             kind.strike(stage).await?;
         }
         stage.quiet(began.elapsed()).await;
+        strikes += 1;
+        if strikes < kinds.len() {
+            stage.make_time();
+        }
     }
     Ok(())
 }

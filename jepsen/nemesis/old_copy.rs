@@ -70,13 +70,13 @@ pub(super) async fn strike(stage: &mut Stage) -> Result<(), Error> {
 }
 
 /// The folder for a node's copy, beside its disk and not on it.
-fn copy_of(node: &Node) -> PathBuf {
+pub(super) fn copy_of(node: &Node) -> PathBuf {
     let folder = node.data_dir().parent().unwrap_or(node.data_dir());
     folder.with_extension("copy")
 }
 
 /// Makes `to` the same as `from`.
-async fn replace_by(to: &Path, from: &Path) -> Result<(), Error> {
+pub(super) async fn replace_by(to: &Path, from: &Path) -> Result<(), Error> {
     if to.exists() {
         std::fs::remove_dir_all(to).map_err(Error::io(to.display()))?;
     }

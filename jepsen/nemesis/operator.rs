@@ -11,12 +11,16 @@ use serde_json::{Value, json};
 use super::stage::{Stage, names};
 use crate::cluster::node::Ended;
 use crate::cluster::{Cluster, Error, View};
+use crate::history::Observation;
 
 /// Time limit for a node to join, to leave, or to replace another.
 const CHANGE_LIMIT: Duration = Duration::from_secs(60);
 
 /// Time limit for a node to catch up after its start.
 const START_LIMIT: Duration = Duration::from_secs(45);
+
+/// Time limit for a command to succeed.
+const COMMAND_LIMIT: Duration = Duration::from_secs(60);
 
 /// Time limit for earlier changes to finish.
 const REST_LIMIT: Duration = Duration::from_secs(20);
@@ -289,6 +293,20 @@ pub(super) async fn order(stage: &Stage, but: &[u32], path: &str, body: &Value) 
         }
     }
     false
+}
+
+/// Repeats a command of `weir cluster` until it succeeds, as a node may still be starting. Records and returns whether it did.
+pub(crate) async fn demand(stage: &Stage, id: u32, args: &[&str]) -> bool {
+    let mut said = String::new();
+    let succeeds = async || {
+        let result = stage.cluster.node(id).operate(args).await;
+        let passed = result.is_ok();
+        said = result.unwrap_or_else(|error| error.to_string());
+        passed
+    };
+    let (passed, command) = (stage.until(COMMAND_LIMIT, succeeds).await, args.join(" "));
+    stage.observe(id, Observation::Command { command, passed, said });
+    passed
 }
 
 /// Waits until earlier changes are finished: every node is ready, and no replica moves. No other disk may be lost before.

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cluster::Cluster;
-use crate::history::{Fault, Recorder, Stage as End};
+use crate::history::{Fault, Observation, Recorder, Stage as End};
 use crate::net::Counts;
 
 /// Minimum pause between two faults. The pause is about a third of the previous fault's duration.
@@ -70,6 +70,18 @@ impl Stage {
     /// Whether the time for faults is over.
     pub(crate) fn is_over(&self) -> bool {
         *self.stop.borrow() || Instant::now() >= self.deadline
+    }
+
+    /// Postpones the deadline if the next fault could not begin and last before it.
+    pub(crate) fn make_time(&mut self) {
+        self.deadline = self
+            .deadline
+            .max(Instant::now() + Duration::from_millis(*LONG_MS.end()));
+    }
+
+    /// Records what was seen of a node.
+    pub(crate) fn observe(&self, id: u32, observation: Observation) {
+        self.recorder.observe(id, observation);
     }
 
     /// Pauses after a fault that took this long.

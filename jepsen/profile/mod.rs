@@ -17,8 +17,10 @@ use plan::Plan;
 /// Which runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Profile {
-    /// Five runs, at most five minutes
+    /// A few short runs, for every change
     Ci,
+    /// Ten minutes of retention, scrubs and a cold tier, without a fault and so without an alarm
+    Soak,
     /// Every workload with every fault, pairs of faults, and all faults at once, for as long as there is time
     Night,
 }

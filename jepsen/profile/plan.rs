@@ -19,6 +19,8 @@ pub(crate) struct Plan {
     pub(crate) seed: u64,
     /// Whether nodes encrypt what they send each other.
     pub(crate) encrypted: bool,
+    /// Whether nodes have a cold tier, and scrub all the time.
+    pub(crate) tier: bool,
 }
 
 impl Plan {
@@ -33,6 +35,7 @@ impl Plan {
             rate: 200,
             seed,
             encrypted: false,
+            tier: false,
         }
     }
 
@@ -65,6 +68,9 @@ impl Plan {
         if self.encrypted {
             arguments.push("--encrypted".to_owned());
         }
+        if self.tier {
+            arguments.push("--tier".to_owned());
+        }
         arguments
     }
 }
@@ -73,12 +79,13 @@ impl Plan {
 pub(super) fn plans(profile: Profile, seed: u64) -> Box<dyn Iterator<Item = Plan>> {
     match profile {
         Profile::Ci => Box::new(ci(seed).into_iter()),
+        Profile::Soak => Box::new(std::iter::once(soak(600, seed))),
         Profile::Night => Box::new((0..).flat_map(move |round| night(seed + 1000 * round))),
     }
 }
 
 fn ci(seed: u64) -> Vec<Plan> {
-    use Kind::{BitRot, Clock, Kill, Packet, Partition, Pause, PowerAll};
+    use Kind::{BitRot, Clock, Force, Journals, Kill, Object, Packet, Partition, Pause, PowerAll, Rejoin};
     vec![
         Plan::new(Workload::Queue, &[Kill, Pause, Partition], 32, seed),
         Plan {
@@ -90,12 +97,21 @@ fn ci(seed: u64) -> Vec<Plan> {
         Plan::new(Workload::Queue, &[PowerAll], 22, seed + 4),
         Plan::new(Workload::Producer, &[BitRot], 25, seed + 5),
         Plan::new(Workload::Retention, &[Partition], 12, seed + 6),
+        Plan::new(Workload::Retention, &[Object, Rejoin, Journals, Force], 20, seed + 7),
+        soak(20, seed + 8),
     ]
 }
 
+fn soak(time_s: u64, seed: u64) -> Plan {
+    Plan {
+        tier: true,
+        ..Plan::new(Workload::Retention, &[], time_s, seed)
+    }
+}
+
 /// Every workload with every fault alone, and with a second one; every third of these pairs uses five nodes, half of
-/// them with five replicas, and another third has encrypted nodes. In addition, all faults together, with every
-/// workload in turn. The seed determines the order, so that the first runs are a sample of all.
+/// them with five replicas, another third has encrypted nodes, and the rest a cold tier. In addition, all faults together,
+/// with every workload in turn. The seed determines the order, so that the first runs are a sample of all.
 fn night(seed: u64) -> Vec<Plan> {
     let mut plans = Vec::new();
     for (round, (first, ..)) in KINDS.iter().enumerate() {
@@ -110,6 +126,7 @@ fn night(seed: u64) -> Vec<Plan> {
             }
             // A certificate is not valid yet on a node whose clock is behind by days.
             pair.encrypted = (round + number) % 3 == 1 && !pair.nemeses.contains(&Kind::OneClock);
+            pair.tier = (round + number) % 3 == 2;
             plans.push(pair);
         }
         let all: Vec<Kind> = KINDS.iter().map(|(kind, ..)| *kind).collect();
@@ -145,9 +162,11 @@ mod tests {
     }
 
     #[test]
-    fn what_guards_every_change_fits_into_five_minutes() {
+    fn what_guards_every_change_fits_into_six_minutes() {
         // Bootstrap, healing, final reads and the report take about ten seconds per run.
-        let total: u64 = ci(1).iter().map(|plan| plan.time_s + 10).sum();
-        assert!(total <= 240, "{total} s");
+        // A forced new cluster adds two grace periods of the tier.
+        let extra_s = |plan: &Plan| if plan.nemeses.contains(&Kind::Force) { 50 } else { 10 };
+        let total: u64 = ci(1).iter().map(|plan| plan.time_s + extra_s(plan)).sum();
+        assert!(total <= 360, "{total} s");
     }
 }

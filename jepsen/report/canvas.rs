@@ -21,9 +21,8 @@ pub(super) const FAIL: &str = "#9a9a9a";
 pub(super) const INFO: &str = "#e08a1e";
 pub(super) const BAD: &str = "#c0152f";
 
-const FAULTS: [(&str, &str); 16] = [
+const FAULTS: [(&str, &str); 19] = [
     ("crash", BAD),
-    ("unrepaired", BAD),
     ("kill", "#cc6677"),
     ("pause", "#b8a227"),
     ("partition", "#4f9ecf"),
@@ -34,6 +33,10 @@ const FAULTS: [(&str, &str); 16] = [
     ("damage", "#774411"),
     ("bit-rot", "#774411"),
     ("old-copy", "#774411"),
+    ("rejoin", "#774411"),
+    ("journals", "#774411"),
+    ("object", "#774411"),
+    ("force", "#774411"),
     ("wipe", "#774411"),
     ("replace", "#117733"),
     ("member", "#117733"),

@@ -4,11 +4,15 @@
 //! |---|---|
 //! | `options` | The command line |
 //! | `phases` | The run from start to end |
+//! | `logs` | Records the alarms in the nodes' logs |
+//! | `tier` | What a run with a cold tier adds |
 //! | `finish` | Waits until all replicas agree, and records their states |
 
 mod finish;
+mod logs;
 mod options;
 mod phases;
+mod tier;
 
 use std::process::ExitCode;
 

@@ -1,5 +1,6 @@
 //! What the command line says of a run.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -46,6 +47,9 @@ pub struct RunOptions {
     /// Let the nodes encrypt what they send each other
     #[arg(long)]
     pub(crate) encrypted: bool,
+    /// Give the nodes a cold tier, and scrub every two seconds; the nemeses object and force imply it
+    #[arg(long)]
+    tier: bool,
     /// Further settings of all nodes, `KEY=VALUE` by the names that `weir config` has, with commas in between
     #[arg(long = "set", value_delimiter = ',', value_parser = setting)]
     pub(crate) settings: Vec<(String, String)>,
@@ -84,16 +88,26 @@ impl RunOptions {
         if self.encrypted {
             command.push_str(" --encrypted");
         }
+        if self.tier {
+            command.push_str(" --tier");
+        }
         if let Some(mutant) = &self.mutant {
             command.push_str(&format!(" --mutant {mutant}"));
         }
         command
     }
 
-    /// The settings as flags of `weir serve`.
-    pub(crate) fn flags(&self) -> impl Iterator<Item = String> {
-        let flag = |(key, value): &(String, String)| [format!("--{}", key.replace('_', "-")), value.clone()];
-        self.settings.iter().flat_map(flag)
+    /// The settings as flags of `weir serve`. They replace `defaults` with the same keys.
+    pub(crate) fn flags(&self, defaults: &[(&str, &str)]) -> Vec<String> {
+        let given = self.settings.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        let settings = BTreeMap::from_iter(defaults.iter().copied().chain(given));
+        let flag = |(key, value): (&str, &str)| [format!("--{}", key.replace('_', "-")), value.to_owned()];
+        settings.into_iter().flat_map(flag).collect()
+    }
+
+    /// Whether the nodes have a cold tier.
+    pub(crate) fn has_tier(&self) -> bool {
+        self.tier || self.nemesis.iter().any(|kind| kind.needs_tier())
     }
 
     /// How many replicas a group has.

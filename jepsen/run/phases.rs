@@ -10,10 +10,12 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::finish;
+use super::logs::Logs;
 use super::options::RunOptions;
+use super::{finish, tier};
 use crate::check::{self, Verdict};
 use crate::cli;
 use crate::client::Tcp;
@@ -49,7 +51,7 @@ pub(super) async fn run(options: &RunOptions, place: Place, scratch: &Path) -> R
         }
         Place::Loopback => Machine::outside("there are no namespaces").await,
     };
-    let (kinds, skipped) = possible(&options.nemesis, &machine);
+    let (kinds, skipped) = possible(options, &machine);
     for line in &skipped {
         eprintln!("jepsen: skipped {line}");
     }
@@ -69,7 +71,12 @@ pub(super) async fn run(options: &RunOptions, place: Place, scratch: &Path) -> R
     let cluster = unless_stopped(&stop, Cluster::start(&setup)).await?;
     let cluster = Arc::new(cluster);
     let driven = drive(options, &cluster, (&recorder, head.began_ms), &kinds, stop.clone());
-    let ended = unless_stopped(&stop, driven).await;
+    let mut logs = Logs::new(&cluster, &recorder);
+    let ended = tokio::select! {
+        ended = unless_stopped(&stop, driven) => ended,
+        never = logs.follow() => match never {},
+    };
+    logs.finish();
     crashes(&cluster, &recorder).await;
     cluster.kill_all().await?;
     ended?;
@@ -148,6 +155,10 @@ async fn drive(
     workload.prepare(&load).await;
     recorder.mark(Mark::Started);
     let mut clients = workload.start(&load, workload.clients());
+    let mut bulk_load = JoinSet::new();
+    if options.has_tier() {
+        bulk_load.spawn(tier::bulk_load(Arc::clone(cluster)));
+    }
 
     let deadline = Instant::now() + Duration::from_secs(options.time);
     let seed = options.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -177,10 +188,20 @@ async fn drive(
     sleep(AFTERGLOW).await;
     // Sending fails if all clients have already ended.
     let _ = end_load.send(true);
+    bulk_load.shutdown().await;
     while clients.join_next().await.is_some() {}
     finish::converge(cluster, recorder).await;
     workload.settle(&load).await;
     finish::read_all(cluster, recorder, &load.streams()).await;
+    if options.has_tier() {
+        if kinds.is_empty() {
+            tier::observe_background(&stage).await?;
+        }
+        tier::scrub(&stage).await;
+    }
+    if kinds.contains(&Kind::Force) {
+        nemesis::force::strike(&mut stage, &load.streams()).await?;
+    }
     Ok(())
 }
 
@@ -204,12 +225,14 @@ async fn receive_all(listener: TcpListener, load: Arc<Load>) {
     }
 }
 
-/// Splits the requested faults into those that this machine supports, and reasons why it does not support the others.
-fn possible(wanted: &[Kind], machine: &Machine) -> (Vec<Kind>, Vec<String>) {
+/// Splits the requested faults into those that this machine and this cluster support, and the reasons against the others.
+fn possible(options: &RunOptions, machine: &Machine) -> (Vec<Kind>, Vec<String>) {
     let mut kinds = Vec::new();
     let mut skipped = Vec::new();
-    for kind in wanted {
-        match kind.missing(machine) {
+    for kind in &options.nemesis {
+        let lacks_replicas = kind.needs_full_replication() && options.replicas() < options.nodes;
+        let lacks_replicas = lacks_replicas.then(|| "some nodes lack a replica of a group".to_owned());
+        match kind.missing(machine).or(lacks_replicas) {
             None => kinds.push(*kind),
             Some(why) => skipped.push(format!("{}: {why}", kind.name())),
         }
@@ -254,11 +277,15 @@ fn setup(
     if options.workload == Workload::Subscriptions {
         flags.extend(["--webhook-networks", "private"].map(str::to_owned));
     }
-    if options.workload == Workload::Retention && options.settings.iter().all(|(key, _)| key != "keep_log_bytes") {
+    let mut defaults = Vec::new();
+    if options.workload == Workload::Retention {
         // A node that was away gets trimmed streams by snapshot.
-        flags.extend(["--keep-log-bytes", "4096"].map(str::to_owned));
+        defaults.push(("keep_log_bytes", "4096"));
     }
-    flags.extend(options.flags());
+    if options.has_tier() {
+        defaults.extend(tier::SETTINGS);
+    }
+    flags.extend(options.flags(&defaults));
     let mutant = options
         .mutant
         .iter()
@@ -277,6 +304,7 @@ fn setup(
             .faketime_library()
             .filter(|_| kinds.iter().any(|kind| kind.needs_clocks())),
         has_disks: machine.disks.works(),
+        has_tier: options.has_tier(),
         seed: options.seed,
     })
 }
@@ -316,7 +344,7 @@ fn head(options: &RunOptions, place: Place, setup: &Setup, kinds: &[Kind], skipp
 /// The checkers that the run is meant for. If some node lacks a replica of a group, its eventual reads come from other
 /// nodes.
 fn expects(options: &RunOptions) -> Vec<String> {
-    let names = check::expected(options.workload.name()).iter();
+    let names = check::expected(options.workload.name()).iter().chain(&["alarms"]);
     let can_be = |name: &&&str| **name != "eventual" || options.replicas() == options.nodes;
     names.filter(can_be).map(|name| (*name).to_owned()).collect()
 }

@@ -5,6 +5,7 @@ mod bad_order;
 mod bad_state;
 mod bad_writes;
 mod build;
+mod damage;
 mod good;
 mod mutate;
 mod random;
@@ -68,6 +69,7 @@ fn every_checker_has_planted_histories() {
         bad_writes::PLANTED,
         bad_live::PLANTED,
         bad_state::PLANTED,
+        damage::PLANTED,
         retention::PLANTED,
         subscriptions::PLANTED,
     ];

@@ -1,0 +1,88 @@
+//! What the harness sees beside the clients' operations. It records the facts, and the checkers judge them.
+
+use serde::{Deserialize, Serialize};
+
+use super::alarm::Alarm;
+
+/// One observation. The event's `node` says on which node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub enum Observation {
+    /// The node logged an alarm.
+    Logged {
+        /// What it reports.
+        alarm: Alarm,
+        /// The line of the log.
+        line: String,
+    },
+    /// The node's log was read to the end of the run.
+    LogRead {
+        /// Its length.
+        lines: u64,
+    },
+    /// What background work has done by the end of a run with a tier and without faults.
+    Background {
+        /// What the periodic scrubs have verified.
+        scrubbed_bytes: u64,
+        /// The payload in the bucket.
+        tiered_bytes: u64,
+    },
+    /// A scrub ran to its end while the bucket lacked intact bytes of a stream.
+    ScrubOfLoss {
+        /// That stream.
+        stream: String,
+        /// Whether the command succeeded.
+        passed: bool,
+        /// Its output.
+        said: String,
+    },
+    /// A command of `weir cluster` that had no reason to fail.
+    Command {
+        /// Its arguments.
+        command: String,
+        /// Whether it succeeded within a time limit.
+        passed: bool,
+        /// Its output.
+        said: String,
+    },
+    /// A stream whose content the harness knows was read.
+    Read {
+        /// Its name.
+        stream: String,
+        /// Whether the nodes or the bucket had all its bytes.
+        is_stored: bool,
+        /// The result.
+        reading: Reading,
+    },
+    /// A node with damaged files was left to itself, while all groups had a healthy majority without it.
+    Rejoin {
+        /// What was still missing at the time limit. Absent if the node has returned.
+        missing: Option<String>,
+    },
+    /// A node with a damaged journal was left to itself, while there was no healthy majority without it.
+    Minority {
+        /// The files that it changed or removed.
+        changed: Vec<String>,
+    },
+    /// A forced new cluster has had the time to delete the objects that its survivor does not know.
+    UnknownObjects {
+        /// How many there were.
+        count: u64,
+        /// The keys of those that are gone.
+        deleted: Vec<String>,
+    },
+}
+
+/// The result of reading a whole stream.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reading {
+    /// All bytes were right.
+    Whole,
+    /// The node named a damaged range, and the bytes before and after it were right.
+    Damaged,
+    /// Some bytes were wrong, or were missing without an error.
+    Wrong,
+    /// Requests failed in this way until the time limit.
+    Failed(String),
+}

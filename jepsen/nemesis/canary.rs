@@ -1,0 +1,108 @@
+//! A stream with known content that only a nemesis uses. Damage to its bytes cannot miss, so the cluster must notice it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Method;
+use serde_json::Value;
+
+use super::stage::Stage;
+use crate::cluster::plain;
+use crate::history::{Observation, Reading};
+
+/// Time limit for a stream to be created, tiered or read.
+const LIMIT: Duration = Duration::from_secs(30);
+
+pub(super) struct Canary {
+    pub(super) stream: String,
+    content: Bytes,
+}
+
+impl Canary {
+    /// Creates one through a node. `None` if that keeps failing.
+    pub(super) async fn create(stage: &mut Stage, id: u32, bytes: usize) -> Option<Self> {
+        let stream = format!("canary/{:08x}", stage.rng.u32(..));
+        let lines = (0_u64..).flat_map(|number| format!("<{stream} {number}>\n").into_bytes());
+        let content = Bytes::from_iter(lines.take(bytes));
+        let is_created = async || {
+            let response = plain::send(stage.cluster.node(id), Method::PUT, &stream, &[], content.clone()).await;
+            response.is_ok_and(|response| response.head.status.is_success())
+        };
+        stage.until(LIMIT, is_created).await.then_some(Self { stream, content })
+    }
+
+    /// Takes an existing stream with its present content, unless limits or an expiry may shorten it.
+    pub(super) async fn adopt(stage: &Stage, id: u32, stream: &str) -> Option<Self> {
+        let node = stage.cluster.node(id);
+        let head = plain::send(node, Method::HEAD, stream, &[], Bytes::new())
+            .await
+            .ok()?
+            .head;
+        let limits = [
+            "weir-retain-bytes",
+            "weir-retain-seconds",
+            "stream-ttl",
+            "stream-expires-at",
+        ];
+        if limits.iter().any(|name| head.headers.contains_key(*name)) {
+            return None;
+        }
+        Some(Self {
+            stream: stream.to_owned(),
+            content: plain::read(node, stream).await.ok()?.start.into(),
+        })
+    }
+
+    /// Where the middle of a created canary is in a file or an object.
+    pub(super) fn find_in(&self, bytes: &[u8]) -> Option<usize> {
+        let middle = &self.content[self.content.len() / 2..][..64];
+        memchr::memmem::find(bytes, middle)
+    }
+
+    /// Waits until all its bytes are in the cold tier.
+    pub(super) async fn wait_tiered(&self, stage: &Stage, id: u32) -> bool {
+        let path = format!("/v1/usage?prefix={}", self.stream);
+        let is_tiered = async || {
+            let usage = stage.cluster.admin(id).get::<Value>(&path).await;
+            usage.is_ok_and(|usage| usage["tiered_bytes"] == self.content.len())
+        };
+        stage.until(LIMIT, is_tiered).await
+    }
+
+    /// Reads it through a node, and records the result. Returns whether that was conclusive within the time limit.
+    pub(super) async fn observe(&self, stage: &Stage, id: u32, is_stored: bool) -> bool {
+        let mut reading = Reading::Whole;
+        let is_conclusive = async || {
+            reading = self.read(stage, id).await;
+            match reading {
+                Reading::Whole | Reading::Wrong => true,
+                Reading::Damaged => !is_stored,
+                Reading::Failed(_) => false,
+            }
+        };
+        let is_conclusive = stage.until(LIMIT, is_conclusive).await;
+        let read = Observation::Read {
+            stream: self.stream.clone(),
+            is_stored,
+            reading,
+        };
+        stage.observe(id, read);
+        is_conclusive
+    }
+
+    async fn read(&self, stage: &Stage, id: u32) -> Reading {
+        match plain::read(stage.cluster.node(id), &self.stream).await {
+            Err(failure) => Reading::Failed(failure),
+            Ok(read) => match &read.end {
+                None if read.start == self.content => Reading::Whole,
+                Some(end) if self.content.starts_with(&read.start) && self.content.ends_with(end) => Reading::Damaged,
+                _ => Reading::Wrong,
+            },
+        }
+    }
+
+    /// Frees its space. A failure does no harm.
+    pub(super) async fn delete(self, stage: &Stage, id: u32) {
+        let _ = plain::send(stage.cluster.node(id), Method::DELETE, &self.stream, &[], Bytes::new()).await;
+    }
+}
