@@ -17,11 +17,12 @@ use crate::damage::{Damage, Phase, RowRange, ScrubCursor, Scrubbed};
 use crate::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
+use crate::extended::ExtendedBatch;
 use crate::memtable_budget::MemtableBudget;
 use crate::moment::Moment;
 use crate::reference::{Fetched, ForkOf, Reference, ReferenceCursor, ReferencePage, RemoteRange};
 use crate::retention::{Usage, UsageQuery};
-use crate::tier::{Blocks, Candidate, Object, Pack, ScanPage};
+use crate::tier::{Blocks, Candidate, LostPage, Object, Pack, ScanPage};
 use crate::version::RulesVersion;
 
 /// Persistent streams.
@@ -44,6 +45,15 @@ pub trait Storage: Send + Sync + 'static {
     /// # Errors
     /// [`StorageError`]; then nothing of the batch was applied.
     fn apply(&self, batch: Batch) -> Result<Applied, StorageError>;
+
+    /// As [`Storage::apply`], for operations of any version.
+    ///
+    /// # Errors
+    /// [`StorageError`]; then nothing of the batch was applied.
+    fn apply_extended(&self, batch: ExtendedBatch) -> Result<Applied, StorageError> {
+        let unknown = || StorageError::Io("this backend has only the operations of versions 1 to 5".to_owned());
+        self.apply(batch.into_basic().ok_or_else(unknown)?)
+    }
 
     /// Whether [`Storage::apply`] of a small batch that need not be durable might block now, on the disk or on a lock,
     /// beyond reading the few pages that it needs. Cheap, and only a hint: it may change a moment later.
@@ -128,6 +138,14 @@ pub trait Storage: Send + Sync + 'static {
     /// [`StorageError`].
     fn scan_tier(&self, _after: Option<&StreamName>, _age: Duration, _now: Moment) -> Result<ScanPage, StorageError> {
         Ok(ScanPage::default())
+    }
+
+    /// One page of the streams after `after` whose tiered payload is partly lost.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    fn scan_lost(&self, _after: Option<&StreamName>) -> Result<LostPage, StorageError> {
+        Ok(LostPage::default())
     }
 
     /// Adds a stream's due rows to an object until that is full, and sets [`Candidate::due_bytes`] to the rest.

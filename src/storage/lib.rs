@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `contract` | the trait [`Storage`], which every backend implements |
 //! | `command` | commands, batches and their outcomes |
+//! | `extended` | the same from version 6 of the rules on, in types that can grow |
 //! | `error` | errors of a backend |
 //! | `damage` | reports of damage, and the scrub that looks for it |
 //! | `disk_usage` | the disk space that a store takes and returns |
@@ -44,6 +45,7 @@ mod damage;
 mod disk_usage;
 mod entry;
 mod error;
+mod extended;
 mod file;
 mod limits;
 mod memory;
@@ -69,6 +71,7 @@ pub use damage::{Damage, RowRange, ScrubCursor, Scrubbed};
 pub use disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 pub use entry::{Entry, KeyRange};
 pub use error::StorageError;
+pub use extended::{ExtendedBatch, ExtendedOp};
 pub use file::{FileOptions, FileStorage};
 pub use limits::{LATE_FORK, MAX_FORK_DEPTH, UNSETTLED_END};
 pub use memory::MemoryStorage;

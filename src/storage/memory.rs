@@ -15,6 +15,7 @@ use crate::command::{Applied, Batch};
 use crate::contract::Storage;
 use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
+use crate::extended::ExtendedBatch;
 use crate::meta::Meta;
 use crate::moment::Moment;
 use crate::record::StreamRecord;
@@ -51,6 +52,10 @@ impl MemoryStorage {
 
 impl Storage for MemoryStorage {
     fn apply(&self, batch: Batch) -> Result<Applied, StorageError> {
+        self.apply_extended(batch.into())
+    }
+
+    fn apply_extended(&self, batch: ExtendedBatch) -> Result<Applied, StorageError> {
         let mut tables = self.tables.write().map_err(|_| StorageError::panicked())?;
         let (applied, mutations) = rules::run(&*tables, tables.meta.rules, batch)?;
         tables.commit(mutations);

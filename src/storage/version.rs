@@ -11,6 +11,7 @@
 //! | 3 | none here: subscriptions, and tokens in the meta group |
 //! | 4 | a create does not replace a stream whose instant may not have passed (`rules/create`); limits on the length of a fork chain and on the producers that a stream remembers; limits on subscriptions and their links, their owners, the last answer of a webhook, and replacing the key that signs it; subscriptions can watch an expired stream until it is removed |
 //! | 5 | conditional writes; trims, retention and quotas; the cold tier; the changes to subscriptions that [`Rules::V5`] lists |
+//! | 6 | the cold tier records its location, lost extents and the progress of scrubs; objects have an index |
 
 use std::fmt;
 
@@ -60,6 +61,12 @@ impl RulesVersion {
     #[must_use]
     pub fn has_retention(self) -> bool {
         self.0 >= 5
+    }
+
+    /// Whether a store has a [`crate::tier::BucketState`], and objects may have an index.
+    #[must_use]
+    pub fn has_bucket_state(self) -> bool {
+        self.0 >= 6
     }
 
     /// Whether fork chains and a stream's producers have a limit.

@@ -47,6 +47,7 @@ use crate::contract::Storage;
 use crate::damage::{Damage, Phase, ScrubCursor, Scrubbed, StreamCursor};
 use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
+use crate::extended::ExtendedBatch;
 use crate::moment::Moment;
 use crate::retention::{Usage, UsageQuery, usage};
 use crate::rows::{Lookup as _, Rows as _};
@@ -148,6 +149,10 @@ fn lock(dir: &std::path::Path) -> Result<Lock, StorageError> {
 
 impl Storage for FileStorage {
     fn apply(&self, batch: Batch) -> Result<Applied, StorageError> {
+        self.apply_extended(batch.into())
+    }
+
+    fn apply_extended(&self, batch: ExtendedBatch) -> Result<Applied, StorageError> {
         self.write(|writer| {
             writer.make_room(&self.tables, &self.files)?;
             let durable = batch.durable;

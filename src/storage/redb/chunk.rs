@@ -18,7 +18,7 @@ use weir_mutant::Mutant;
 use super::tables::{FORMAT_KEY, decode_entry, decode_format, decode_record, decode_reference, decode_row, row_stream};
 use crate::error::StorageError;
 use crate::retention::ranges;
-use crate::row::Row;
+use crate::row::{Row, RowRef};
 use crate::tier::{Indexed, Object, ObjectId};
 
 pub(super) const META_TABLE: u8 = 0;
@@ -91,6 +91,31 @@ pub(super) fn verify(table: u8, key: &[u8], value: &[u8]) -> Result<(), StorageE
         ENTRIES_TABLE => decode_entry(text(key)?, value).map(drop),
         _ => Err(malformed()),
     }
+}
+
+/// Visits the intact rows in a chunk, with their stream ids.
+pub(crate) fn visit_exported_rows(
+    mut chunk: Bytes,
+    mut visit: impl FnMut(u64, RowRef<'_>),
+) -> Result<(), StorageError> {
+    while let Some(Record { table, key, value }) = take(&mut chunk)? {
+        if let (ROWS_TABLE, Ok(key)) = (table, key[..].try_into())
+            && let Ok(row) = decode_row(key, &value)
+        {
+            visit(row_stream(key), row);
+        }
+    }
+    Ok(())
+}
+
+/// Visits the entries in a chunk.
+pub(crate) fn visit_exported_entries(mut chunk: Bytes, mut visit: impl FnMut(&str, Bytes)) -> Result<(), StorageError> {
+    while let Some(Record { table, key, value }) = take(&mut chunk)? {
+        if table == ENTRIES_TABLE {
+            visit(text(&key)?, decode_entry(text(&key)?, &value)?);
+        }
+    }
+    Ok(())
 }
 
 /// Verifies the chunks of an export, in order: each record, and that every stream has all its bytes.

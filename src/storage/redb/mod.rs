@@ -70,6 +70,7 @@ use weir_protocol::{
 
 use self::cached_read::CachedView;
 pub use self::chunk::ExportVerifier;
+pub(crate) use self::chunk::{visit_exported_entries, visit_exported_rows};
 use self::commit::End;
 use self::containment::contain;
 use self::export::RedbExport;
@@ -85,6 +86,7 @@ use crate::damage::{Damage, RowRange, ScrubCursor, Scrubbed};
 use crate::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
+use crate::extended::ExtendedBatch;
 use crate::memtable_budget::MemtableBudget;
 use crate::moment::Moment;
 use crate::reference::{Fetched, Reference, ReferenceCursor, ReferencePage, RemoteRange};
@@ -92,7 +94,7 @@ use crate::retention::{Usage, UsageQuery, ranges, usage};
 use crate::rows::{Mutations, Rows as _};
 use crate::rules;
 use crate::tier::read::WithBlocks;
-use crate::tier::{self, Blocks, Candidate, Pack, ScanPage};
+use crate::tier::{self, Blocks, Candidate, LostPage, Pack, ScanPage};
 use crate::version::RulesVersion;
 
 /// About how much a stream takes besides its name and payload.
@@ -270,6 +272,10 @@ fn prepare(database: &Database) -> Result<RulesVersion, StorageError> {
 
 impl Storage for RedbStorage {
     fn apply(&self, batch: Batch) -> Result<Applied, StorageError> {
+        self.apply_extended(batch.into())
+    }
+
+    fn apply_extended(&self, batch: ExtendedBatch) -> Result<Applied, StorageError> {
         self.store.write(|writer| {
             let is_checkpoint = batch.durable && batch.commands.is_empty();
             let is_durable = batch.durable;
@@ -353,8 +359,8 @@ impl Storage for RedbStorage {
         blocks: &Blocks,
     ) -> Result<Windowed<ReadResult>, ReadError> {
         self.serve(Some(name), |view| {
-            rules::read(&WithBlocks { view, blocks }, name, from, max_bytes, now)
-        })
+            blocks.separate_loss(rules::read(&WithBlocks { view, blocks }, name, from, max_bytes, now))
+        })?
     }
 
     fn fetch_tiered(
@@ -365,12 +371,16 @@ impl Storage for RedbStorage {
         blocks: &Blocks,
     ) -> Result<Fetched, ReadError> {
         self.serve(Some(&place.source), |view| {
-            rules::fetch(&WithBlocks { view, blocks }, place, from, max_bytes)
-        })
+            blocks.separate_loss(rules::fetch(&WithBlocks { view, blocks }, place, from, max_bytes))
+        })?
     }
 
     fn scan_tier(&self, after: Option<&StreamName>, age: Duration, now: Moment) -> Result<ScanPage, StorageError> {
         self.with_view(|view| tier::scan::scan(view, after, age, now))
+    }
+
+    fn scan_lost(&self, after: Option<&StreamName>) -> Result<LostPage, StorageError> {
+        self.with_view(|view| tier::lost::scan(view, after))
     }
 
     fn pack(&self, pack: &mut Pack, stream: &mut Candidate) -> Result<(), StorageError> {

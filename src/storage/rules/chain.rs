@@ -75,11 +75,12 @@ pub(crate) fn visit<L: Lookup>(
                 // The next row is not this segment's, and may be damaged.
                 continue_if(!ended && at < until)
             };
-            if is_tiered {
-                lookup.tiered_rows(segment.id, from..until, &mut visit_row)?;
+            let visited = if is_tiered {
+                lookup.tiered_rows(segment.id, from..until, &mut visit_row)
             } else {
-                lookup.rows(segment.id, from, &mut visit_row)?;
-            }
+                lookup.rows(segment.id, from, &mut visit_row)
+            };
+            visited.map_err(|error| with_resume(lookup, record, segment.until, error))?;
             if ended {
                 return Ok(());
             }
@@ -89,6 +90,39 @@ pub(crate) fn visit<L: Lookup>(
         }
     }
     Ok(())
+}
+
+/// Completes an error about damaged payload with the next intact message, within a segment that ends at `end`.
+fn with_resume<L: Lookup>(lookup: &L, record: &StreamRecord, end: u64, error: StorageError) -> StorageError {
+    let StorageError::DamagedRows { from, until, resume } = error else {
+        return error;
+    };
+    let resume = match (until, resume) {
+        // What follows in the source is not the fork's.
+        (_, Some(resume)) => Some(resume.min(end)),
+        (Some(until), None) if until >= end => Some(end),
+        (Some(until), None) if until > from => match next_boundary(lookup, record, until) {
+            Ok(boundary) => Some(boundary),
+            Err(StorageError::DamagedRows { resume, .. }) => resume,
+            Err(error) => return error,
+        },
+        (_, None) => None,
+    };
+    StorageError::DamagedRows { from, until, resume }
+}
+
+/// The first message boundary from `position` on.
+fn next_boundary<L: Lookup>(lookup: &L, record: &StreamRecord, position: u64) -> Result<u64, StorageError> {
+    let mut boundary = None;
+    visit(lookup, record, position, &mut |piece| {
+        boundary = if piece.continues {
+            piece.ends().next()
+        } else {
+            Some(piece.start())
+        };
+        continue_if(boundary.is_none())
+    })?;
+    Ok(boundary.unwrap_or(record.tail.position()))
 }
 
 /// Whether a message begins at `position`, or the stream ends there.

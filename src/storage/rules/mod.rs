@@ -30,8 +30,9 @@ mod trim;
 
 use weir_protocol::{Offset, Unmet, Window};
 
-use crate::command::{Applied, Batch, Change, Command, Op, Outcome};
+use crate::command::{Applied, Change, Command, Op, Outcome};
 use crate::error::StorageError;
+use crate::extended::{ExtendedBatch, ExtendedOp};
 use crate::overlay::Overlay;
 use crate::retention;
 use crate::rows::{Mutations, Rows};
@@ -65,11 +66,22 @@ impl<E> From<StorageError> for Stop<E> {
 ///
 /// # Errors
 /// [`StorageError`] when the view could not be read.
-pub(crate) fn run<R: Rows>(view: &R, rules: RulesVersion, batch: Batch) -> Result<(Applied, Mutations), StorageError> {
+pub(crate) fn run<R: Rows>(
+    view: &R,
+    rules: RulesVersion,
+    batch: ExtendedBatch,
+) -> Result<(Applied, Mutations), StorageError> {
     let mut overlay = Overlay::new(view, rules);
     let mut outcomes = Vec::with_capacity(batch.commands.len());
-    for command in batch.commands {
-        outcomes.push(step(&mut overlay, command)?);
+    for (at, op) in batch.commands {
+        outcomes.push(match op {
+            ExtendedOp::Basic(op) => step(&mut overlay, Command { at, op })?,
+            ExtendedOp::Bucket(update) if overlay.rules().has_bucket_state() => {
+                tier::update(&mut overlay, *update, at)?;
+                Outcome::Tier
+            }
+            ExtendedOp::Bucket(_) => Outcome::If(Err(Unmet::Unsupported)),
+        });
     }
     let (mut mutations, changes): (Mutations, Vec<Change>) = overlay.finish();
     mutations.applied = batch.applied;

@@ -43,6 +43,7 @@ mod subscription_rules;
 mod subscriptions;
 mod support;
 mod tier;
+mod tier_loss;
 mod trims;
 mod versions;
 

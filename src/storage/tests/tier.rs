@@ -7,48 +7,107 @@ use std::time::Duration;
 use bytes::Bytes;
 use proptest::prelude::*;
 use weir_protocol::{CreateError, Offset, ReadError, ReadFrom, ReadResult, StreamName, Unmet};
-use weir_storage::tier::{self, Block, Blocks, Command, Extent, ObjectId, Pack, Publish, Recall, TIERED};
-use weir_storage::{Batch, Boundary, ExportVerifier, Op, Outcome, ResolvedOrigin, RulesVersion};
+use weir_storage::tier::{
+    self, Block, Blocks, Command, Extent, ObjectId, Pack, Publish, Recall, Salvage, TIERED, Update,
+};
+use weir_storage::{
+    Boundary, ExportVerifier, ExtendedBatch, ExtendedOp, Moment, Op, Outcome, ResolvedOrigin, RulesVersion,
+};
 
 use crate::support::*;
 
+pub(crate) const LOCATION: &str = "s3://bucket/tier";
+
 /// A store, its bucket, and all that it has applied.
-struct Tiered {
-    store: Store,
-    bucket: BTreeMap<ObjectId, Bytes>,
-    log: Vec<weir_storage::Command>,
+pub(crate) struct Tiered {
+    pub(crate) store: Store,
+    pub(crate) bucket: BTreeMap<ObjectId, Bytes>,
+    log: Vec<(Moment, ExtendedOp)>,
     uploads: u64,
 }
 
 impl Tiered {
-    fn new() -> Self {
+    pub(crate) fn new(rules: RulesVersion) -> Self {
         let mut tiered = Self {
             store: Store::new(Kind::Redb),
             bucket: BTreeMap::new(),
             log: Vec::new(),
             uploads: 0,
         };
-        tiered.apply(Op::Upgrade(RulesVersion::NEWEST));
+        tiered.apply(Op::Upgrade(rules));
         tiered
     }
 
     /// Leaves the change in the memtable.
-    fn apply(&mut self, op: Op) -> Outcome {
-        let batch = Batch {
-            durable: false,
-            ..self.store.batch(vec![op])
-        };
+    pub(crate) fn apply(&mut self, op: impl Into<ExtendedOp>) -> Outcome {
+        let mut batch = ExtendedBatch::default();
+        batch.commands.push((self.store.at(), op.into()));
         self.log.extend(batch.commands.clone());
-        self.store.storage().apply(batch).unwrap().outcomes.remove(0)
+        self.store.storage().apply_extended(batch).unwrap().outcomes.remove(0)
     }
 
-    fn command(&mut self, change: impl FnOnce(&mut Command)) {
+    pub(crate) fn update(&mut self, change: impl FnOnce(&mut Update)) {
+        let mut update = Update::default();
+        update.location = LOCATION.to_owned();
+        change(&mut update);
+        assert_eq!(self.apply(ExtendedOp::Bucket(Box::new(update))), Outcome::Tier);
+    }
+
+    fn has_bucket_state(&self) -> bool {
+        self.store.storage().rules().unwrap().has_bucket_state()
+    }
+
+    pub(crate) fn publish(&mut self, publish: Option<Publish>) {
+        if self.has_bucket_state() {
+            self.update(|update| update.publish = publish);
+        } else {
+            self.command(|command| command.publish = publish);
+        }
+    }
+
+    pub(crate) fn new_pack(&mut self) -> Pack {
+        self.uploads += 1;
+        let (epoch, random) = (self.state().epoch, self.uploads);
+        let new = if self.has_bucket_state() {
+            Pack::with_index
+        } else {
+            Pack::new
+        };
+        new(ObjectId { epoch, random }, 0)
+    }
+
+    fn put(&mut self, pack: Pack) -> Option<Publish> {
+        let (data, publish) = pack.finish()?;
+        self.bucket.insert(publish.id, data);
+        Some(publish)
+    }
+
+    /// Publishes what a search has found.
+    pub(crate) fn put_back(&mut self, salvage: &mut Salvage) {
+        while salvage.found_bytes() > 0 {
+            let mut pack = self.new_pack();
+            salvage.pack(&mut pack);
+            let publish = self.put(pack);
+            self.publish(publish);
+        }
+    }
+
+    /// All extents, by stream and position.
+    pub(crate) fn extents(&self) -> Vec<Extent> {
+        let storage = &**self.store.storage();
+        let objects = tier::live_objects(storage, usize::MAX).unwrap().into_iter();
+        let mut extents = Vec::from_iter(objects.flat_map(|id| tier::extents_in(storage, id).unwrap()));
+        extents.sort_by_key(|extent| (extent.stream_id, extent.start));
+        extents
+    }
+
+    pub(crate) fn command(&mut self, change: impl FnOnce(&mut Command)) {
         let mut command = Command::default();
         change(&mut command);
         assert_eq!(self.apply(Op::Tier(Box::new(command))), Outcome::Tier);
     }
 
-    fn state(&self) -> tier::State {
+    pub(crate) fn state(&self) -> tier::State {
         tier::state(&**self.store.storage()).unwrap()
     }
 
@@ -61,15 +120,16 @@ impl Tiered {
     }
 
     fn block(&self, extent: &Extent) -> Block {
-        let range = extent.offset as usize..extent.range().end as usize;
-        Block::decode(extent, self.bucket[&extent.object].slice(range)).unwrap()
+        self.intact_block(extent).unwrap()
+    }
+
+    fn intact_block(&self, extent: &Extent) -> Option<Block> {
+        Block::extract(extent, self.bucket.get(&extent.object)?, 0)
     }
 
     /// Stores an object with `permille` of each stream, and with the objects that are due for repacking.
-    fn upload(&mut self, permille: u64) -> Option<Publish> {
-        self.uploads += 1;
-        let (epoch, random, storage) = (self.state().epoch, self.uploads, self.store.storage());
-        let mut pack = Pack::new(ObjectId { epoch, random }, 0);
+    pub(crate) fn upload(&mut self, permille: u64) -> Option<Publish> {
+        let (mut pack, storage) = (self.new_pack(), self.store.storage());
         for mut stream in self.candidates(Duration::ZERO) {
             stream.until = stream.until * permille / 1000;
             storage.pack(&mut pack, &mut stream).unwrap();
@@ -79,17 +139,15 @@ impl Tiered {
                 pack.add_block(&extent, &self.block(&extent));
             }
         }
-        let (data, publish) = pack.finish()?;
-        self.bucket.insert(publish.id, data);
-        Some(publish)
+        self.put(pack)
     }
 
-    fn offload(&mut self) {
+    pub(crate) fn offload(&mut self) {
         let publish = self.upload(1000);
-        self.command(|command| command.publish = publish);
+        self.publish(publish);
     }
 
-    fn recall(&mut self, extents: usize) {
+    pub(crate) fn recall(&mut self, extents: usize) {
         let mut recalls = Vec::new();
         for stream in self.candidates(Duration::ZERO) {
             let Some(tiered) = stream.last_tiered else { continue };
@@ -104,14 +162,14 @@ impl Tiered {
         self.command(|command| (command.set_recalls, command.recalls) = (Some(true), recalls));
     }
 
-    fn collect(&mut self, extents: u32) {
+    pub(crate) fn collect(&mut self, extents: u32) {
         self.command(|command| command.collect = extents);
         let dead = tier::dead_objects(&**self.store.storage(), u64::MAX, 100).unwrap();
         self.bucket.retain(|id, _| !dead.contains(id));
         self.command(|command| command.forget = dead);
     }
 
-    fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadError> {
+    pub(crate) fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64) -> Result<ReadResult, ReadError> {
         let mut blocks = Blocks::default();
         loop {
             let result = self
@@ -122,7 +180,13 @@ impl Tiered {
                 return result.map(|result| result.value);
             };
             assert_eq!(result.err(), Some(TIERED.into()));
-            blocks.insert(&missing.extents[0], Arc::new(self.block(&missing.extents[0])));
+            let extent = &missing.extents[0];
+            if let Some(block) = self.intact_block(extent) {
+                blocks.insert(extent, Arc::new(block));
+            } else {
+                assert!(tier::is_lost(&**self.store.storage(), extent).unwrap(), "{extent:?}");
+                blocks.insert_unreadable(extent);
+            }
         }
     }
 }
@@ -170,6 +234,8 @@ enum Step {
     Recall(usize),
     Resume,
     Collect(u32),
+    /// The extents of an object are lost, and then some are found again and the others put back.
+    LoseAndRepair(usize),
     Checkpoint,
     Maintain,
 }
@@ -188,6 +254,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (1..3_usize).prop_map(Step::Recall),
         4 => Just(Step::Resume),
         2 => (1..4_u32).prop_map(Step::Collect),
+        2 => (0..100_usize).prop_map(Step::LoseAndRepair),
         1 => Just(Step::Checkpoint),
         1 => Just(Step::Maintain),
     ]
@@ -204,9 +271,24 @@ fn boundary(plain: &Store, stream: &str, permille: u64) -> Option<(Offset, u64)>
     ))
 }
 
-fn run(steps: Vec<Step>) {
-    let (plain, mut tiered, mut uploaded) = (Store::new(Kind::Memory), Tiered::new(), Vec::new());
-    plain.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
+fn lose_and_repair(tiered: &mut Tiered, choice: usize) {
+    let mut lost = tiered.extents();
+    let Some(id) = lost.get(choice % lost.len().max(1)).map(|extent| extent.object) else {
+        return;
+    };
+    lost.retain(|extent| extent.object == id);
+    tiered.update(|update| update.lost.clone_from(&lost));
+    let found = lost.split_off(choice % (lost.len() + 1));
+    tiered.update(|update| update.found = found);
+    let mut salvage = Salvage::new(lost);
+    salvage.offer_object(id, &tiered.bucket[&id]);
+    tiered.put_back(&mut salvage);
+    assert_eq!(tier::bucket_state(&**tiered.store.storage()).unwrap().lost_bytes, 0);
+}
+
+fn run(rules: RulesVersion, steps: Vec<Step>) {
+    let (plain, mut tiered, mut uploaded) = (Store::new(Kind::Memory), Tiered::new(rules), Vec::new());
+    plain.apply(vec![Op::Upgrade(rules)]);
     let both = |tiered: &mut Tiered, op: Op| assert_eq!(plain.apply(vec![op.clone()]).outcomes, [tiered.apply(op)]);
     past_streams().for_each(|op| both(&mut tiered, op));
     for (number, step) in steps.into_iter().enumerate() {
@@ -238,7 +320,9 @@ fn run(steps: Vec<Step>) {
             }
             Step::Delete(stream) => both(&mut tiered, Op::Delete(name(NAMES[stream]))),
             Step::Upload(permille) => uploaded.extend(tiered.upload(permille)),
-            Step::Publish => tiered.command(|command| command.publish = uploaded.pop()),
+            Step::Publish => tiered.publish(uploaded.pop()),
+            Step::LoseAndRepair(choice) if rules.has_bucket_state() => lose_and_repair(&mut tiered, choice),
+            Step::LoseAndRepair(_) => {}
             Step::Offload => tiered.offload(),
             Step::Recall(extents) => tiered.recall(extents),
             Step::Resume => tiered.command(|command| command.set_recalls = Some(false)),
@@ -268,11 +352,9 @@ fn run(steps: Vec<Step>) {
 
     // A replica that applies the log in one batch, as after a restart.
     let replica = Store::new(Kind::Redb);
-    let batch = Batch {
-        commands: tiered.log.clone(),
-        ..Batch::default()
-    };
-    replica.storage().apply(batch).unwrap();
+    let mut batch = ExtendedBatch::default();
+    batch.commands = tiered.log.clone();
+    replica.storage().apply_extended(batch).unwrap();
     let digest = verified_digest(&tiered.store);
     assert_eq!(verified_digest(&replica), digest);
     for store in [&replica, &tiered.store] {
@@ -308,18 +390,21 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, max_shrink_iters: 200, ..ProptestConfig::default() })]
 
     #[test]
-    fn readers_cannot_tell_where_payload_is(steps in prop::collection::vec(step(), 1..60)) {
-        run(steps);
+    fn readers_cannot_tell_where_payload_is(version in 5..=6_u32, steps in prop::collection::vec(step(), 1..60)) {
+        run(RulesVersion::new(version).unwrap(), steps);
     }
 }
 
 #[test]
 fn a_tier_whose_streams_are_deleted_leaves_no_entry() {
-    run(vec![Step::Append(0, vec![1]), Step::Offload, Step::Delete(0)]);
+    run(
+        RulesVersion::NEWEST,
+        vec![Step::Append(0, vec![1]), Step::Offload, Step::Delete(0)],
+    );
 }
 
-fn with_text(texts: &[(&str, &str)]) -> Tiered {
-    let mut tiered = Tiered::new();
+pub(crate) fn with_text(texts: &[(&str, &str)]) -> Tiered {
+    let mut tiered = Tiered::new(RulesVersion::NEWEST);
     for (stream, text) in texts {
         tiered.apply(Op::Create(name(stream), text_stream().with(message(text))));
     }

@@ -5,11 +5,17 @@
 //! ```
 //!
 //! The checksum is in the index, and covers the stream's id and the position too. So no other block passes for this one.
+//!
+//! Where a new block's rows are cut depends only on its messages, not on the rows that it was made of. So any copy of those
+//! messages yields the block again, and the checksum proves it.
+//!
+//! A length is below 2^17, so a block that begins with zstd's magic number is unambiguous. That is reserved for compressed
+//! blocks: [`Extent::bytes`] is the stored size, and the checksum is that of the rows.
 
-use bytes::{Buf as _, BufMut as _, Bytes};
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
 use super::Extent;
-use crate::row::{Row, RowHead};
+use crate::row::{Packer, Row, RowHead, RowRef};
 
 /// The verified rows of an extent.
 #[derive(Debug)]
@@ -42,6 +48,20 @@ impl Block {
         (start == extent.end).then_some(Self { encoded, rows })
     }
 
+    /// As [`Block::decode`], from the bytes of the extent's object from offset `base` on. Copies the block unless that is all of
+    /// `data`, as a slice would keep its neighbours in memory.
+    #[must_use]
+    pub fn extract(extent: &Extent, data: &Bytes, base: u64) -> Option<Self> {
+        let start = usize::try_from(extent.offset.checked_sub(base)?).ok()?;
+        let block = data.get(start..)?.get(..usize::try_from(extent.bytes).ok()?)?;
+        let encoded = if block.len() == data.len() {
+            data.clone()
+        } else {
+            Bytes::copy_from_slice(block)
+        };
+        Self::decode(extent, encoded)
+    }
+
     /// The block as it is stored.
     #[must_use]
     pub fn encoded(&self) -> &Bytes {
@@ -54,7 +74,47 @@ pub(super) fn checksum(stream_id: u64, start: u64, encoded: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&place), encoded)
 }
 
-pub(super) fn put_row(block: &mut Vec<u8>, row: &Row) {
+/// Collects consecutive bytes of a stream for a block.
+#[derive(Debug, Default)]
+pub(super) struct Builder {
+    continues: bool,
+    lengths: Vec<u32>,
+    payload: BytesMut,
+    /// The bytes after the last message that has ended.
+    open_bytes: u32,
+}
+
+impl Builder {
+    /// Adds the next bytes. A block has little more than 1 MiB of them.
+    pub(super) fn push(&mut self, row: &RowRef<'_>) {
+        if self.payload.is_empty() {
+            self.continues = row.continues;
+        }
+        for length in &row.lengths {
+            self.lengths.push(std::mem::take(&mut self.open_bytes) + length);
+        }
+        self.open_bytes += row.payload.len() as u32 - row.lengths.iter().sum::<u32>();
+        self.payload.put_slice(row.payload.as_slice());
+    }
+
+    pub(super) fn payload_bytes(&self) -> usize {
+        self.payload.len()
+    }
+
+    /// About the memory that the decoded block takes.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.payload.len() + size_of_val(&*self.lengths)
+    }
+
+    /// Appends the block to `object`.
+    pub(super) fn encode(self, object: &mut Vec<u8>) {
+        let mut packer = Packer::default();
+        packer.add(0, self.continues, self.lengths, &self.payload.freeze());
+        packer.finish().iter().for_each(|row| put_row(object, row));
+    }
+}
+
+fn put_row(block: &mut Vec<u8>, row: &Row) {
     let at = block.len();
     block.put_u32_le(0);
     row.encode_head(block);

@@ -12,6 +12,8 @@ use crate::entry::{self, KeyRange};
 use crate::error::StorageError;
 use crate::rows::Rows;
 
+const PAGE_OBJECTS: usize = 1024;
+
 /// Names an object within its group. Each attempt to upload draws a new one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Message)]
 pub struct ObjectId {
@@ -26,6 +28,13 @@ pub struct ObjectId {
 impl ObjectId {
     /// The length of its text.
     pub const DIGITS: usize = 32;
+
+    /// Tells apart clusters that share a folder, because one was forced from a node of the other. It is the upper half of the
+    /// epoch: 0 at first, and random after each forced new cluster.
+    #[must_use]
+    pub fn lineage(self) -> u32 {
+        (self.epoch >> u32::BITS) as u32
+    }
 
     /// Parses exactly what [`fmt::Display`] writes.
     #[must_use]
@@ -96,7 +105,7 @@ pub struct Object {
     /// The crc32c of all of it.
     #[prost(fixed32, tag = "3")]
     pub checksum: u32,
-    /// The size of the blocks that extents refer to.
+    /// The size of the blocks that extents refer to, with their entries in the object's own index.
     #[prost(uint64, tag = "4")]
     pub live_bytes: u64,
     /// When it lost its last extent, in milliseconds of the steady clock.
@@ -114,7 +123,7 @@ impl Object {
     /// Whether most of it is dead.
     #[must_use]
     pub fn is_sparse(&self) -> bool {
-        self.live_bytes * 2 < self.bytes.saturating_sub(super::pack::MAGIC.len() as u64)
+        self.live_bytes * 2 < self.bytes.saturating_sub(super::object::MAGIC.len() as u64)
     }
 }
 
@@ -139,6 +148,28 @@ pub struct State {
     /// Their size.
     #[prost(uint64, tag = "6")]
     pub object_bytes: u64,
+}
+
+impl State {
+    /// The [lineage](ObjectId::lineage) of new objects.
+    #[must_use]
+    pub fn lineage(&self) -> u32 {
+        (self.epoch >> u32::BITS) as u32
+    }
+}
+
+/// What version 6 has added to an [`Object`]. Its fields follow that one's in the same entry.
+#[derive(Clone, Copy, prost::Message)]
+pub(super) struct Condition {
+    /// The bytes that each extent takes in the object's own index.
+    #[prost(uint64, tag = "6")]
+    pub(super) entry_bytes: u64,
+    /// The part of [`Object::live_bytes`] that is lost.
+    #[prost(uint64, tag = "7")]
+    pub(super) lost_bytes: u64,
+    /// Whether it was found to differ from what was stored.
+    #[prost(bool, tag = "8")]
+    pub(super) is_damaged: bool,
 }
 
 /// The keys of the extents that an object was published with.
@@ -167,33 +198,55 @@ impl Indexed {
 }
 
 impl<R: Rows> Index<'_, '_, R> {
-    /// Subtracts an extent that was dropped or moved from its object.
+    pub(super) fn object(&self, id: ObjectId) -> Result<Option<(Object, Condition)>, StorageError> {
+        let (from, until) = entry::only(Key::Object(id).encode());
+        let decode = |(_, value): entry::Entry| Ok((entry::decode(&value)?, entry::decode(&value)?));
+        self.overlay.entries(&from, &until, 1)?.pop().map(decode).transpose()
+    }
+
+    pub(super) fn object_of(&self, extent: &Extent) -> Result<(Object, Condition), StorageError> {
+        let missing = || StorageError::Damaged("an extent has no object".to_owned());
+        self.object(extent.object)?.ok_or_else(missing)
+    }
+
+    /// Subtracts an extent that is about to be dropped or moved from its object.
     pub(super) fn release(&mut self, extent: &Extent) -> Result<(), StorageError> {
-        let object = self.overlay.entry(&Key::Object(extent.object).encode())?;
-        let mut object: Object = object.ok_or_else(|| StorageError::Damaged("an extent has no object".to_owned()))?;
-        object.live_bytes = object.live_bytes.saturating_sub(extent.bytes);
-        self.put_object(object);
+        if self.bucket.lost_bytes > 0 {
+            self.set_lost(extent, false)?;
+        }
+        let (mut object, condition) = self.object_of(extent)?;
+        object.live_bytes = object.live_bytes.saturating_sub(extent.bytes + condition.entry_bytes);
+        self.put_object(object, condition);
         Ok(())
     }
 
     pub(super) fn drop_extent(&mut self, extent: &Extent) -> Result<(), StorageError> {
+        self.release(extent)?;
         self.overlay.put_entry(extent.key(), None);
         self.state.payload_bytes = self.state.payload_bytes.saturating_sub(extent.end - extent.start);
-        self.release(extent)
+        Ok(())
     }
 
-    /// Stores an object, and queues it for deletion or repacking if that is due.
-    pub(super) fn put_object(&mut self, mut object: Object) {
+    /// Stores an object, and queues it for deletion, repacking or a rewrite if that is due.
+    pub(super) fn put_object(&mut self, mut object: Object, condition: Condition) {
         let id = object.id;
         if object.live_bytes == 0 {
             let at = *object.dead_at.get_or_insert(self.now);
             self.overlay
                 .put_entry(Key::Dead { at, id }.encode(), entry::encode(&id));
+        }
+        let has_intact_extents = object.live_bytes > condition.lost_bytes;
+        if !has_intact_extents || condition.is_damaged {
             self.overlay.put_entry(Key::Repack(id).encode(), None);
         } else if object.is_sparse() {
             self.overlay.put_entry(Key::Repack(id).encode(), entry::encode(&id));
         }
-        self.overlay.put_entry(Key::Object(id).encode(), entry::encode(&object));
+        if condition.is_damaged {
+            let queued = entry::encode(&id).filter(|_| has_intact_extents);
+            self.overlay.put_entry(Key::Rewrite(id).encode(), queued);
+        }
+        let value = [object.encode_to_vec(), condition.encode_to_vec()].concat();
+        self.overlay.put_entry(Key::Object(id).encode(), Some(value.into()));
     }
 }
 
@@ -205,7 +258,7 @@ pub(super) fn list<M: Message + Default>(
     entry::decode_all(&storage.entries(&from, &until, limit)?)
 }
 
-fn get<M: Message + Default>(storage: &dyn Storage, key: Key) -> Result<Option<M>, StorageError> {
+pub(super) fn get<M: Message + Default>(storage: &dyn Storage, key: Key) -> Result<Option<M>, StorageError> {
     Ok(list(storage, entry::only(key.encode()), 1)?.pop())
 }
 
@@ -230,15 +283,36 @@ pub fn object(storage: &dyn Storage, id: ObjectId) -> Result<Option<Object>, Sto
 /// # Errors
 /// [`StorageError`].
 pub fn live_objects(storage: &dyn Storage, limit: usize) -> Result<Vec<ObjectId>, StorageError> {
-    let (mut found, mut from) = (Vec::new(), Key::objects().0);
+    let objects = live_objects_from(storage, ObjectId::default(), limit)?;
+    Ok(objects.into_iter().map(|object| object.id).collect())
+}
+
+/// As [`live_objects`], in the order of their ids from `first` on.
+///
+/// # Errors
+/// If the store cannot be read.
+pub fn live_objects_from(storage: &dyn Storage, first: ObjectId, limit: usize) -> Result<Vec<Object>, StorageError> {
+    let (mut found, mut from) = (Vec::new(), Key::Object(first).encode());
     while found.len() < limit {
-        let Some(object) = list::<Object>(storage, (from, Key::objects().1), 1)?.pop() else {
-            break;
-        };
-        from = entry::successor(&Key::Object(object.id).encode());
-        found.extend(object.dead_at.is_none().then_some(object.id));
+        let page: Vec<Object> = list(storage, (from, Key::objects().1), PAGE_OBJECTS.min(limit - found.len()))?;
+        let Some(last) = page.last() else { break };
+        from = entry::successor(&Key::Object(last.id).encode());
+        found.extend(page.into_iter().filter(|object| object.dead_at.is_none()));
     }
     Ok(found)
+}
+
+/// Up to `limit` damaged objects whose intact extents must move to a new one.
+///
+/// # Errors
+/// If the store cannot be read.
+pub fn rewrite_queue(storage: &dyn Storage, limit: usize) -> Result<Vec<Object>, StorageError> {
+    queue(storage, Key::rewrites(), limit)
+}
+
+fn queue(storage: &dyn Storage, keys: KeyRange, limit: usize) -> Result<Vec<Object>, StorageError> {
+    let ids = list(storage, keys, limit)?.into_iter();
+    ids.filter_map(|id| object(storage, id).transpose()).collect()
 }
 
 /// Up to `limit` objects that are small or mostly dead.
@@ -246,8 +320,7 @@ pub fn live_objects(storage: &dyn Storage, limit: usize) -> Result<Vec<ObjectId>
 /// # Errors
 /// [`StorageError`].
 pub fn repack_queue(storage: &dyn Storage, limit: usize) -> Result<Vec<Object>, StorageError> {
-    let ids = list(storage, Key::repacks(), limit)?.into_iter();
-    ids.filter_map(|id| object(storage, id).transpose()).collect()
+    queue(storage, Key::repacks(), limit)
 }
 
 /// The extents that refer to an object, in its order.

@@ -7,6 +7,12 @@ use crate::entry::{self, KeyRange};
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Key {
+    /// The [`super::BucketState`].
+    Bucket,
+    /// A copy of an [`super::Extent`] whose block is lost.
+    Lost { stream_id: u64, end: u64 },
+    /// A damaged object that has intact extents.
+    Rewrite(ObjectId),
     /// The extents that an object was published with.
     Contents(ObjectId),
     /// An [`super::Object`].
@@ -29,6 +35,9 @@ impl Key {
 
     pub(super) fn encode(self) -> String {
         match self {
+            Self::Bucket => "Tb".to_owned(),
+            Self::Lost { stream_id, end } => format!("Tl{stream_id:016x}{end:016x}"),
+            Self::Rewrite(id) => format!("Tu{id}"),
             Self::Contents(id) => format!("Tc{id}"),
             Self::Object(id) => format!("{}{id}", Self::OBJECTS),
             Self::State => "Ts".to_owned(),
@@ -49,6 +58,15 @@ impl Key {
 
     pub(super) fn repacks() -> KeyRange {
         all("Tw")
+    }
+
+    pub(super) fn rewrites() -> KeyRange {
+        all("Tu")
+    }
+
+    /// The lost extents after the one of this stream with this end.
+    pub(super) fn lost_after(stream_id: u64, end: u64) -> KeyRange {
+        (entry::successor(&Self::Lost { stream_id, end }.encode()), all("Tl").1)
     }
 
     /// A stream's extents that end after the start of `positions`, and not after their end.

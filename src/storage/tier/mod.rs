@@ -4,40 +4,57 @@
 //! |---|---|
 //! | `key` | the keys of entries |
 //! | `index` | extents, objects and their totals |
+//! | `bucket` | what a group knows about its bucket: the location, other clusters' objects, the progress of scrubs |
 //! | `block` | the format of an extent's bytes |
+//! | `object` | the format of an object |
 //! | `scan` | finds the streams that have something to upload or to recall |
 //! | `pack` | builds an object |
 //! | `publish` | adds an uploaded object to the index, and frees the rows that it replaces |
 //! | `collect` | drops the extents of trimmed and removed streams, and forgets deleted objects |
 //! | `recall` | turns extents into rows again |
+//! | `lost` | extents that the bucket has lost, and the streams that they belong to |
+//! | `salvage` | rebuilds lost blocks from other objects and from backups |
 //! | `read` | reads through blocks that the caller has fetched |
 //!
 //! Invariants:
 //! - A stream's tiered bytes are a prefix of its own bytes. Each of them that is not freed is in exactly one extent.
-//! - An object is published only in the epoch that its id names. So one of an earlier epoch that the index lacks is an orphan
-//!   for good.
-//! - An object without extents never gets one again, so any node may delete it.
+//! - An object is published only in the epoch that its id names. So one of an earlier epoch of the same lineage that the index
+//!   lacks is an orphan for good.
+//! - An object without extents never gets one again, so any node may delete it, unless another cluster may share it.
+//! - A block's checksum never changes, wherever the block moves.
 
 mod block;
+mod bucket;
 mod collect;
 mod index;
 mod key;
+pub(crate) mod lost;
+mod object;
 pub(crate) mod pack;
 mod publish;
 pub(crate) mod read;
 pub(crate) mod recall;
+mod salvage;
 pub(crate) mod scan;
 
 pub use self::block::Block;
+pub(crate) use self::bucket::update;
+pub use self::bucket::{BucketState, Update, bucket_state};
 pub use self::collect::{dead_objects, has_dead_ranges};
 pub(crate) use self::collect::{freed, removed};
 pub(crate) use self::index::Indexed;
-pub use self::index::{Extent, Object, ObjectId, State, extents_in, live_objects, object, repack_queue, state};
+pub use self::index::{
+    Extent, Object, ObjectId, State, extents_in, live_objects, live_objects_from, object, repack_queue, rewrite_queue,
+    state,
+};
 pub(crate) use self::key::Key;
+pub use self::lost::{LostPage, LostStream, is_lost, lost_extents};
+pub use self::object::{HEADER_BYTES, index_bytes, read_index};
 pub use self::pack::{OBJECT_BYTES, OBJECT_EXTENTS, Pack};
 pub use self::publish::{Part, Publish};
 pub use self::read::{Blocks, Missing, TIERED};
 pub use self::recall::{Recall, last_extents};
+pub use self::salvage::Salvage;
 pub use self::scan::{Candidate, ScanPage};
 use crate::entry;
 use crate::error::StorageError;
@@ -75,33 +92,58 @@ pub struct Command {
 struct Index<'a, 'b, R: Rows> {
     overlay: &'a mut Overlay<'b, R>,
     state: State,
+    bucket: BucketState,
     /// The steady clock, in milliseconds.
     now: u64,
 }
 
-pub(crate) fn apply(overlay: &mut Overlay<'_, impl Rows>, command: Command, at: Moment) -> Result<(), StorageError> {
-    let before: State = overlay.entry(&Key::State.encode())?.unwrap_or_default();
-    let (mut state, now) = (before, at.steady.as_millis());
-    state.recalls = command.set_recalls.unwrap_or(state.recalls);
-    state.epoch += u64::from(command.fence || state.recalls != before.recalls);
-    if command.hold_ms > 0 {
-        state.held_until = state.held_until.max(now.saturating_add(command.hold_ms));
+/// Runs a command on the index, and stores the states that it has changed.
+fn change<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    at: Moment,
+    command: impl FnOnce(&mut Index<'_, '_, R>) -> Result<(), StorageError>,
+) -> Result<(), StorageError> {
+    let state: State = overlay.entry(&Key::State.encode())?.unwrap_or_default();
+    let bucket: BucketState = overlay.entry(&Key::Bucket.encode())?.unwrap_or_default();
+    let mut index = Index {
+        overlay,
+        state,
+        bucket: bucket.clone(),
+        now: at.steady.as_millis(),
+    };
+    command(&mut index)?;
+    if index.state.objects == 0 {
+        index.bucket.forget_location();
     }
-    let mut index = Index { overlay, state, now };
-    if let Some(publish) = command.publish {
-        index.publish(publish)?;
-    }
-    for recall in command.recalls {
-        index.recall(recall)?;
-    }
-    index.collect(command.collect as usize)?;
-    for id in command.forget {
-        index.forget(id)?;
-    }
-    if index.state != before {
-        // The initial state has no entry, however a group came to it.
-        let value = entry::encode(&index.state).filter(|value| !value.is_empty());
+    // An initial state has no entry, however a group came to it.
+    let unless_initial = |value: Option<bytes::Bytes>| value.filter(|value| !value.is_empty());
+    if index.state != state {
+        let value = unless_initial(entry::encode(&index.state));
         index.overlay.put_entry(Key::State.encode(), value);
     }
+    if index.bucket != bucket {
+        let value = unless_initial(entry::encode(&index.bucket));
+        index.overlay.put_entry(Key::Bucket.encode(), value);
+    }
     Ok(())
+}
+
+pub(crate) fn apply(overlay: &mut Overlay<'_, impl Rows>, command: Command, at: Moment) -> Result<(), StorageError> {
+    change(overlay, at, |index| {
+        let state = &mut index.state;
+        let recalled = state.recalls;
+        state.recalls = command.set_recalls.unwrap_or(recalled);
+        state.epoch += u64::from(command.fence || state.recalls != recalled);
+        if command.hold_ms > 0 {
+            state.held_until = state.held_until.max(index.now.saturating_add(command.hold_ms));
+        }
+        if let Some(publish) = command.publish.filter(|_| !state.recalls) {
+            index.publish(publish)?;
+        }
+        for recall in command.recalls {
+            index.recall(recall)?;
+        }
+        index.collect(command.collect as usize)?;
+        command.forget.into_iter().try_for_each(|id| index.forget(id))
+    })
 }

@@ -1,18 +1,17 @@
-//! Builds an object: a magic number with the format's version, and then blocks.
+//! Builds an object.
 
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 
-use super::block::{self, Block};
+use super::block::{self, Block, Builder};
+use super::object::{MAGIC, encode_index, indexed_bytes};
 use super::{Candidate, Extent, ObjectId, Part, Publish};
 use crate::damage::continue_if;
 use crate::error::StorageError;
 use crate::limits::MAX_ROW_BYTES;
 use crate::retention::ranges;
 use crate::rows::Lookup;
-
-pub(super) const MAGIC: &[u8] = b"weirtier\x01";
 
 /// The size at which an object is full.
 pub const OBJECT_BYTES: u64 = 8 << 20;
@@ -30,23 +29,39 @@ const BLOCK_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub struct Pack {
     id: ObjectId,
+    has_index: bool,
+    /// The blocks. Offsets count from here until the object is finished.
     data: Vec<u8>,
     parts: Vec<Part>,
     name_bytes: usize,
 }
 
 impl Pack {
-    /// An empty object, with room for about `payload_bytes`.
+    /// An empty object of format 1, with room for about `payload_bytes`.
     #[must_use]
     pub fn new(id: ObjectId, payload_bytes: u64) -> Self {
-        let mut data = Vec::with_capacity(payload_bytes.min(OBJECT_BYTES) as usize + 2 * MAX_ROW_BYTES);
-        data.extend_from_slice(MAGIC);
         Self {
             id,
-            data,
+            has_index: false,
+            data: Vec::with_capacity(payload_bytes.min(OBJECT_BYTES) as usize + 2 * MAX_ROW_BYTES),
             parts: Vec::new(),
             name_bytes: 0,
         }
+    }
+
+    /// The same in format 2, which has an index. It needs [`crate::RulesVersion::has_bucket_state`].
+    #[must_use]
+    pub fn with_index(id: ObjectId, payload_bytes: u64) -> Self {
+        Self {
+            has_index: true,
+            ..Self::new(id, payload_bytes)
+        }
+    }
+
+    /// Whether it has no block.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.parts.is_empty()
     }
 
     /// Whether it takes nothing more.
@@ -67,6 +82,7 @@ impl Pack {
             extent: Extent {
                 object: self.id,
                 offset: self.data.len() as u64,
+                bytes: block.encoded.len() as u64,
                 ..*extent
             },
             stream: String::new(),
@@ -77,7 +93,21 @@ impl Pack {
 
     /// The object, and the command that publishes it; `None` if it is empty.
     #[must_use]
-    pub fn finish(self) -> Option<(Bytes, Publish)> {
+    pub fn finish(mut self) -> Option<(Bytes, Publish)> {
+        let header_bytes = if self.has_index {
+            indexed_bytes(self.parts.len())
+        } else {
+            MAGIC.len() as u64
+        };
+        self.parts
+            .iter_mut()
+            .for_each(|part| part.extent.offset += header_bytes);
+        let header = if self.has_index {
+            encode_index(self.parts.iter().map(|part| &part.extent))
+        } else {
+            MAGIC.to_vec()
+        };
+        self.data.splice(..0, header);
         let publish = Publish {
             id: self.id,
             bytes: self.data.len() as u64,
@@ -89,22 +119,25 @@ impl Pack {
 
     /// Adds one block with the beginning of `positions`, and returns where it ends.
     fn add_rows(&mut self, view: &impl Lookup, stream: &Candidate, positions: Range<u64>) -> Result<u64, StorageError> {
-        let (offset, mut at, mut memory) = (self.data.len(), positions.start, 0);
-        let visited = view.rows(stream.id, at, &mut |row| {
+        let (offset, mut at, mut builder) = (self.data.len(), positions.start, Builder::default());
+        view.rows(stream.id, at, &mut |row| {
             if row.start > at {
                 return ControlFlow::Break(());
             }
-            let row = row.slice(at..row.end().min(positions.end));
-            block::put_row(&mut self.data, &row);
-            memory += row.payload.len() + size_of_val(&row) + size_of_val(&*row.lengths);
-            at = row.end();
-            continue_if(at < positions.end && memory < BLOCK_BYTES && !self.is_full())
-        });
-        let gap = || StorageError::Damaged(format!("a stream has no bytes at position {at}"));
-        if let Some(error) = visited.err().or_else(|| (at == positions.start).then(gap)) {
-            self.data.truncate(offset);
-            return Err(error);
+            let end = row.end().min(positions.end);
+            if (row.start, row.end()) == (at, end) {
+                builder.push(&row);
+            } else {
+                builder.push(&row.slice(at..end).as_ref());
+            }
+            at = end;
+            let has_room = self.has_room(1, builder.payload_bytes() as u64 + 1);
+            continue_if(at < positions.end && builder.memory_bytes() < BLOCK_BYTES && has_room)
+        })?;
+        if at == positions.start {
+            return Err(StorageError::Damaged(format!("a stream has no bytes at position {at}")));
         }
+        builder.encode(&mut self.data);
         let encoded = &self.data[offset..];
         self.parts.push(Part {
             extent: Extent {

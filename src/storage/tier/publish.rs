@@ -2,7 +2,8 @@
 
 use weir_protocol::StreamName;
 
-use super::index::Contents;
+use super::index::{Condition, Contents};
+use super::object::{ENTRY_BYTES, indexed_bytes};
 use super::{Extent, Index, Key, OBJECT_BYTES, OBJECT_EXTENTS, Object, ObjectId};
 use crate::entry;
 use crate::error::StorageError;
@@ -46,11 +47,21 @@ impl<R: Rows> Index<'_, '_, R> {
     pub(super) fn publish(&mut self, publish: Publish) -> Result<(), StorageError> {
         let id = publish.id;
         let is_known = self.overlay.entry::<Object>(&Key::Object(id).encode())?.is_some();
-        if is_known || id.epoch != self.state.epoch || self.state.recalls {
+        if is_known || id.epoch != self.state.epoch {
             return Ok(());
         }
         let is_small = publish.bytes < OBJECT_BYTES / SMALL_PART
             && (publish.parts.len() as u64) < OBJECT_EXTENTS as u64 / SMALL_PART;
+        let has_index =
+            (publish.parts.first()).is_some_and(|part| part.extent.offset == indexed_bytes(publish.parts.len()));
+        let condition = Condition {
+            entry_bytes: if has_index && self.overlay.rules().has_bucket_state() {
+                ENTRY_BYTES
+            } else {
+                0
+            },
+            ..Condition::default()
+        };
         let (mut contents, mut live_bytes) = (Contents::default(), 0);
         for Part { extent, stream, from } in publish.parts {
             let is_taken = match from {
@@ -61,7 +72,7 @@ impl<R: Rows> Index<'_, '_, R> {
                 self.overlay.put_entry(extent.key(), entry::encode(&extent));
                 contents.stream_ids.push(extent.stream_id);
                 contents.ends.push(extent.end);
-                live_bytes += extent.bytes;
+                live_bytes += extent.bytes + condition.entry_bytes;
             }
         }
         self.overlay
@@ -71,13 +82,14 @@ impl<R: Rows> Index<'_, '_, R> {
         }
         self.state.objects += 1;
         self.state.object_bytes += publish.bytes;
-        self.put_object(Object {
+        let object = Object {
             id,
             bytes: publish.bytes,
             checksum: publish.checksum,
             live_bytes,
             dead_at: None,
-        });
+        };
+        self.put_object(object, condition);
         Ok(())
     }
 

@@ -1,13 +1,14 @@
 //! Reads through blocks that the caller has fetched. The rules of reading see them as rows, so a response is the same
 //! wherever its bytes are stored.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
 use weir_protocol::{Fault, StreamName};
 
+use super::lost::lost_ranges;
 use super::{Block, Extent, Key};
 use crate::entry;
 use crate::error::StorageError;
@@ -25,7 +26,10 @@ const MISSING_EXTENTS: usize = 128;
 pub struct Blocks {
     /// By stream id and start. Repacking moves a block, but never changes it.
     fetched: BTreeMap<(u64, u64), Arc<Block>>,
+    /// The blocks that the bucket did not have intact, by the same key.
+    unreadable: BTreeSet<(u64, u64)>,
     missing: RefCell<Option<Missing>>,
+    has_met_loss: Cell<bool>,
 }
 
 /// Where a read stopped for lack of a block.
@@ -41,6 +45,21 @@ impl Blocks {
     /// Adds a block for the next attempt.
     pub fn insert(&mut self, extent: &Extent, block: Arc<Block>) {
         self.fetched.insert((extent.stream_id, extent.start), block);
+    }
+
+    /// Notes that the bucket does not have a block intact. If its extent is recorded as lost, the next attempt reports damage.
+    /// The record alone fails no read, as the block may be back.
+    pub fn insert_unreadable(&mut self, extent: &Extent) {
+        self.unreadable.insert((extent.stream_id, extent.start));
+    }
+
+    /// Moves the error of a read that met lost extents to the inner result. It says nothing about the store.
+    pub(crate) fn separate_loss<T, E>(&self, result: Result<T, E>) -> Result<Result<T, E>, E> {
+        if self.has_met_loss.take() {
+            Ok(result)
+        } else {
+            result.map(Ok)
+        }
     }
 
     /// Takes what the last attempt lacked.
@@ -91,6 +110,11 @@ impl<R: Rows> WithBlocks<'_, R> {
         let entries = self.view.entries(&from, &until, MISSING_EXTENTS);
         match entries.and_then(|entries| entry::decode_all::<Extent>(&entries)) {
             Ok(mut extents) if extents.first().is_some_and(|first| first.start <= at) => {
+                if self.blocks.unreadable.contains(&(id, extents[0].start))
+                    && let Some(error) = self.loss(id, &positions)
+                {
+                    return error;
+                }
                 extents.retain(|extent| extent.start < positions.end);
                 self.blocks.missing.replace(Some(Missing { at, extents }));
                 StorageError::Tiered
@@ -98,5 +122,19 @@ impl<R: Rows> WithBlocks<'_, R> {
             Ok(_) => StorageError::Damaged(format!("a stream has no extent at position {at}")),
             Err(error) => error,
         }
+    }
+
+    /// The error for lost extents at the start of `positions`, if there are any.
+    fn loss(&self, id: u64, positions: &Range<u64>) -> Option<StorageError> {
+        let lost = match lost_ranges(self.view, id, positions.start, true) {
+            Ok(lost) => lost.into_iter().next().filter(|lost| lost.contains(&positions.start))?,
+            Err(error) => return Some(error),
+        };
+        self.blocks.has_met_loss.set(true);
+        Some(StorageError::DamagedRows {
+            from: positions.start,
+            until: Some(lost.end.min(positions.end)),
+            resume: None,
+        })
     }
 }

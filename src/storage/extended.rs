@@ -1,0 +1,70 @@
+//! Operations from version 6 of the rules on. [`Op`] and [`Batch`] are exhaustive types of a release and cannot grow, so these
+//! wrap them.
+
+use bytes::Bytes;
+
+use crate::command::{Batch, Command, Op};
+use crate::moment::Moment;
+use crate::tier;
+
+/// An operation of any version. Rules that do not know it refuse it with [`weir_protocol::Unmet::Unsupported`].
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum ExtendedOp {
+    /// One of versions 1 to 5.
+    Basic(Op),
+    /// Record what a bucket has. The outcome is [`crate::Outcome::Tier`].
+    Bucket(Box<tier::Update>),
+}
+
+impl ExtendedOp {
+    /// The operation, if it is one of versions 1 to 5.
+    #[must_use]
+    pub fn into_basic(self) -> Option<Op> {
+        match self {
+            Self::Basic(op) => Some(op),
+            Self::Bucket(_) => None,
+        }
+    }
+}
+
+impl From<Op> for ExtendedOp {
+    fn from(op: Op) -> Self {
+        Self::Basic(op)
+    }
+}
+
+/// A [`Batch`] of operations of any version.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct ExtendedBatch {
+    /// The operations, each with its time: see [`Command::at`].
+    pub commands: Vec<(Moment, ExtendedOp)>,
+    /// See [`Batch::applied`].
+    pub applied: Option<Bytes>,
+    /// See [`Batch::durable`].
+    pub durable: bool,
+}
+
+impl ExtendedBatch {
+    /// The batch, if all its operations are of versions 1 to 5.
+    pub(crate) fn into_basic(self) -> Option<Batch> {
+        let basic = |(at, op): (Moment, ExtendedOp)| op.into_basic().map(|op| Command { at, op });
+        Some(Batch {
+            commands: self.commands.into_iter().map(basic).collect::<Option<_>>()?,
+            applied: self.applied,
+            durable: self.durable,
+        })
+    }
+}
+
+impl From<Batch> for ExtendedBatch {
+    fn from(batch: Batch) -> Self {
+        let commands = batch.commands.into_iter();
+        Self {
+            commands: commands.map(|Command { at, op }| (at, op.into())).collect(),
+            applied: batch.applied,
+            durable: batch.durable,
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! What a group knows about its bucket, from version 6 of the rules on, and the command that changes it.
+
+use super::index::get;
+use super::{Extent, Key, ObjectId, Publish, change};
+use crate::contract::Storage;
+use crate::error::StorageError;
+use crate::moment::Moment;
+use crate::overlay::Overlay;
+use crate::rows::Rows;
+
+/// What a group knows about its bucket.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[non_exhaustive]
+pub struct BucketState {
+    /// The URL of the bucket that has its objects. Empty if it has none, or if nobody has looked for those of version 5 yet.
+    #[prost(string, tag = "1")]
+    pub location: String,
+    /// Whether another cluster may still use the objects of earlier lineages, as after a forced new cluster.
+    #[prost(bool, tag = "2")]
+    pub is_shared: bool,
+    /// How many objects of other lineages the last listing had, and the index did not.
+    #[prost(uint64, tag = "3")]
+    pub unknown_objects: u64,
+    /// The payload in lost extents.
+    #[prost(uint64, tag = "4")]
+    pub lost_bytes: u64,
+    /// When the last periodic scrub began, in milliseconds of the steady clock.
+    #[prost(uint64, tag = "5")]
+    pub scrubbed_at: u64,
+    /// The object at which the verification of checksums continues. `None` after the last.
+    #[prost(message, optional, tag = "6")]
+    pub verify_from: Option<ObjectId>,
+}
+
+impl BucketState {
+    /// A group without objects may use any bucket.
+    pub(super) fn forget_location(&mut self) {
+        (self.location, self.scrubbed_at, self.verify_from) = (String::new(), 0, None);
+    }
+}
+
+/// The argument of [`crate::ExtendedOp::Bucket`]. Its parts are applied in this order.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[non_exhaustive]
+pub struct Update {
+    /// The bucket that the sender uses. If the group's objects are in another one, the parts after `relocate` are ignored.
+    #[prost(string, tag = "1")]
+    pub location: String,
+    /// Begins this [lineage](ObjectId::lineage), and sets [`BucketState::is_shared`].
+    #[prost(uint32, optional, tag = "2")]
+    pub begin_lineage: Option<u32>,
+    /// Clears [`BucketState::is_shared`].
+    #[prost(bool, tag = "3")]
+    pub unshare: bool,
+    /// Records `location` as the group's.
+    #[prost(bool, tag = "4")]
+    pub relocate: bool,
+    /// An object that is stored and verified. The first one sets the location. During a recall it may only move blocks.
+    #[prost(message, optional, tag = "5")]
+    pub publish: Option<Publish>,
+    /// Extents whose blocks are missing or damaged. Those that have moved meanwhile are ignored.
+    #[prost(message, repeated, tag = "6")]
+    pub lost: Vec<Extent>,
+    /// Extents whose blocks are intact again.
+    #[prost(message, repeated, tag = "7")]
+    pub found: Vec<Extent>,
+    /// Objects that differ from what was stored. They are queued for a rewrite.
+    #[prost(message, repeated, tag = "8")]
+    pub damaged: Vec<ObjectId>,
+    /// Sets [`BucketState::unknown_objects`].
+    #[prost(uint64, optional, tag = "9")]
+    pub unknown_objects: Option<u64>,
+    /// Sets [`BucketState::scrubbed_at`], and begins a verification unless one is in progress.
+    #[prost(bool, tag = "10")]
+    pub begin_scrub: bool,
+    /// Sets [`BucketState::verify_from`].
+    #[prost(message, optional, tag = "11")]
+    pub verify_from: Option<ObjectId>,
+    /// Clears it.
+    #[prost(bool, tag = "12")]
+    pub end_scrub: bool,
+}
+
+pub(crate) fn update(overlay: &mut Overlay<'_, impl Rows>, update: Update, at: Moment) -> Result<(), StorageError> {
+    change(overlay, at, |index| {
+        let (state, bucket) = (&mut index.state, &mut index.bucket);
+        if let Some(lineage) = update.begin_lineage.filter(|lineage| *lineage != state.lineage()) {
+            (state.epoch, bucket.is_shared) = (u64::from(lineage) << u32::BITS, true);
+        }
+        bucket.is_shared &= !update.unshare;
+        if update.relocate || state.objects == 0 {
+            (bucket.location, bucket.scrubbed_at) = (update.location, index.now);
+        } else if bucket.location != update.location {
+            return Ok(());
+        }
+        let only_moves = |publish: &Publish| publish.parts.iter().all(|part| part.from.is_some());
+        if let Some(publish) = update.publish.filter(|publish| !state.recalls || only_moves(publish)) {
+            index.publish(publish)?;
+        }
+        update.lost.iter().try_for_each(|extent| index.set_lost(extent, true))?;
+        update
+            .found
+            .iter()
+            .try_for_each(|extent| index.set_lost(extent, false))?;
+        update.damaged.into_iter().try_for_each(|id| index.set_damaged(id))?;
+        let bucket = &mut index.bucket;
+        bucket.unknown_objects = update.unknown_objects.unwrap_or(bucket.unknown_objects);
+        if update.begin_scrub {
+            bucket.scrubbed_at = index.now;
+            bucket.verify_from.get_or_insert_default();
+        }
+        bucket.verify_from = update.verify_from.or(bucket.verify_from).filter(|_| !update.end_scrub);
+        Ok(())
+    })
+}
+
+/// What a store knows about its bucket.
+///
+/// # Errors
+/// If the store cannot be read.
+pub fn bucket_state(storage: &dyn Storage) -> Result<BucketState, StorageError> {
+    Ok(get(storage, Key::Bucket)?.unwrap_or_default())
+}

@@ -1,0 +1,144 @@
+//! Rebuilds lost blocks from whatever else has their bytes: other objects, and the rows in a backup. A block counts only if it
+//! has the lost extent's checksum, so no source needs to be trusted.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::block::Builder;
+use super::{Block, Extent, Indexed, ObjectId, Pack, read_index};
+use crate::error::StorageError;
+use crate::redb::{visit_exported_entries, visit_exported_rows};
+use crate::row::{Row, RowRef};
+
+/// A search for the blocks of some extents.
+#[derive(Debug, Default)]
+pub struct Salvage {
+    /// By stream id and end, with the parts that were found so far.
+    wanted: BTreeMap<(u64, u64), (Extent, Vec<Row>)>,
+    found: Vec<(Extent, Block)>,
+    /// The useful extents of a backup's index, as objects of format 1 have none of their own.
+    listed: BTreeMap<ObjectId, Vec<Extent>>,
+}
+
+impl Salvage {
+    /// A search for these extents. Their places in objects do not matter.
+    pub fn new(wanted: impl IntoIterator<Item = Extent>) -> Self {
+        let entry = |extent: Extent| ((extent.stream_id, extent.end), (extent, Vec::new()));
+        Self {
+            wanted: wanted.into_iter().map(entry).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Whether all blocks were found.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.wanted.is_empty()
+    }
+
+    /// Whether an extent has bytes that are still wanted.
+    #[must_use]
+    pub fn wants(&self, extent: &Extent) -> bool {
+        !self.overlapping(extent.stream_id, extent.start..extent.end).is_empty()
+    }
+
+    /// Takes what is wanted from the block of an extent.
+    pub fn offer_block(&mut self, extent: &Extent, block: Block) {
+        let key = (extent.stream_id, extent.end);
+        let is_same = |(wanted, _): &(Extent, _)| (wanted.start, wanted.checksum) == (extent.start, extent.checksum);
+        if self.wanted.get(&key).is_some_and(is_same) {
+            self.found
+                .extend(self.wanted.remove(&key).map(|(wanted, _)| (wanted, block)));
+        } else {
+            block
+                .rows
+                .iter()
+                .for_each(|row| self.offer_row(extent.stream_id, &row.as_ref()));
+        }
+    }
+
+    /// Takes what is wanted from the intact blocks of an object. One of format 1 must follow the chunks that refer to it.
+    pub fn offer_object(&mut self, id: ObjectId, data: &Bytes) {
+        let listed = self.listed.remove(&id).unwrap_or_default();
+        for extent in read_index(id, data).unwrap_or(listed) {
+            if self.wants(&extent)
+                && let Some(block) = Block::extract(&extent, data, 0)
+            {
+                self.offer_block(&extent, block);
+            }
+        }
+    }
+
+    /// Takes what is wanted from a chunk of an export.
+    ///
+    /// # Errors
+    /// [`StorageError::Damaged`] if it is none.
+    pub fn offer_chunk(&mut self, chunk: &Bytes) -> Result<(), StorageError> {
+        visit_exported_rows(chunk.clone(), |stream_id, row| self.offer_row(stream_id, &row))?;
+        visit_exported_entries(chunk.clone(), |key, value| {
+            if let Ok(Some(Indexed::Extent(extent))) = Indexed::decode(key, &value)
+                && self.wants(&extent)
+            {
+                self.listed.entry(extent.object).or_default().push(extent);
+            }
+        })
+    }
+
+    /// The size of the blocks that were found, and not packed yet.
+    #[must_use]
+    pub fn found_bytes(&self) -> u64 {
+        self.found.iter().map(|(_, block)| block.encoded.len() as u64).sum()
+    }
+
+    /// Moves found blocks to an object until that is full. Publishing it moves their extents there.
+    pub fn pack(&mut self, pack: &mut Pack) {
+        let mut found = std::mem::take(&mut self.found).into_iter();
+        while let Some((extent, block)) = (!pack.is_full()).then(|| found.next()).flatten() {
+            pack.add_block(&extent, &block);
+        }
+        self.found.extend(found);
+    }
+
+    fn overlapping(&self, stream_id: u64, positions: Range<u64>) -> Vec<(u64, u64)> {
+        let later = self
+            .wanted
+            .range((stream_id, positions.start.saturating_add(1))..=(stream_id, u64::MAX));
+        let overlapping = later.take_while(|(_, (extent, _))| extent.start < positions.end);
+        overlapping.map(|(key, _)| *key).collect()
+    }
+
+    fn offer_row(&mut self, stream_id: u64, row: &RowRef<'_>) {
+        for key in self.overlapping(stream_id, row.start..row.end()) {
+            let Some((extent, mut parts)) = self.wanted.remove(&key) else {
+                continue;
+            };
+            parts.push(row.slice(row.start.max(extent.start)..row.end().min(extent.end)));
+            parts.sort_by_key(|part| part.start);
+            match join(&extent, &parts).map(|encoded| Block::decode(&extent, encoded)) {
+                Some(Some(block)) => self.found.push((extent, block)),
+                // They are of another history, or the block was cut by an earlier release. Another source may have it.
+                Some(None) => drop(self.wanted.insert(key, (extent, Vec::new()))),
+                None => drop(self.wanted.insert(key, (extent, parts))),
+            }
+        }
+    }
+}
+
+/// The block of these sorted parts, which may overlap. `None` unless they cover the extent.
+fn join(extent: &Extent, parts: &[Row]) -> Option<Bytes> {
+    let covered = |at: u64, part: &Row| (part.start <= at).then(|| at.max(part.end()));
+    if parts.iter().try_fold(extent.start, covered)? < extent.end {
+        return None;
+    }
+    let (mut builder, mut at, mut encoded) = (Builder::default(), extent.start, Vec::new());
+    for part in parts {
+        if part.end() > at {
+            builder.push(&part.as_ref().slice(at..part.end()).as_ref());
+            at = part.end();
+        }
+    }
+    builder.encode(&mut encoded);
+    Some(encoded.into())
+}
