@@ -15,6 +15,9 @@ pub enum BucketError {
     /// The bucket has no such object.
     #[error("the object does not exist")]
     Missing,
+    /// The object ends before the range that was read.
+    #[error("the object is shorter than it was written")]
+    Truncated,
     /// The server refused the request, failed, or did not respond.
     #[error("{0}")]
     Failed(String),
@@ -29,6 +32,8 @@ impl From<object_store::Error> for BucketError {
         };
         match (&error, element("Code")) {
             (object_store::Error::NotFound { .. }, None | Some("NoSuchKey")) => Self::Missing,
+            (_, Some("InvalidRange")) => Self::Truncated,
+            (_, None) if text.contains("416 Range Not Satisfiable") => Self::Truncated,
             // The rest of the body may repeat the request with its session token.
             (_, Some(code)) => Self::Failed(format!(
                 "{code}: {}{}",

@@ -85,7 +85,7 @@ impl Folder {
     /// [`io::Error`].
     pub fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        if let Some(S3 { store, url }) = self.s3.clone() {
+        if let Some(S3 { store, url, .. }) = self.s3.clone() {
             let own = url.path.clone();
             let listed = start(async move { store.list_with_delimiter(Some(&url.path)).await })?.wait()?;
             let paths = listed.objects.into_iter().map(|object| object.location);

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `url` | `s3://bucket/path` |
 //! | `s3` | [`Bucket`] on S3 and compatible servers, configured by the `AWS_*` variables |
+//! | `hedge` | repeats a request that stalls |
 //! | `error` | failures, with the server's reason |
 //! | `folder` | files in a directory or in a bucket, behind one blocking interface |
 //! | `transfer` | blocking reads and writes of large objects, in bounded memory |
@@ -15,6 +16,7 @@
 
 mod error;
 mod folder;
+mod hedge;
 mod s3;
 mod transfer;
 mod url;

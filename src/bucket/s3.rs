@@ -2,17 +2,21 @@
 
 use std::ops::Range;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use ::url::Url;
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::stream::{self, BoxStream, StreamExt as _};
+use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::client::{HttpClient, HttpConnector};
-use object_store::{BackoffConfig, ClientOptions, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
+use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
+use object_store::{BackoffConfig, ClientOptions, GetOptions, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
 use weir_tls::ClientFiles;
 
+use crate::hedge::{Attempt, STALL, hedged};
 use crate::{Bucket, BucketError, BucketUrl};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,24 +25,61 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// whole response would end long downloads.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
 
+const FIRST_UPLOAD_MS_PER_MIB: u64 = 250;
+
 /// A path in an S3 bucket.
 #[derive(Debug, Clone)]
 pub struct S3 {
     pub(crate) store: AmazonS3,
     pub(crate) url: BucketUrl,
+    /// Set if requests that stall are repeated.
+    hedging: Option<Arc<Hedging>>,
+}
+
+#[derive(Debug)]
+struct Hedging {
+    /// Keeps no idle connections: what has cut one has probably cut the others too.
+    unpooled: AmazonS3,
+    /// How long the last large upload took per MiB. An upload shows no progress, so this tells when it is late.
+    upload_ms_per_mib: AtomicU64,
 }
 
 impl S3 {
     /// Configures a client from the `AWS_*` variables, and sends nothing. It retries twice within a second, for callers that
-    /// must fail quickly and try again themselves.
+    /// must fail quickly and try again themselves. A request that stalls for 2 s is repeated on a new connection.
     ///
     /// # Errors
     /// [`BucketError::Invalid`].
     pub fn from_env(url: BucketUrl) -> Result<Self, BucketError> {
-        Self::with_retries(url, 2)
+        let hedging = Hedging {
+            unpooled: Self::build(url.clone(), 2, 0)?.store,
+            upload_ms_per_mib: AtomicU64::new(FIRST_UPLOAD_MS_PER_MIB),
+        };
+        Ok(Self {
+            hedging: Some(Arc::new(hedging)),
+            ..Self::with_retries(url, 2)?
+        })
     }
 
     pub(crate) fn with_retries(url: BucketUrl, max_retries: usize) -> Result<Self, BucketError> {
+        Self::build(url, max_retries, usize::MAX)
+    }
+
+    /// Sends a request, which may take `expected` before it counts as stalled.
+    async fn send<'a, T, F: Future<Output = Result<T, BucketError>>>(
+        &'a self,
+        expected: Duration,
+        request: impl Fn(&'a AmazonS3, Attempt) -> F,
+    ) -> Result<T, BucketError> {
+        let patience = self.hedging.as_ref().map_or(Duration::MAX, |_| STALL + expected);
+        let unpooled = self.hedging.as_ref().map_or(&self.store, |hedging| &hedging.unpooled);
+        hedged(patience, |attempt| {
+            request(if attempt.is_repeat { unpooled } else { &self.store }, attempt)
+        })
+        .await
+    }
+
+    fn build(url: BucketUrl, max_retries: usize, idle_connections: usize) -> Result<Self, BucketError> {
         let mut builder = AmazonS3Builder::new();
         for (name, value) in std::env::vars_os() {
             let name = name.to_str().filter(|name| name.starts_with("AWS_"));
@@ -81,11 +122,12 @@ impl S3 {
             .with_retry(retry)
             // Not every compatible server deletes in bulk.
             .with_disable_bulk_delete(true)
-            .with_http_connector(Connector(client(endpoint.as_ref())?))
+            .with_http_connector(Connector(client(endpoint.as_ref(), idle_connections)?))
             .build();
         Ok(Self {
             store: store.map_err(|error| BucketError::Invalid(format!("the AWS_* variables: {error}")))?,
             url,
+            hedging: None,
         })
     }
 }
@@ -100,7 +142,7 @@ fn parse_endpoint(text: &str) -> Result<Url, BucketError> {
 }
 
 /// The library's own client knows no `AWS_CA_BUNDLE`, and needs the system's CAs even for plain HTTP.
-fn client(endpoint: Option<&Url>) -> Result<reqwest::Client, BucketError> {
+fn client(endpoint: Option<&Url>, idle_connections: usize) -> Result<reqwest::Client, BucketError> {
     let files = ClientFiles {
         authorities: std::env::var_os("AWS_CA_BUNDLE")
             .filter(|path| !path.is_empty())
@@ -109,6 +151,7 @@ fn client(endpoint: Option<&Url>) -> Result<reqwest::Client, BucketError> {
     };
     let builder = weir_tls::http_client(endpoint, &files, &["http/1.1"])
         .map_err(|error| BucketError::Invalid(format!("the bucket's CAs: {error}")))?
+        .pool_max_idle_per_host(idle_connections)
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(READ_TIMEOUT);
     builder.build().map_err(|error| BucketError::Invalid(error.to_string()))
@@ -130,36 +173,79 @@ impl Bucket for S3 {
     }
 
     async fn put(&self, key: &str, data: Bytes) -> Result<(), BucketError> {
-        self.store.put(&self.url.key(key)?, data.into()).await?;
+        let (path, data, mib, began) = (&self.url.key(key)?, &data, data.len() as u64 >> 20, Instant::now());
+        let speed = self.hedging.as_ref().map(|hedging| &hedging.upload_ms_per_mib);
+        let expected = Duration::from_millis(mib * speed.map_or(0, |speed| speed.load(Ordering::Relaxed)));
+        self.send(expected, |store, _| async move {
+            Ok(store.put(path, data.clone().into()).await?)
+        })
+        .await?;
+        if let Some((speed, ms_per_mib)) = speed.zip((began.elapsed().as_millis() as u64).checked_div(mib)) {
+            speed.store(ms_per_mib, Ordering::Relaxed);
+        }
         Ok(())
     }
 
     async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
-        let data = self.store.get_range(&self.url.key(key)?, range.clone()).await?;
-        if data.len() as u64 != range.end - range.start {
-            return Err(BucketError::Failed(
-                "the object is shorter than it was written".to_owned(),
-            ));
-        }
-        Ok(data)
+        let (path, range, bytes) = (&self.url.key(key)?, &range, (range.end - range.start) as usize);
+        let data = self.send(Duration::ZERO, |store, attempt| async move {
+            let options = GetOptions::new().with_range(Some(range.clone()));
+            let mut body = store.get_opts(path, options).await?.into_stream();
+            let mut data = Vec::with_capacity(bytes);
+            while let Some(piece) = body.try_next().await? {
+                attempt.made_progress();
+                data.extend_from_slice(&piece);
+            }
+            Ok(Bytes::from(data))
+        });
+        Some(data.await?)
+            .filter(|data| data.len() == bytes)
+            .ok_or(BucketError::Truncated)
     }
 
     async fn delete(&self, key: &str) -> Result<(), BucketError> {
-        match self.store.delete(&self.url.key(key)?).await.map_err(BucketError::from) {
+        let path = &self.url.key(key)?;
+        match self
+            .send(Duration::ZERO, |store, _| async move { Ok(store.delete(path).await?) })
+            .await
+        {
             Err(BucketError::Missing) => Ok(()),
             result => result,
         }
     }
 
     fn list(&self, folder: &str) -> BoxStream<'static, Result<String, BucketError>> {
-        let folder = match self.url.key(folder) {
-            Ok(folder) => folder,
+        let prefix = match self.url.key(folder) {
+            Ok(folder) => format!("{folder}/"),
             Err(error) => return stream::iter([Err(error)]).boxed(),
         };
-        let (listed, prefix) = (self.store.list(Some(&folder)), format!("{folder}/"));
-        let relative = move |key: &str| key.strip_prefix(&prefix).unwrap_or(key).to_owned();
-        listed
-            .map(move |object| Ok(relative(object?.location.as_ref())))
-            .boxed()
+        // The last part is the token of the next page, and `None` after the last.
+        let pages = stream::try_unfold((self.clone(), prefix, Some(None)), |(s3, prefix, next)| async move {
+            let Some(page_token) = next else { return Ok(None) };
+            let (keys, next) = s3.list_page(&prefix, page_token).await?;
+            Ok::<_, BucketError>(Some((stream::iter(keys).map(Ok), (s3, prefix, next.map(Some)))))
+        });
+        pages.try_flatten().boxed()
+    }
+}
+
+impl S3 {
+    /// A page of keys without their prefix, and the token of the next one.
+    async fn list_page(
+        &self,
+        prefix: &str,
+        page_token: Option<String>,
+    ) -> Result<(Vec<String>, Option<String>), BucketError> {
+        let options = &PaginatedListOptions {
+            page_token,
+            ..PaginatedListOptions::default()
+        };
+        let page = self.send(Duration::ZERO, |store, _| async move {
+            Ok(store.list_paginated(Some(prefix), options.clone()).await?)
+        });
+        let page = page.await?;
+        let keys = page.result.objects.iter().map(|object| object.location.as_ref());
+        let keys = keys.map(|key| key.strip_prefix(prefix).unwrap_or(key).to_owned());
+        Ok((keys.collect(), page.page_token.filter(|token| !token.is_empty())))
     }
 }
