@@ -99,13 +99,13 @@ mod version;
 mod write;
 
 pub use admin::{
-    Admin, AdminError, ClusterStatus, GroupStatus, Health, NodeScrub, NodeStatus, NotReady, RepairReport, ReplicaHash,
-    ReplicaLine, ReplicaProblem, SurveyedNode, TierStatus,
+    Admin, AdminError, ClusterStatus, GroupStatus, Health, LostPage, LostRange, LostStream, NodeScrub, NodeStatus,
+    NotReady, RepairReport, ReplicaHash, ReplicaLine, ReplicaProblem, SurveyedNode, TierCheck, TierStatus,
 };
 pub use background::Supervisor;
 pub use backup::{
-    BackupError, GroupFile, Manifest, Restore, Restored, Series, Target as BackupTarget, Token as BackupToken,
-    group_file, is_unfinished_part, restore, verify_group,
+    BackupError, BlockSearch, GroupFile, LostBlock, Manifest, Restore, Restored, Series, Target as BackupTarget,
+    Token as BackupToken, group_file, is_unfinished_part, restore, verify_group,
 };
 pub use clock::SystemClock;
 pub use control::{BootstrapError, CommandError, DiskError, IdentityError, StorageKind, UpgradeError};

@@ -183,17 +183,18 @@ fn done(command: Bytes, outcomes: Vec<Option<Outcome>>) -> io::Result<Vec<Done>>
     let invalid = || io::Error::new(io::ErrorKind::InvalidData, "a log entry cannot be decoded");
     let batch = pb::Batch::decode(command).map_err(io::Error::other)?;
     let proposals = batch.proposals.into_iter().zip(outcomes);
-    proposals
-        .map(|(proposal, outcome)| {
-            let op = proposal.op.and_then(|op| op_from_pb(op).ok());
-            Ok(Done {
-                origin: batch.client,
-                id: proposal.id,
-                op: op.ok_or_else(invalid)?,
-                outcome,
-            })
-        })
-        .collect()
+    let mut done = Vec::new();
+    for (proposal, outcome) in proposals {
+        let op = proposal.op.and_then(|op| op_from_pb(op).ok()).ok_or_else(invalid)?;
+        // Later operations do not concern streams.
+        done.extend(op.into_basic().map(|op| Done {
+            origin: batch.client,
+            id: proposal.id,
+            op,
+            outcome,
+        }));
+    }
+    Ok(done)
 }
 
 /// Applies a log entry by entry, to compute the state that every replica must have.

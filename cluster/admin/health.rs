@@ -90,9 +90,15 @@ pub struct NodeScrub {
     pub stores_done: u64,
     /// How much was read.
     pub bytes: u64,
+    /// How many objects of the cold tier it has verified.
+    pub objects: u64,
+    /// Their size.
+    pub object_bytes: u64,
+    /// Why it could not verify the bucket.
+    pub bucket_error: Option<String>,
     /// Replicas that were repaired since the request.
     pub repaired: u64,
-    /// The node's replicas that are not healthy now.
+    /// The node's replicas that are not healthy now, and the streams whose tiered data it found to be lost.
     pub problems: Vec<ReplicaProblem>,
 }
 
@@ -178,6 +184,9 @@ impl Admin {
             stores: reply.stores,
             stores_done: reply.stores_done,
             bytes: reply.bytes,
+            objects: reply.objects,
+            object_bytes: reply.object_bytes,
+            bucket_error: Some(reply.bucket_error).filter(|error| !error.is_empty()),
             repaired: reply.repaired,
             problems: problems_of(node, reply.problems),
         }

@@ -6,6 +6,7 @@
 //! | `health` | unhealthy replicas, warnings, scrubs |
 //! | `retention` | policies and usage |
 //! | `tier` | the cold tier's status; recalling its payload |
+//! | `tier_repair` | data that the bucket has lost, and objects that the cluster does not know |
 //! | `readiness` | whether this node is ready |
 //! | `freshness` | whether this node's copy of the control plane's state is up to date |
 //! | `shutdown` | transferring leadership before this node ends |
@@ -17,6 +18,7 @@ mod retention;
 mod shutdown;
 mod status;
 mod tier;
+mod tier_repair;
 
 use std::io;
 use std::sync::Arc;
@@ -33,6 +35,8 @@ pub use health::{Health, NodeScrub, RepairReport, ReplicaProblem};
 pub use readiness::NotReady;
 pub use status::{ClusterStatus, GroupStatus, NodeStatus, ReplicaLine, SurveyedNode};
 pub use tier::TierStatus;
+pub(crate) use tier_repair::LOSS_ADVICE;
+pub use tier_repair::{LostPage, LostRange, LostStream, TierCheck};
 
 use crate::backup;
 use crate::control::{
@@ -276,6 +280,7 @@ impl Admin {
         let known = self.manager.group(group).filter(|group| group.local().is_some());
         let unknown = || AdminError::Unknown(format!("there is no replica of group {group} on this node"));
         let known = known.ok_or_else(unknown)?;
+        self.prepare_backup(&known).await?;
         let exported = known.export().await.map_err(|fault| {
             AdminError::Unavailable(format!("the streams of group {group} cannot be copied now: {fault}"))
         })?;

@@ -9,10 +9,14 @@ use weir_proto::control::{self as pb, tier_report::Disk};
 use weir_storage::RulesVersion;
 use weir_storage::tier::Command;
 
-use super::{Admin, AdminError};
+use super::{Admin, AdminError, LOSS_ADVICE, LostStream};
 use crate::group::Group;
+use crate::tier::Location;
 
 const NEEDS_VERSION: &str = "the cold tier needs cluster version 5: finish the upgrade";
+
+/// How many lost streams the warnings name.
+const NAMED_STREAMS: usize = 10;
 
 /// The cold tier of some groups, and some nodes' use of its bucket.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -44,6 +48,14 @@ pub struct TierStatus {
     pub requests_per_gib: Option<u64>,
     /// What is wrong with the bucket, by node.
     pub problems: BTreeMap<u64, String>,
+    /// The bytes that streams need, and the bucket has lost.
+    pub lost_bytes: u64,
+    /// How many streams those are.
+    pub lost_streams: u64,
+    /// A few of them per group. Of a stream with many ranges, the last one stands for the rest.
+    pub lost: Vec<LostStream>,
+    /// Objects of another cluster with the same id, as after a forced new cluster. Only an operator deletes them.
+    pub unknown_objects: u64,
 }
 
 impl TierStatus {
@@ -76,10 +88,37 @@ impl TierStatus {
             status.tiered_bytes += group.payload_bytes;
             status.objects += group.objects;
             status.object_bytes += group.object_bytes;
+            status.unknown_objects += group.unknown_objects;
+            let losses = group.losses.clone().unwrap_or_default();
+            status.lost_bytes += losses.bytes;
+            status.lost_streams += losses.streams;
+            status
+                .lost
+                .extend(losses.named.into_iter().map(|lost| LostStream::of(group.group, lost)));
         }
         let moved_mib = (status.uploaded_bytes + status.downloaded_bytes) >> 20;
         status.requests_per_gib = (status.requests.values().sum::<u64>() << 10).checked_div(moved_mib);
         (!reports.is_empty()).then_some(status)
+    }
+
+    /// The warnings about the bucket's content.
+    fn warnings(&self) -> Vec<String> {
+        let named = self.lost.iter().take(NAMED_STREAMS);
+        let mut warnings = Vec::from_iter(named.map(|lost| format!("stream {:?}: {}", lost.stream, lost.describe())));
+        if self.lost_bytes > 0 {
+            warnings.push(format!(
+                "the cold tier has lost {} bytes of {} streams, which `weir cluster tier lost` lists: {LOSS_ADVICE}",
+                self.lost_bytes, self.lost_streams
+            ));
+        }
+        if self.unknown_objects > 0 {
+            warnings.push(format!(
+                "the cold tier keeps {} objects of another cluster with this id, as after a forced new cluster: once that one is \
+                 gone for good, `weir cluster tier prune` deletes them",
+                self.unknown_objects
+            ));
+        }
+        warnings
     }
 }
 
@@ -89,17 +128,16 @@ impl Admin {
         report.map(|report| (self.node.0, report)).into_iter().collect()
     }
 
-    fn tier_reports(&self) -> BTreeMap<u64, pb::TierReport> {
-        let others = self.upgrader.survey.latest().into_iter();
-        let others = others.filter_map(|(node, response)| Some((node, response.tier?)));
-        others.chain(self.own_tier_report()).collect()
-    }
-
     /// The whole cluster's tier, by the latest responses of the other nodes, which [`Admin::status`] refreshes. `None` if no
     /// node has a bucket or needs one.
     #[must_use]
     pub fn tier(&self) -> Option<TierStatus> {
-        TierStatus::of(&self.tier_reports(), |_| true)
+        let (reports, nodes) = self.manager.context().tier.reports();
+        let mut status = TierStatus::of(&reports, |_| true)?;
+        if let Some(url) = Location::of(&reports, nodes).url() {
+            status.url.clone_from(url);
+        }
+        Some(status)
     }
 
     /// This node's requests, and the groups that it leads, for its metrics.
@@ -109,18 +147,27 @@ impl Admin {
     }
 
     pub(super) fn tier_warnings(&self) -> Vec<String> {
-        let reports = self.tier_reports();
-        let Some(url) = reports.values().map(|report| &report.url).max() else {
+        let (reports, count) = self.manager.context().tier.reports();
+        let Some(status) = TierStatus::of(&reports, |_| true) else {
             return Vec::new();
         };
+        let (location, mut warnings) = (Location::of(&reports, count), status.warnings());
         let mut nodes: Vec<u64> = self.upgrader.survey.latest().into_keys().chain([self.node.0]).collect();
         nodes.sort_unstable();
-        let mut warnings = Vec::new();
+        let url_of = |node: &u64| reports.get(node).map_or("", |report| &report.url);
+        // Without a majority of responses, nodes that agree are not wrong.
+        let is_unanimous = location == Location::Undecided && nodes.iter().all(|node| url_of(node) == status.url);
         for node in nodes {
-            let report = reports.get(&node);
-            if report.map_or("", |report| &report.url) != url {
+            let (report, url) = (reports.get(&node), url_of(&node));
+            // A node with a problem says itself which URL is right.
+            if !is_unanimous && !location.allows(url) && report.is_none_or(|report| report.problem.is_empty()) {
+                let has = if url.is_empty() {
+                    "no tier_url".to_owned()
+                } else {
+                    format!("the tier_url {url}")
+                };
                 warnings.push(format!(
-                    "node {node} lacks the tier_url {url} of other nodes: give all nodes the same"
+                    "node {node} has {has}, but {location}: give all nodes the same"
                 ));
             }
             let Some(report) = report else { continue };
@@ -156,7 +203,15 @@ impl Admin {
         if !self.has_tier_version() {
             return Err(AdminError::Impossible(NEEDS_VERSION.to_owned()));
         }
-        if self.tier().is_none_or(|tier| tier.url.is_empty()) {
+        if self
+            .manager
+            .context()
+            .tier
+            .reports()
+            .0
+            .values()
+            .all(|report| report.url.is_empty())
+        {
             return Err(AdminError::Impossible("no node has a tier_url".to_owned()));
         }
         let switch = |group: Arc<Group>| async move {

@@ -10,6 +10,7 @@
 //! | `series` | a folder of backups: the latest one, and removing old ones |
 //! | `verify` | verifying a backup without restoring it |
 //! | `restore` | the data directory of a new cluster's first node |
+//! | `salvage` | finding the blocks that a cold tier has lost |
 //! | `forks` | forks that a backup has without their source |
 //! | `subscriptions` | subscriptions that know their streams from another moment |
 //!
@@ -27,6 +28,7 @@ mod frames;
 mod manifest;
 mod objects;
 mod restore;
+mod salvage;
 mod series;
 mod stream;
 mod subscriptions;
@@ -41,6 +43,7 @@ use weir_storage::StorageError;
 
 pub use manifest::{GroupFile, Manifest, Token, group_file, is_unfinished_part};
 pub use restore::{Restore, Restored, restore};
+pub use salvage::{BlockSearch, LostBlock};
 pub use series::Series;
 pub(crate) use stream::stream;
 pub use target::Target;

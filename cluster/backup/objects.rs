@@ -17,7 +17,7 @@ use weir_storage::tier::{Command, Object, ObjectId};
 use super::frames::frame_of;
 use crate::blocking::blocking;
 use crate::group::Group;
-use crate::tier::Tier;
+use crate::tier::{GroupTier, Tier};
 
 const MARK: u8 = 0xff;
 
@@ -31,12 +31,19 @@ pub(super) fn parse(body: &Bytes) -> Option<(ObjectId, Bytes)> {
 /// Sends the frames of objects, each verified.
 pub(super) async fn send(
     tier: &Tier,
-    group: u64,
+    group: &Arc<Group>,
     objects: &[Object],
     client: &mpsc::Sender<io::Result<Bytes>>,
 ) -> io::Result<()> {
     for object in objects {
-        let (id, data) = (object.id, tier.client.get(group, *object).await?);
+        let id = object.id;
+        let Some(data) = tier.client.get(group.id(), *object).await? else {
+            // The next attempt then has the intact blocks in a new object, or names the streams that are lost.
+            if let Some(examined) = GroupTier::of(Arc::clone(group)).and_then(|tier| tier.start_examination(id)) {
+                let _ = examined.await;
+            }
+            return Err(io::Error::other(format!("the object {id} is missing or damaged")));
+        };
         let frame = blocking(move || frame_of(&[&[MARK], id.to_string().as_bytes(), &data])).await?;
         client.send(Ok(frame)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
     }

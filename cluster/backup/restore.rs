@@ -17,7 +17,10 @@ use weir_meta::{
 };
 use weir_proto::raft as pb;
 use weir_protocol::{StreamName, Timestamp};
-use weir_storage::{Batch, Command, Moment, Op, RedbOptions, RedbStorage, Storage as _, StorageError};
+use weir_storage::tier::Update;
+use weir_storage::{
+    Batch, Command, ExtendedBatch, ExtendedOp, Moment, Op, RedbOptions, RedbStorage, Storage as _, StorageError,
+};
 
 use super::BackupError;
 use super::forks::Forks;
@@ -276,6 +279,12 @@ impl Store {
                 applied: Some(begun(replica, at.steady.as_millis()).encode_to_vec().into()),
                 durable: false,
             })?;
+            // The objects are copies in a folder of the new cluster's own, which its leader then finds and records.
+            let mut update = Update::default();
+            (update.relocate, update.unshare, update.unknown_objects) = (true, true, Some(0));
+            let mut batch = ExtendedBatch::default();
+            batch.commands.push((at, ExtendedOp::Bucket(Box::new(update))));
+            streams.apply_extended(batch)?;
             streams.checkpoint()
         })
     }

@@ -51,7 +51,7 @@ pub(crate) fn stream(
             };
             let mut sent = pin!(async {
                 download.run(&sender).await?;
-                objects::send(&tier, id, &objects, &sender).await
+                objects::send(&tier, &group, &objects, &sender).await
             });
             tokio::select! {
                 biased;

@@ -5,7 +5,7 @@ use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_proto::entry::proposal::Op as PbOp;
 use weir_protocol::{Append, Create, Precondition, ProducerHeaders, StreamName, StreamSeq, Timestamp};
-use weir_storage::{Moment, Op, ResolvedOrigin, RulesVersion, retention, tier};
+use weir_storage::{ExtendedOp, Moment, Op, ResolvedOrigin, RulesVersion, retention, tier};
 
 use super::failure::maybe_offset;
 use super::fork::{
@@ -17,7 +17,16 @@ use super::{
     window_from_pb, window_to_pb,
 };
 
-pub(crate) fn op_to_pb(op: &Op) -> PbOp {
+pub(crate) fn op_to_pb(op: &ExtendedOp) -> Option<PbOp> {
+    match op {
+        ExtendedOp::Basic(op) => Some(basic_to_pb(op)),
+        ExtendedOp::Bucket(update) => Some(PbOp::Bucket(update.encode_to_vec().into())),
+        // The crates are released together. A leader refuses a proposal without an operation.
+        _ => None,
+    }
+}
+
+fn basic_to_pb(op: &Op) -> PbOp {
     match op {
         Op::Create(name, create) => PbOp::Create(create_to_pb(name, create, None)),
         Op::Fork(name, create, given) => PbOp::Create(create_to_pb(name, create, Some(given))),
@@ -40,7 +49,7 @@ pub(crate) fn op_to_pb(op: &Op) -> PbOp {
         }),
         Op::Retention(command) => PbOp::Retention(command.encode_to_vec().into()),
         Op::Tier(command) => PbOp::Tier(command.encode_to_vec().into()),
-        Op::Windowed(window, op) => match op_to_pb(op) {
+        Op::Windowed(window, op) => match basic_to_pb(op) {
             PbOp::Create(create) => PbOp::Create(pb::Create {
                 window: window_to_pb(*window),
                 ..create
@@ -51,7 +60,7 @@ pub(crate) fn op_to_pb(op: &Op) -> PbOp {
             incarnation: precondition.incarnation.map(incarnation_to_pb),
             tail: precondition.tail.map(|tail| tail.position()),
             write: Some(Box::new(pb::Proposal {
-                op: Some(op_to_pb(op)),
+                op: Some(basic_to_pb(op)),
                 ..pb::Proposal::default()
             })),
         })),
@@ -90,8 +99,9 @@ fn create_to_pb(name: &StreamName, create: &Create, given: Option<&ResolvedOrigi
 
 /// # Errors
 /// [`Malformed`] if the command is invalid.
-pub(crate) fn op_from_pb(op: PbOp) -> Result<Op, Malformed> {
-    Ok(match op {
+pub(crate) fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
+    Ok(ExtendedOp::Basic(match op {
+        PbOp::Bucket(update) => return Ok(ExtendedOp::Bucket(Box::new(tier::Update::decode(update)?))),
         PbOp::Create(create) => {
             let given = create.fork.as_ref().map(resolved_origin_from_pb).transpose()?.flatten();
             let name = name(&create.name)?;
@@ -129,7 +139,7 @@ pub(crate) fn op_from_pb(op: PbOp) -> Result<Op, Malformed> {
         PbOp::Probe(probe) => Op::Probe(reference_from_pb(probe.reference)?),
         PbOp::Subscription(command) => Op::Subscription(subscription(command)?),
         PbOp::Upgrade(upgrade) => Op::Upgrade(RulesVersion::new(upgrade.version).map_err(|_| Malformed)?),
-    })
+    }))
 }
 
 /// # Errors
@@ -148,9 +158,10 @@ fn conditional_from_pb(conditional: pb::Conditional) -> Result<Op, Malformed> {
         tail: maybe_offset(conditional.tail)?,
     };
     match conditional.write.and_then(|write| write.op) {
-        Some(op @ (PbOp::Create(_) | PbOp::Append(_) | PbOp::Trim(_) | PbOp::Delete(_))) => {
-            Ok(Op::If(precondition, Box::new(op_from_pb(op)?)))
-        }
+        Some(op @ (PbOp::Create(_) | PbOp::Append(_) | PbOp::Trim(_) | PbOp::Delete(_))) => Ok(Op::If(
+            precondition,
+            Box::new(op_from_pb(op)?.into_basic().ok_or(Malformed)?),
+        )),
         _ => Err(Malformed),
     }
 }

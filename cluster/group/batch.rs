@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use weir_proto::entry as pb;
 use weir_protocol::{Fault, Payload, Timestamp};
-use weir_storage::{Op, Outcome, tier};
+use weir_storage::{ExtendedOp, Op, Outcome, tier};
 
 use super::trace::Spans;
 use crate::codec::op_to_pb;
@@ -20,7 +20,7 @@ use crate::limits::{BATCHES_UNDER_WAY, LARGE_BATCHES_UNDER_WAY, MAX_BATCH_BYTES,
 
 /// A write in flight.
 pub(super) struct Proposal {
-    pub(super) op: Op,
+    pub(super) op: ExtendedOp,
     /// Time of the event, if it happened earlier than the proposal.
     pub(super) at: Option<Timestamp>,
     pub(super) response: oneshot::Sender<Result<Outcome, Fault>>,
@@ -109,7 +109,7 @@ impl Batch {
         self.message.proposals.push(pb::Proposal {
             id,
             at: proposal.at.map(Timestamp::as_millis),
-            op: Some(op_to_pb(&proposal.op)),
+            op: op_to_pb(&proposal.op),
         });
         self.spans.add(proposal.spans);
         self.responses.push(proposal.response);
@@ -150,9 +150,13 @@ pub(super) fn gather(
 
 /// Whether a command adds data to a stream. A full disk must still accept all other commands, for which it has a reserve:
 /// without renewals, streams would expire although they are read, and without deletes, the disk would stay full.
-fn needs_room(op: &Op) -> bool {
+fn needs_room(op: &ExtendedOp) -> bool {
+    matches!(op, ExtendedOp::Basic(op) if adds_data(op))
+}
+
+fn adds_data(op: &Op) -> bool {
     match op {
-        Op::If(_, op) | Op::Windowed(_, op) => needs_room(op),
+        Op::If(_, op) | Op::Windowed(_, op) => adds_data(op),
         Op::Create(..) | Op::Fork(..) | Op::Append(..) | Op::Retain(_) => true,
         Op::Subscription(_) => true,
         // Publishing makes room.
@@ -178,15 +182,23 @@ fn proposal_needs_room(proposal: &pb::Proposal) -> bool {
         Some(Op::Tier(command)) => {
             tier::Command::decode(command.clone()).is_ok_and(|command| !command.recalls.is_empty())
         }
-        Some(Op::Trim(_) | Op::Retention(_) | Op::Upgrade(_)) | None => false,
+        Some(Op::Trim(_) | Op::Retention(_) | Op::Upgrade(_) | Op::Bucket(_)) | None => false,
     }
 }
 
 /// Approximate size of a command in a log entry.
-pub(super) fn encoded_bytes(op: &Op) -> u64 {
+pub(super) fn encoded_bytes(op: &ExtendedOp) -> u64 {
+    match op {
+        ExtendedOp::Basic(op) => basic_bytes(op),
+        ExtendedOp::Bucket(update) => update.encoded_len() as u64,
+        _ => 0,
+    }
+}
+
+fn basic_bytes(op: &Op) -> u64 {
     match op {
         Op::Create(_, create) | Op::Fork(_, create, _) => payload_bytes(&create.payload),
-        Op::If(_, op) | Op::Windowed(_, op) => encoded_bytes(op),
+        Op::If(_, op) | Op::Windowed(_, op) => basic_bytes(op),
         Op::Append(_, append) => payload_bytes(&append.payload),
         Op::Subscription(command) => command.encoded_len() as u64,
         Op::Retention(command) => command.encoded_len() as u64,

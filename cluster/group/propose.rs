@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch as signal};
 use tokio::time::Instant;
 use weir_protocol::{Fault, Timestamp};
-use weir_storage::{Op, Outcome};
+use weir_storage::{ExtendedOp, Op, Outcome};
 
 use super::Group;
 use super::batch::{Batches, Limits, Proposal, RequestIds, encoded_bytes, gather};
@@ -43,7 +43,8 @@ pub(crate) fn mixed_up(outcome: &Outcome) -> Fault {
 
 impl Group {
     /// Proposes `op`. Returns after a majority has it on disk and the leader has applied it.
-    pub(crate) async fn propose(&self, op: Op) -> Result<Outcome, Fault> {
+    pub(crate) async fn propose(&self, op: impl Into<ExtendedOp>) -> Result<Outcome, Fault> {
+        let op = op.into();
         // A batch may take one more command after it reaches its limit, and must still fit one submission to the
         // journal.
         let others = self.fitting(MAX_BATCH_BYTES) + self.fitting(BATCH_OVERHEAD_BYTES);
@@ -60,7 +61,7 @@ impl Group {
 
     /// Proposes `op` for something that happened earlier, at `at`.
     pub(super) async fn propose_at(&self, op: Op, at: Timestamp) -> Result<Outcome, Fault> {
-        self.proposer.propose(self, op, Some(at)).await
+        self.proposer.propose(self, op.into(), Some(at)).await
     }
 
     /// Sets a deadline for all writes, for shutdown. If all nodes shut down together, no leader is left to take them,
@@ -98,7 +99,7 @@ impl Proposer {
         (proposer, Proposals { queue, end })
     }
 
-    async fn propose(&self, group: &Group, op: Op, at: Option<Timestamp>) -> Result<Outcome, Fault> {
+    async fn propose(&self, group: &Group, op: ExtendedOp, at: Option<Timestamp>) -> Result<Outcome, Fault> {
         let closed = Fault::Unavailable("the server is shutting down");
         let queue = self.queue.lock().clone();
         let queue = queue.ok_or(closed.clone())?;

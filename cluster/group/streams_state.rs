@@ -13,8 +13,8 @@ use weir_proto::entry::{self as pb, proposal};
 use weir_proto::raft;
 use weir_protocol::Timestamp;
 use weir_storage::{
-    Applied, Batch, Command, Export, MemtableBudget, Moment, Outcome, ProducerTable, RedbOptions, RedbStorage,
-    RulesVersion, Storage, StorageError, StoreFiles,
+    Applied, Export, ExtendedBatch, ExtendedOp, MemtableBudget, Moment, Outcome, ProducerTable, RedbOptions,
+    RedbStorage, RulesVersion, Storage, StorageError, StoreFiles,
 };
 use xxhash_rust::xxh3::Xxh3;
 
@@ -82,7 +82,7 @@ struct Replicated {
 /// Entries that are being written to the store.
 #[derive(Default)]
 struct PendingCommands {
-    commands: Vec<Command>,
+    commands: Vec<(Moment, ExtendedOp)>,
     /// The result of each proposal, by entry.
     slots: Vec<Vec<ProposalResult>>,
     /// Proposals that are not applied yet, by client and request id, with the number of their command.
@@ -277,16 +277,14 @@ impl StreamsState {
             Some(_) => Vec::new(),
             None => replicated.dedup_table.sessions_to_pb(chunk.pending.keys().copied()),
         };
-        let batch = Batch {
-            commands: std::mem::take(&mut chunk.commands),
-            applied: Some(encode(position, replicated.dedup_table.last_at(), dedup_table)),
-            durable: false,
-        };
+        let mut batch = ExtendedBatch::default();
+        batch.commands = std::mem::take(&mut chunk.commands);
+        batch.applied = Some(encode(position, replicated.dedup_table.last_at(), dedup_table));
         let Applied {
             outcomes,
             changes,
             has_work,
-        } = self.store().apply(batch).map_err(io_error)?;
+        } = self.store().apply_extended(batch).map_err(io_error)?;
         self.watchers.tell(changes);
         if let Some(triggers) = self.triggers.get() {
             if outcomes.iter().any(may_release) {
@@ -338,14 +336,12 @@ impl StreamsState {
                     }
                     let steady = proposal.at.unwrap_or(at).min(at);
                     let wall = batch.wall.unwrap_or(steady);
-                    chunk.commands.push(Command {
-                        at: Moment {
-                            steady: Timestamp::from_millis(steady),
-                            wall: Timestamp::from_millis(wall),
-                            settled: Timestamp::from_millis(batch.settled.unwrap_or(wall)),
-                        },
-                        op: op_from_pb(op).map_err(malformed)?,
-                    });
+                    let at = Moment {
+                        steady: Timestamp::from_millis(steady),
+                        wall: Timestamp::from_millis(wall),
+                        settled: Timestamp::from_millis(batch.settled.unwrap_or(wall)),
+                    };
+                    chunk.commands.push((at, op_from_pb(op).map_err(malformed)?));
                     let number = chunk.commands.len() - 1;
                     if client != 0 {
                         chunk.pending.insert((client, id), number);

@@ -1,27 +1,44 @@
 //! Commands and reads of the cold tier in one group.
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use weir_protocol::{Fault, ReadError};
-use weir_storage::tier::{Blocks, Command, TIERED};
-use weir_storage::{Op, Outcome, RulesVersion, Storage};
+use weir_storage::tier::{Blocks, Command, Extent, TIERED, Update};
+use weir_storage::{ExtendedOp, Op, Outcome, RulesVersion, Storage};
 
-use super::{Group, LocalReplica, mixed_up};
+use super::failover::NOT_SERVING;
+use super::{Group, LocalReplica, NodeContext, mixed_up};
 use crate::limits::TIERED_READ_TIMEOUT;
+use crate::tier::GroupTier;
 use crate::write::SWITCHING;
+
+fn tier_outcome(outcome: Outcome) -> Result<(), Fault> {
+    match outcome {
+        Outcome::Tier => Ok(()),
+        Outcome::If(Err(_)) => Err(SWITCHING),
+        other => Err(mixed_up(&other)),
+    }
+}
 
 impl Group {
     pub(crate) async fn propose_tier(&self, command: Command) -> Result<(), Fault> {
-        match self.propose(Op::Tier(Box::new(command))).await? {
-            Outcome::Tier => Ok(()),
-            Outcome::If(Err(_)) => Err(SWITCHING),
-            other => Err(mixed_up(&other)),
-        }
+        tier_outcome(self.propose(Op::Tier(Box::new(command))).await?)
     }
 
-    /// Whether the local replica has switched to rules with a cold tier.
-    pub(crate) fn has_tier_rules(&self) -> bool {
-        let rules = self.local().map(|local| RulesVersion::new(local.machine.rules()));
-        rules.is_some_and(|rules| rules.is_ok_and(RulesVersion::has_retention))
+    /// Needs [`RulesVersion::has_bucket_state`].
+    pub(crate) async fn propose_bucket(&self, update: Update) -> Result<(), Fault> {
+        tier_outcome(self.propose(ExtendedOp::Bucket(Box::new(update))).await?)
+    }
+
+    /// The rules that the local replica has switched to.
+    pub(crate) fn rules(&self) -> RulesVersion {
+        let rules = self
+            .local()
+            .and_then(|local| RulesVersion::new(local.machine.rules()).ok());
+        rules.unwrap_or_default()
+    }
+
+    pub(crate) fn context(&self) -> &NodeContext {
+        &self.context
     }
 
     /// The index of the last entry that the local replica has applied.
@@ -37,7 +54,7 @@ impl Group {
         max_bytes: u64,
         mut read: impl Fn(&dyn Storage, &Blocks) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
-        let (mut blocks, mut began) = (Blocks::default(), None);
+        let (mut blocks, mut began, mut is_damaged) = (Blocks::default(), None, false);
         loop {
             let result;
             (result, read, blocks) = self
@@ -57,13 +74,33 @@ impl Group {
                 .checked_sub(passed_bytes)
                 .filter(|left| *left > 0)
                 .unwrap_or(passed_bytes);
-            Box::pin(
-                self.context
-                    .tier
-                    .cache
-                    .load(self.id, &missing, (wanted_bytes, deadline), &mut blocks),
-            )
-            .await?;
+            // Behind lost bytes, the read only looks for the next message.
+            let wanted_bytes = if is_damaged { 1 } else { wanted_bytes };
+            let cache = &self.context.tier.cache;
+            let loaded = async {
+                let unreadable = cache
+                    .load(self.id, &missing, (wanted_bytes, deadline), &mut blocks)
+                    .await?;
+                is_damaged |= !unreadable.is_empty();
+                for extent in self.lost_among(unreadable, deadline).await? {
+                    blocks.insert_unreadable(&extent);
+                }
+                Ok::<_, Fault>(())
+            };
+            if let Err(fault) = Box::pin(loaded).await {
+                let others_can = self.context.tier.is_served_by_others(self);
+                return Err(if others_can { NOT_SERVING } else { fault }.into());
+            }
         }
+    }
+
+    /// Those of some unreadable extents that are recorded as lost. The others are examined, so that the next attempt knows.
+    async fn lost_among(&self, unreadable: Vec<Extent>, deadline: Instant) -> Result<Vec<Extent>, Fault> {
+        if unreadable.is_empty() {
+            return Ok(unreadable);
+        }
+        let tier = self.this.upgrade().and_then(GroupTier::of).ok_or(TIERED)?;
+        let lost = timeout_at(deadline, tier.explain(unreadable)).await;
+        lost.ok().and_then(Result::ok).ok_or(TIERED)
     }
 }

@@ -11,11 +11,12 @@ use std::sync::Arc;
 
 use weir_journal::{Journal, ReplicaKey};
 use weir_meta::plan::leave_others;
-use weir_meta::{EPOCH_VERSION, MetaCommand, NewNode, NodeId};
+use weir_meta::{MetaCommand, MetaState, NewNode, NodeId};
+use weir_storage::RulesVersion;
 
 use super::data_directory::DataDirectory;
 use super::options::OpenError;
-use crate::control::{Commands, Member, MetaGroupState, read, write_atomically};
+use crate::control::{Commands, Member, MetaGroupState, ReplicaManager, read, write_atomically};
 use crate::raft::become_only_member;
 
 const FILE: &str = "forced-new-cluster";
@@ -71,6 +72,15 @@ pub(super) async fn begin(
     left.map_err(|error| OpenError::Replica(error.to_string()))
 }
 
+/// Keeps all groups from deleting the objects of the cluster that this one came from. It precedes the tier's background work.
+pub(super) async fn leave_objects(manager: &ReplicaManager, state: &MetaState) -> Result<(), OpenError> {
+    if !RulesVersion::new(state.cluster_version()).is_ok_and(RulesVersion::has_bucket_state) {
+        return Ok(());
+    }
+    let begun = crate::tier::begin_lineage(manager.groups(), state.epoch()).await;
+    begun.map_err(|fault| OpenError::Replica(format!("the cluster cannot be taken over: {fault}")))
+}
+
 pub(super) fn note_end(data_dir: &DataDirectory) -> Result<(), OpenError> {
     write_atomically(&*data_dir.disk, &data_dir.dir, FILE, DONE).map_err(|source| failed(data_dir, source))?;
     tracing::warn!("this node is a cluster of its own now: others can join it with empty data directories");
@@ -83,6 +93,7 @@ pub(super) async fn take_over(
     machine: &MetaGroupState,
     node: NodeId,
     own: &NewNode,
+    version: u32,
 ) -> Result<(), OpenError> {
     let run = async |command: MetaCommand| {
         let done = commands.run(&command).await;
@@ -90,7 +101,8 @@ pub(super) async fn take_over(
     };
     // The state may have this node as lost.
     run(MetaCommand::RegisterNode(own.clone())).await?;
-    run(MetaCommand::Upgrade { to: EPOCH_VERSION }).await?;
+    // The epoch and the lineage of tier objects need recent versions, and no node is left that has to agree.
+    run(MetaCommand::Upgrade { to: version }).await?;
     run(crate::epoch::draw()).await?;
     // After a crash, the node serves clients from its stored state, which must have the new epoch.
     let stored = commands.replica().checkpoint(true).await;

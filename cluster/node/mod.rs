@@ -90,6 +90,7 @@ impl Node {
     /// Replaces the default [`RepairOptions`].
     pub fn configure_repairs(&self, options: RepairOptions) {
         self.admin.repairs.configure(options);
+        *self.manager.context().tier.scrub_interval.lock() = options.scrub_interval;
     }
 
     /// Has webhooks posted by `transport`. Without one, subscriptions that need it are refused.

@@ -222,7 +222,8 @@ impl Opening {
         }
         let meta = Meta::open(&self.stores, member, machine, &journal, &peers.peers).await?;
         if self.forces_new_cluster {
-            force_new_cluster::take_over(&meta.commands, &meta.machine, member.node, &self.introduced.node).await?;
+            let (own, version) = (&self.introduced.node, self.stores.versions.newest);
+            force_new_cluster::take_over(&meta.commands, &meta.machine, member.node, own, version).await?;
         }
         self.known
             .versions
@@ -327,6 +328,7 @@ impl Opening {
         };
         followed.map_err(|error| OpenError::Replica(error.to_string()))?;
         if self.forces_new_cluster {
+            force_new_cluster::leave_objects(manager, &state).await?;
             force_new_cluster::note_end(&self.data_dir)?;
         }
         Ok(states)

@@ -118,7 +118,11 @@ impl Tasks {
         let router = &self.streams.router;
         let expiry = Duty::every(HOUSEKEEPING_INTERVAL, "expiry");
         router.spawn_for_leaders(supervisor, expiry, |group| Some(group.expire_streams()));
-        tier::spawn(router, &self.manager, &self.survey, supervisor);
+        let cluster = tier::Cluster {
+            survey: Arc::clone(&self.survey),
+            states: self.machine.states(),
+        };
+        tier::spawn(router, &self.manager, cluster, supervisor);
         fork::spawn(&self.streams.forks, supervisor);
         subscription::spawn(&self.subscriptions, supervisor);
         retention::spawn_sweeps(&self.streams, supervisor);

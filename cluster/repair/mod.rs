@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `scrub` | verifies the stores, periodically and on request |
+//! | `bucket` | the cold tier's part of a requested scrub |
 //! | `supervise` | reacts to a replica's ailment: reports it, transfers leadership, schedules repairs |
 //! | `rebuild` | replaces a store with a copy from a healthy replica |
 //! | `patch` | repairs a store in place, when no replica is healthy |
@@ -13,6 +14,7 @@
 //! - A repair replaces the store only. The replica keeps its id, and the journal its vote and its log.
 //! - A damaged store is kept until its replacement has been read back and verified.
 
+mod bucket;
 mod patch;
 mod rebuild;
 mod scrub;

@@ -35,7 +35,7 @@ const STAMP_FILE: &str = "scrubbed";
 /// The scrub of all stores that an operator asked for.
 #[derive(Default)]
 pub(super) struct RequestedScrub {
-    /// The reply, but for its problems.
+    /// The reply, but for the problems of replicas.
     pub(super) progress: Mutex<pb::ScrubReply>,
     requested: Notify,
 }
@@ -54,7 +54,7 @@ impl Repairs {
             self.requested_scrub.requested.notify_one();
         }
         pb::ScrubReply {
-            problems: self.problems(),
+            problems: [self.problems(), progress.problems.clone()].concat(),
             ..progress.clone()
         }
     }
@@ -76,6 +76,7 @@ impl Repairs {
         let progress = &self.requested_scrub.progress;
         let mut groups = self.manager.groups();
         groups.retain(|group| group.local().is_some());
+        let with_objects = Vec::from_iter(groups.iter().filter(|group| self.scrubs_objects_of(group)).cloned());
         progress.lock().stores = groups.len() as u64;
         progress.lock().stores_done = 0;
         for group in groups {
@@ -84,8 +85,12 @@ impl Repairs {
                 .await;
             progress.lock().stores_done += u64::from(is_done);
         }
+        for group in with_objects {
+            self.scrub_objects(group).await;
+        }
         let mut progress = progress.lock();
-        (progress.is_running, progress.is_complete) = (false, progress.stores_done == progress.stores);
+        let is_complete = progress.stores_done == progress.stores && progress.bucket_error.is_empty();
+        (progress.is_running, progress.is_complete) = (false, is_complete);
     }
 
     async fn scrub_periodically(&self) {

@@ -1,13 +1,13 @@
 //! The blocks that reads need: a bounded cache, in which concurrent reads share a download, with read-ahead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures_util::future::{FutureExt as _, Shared, try_join_all};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use weir_protocol::Fault;
 use weir_storage::tier::{Block, Blocks, Extent, Missing, ObjectId, TIERED};
 
@@ -32,17 +32,23 @@ const OVERHEAD_BYTES: u64 = 512;
 /// An object, and an offset in it.
 type Key = (ObjectId, u64);
 
-/// A block, once it is downloaded. Fails if the download does.
-type Pending = Shared<oneshot::Receiver<Arc<Block>>>;
+/// How long a block counts as missing or damaged without another request. One read of lost data makes many attempts.
+const UNREADABLE_TIME: Duration = Duration::from_secs(1);
+
+/// If reads of so many objects time out, the whole bucket is slow.
+const STALLED_OBJECTS: usize = 3;
+
+/// A block, once it is downloaded; `None` if it is missing or damaged. Fails if the download does.
+type Pending = Shared<oneshot::Receiver<Option<Arc<Block>>>>;
 
 pub(crate) struct Cache {
     client: Arc<Client>,
     capacity_bytes: u64,
     slots: Mutex<Slots>,
     downloads: Semaphore,
-    /// Whether a read has timed out since the last download ended well. Then only one read at a time waits, so that those of a
-    /// bucket that hangs do not hold the memory that all responses share.
-    is_slow: AtomicBool,
+    /// The objects whose reads have timed out, until a download ends well. Only one read at a time waits for them, or for a slow
+    /// bucket, so that those reads do not hold the memory that all responses share.
+    stalled: Mutex<BTreeSet<ObjectId>>,
     trial: tokio::sync::Mutex<()>,
 }
 
@@ -132,24 +138,28 @@ impl Cache {
             capacity_bytes: capacity_bytes.max(2 * SPAN_BYTES),
             slots: Mutex::default(),
             downloads: Semaphore::new(CONCURRENT_DOWNLOADS as usize),
-            is_slow: AtomicBool::new(false),
+            stalled: Mutex::default(),
             trial: tokio::sync::Mutex::default(),
         }
     }
 
-    /// Adds the blocks for a read of `max_bytes` to `blocks`. Downloads outlast the deadline, so a retry gets further.
+    /// Adds the blocks for a read of `max_bytes` to `blocks`, and returns the extents of those that are missing or damaged.
+    /// Downloads outlast the deadline, so a retry gets further.
     pub(crate) async fn load(
         self: &Arc<Self>,
         group: u64,
         missing: &Missing,
         (max_bytes, deadline): (u64, Instant),
         blocks: &mut Blocks,
-    ) -> Result<(), Fault> {
+    ) -> Result<Vec<Extent>, Fault> {
         let until = missing.at.saturating_add(max_bytes.max(1));
         let (needed, following) = missing
             .extents
             .split_at(missing.extents.partition_point(|extent| extent.start < until));
-        let is_slow = self.is_slow.load(Ordering::Relaxed);
+        let is_slow = {
+            let stalled = self.stalled.lock();
+            stalled.len() >= STALLED_OBJECTS || needed.iter().any(|extent| stalled.contains(&extent.object))
+        };
         let trial = is_slow.then(|| self.trial.try_lock());
         let may_wait = !matches!(trial, Some(Err(_)));
         let ahead = if max_bytes >= AHEAD_FROM_BYTES && !is_slow {
@@ -160,16 +170,29 @@ impl Cache {
         let pending = try_join_all(self.request(group, needed, ahead, may_wait).ok_or(TIERED)?);
         let Ok(loaded) = timeout_at(if may_wait { deadline } else { Instant::now() }, pending).await else {
             if may_wait {
-                self.is_slow.store(true, Ordering::Relaxed);
+                let mut stalled = self.stalled.lock();
+                if stalled.len() < STALLED_OBJECTS {
+                    stalled.extend(needed.first().map(|extent| extent.object));
+                }
                 self.client
                     .note_outage("reads from the bucket take too long".to_owned());
             }
             return Err(TIERED);
         };
+        let mut unreadable = Vec::new();
         for (extent, block) in needed.iter().zip(loaded.map_err(|_| TIERED)?) {
-            blocks.insert(extent, block);
+            match block {
+                Some(block) => blocks.insert(extent, block),
+                None => unreadable.push(*extent),
+            }
         }
-        Ok(())
+        Ok(unreadable)
+    }
+
+    /// Makes the next read download these blocks again.
+    pub(super) fn forget(&self, extents: &[Extent]) {
+        let mut slots = self.slots.lock();
+        extents.iter().for_each(|extent| drop(slots.remove(key(extent))));
     }
 
     /// Starts the downloads that are missing, if it may, and returns the needed blocks.
@@ -229,22 +252,27 @@ impl Cache {
         tokio::spawn(async move {
             let bytes: u64 = span.iter().map(|extent| extent.bytes).sum();
             let shares = (bytes * u64::from(CONCURRENT_DOWNLOADS)).div_ceil(cache.capacity_bytes);
-            let _permit = cache
+            let permit = cache
                 .downloads
                 .acquire_many(shares.min(CONCURRENT_DOWNLOADS.into()) as u32)
                 .await;
             if senders.iter().all(oneshot::Sender::is_closed) {
                 return;
             }
-            if let Ok(blocks) = cache.client.get_blocks(group, &span).await {
-                cache.is_slow.store(false, Ordering::Relaxed);
-                for (sender, block) in senders.into_iter().zip(blocks) {
-                    // It may have been evicted.
-                    let _ = sender.send(Arc::new(block));
-                }
-            } else {
-                let mut slots = cache.slots.lock();
-                span.iter().for_each(|extent| drop(slots.remove(key(extent))));
+            let Ok(blocks) = cache.client.get_blocks(group, &span).await else {
+                return cache.forget(&span);
+            };
+            drop(permit);
+            cache.stalled.lock().clear();
+            let mut unreadable = Vec::new();
+            for ((sender, block), extent) in senders.into_iter().zip(blocks).zip(span) {
+                unreadable.extend(block.is_none().then_some(extent));
+                // It may have been evicted.
+                let _ = sender.send(block.map(Arc::new));
+            }
+            if !unreadable.is_empty() {
+                sleep(UNREADABLE_TIME).await;
+                cache.forget(&unreadable);
             }
         });
     }

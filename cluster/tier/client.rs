@@ -1,4 +1,4 @@
-//! Requests to the bucket: their keys, time limits and counters, and what is wrong.
+//! Requests to the bucket: their keys, time limits and counters, and whether it works.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use weir_bucket::{Bucket, BucketError};
 use weir_proto::control as pb;
-use weir_storage::tier::{Block, Extent, Object, ObjectId};
+use weir_storage::tier::{self, Block, Extent, Object, ObjectId};
 
 use crate::blocking::by_size;
 
 /// The time limit of one request with its retries. A whole object needs 140 KiB/s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a missing or damaged object is reported after it was last needed.
+/// How long a missing or damaged object is reported after it was last needed, until cluster version 6 can record it.
 const DAMAGE_REPORTED: Duration = Duration::from_secs(600);
 
 /// How many keys S3 lists per request.
@@ -36,6 +36,8 @@ pub(crate) struct Client {
     health: Mutex<Health>,
     /// Signalled when a request fails.
     pub(super) failed: Notify,
+    /// When the last check that has passed began. Held during a check, as all use one key.
+    checked_at: tokio::sync::Mutex<Option<Instant>>,
 }
 
 #[derive(Default)]
@@ -45,6 +47,7 @@ struct Health {
     outage: Option<String>,
     /// The key of an object that is missing or damaged, a description, and when it was needed.
     damage: Option<(String, String, Instant)>,
+    has_found_object: bool,
 }
 
 impl Client {
@@ -54,7 +57,22 @@ impl Client {
             cluster,
             health: Mutex::default(),
             failed: Notify::new(),
+            checked_at: tokio::sync::Mutex::default(),
         }
+    }
+
+    /// Empty without a bucket.
+    pub(crate) fn url(&self) -> String {
+        self.bucket.as_ref().map(|bucket| bucket.url()).unwrap_or_default()
+    }
+
+    /// Whether this process has seen any object of the cluster in its bucket, which shows that the server is the right one.
+    pub(super) fn has_found_object(&self) -> bool {
+        self.health.lock().has_found_object
+    }
+
+    pub(super) fn note_found_object(&self) {
+        self.health.lock().has_found_object = true;
     }
 
     pub(super) fn traffic(&self) -> pb::TierTraffic {
@@ -82,9 +100,8 @@ impl Client {
 
     fn bucket(&self) -> Result<&dyn Bucket, BucketError> {
         self.bucket.as_deref().ok_or_else(|| {
-            let cause = "streams are in object storage, but this node has no tier_url";
-            self.note_outage(cause.to_owned());
-            BucketError::Invalid(cause.to_owned())
+            self.failed.notify_one();
+            BucketError::Invalid("this node has no tier_url".to_owned())
         })
     }
 
@@ -98,20 +115,23 @@ impl Client {
         self.failed.notify_one();
     }
 
-    fn note_damage(&self, key: &str, what: &str) -> BucketError {
-        let url = self.bucket.as_ref().map(|bucket| bucket.url()).unwrap_or_default();
-        let text = format!("{url}/{key} {what}");
+    /// Reports an object that is missing or damaged, and returns the text.
+    pub(super) fn note_damage(&self, group: u64, id: ObjectId) -> String {
+        let key = self.key(group, id);
+        let text = format!("{}/{key} is missing or damaged", self.url());
         let mut health = self.health.lock();
-        health.traffic.failures += 1;
-        if health.damage.as_ref().is_none_or(|(known, ..)| known != key) {
+        if health.damage.as_ref().is_none_or(|(known, ..)| *known != key) {
             tracing::error!(cause = text, "an object of the cold tier cannot be read");
         }
-        health.damage = Some((key.to_owned(), text.clone(), Instant::now()));
-        BucketError::Failed(text)
+        health.damage = Some((key, text.clone(), Instant::now()));
+        text
     }
 
-    fn note_intact(&self, key: &str) {
-        self.health.lock().damage.take_if(|(known, ..)| known == key);
+    fn note_verified(&self, key: &str, is_intact: bool) {
+        let mut health = self.health.lock();
+        health.has_found_object |= is_intact;
+        health.traffic.failures += u64::from(!is_intact);
+        health.damage.take_if(|(known, ..)| is_intact && known == key);
     }
 
     async fn request<T>(
@@ -121,10 +141,17 @@ impl Client {
     ) -> Result<T, BucketError> {
         let late = || Err(BucketError::Failed(format!("no response within {REQUEST_TIMEOUT:?}")));
         let result = timeout(REQUEST_TIMEOUT, request).await.unwrap_or_else(|_| late());
-        if let Some(error) = result.as_ref().err().filter(|error| **error != BucketError::Missing) {
-            self.note_outage(format!("cannot {action} {}: {error}", self.bucket()?.url()));
-        }
-        result
+        result.map_err(|error| {
+            let error = match error {
+                // Only a read can find no object.
+                BucketError::Missing => {
+                    BucketError::Failed("the server responds with 404: check AWS_ENDPOINT_URL".to_owned())
+                }
+                error => error,
+            };
+            self.note_outage(format!("cannot {action} {}: {error}", self.url()));
+            error
+        })
     }
 
     async fn put_key(&self, key: &str, data: Bytes) -> Result<(), BucketError> {
@@ -135,15 +162,25 @@ impl Client {
         Ok(())
     }
 
-    async fn get_key(&self, key: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
+    /// `None` if the object is missing, or ends within the range.
+    async fn get_key(&self, key: &str, range: Range<u64>) -> Result<Option<Bytes>, BucketError> {
+        Ok(self.get_range(key, range).await?.ok())
+    }
+
+    /// The inner error is [`BucketError::Missing`] or [`BucketError::Truncated`], which are no failures of the bucket.
+    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Result<Bytes, BucketError>, BucketError> {
         let bucket = self.bucket()?;
         self.health.lock().traffic.gets += 1;
-        let data = self.request("read from", bucket.get(key, range)).await;
-        let data = data.map_err(|error| match error {
-            BucketError::Missing => self.note_damage(key, "is missing: is tier_url the one that the cluster wrote to?"),
-            error => error,
-        })?;
-        self.health.lock().traffic.downloaded_bytes += data.len() as u64;
+        let get = async {
+            match bucket.get(key, range).await {
+                Err(absent @ (BucketError::Missing | BucketError::Truncated)) => Ok(Err(absent)),
+                result => result.map(Ok),
+            }
+        };
+        let data = self.request("read from", get).await?;
+        let traffic = &mut self.health.lock().traffic;
+        traffic.downloaded_bytes += data.as_ref().map_or(0, Bytes::len) as u64;
+        traffic.failures += u64::from(data.is_err());
         Ok(data)
     }
 
@@ -157,49 +194,51 @@ impl Client {
         self.put_key(&self.key(group, id), data).await
     }
 
-    /// Reads and verifies a whole object.
-    pub(crate) async fn get(&self, group: u64, object: Object) -> Result<Bytes, BucketError> {
+    /// Reads a whole object. `None` if it is missing or damaged.
+    pub(crate) async fn get(&self, group: u64, object: Object) -> Result<Option<Bytes>, BucketError> {
         let key = self.key(group, object.id);
-        let data = self.get_key(&key, 0..object.bytes).await?;
-        let verified = by_size(data.len(), move || object.matches(&data).then_some(data)).await;
-        verified
-            .ok()
-            .flatten()
-            .ok_or_else(|| self.note_damage(&key, "is damaged"))
-    }
-
-    /// Fails unless the bucket has this object.
-    pub(super) async fn find(&self, group: u64, id: ObjectId) -> Result<(), BucketError> {
-        self.get_key(&self.key(group, id), 0..1).await.map(drop)
-    }
-
-    /// Reads and verifies extents of one object, given in its order, with one request.
-    pub(super) async fn get_blocks(&self, group: u64, extents: &[Extent]) -> Result<Vec<Block>, BucketError> {
-        let Some((first, last)) = extents.first().zip(extents.last()) else {
-            return Ok(Vec::new());
+        let Some(data) = self.get_key(&key, 0..object.bytes).await? else {
+            return Ok(None);
         };
-        let (key, base, extents) = (self.key(group, first.object), first.offset, extents.to_vec());
-        let data = self.get_key(&key, base..last.range().end).await?;
-        let decoded = by_size(data.len(), move || {
-            let decode = |extent: &Extent| {
-                let Range { start, end } = extent.range();
-                let block = data.get((start - base) as usize..(end - base) as usize)?;
-                // A slice would keep its neighbours in memory for as long as it is cached.
-                let block = if extents.len() == 1 {
-                    data.clone()
-                } else {
-                    Bytes::copy_from_slice(block)
-                };
-                Block::decode(extent, block)
-            };
-            extents.iter().map(decode).collect::<Option<Vec<_>>>()
-        });
-        let blocks = decoded
-            .await
-            .ok()
-            .flatten()
-            .ok_or_else(|| self.note_damage(&key, "is damaged"))?;
-        self.note_intact(&key);
+        let verified = by_size(data.len(), move || object.matches(&data).then_some(data)).await;
+        let verified = verified.map_err(|error| BucketError::Failed(error.to_string()))?;
+        self.note_verified(&key, verified.is_some());
+        Ok(verified)
+    }
+
+    /// Reads an object's own index. `None` if it has no intact one.
+    pub(super) async fn get_index(&self, group: u64, id: ObjectId) -> Result<Option<Vec<Extent>>, BucketError> {
+        let key = self.key(group, id);
+        let header = self.get_key(&key, 0..tier::HEADER_BYTES).await?;
+        let Some(bytes) = header.and_then(|header| tier::index_bytes(&header)) else {
+            return Ok(None);
+        };
+        let index = self.get_key(&key, 0..bytes).await?;
+        Ok(index.and_then(|index| tier::read_index(id, &index)))
+    }
+
+    /// Reads extents of one object, given in its order, with one request. A block that is missing or damaged is `None`.
+    pub(super) async fn get_blocks(&self, group: u64, extents: &[Extent]) -> Result<Vec<Option<Block>>, BucketError> {
+        let mut blocks = Vec::with_capacity(extents.len());
+        let mut count = extents.len();
+        while let [first, .., last] | [first @ last] = &extents[blocks.len()..][..count] {
+            let (key, base) = (self.key(group, first.object), first.offset);
+            match self.get_range(&key, base..last.range().end).await? {
+                Ok(data) => {
+                    let part = extents[blocks.len()..][..count].to_vec();
+                    let extract = move || Vec::from_iter(part.iter().map(|extent| Block::extract(extent, &data, base)));
+                    let part = by_size((last.range().end - base) as usize, extract).await;
+                    let part = part.map_err(|error| BucketError::Failed(error.to_string()))?;
+                    self.note_verified(&key, part.iter().all(Option::is_some));
+                    blocks.extend(part);
+                    count = count.min(extents.len() - blocks.len());
+                }
+                // The blocks before the cut are intact.
+                Err(BucketError::Truncated) => count /= 2,
+                Err(_) => break,
+            }
+        }
+        blocks.resize_with(extents.len(), || None);
         Ok(blocks)
     }
 
@@ -216,19 +255,47 @@ impl Client {
         })
     }
 
-    /// Tries each kind of request that the tier needs. The object lies in the folder of the meta group, which has no others.
+    /// Tries each kind of request that the tier needs.
     pub(super) async fn check(&self, node: u64) -> Result<(), BucketError> {
-        let (id, data) = (ObjectId { epoch: 0, random: node }, Bytes::from_static(b"weir"));
-        let key = self.key(0, id);
-        self.put_key(&key, data.clone()).await?;
-        self.get_key(&key, 0..data.len() as u64).await?;
-        self.note_intact(&key);
+        let mut checked_at = self.checked_at.lock().await;
+        let key = self.write_and_read(node, &mut checked_at).await?;
         self.list(0)?.next().await?;
         self.delete_key(&key).await?;
         if self.health.lock().outage.take().is_some() {
             tracing::info!("the cold tier's bucket can be used again");
         }
         Ok(())
+    }
+
+    /// Fails unless the bucket returns what is stored in it now. Only then is it an object's fault that it cannot be read.
+    pub(super) async fn check_reads(&self, node: u64) -> Result<(), BucketError> {
+        let now = Instant::now();
+        let mut checked_at = self.checked_at.lock().await;
+        if checked_at.is_none_or(|began| began < now) {
+            let key = self.write_and_read(node, &mut checked_at).await?;
+            // A failure is reported, and says nothing about reads.
+            let _ = self.delete_key(&key).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the object's key. It lies in the folder of the meta group, which has no others.
+    async fn write_and_read(&self, node: u64, checked_at: &mut Option<Instant>) -> Result<String, BucketError> {
+        let (id, data) = (ObjectId { epoch: 0, random: node }, Bytes::from_static(b"weir"));
+        let (key, began) = (self.key(0, id), Instant::now());
+        self.put_key(&key, data.clone()).await?;
+        if self.get_key(&key, 0..data.len() as u64).await? != Some(data) {
+            return Err(self.note_wrong_copy());
+        }
+        *checked_at = Some(began);
+        Ok(key)
+    }
+
+    /// Reports that an object which was just stored cannot be read back.
+    pub(super) fn note_wrong_copy(&self) -> BucketError {
+        let cause = "it does not return what was just stored";
+        self.note_outage(format!("cannot read from {}: {cause}", self.url()));
+        BucketError::Failed(cause.to_owned())
     }
 }
 

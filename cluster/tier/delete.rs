@@ -1,65 +1,73 @@
 //! Deletes objects: those that lost their last extent a grace period ago, and those that were never published.
+//!
+//! A forced new cluster shares its folder with the cluster that it came from, whose nodes may live on, and may have moved blocks
+//! to objects that the survivor never heard of. So it begins a new lineage of object ids, and deletes no object of another one
+//! until an operator prunes them.
 
+use std::sync::Arc;
+
+use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use tokio::time::Instant;
+use weir_mutant::Mutant;
 use weir_protocol::Fault;
-use weir_storage::tier::{self, Command, ObjectId};
+use weir_storage::tier::{self, Command, ObjectId, Update};
 
-use super::TierError;
-use super::lead::{Leader, SWEEP_INTERVAL};
-
-/// How many extents one command drops, and how many objects it forgets.
-const PER_COMMAND: u32 = 256;
+use super::group::{PER_COMMAND, states};
+use super::{GroupTier, TierError};
+use crate::group::Group;
 
 const CONCURRENT_DELETES: usize = 8;
 
-impl Leader {
-    pub(super) async fn delete(&mut self) -> Result<(), TierError> {
-        while self.group.read_store(tier::has_dead_ranges).await? {
-            let command = Command {
-                collect: PER_COMMAND,
-                ..Command::default()
-            };
-            self.group.propose_tier(command).await?;
-        }
-        self.delete_dead().await?;
-        if Instant::now() >= self.sweep_at {
-            self.sweep().await?;
-            self.sweep_at = Instant::now() + SWEEP_INTERVAL;
-        }
-        Ok(())
-    }
+/// Begins the lineage of a forced new cluster in all groups. `epoch` is the cluster's new one.
+pub(crate) async fn begin_lineage(groups: Vec<Arc<Group>>, epoch: u64) -> Result<(), Fault> {
+    let mut update = Update::default();
+    update.begin_lineage = Some(((epoch >> u32::BITS) as u32).max(1));
+    let begun = groups.iter().map(|group| group.propose_bucket(update.clone()));
+    try_join_all(begun).await.map(drop)
+}
 
+impl GroupTier {
     /// The index forgets an object only after the bucket has, so a crash in between repeats the delete.
-    async fn delete_dead(&self) -> Result<(), TierError> {
+    pub(super) async fn delete_dead(&self) -> Result<(), TierError> {
         loop {
             let now = self.group.now().steady.as_millis();
             let before = now.saturating_sub(self.options.grace.as_millis() as u64);
-            let dead = self.group.read_store(move |store| {
-                if tier::state(store)?.held_until > now {
-                    return Ok(Vec::new());
-                }
-                tier::dead_objects(store, before, PER_COMMAND as usize)
-            });
-            let forget: Vec<ObjectId> = dead.await?;
-            if forget.is_empty() {
+            let dead = move |store: &dyn weir_storage::Storage| {
+                let (state, bucket) = states(store)?;
+                let is_held = state.held_until > now;
+                let dead = tier::dead_objects(store, before, if is_held { 0 } else { PER_COMMAND })?;
+                Ok((dead, state, bucket))
+            };
+            if self.group.read_store(dead).await?.0.is_empty() {
                 return Ok(());
             }
-            let deletes = stream::iter(forget.clone()).map(|id| self.tier.client.delete(self.group.id(), id));
-            deletes.buffer_unordered(CONCURRENT_DELETES).try_collect::<()>().await?;
+            // After a restart, the store may be from before the new lineage.
+            let (forget, state, bucket) = self.group.read_after_barrier(dead).await?;
+            let is_own = |id: &&ObjectId| !bucket.is_shared || id.lineage() == state.lineage();
+            let own: Vec<ObjectId> = forget.iter().filter(is_own).copied().collect();
+            let kept = (forget.len() - own.len()) as u64;
+            self.delete_all(own).await?;
             let command = Command {
                 forget,
                 ..Command::default()
             };
             self.group.propose_tier(command).await?;
+            if kept > 0 {
+                self.update(|update| update.unknown_objects = Some(bucket.unknown_objects + kept))
+                    .await?;
+            }
         }
     }
 
+    async fn delete_all(&self, objects: Vec<ObjectId>) -> Result<(), TierError> {
+        let deletes = stream::iter(objects).map(|id| self.tier.client.delete(self.id(), id));
+        Ok(deletes.buffer_unordered(CONCURRENT_DELETES).try_collect().await?)
+    }
+
     /// Deletes orphans. A fence decides in log order which uploads can still be published, so no clock is trusted.
-    async fn sweep(&self) -> Result<(), TierError> {
-        let (client, group) = (&self.tier.client, self.group.id());
-        let (mut listing, mut has_fenced) = (client.list(group)?, false);
-        while let Some(id) = listing.next().await? {
+    pub(super) async fn sweep(&self) -> Result<(), TierError> {
+        let mut has_fenced = false;
+        for id in self.unknown_among(self.list().await?).await? {
             let mut fate = self.fate(id).await?;
             if fate == Fate::Undecided && !std::mem::replace(&mut has_fenced, true) {
                 let command = Command {
@@ -70,8 +78,8 @@ impl Leader {
                 fate = self.fate(id).await?;
             }
             if fate == Fate::Orphan {
-                tracing::info!(group, object = %id, "deleting an object that was never published");
-                client.delete(group, id).await?;
+                tracing::info!(group = self.id(), object = %id, "deleting an object that was never published");
+                self.tier.client.delete(self.id(), id).await?;
             }
         }
         Ok(())
@@ -80,14 +88,34 @@ impl Leader {
     /// Reads the epoch first, and both from one store: a repair may put an older one in its place.
     async fn fate(&self, id: ObjectId) -> Result<Fate, Fault> {
         let fate = self.group.read_store(move |store| {
-            let is_fenced = id.epoch < tier::state(store)?.epoch;
+            let state = tier::state(store)?;
             Ok(match tier::object(store, id)? {
                 Some(_) => Fate::Published,
-                None if is_fenced => Fate::Orphan,
+                None if id.lineage() != state.lineage() => {
+                    weir_mutant::instead(Mutant::ForcedClusterSweeps, Fate::Foreign, || Fate::Orphan)
+                }
+                None if id.epoch < state.epoch => Fate::Orphan,
                 None => Fate::Undecided,
             })
         });
         fate.await
+    }
+
+    /// Deletes the unknown objects of other lineages, after taking from them what the group has lost, and lets the leader
+    /// delete inherited objects when they die. Returns how many it has deleted.
+    pub(crate) async fn prune(&self) -> Result<u64, TierError> {
+        self.update(|update| update.unshare = true).await?;
+        // An object that appears after this listing is not deleted, and so cannot have been missed by the check.
+        let listed = self.list().await?;
+        self.check().await?;
+        let lineage = self.states().await?.0.lineage();
+        let mut unknown = self.unknown_among(listed).await?;
+        unknown.retain(|id| id.lineage() != lineage);
+        let deleted = unknown.len() as u64;
+        self.delete_all(unknown).await?;
+        self.compare().await?;
+        tracing::info!(group = self.id(), deleted, "pruned the objects of other lineages");
+        Ok(deleted)
     }
 }
 
@@ -99,4 +127,6 @@ enum Fate {
     Orphan,
     /// Its upload may be in flight.
     Undecided,
+    /// It is of another lineage, so this log says nothing about it.
+    Foreign,
 }

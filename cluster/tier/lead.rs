@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use weir_proto::control::tier_report::Disk;
-use weir_storage::tier::{self, State};
 
-use super::{Tier, TierError, TierOptions, monitor};
+use super::{Cluster, GroupTier, TierError, monitor};
 use crate::background::{Duty, Supervisor};
-use crate::control::{ReplicaManager, Survey};
+use crate::control::ReplicaManager;
 use crate::group::Group;
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::router::Router;
@@ -31,47 +30,37 @@ const SCAN_SHARE: u32 = 20;
 const MIN_AGE: Duration = Duration::from_secs(2);
 
 /// How often a leader looks for orphans that no failure of its own has left.
-pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// If none of so many objects is in the bucket, it is the wrong one.
-const SAMPLED_OBJECTS: usize = 3;
-
-/// Starts the tier's background work, if the node has a bucket.
-pub(crate) fn spawn(router: &Router, manager: &Arc<ReplicaManager>, survey: &Arc<Survey>, supervisor: &Supervisor) {
-    let (tier, survey) = (Arc::clone(&router.context().tier), Arc::clone(survey));
-    let Some(options) = tier.options.clone() else { return };
-    supervisor.spawn("tier-check", Arc::clone(manager), monitor::check_bucket);
+/// Starts the tier's background work.
+pub(crate) fn spawn(router: &Router, manager: &Arc<ReplicaManager>, cluster: Cluster, supervisor: &Supervisor) {
+    let tier = &router.context().tier;
+    // A node starts its work once.
+    let _ = tier.cluster.set(cluster);
     supervisor.spawn("tier-report", Arc::clone(manager), monitor::watch_node);
+    if tier.options.is_none() {
+        return;
+    }
+    supervisor.spawn("tier-check", Arc::clone(manager), monitor::check_bucket);
+    let with_rules = |group: Arc<Group>| GroupTier::of(group).filter(|tier| tier.group.rules().has_retention());
     router.spawn_for_leaders(supervisor, Duty::every(HOUSEKEEPING_INTERVAL, "tier"), move |group| {
-        let now = Instant::now();
-        let leader = Leader {
-            group,
-            tier: Arc::clone(&tier),
-            survey: Arc::clone(&survey),
-            age: options.after,
-            aged_at: now,
-            has_checked_bucket: false,
-            scanned: None,
-            // The previous leader may have left orphans.
-            sweep_at: now + options.grace,
-            options: options.clone(),
-        };
-        Some(leader.run())
+        Some(Leader::new(with_rules(group)?).run())
     });
+    router.spawn_for_leaders(
+        supervisor,
+        Duty::every(HOUSEKEEPING_INTERVAL, "tier-scrub"),
+        move |group| Some(with_rules(group)?.scrub_while_leading()),
+    );
 }
 
 pub(super) struct Leader {
-    pub(super) group: Arc<Group>,
-    pub(super) tier: Arc<Tier>,
-    pub(super) options: TierOptions,
-    survey: Arc<Survey>,
+    pub(super) tier: GroupTier,
     /// The age at which payload is due now.
     pub(super) age: Duration,
     /// When `age` was adapted last.
     aged_at: Instant,
-    has_checked_bucket: bool,
     scanned: Option<Scanned>,
-    pub(super) sweep_at: Instant,
+    sweep_at: Instant,
 }
 
 /// The last scan for payload to upload.
@@ -84,78 +73,71 @@ pub(super) struct Scanned {
 }
 
 impl Leader {
+    fn new(tier: GroupTier) -> Self {
+        let now = Instant::now();
+        Self {
+            age: tier.options.after,
+            aged_at: now,
+            scanned: None,
+            // The previous leader may have left orphans.
+            sweep_at: now + tier.options.grace,
+            tier,
+        }
+    }
+
     /// One round of the duty lasts as long as the leadership.
     async fn run(mut self) -> Duration {
-        let usual = (self.options.after / SCANS_PER_AGE).clamp(MIN_PAUSE, HOUSEKEEPING_INTERVAL);
-        let mut pause = usual;
-        while self.group.leads() {
-            pause = match self.round().await {
-                Ok(()) => usual,
-                Err(error) => {
-                    tracing::debug!(group = self.group.id(), %error, "a round of the cold tier failed");
-                    MAX_RETRY_PAUSE.min(pause * 2)
-                }
-            };
-            sleep(pause).await;
+        let usual = (self.tier.options.after / SCANS_PER_AGE).clamp(MIN_PAUSE, HOUSEKEEPING_INTERVAL);
+        let (mut pause, mut retry_at) = (usual, Instant::now());
+        while self.tier.group.leads() {
+            // Deletes heal the group whatever the bucket does, so they do not wait for its retries.
+            if self.tier.collect().await.is_ok() && Instant::now() >= retry_at {
+                pause = match self.round().await {
+                    Ok(()) => usual,
+                    Err(error) => {
+                        tracing::debug!(group = self.tier.id(), %error, "a round of the cold tier failed");
+                        // An object may be stored, and even published. Only a sweep can tell.
+                        self.sweep_at = self.sweep_at.min(Instant::now() + self.tier.options.grace);
+                        MAX_RETRY_PAUSE.min(pause * 2)
+                    }
+                };
+                retry_at = Instant::now() + pause;
+            }
+            sleep(usual).await;
         }
         HOUSEKEEPING_INTERVAL
     }
 
     async fn round(&mut self) -> Result<(), TierError> {
-        if !self.group.has_tier_rules() {
-            return Ok(());
-        }
-        self.check_bucket().await?;
-        // A bucket that refuses deletes must not stop uploads.
-        let deleted = self.delete().await;
-        if self.state().await?.recalls {
-            self.recall().await?;
+        self.tier.require_location().await?;
+        // A bucket that refuses deletes, or an object that cannot be read, must not stop uploads.
+        let tidied = self.delete().await.and(self.tier.rewrite().await);
+        if self.tier.states().await?.0.recalls {
+            self.tier.recall().await?;
         } else if self.is_scan_due() {
             self.scanned = Some(self.upload().await?);
         }
-        deleted
+        tidied
     }
 
-    pub(super) async fn state(&self) -> Result<State, TierError> {
-        Ok(self.group.read_store(tier::state).await?)
-    }
-
-    /// Fails if this node's bucket is not the one that has the group's objects. Uploads would split them over two.
-    async fn check_bucket(&mut self) -> Result<(), TierError> {
-        if self.has_checked_bucket {
-            return Ok(());
+    pub(super) async fn delete(&mut self) -> Result<(), TierError> {
+        self.tier.delete_dead().await?;
+        if Instant::now() >= self.sweep_at {
+            self.tier.sweep().await?;
+            self.sweep_at = Instant::now() + SWEEP_INTERVAL;
         }
-        let mut found = Ok(());
-        for id in self
-            .group
-            .read_after_barrier(|store| tier::live_objects(store, SAMPLED_OBJECTS))
-            .await?
-        {
-            found = self.tier.client.find(self.group.id(), id).await;
-            if found.is_ok() {
-                break;
-            }
-        }
-        self.has_checked_bucket = found.is_ok();
-        Ok(found?)
-    }
-
-    /// The fullest disk among the group's replicas. A node with a full disk does not lead, so the leader's own says too little.
-    pub(super) fn disk(&self) -> Disk {
-        let others = self.group.other_replicas().into_iter();
-        let others = others.filter_map(|(_, node)| self.survey.disk_of(node));
-        others.fold(self.tier.seen.lock().disk(), Ord::max)
+        Ok(())
     }
 
     /// Also adapts the age.
     fn is_scan_due(&mut self) -> bool {
-        let (after, disk) = (self.options.after, self.disk());
+        let (after, disk) = (self.tier.options.after, self.tier.disk());
         let pause = match disk {
             Disk::Ample => MAX_SCAN_PAUSE.min(after / SCANS_PER_AGE),
             Disk::Filling | Disk::Tight => Duration::ZERO,
         };
         let is_due = self.scanned.as_ref().is_none_or(|scanned| {
-            let has_changed = scanned.clean_at != Some(self.group.applied());
+            let has_changed = scanned.clean_at != Some(self.tier.group.applied());
             has_changed && scanned.ended_at.elapsed() >= pause.max(scanned.took * SCAN_SHARE)
         });
         if is_due || disk == Disk::Ample {

@@ -3,30 +3,43 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `client` | requests to the bucket: their keys, time limits and counters; what is wrong |
+//! | `client` | requests to the bucket: their keys, time limits and counters; whether it works |
 //! | `cache` | the blocks that reads need, with read-ahead |
-//! | `monitor` | this node's report: its disk, its groups' totals, and a check of the bucket |
+//! | `monitor` | this node's report: its disk, its groups' totals and losses, and a check of the bucket |
+//! | `group` | a group's tier, as any of its replicas can work on it |
+//! | `location` | which bucket is the right one |
 //! | `lead` | what a group's leader does, and when |
-//! | `upload` | packs, stores, verifies and publishes objects |
-//! | `delete` | deletes dead objects and orphans |
+//! | `upload` | packs old payload into objects, and repacks them |
+//! | `delete` | deletes dead objects and orphans; a forced new cluster's, when an operator says so |
 //! | `recall` | brings payload back |
+//! | `scrub` | compares the bucket with the index, and verifies its objects |
+//! | `examine` | decides whether an object that cannot be read is lost, and records that |
+//! | `salvage` | puts lost blocks back, from unknown objects and from backups |
 //!
 //! Invariants:
 //! - No write, apply or snapshot waits for the bucket.
 //! - Each upload has a new key. An object is published after it was read back whole, and never changes.
-//! - Only what the log has made unreachable for good is deleted, so a deposed leader's deletes are safe as well.
+//! - Only what the log has made unreachable for good is deleted, so a deposed leader's deletes are safe as well. Objects from
+//!   before a forced new cluster wait for an operator, as the old cluster may live on.
 //! - A read gets verified bytes or fails.
+//! - Data counts as lost only if the current index needs it, the bucket works, and no unknown object has it.
 //! - Keys begin with the cluster's id, so clusters can share a bucket.
 
 mod cache;
 mod client;
 mod delete;
+mod examine;
+mod group;
 mod lead;
+mod location;
 mod monitor;
 mod recall;
+mod salvage;
+mod scrub;
 mod upload;
 
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -38,7 +51,13 @@ use weir_protocol::Fault;
 
 use self::cache::Cache;
 pub(crate) use self::client::{Client, folder};
+pub(crate) use self::delete::begin_lineage;
+use self::examine::Examinations;
+pub(crate) use self::group::GroupTier;
 pub(crate) use self::lead::spawn;
+pub(crate) use self::location::{Cluster, Location};
+pub(crate) use self::monitor::{losses, lost_to_pb};
+use self::scrub::Pace;
 
 /// Bounds of the default grace period.
 const MIN_GRACE: Duration = Duration::from_secs(10);
@@ -80,6 +99,16 @@ pub(crate) struct Tier {
     memory: Semaphore,
     /// As `monitor` saw the node last.
     seen: Mutex<pb::TierReport>,
+    /// Set when the background work starts.
+    cluster: OnceLock<Cluster>,
+    /// By group: why this node's bucket was not accepted as the one that has its objects.
+    rejected: Mutex<BTreeMap<u64, String>>,
+    /// The groups whose objects this node has found in its bucket, until cluster version 6 can record that.
+    accepted: Mutex<BTreeSet<u64>>,
+    examinations: Examinations,
+    /// How often a leader scrubs its group's objects. Zero: only on request.
+    pub(crate) scrub_interval: Mutex<Duration>,
+    pace: Pace,
 }
 
 impl Default for Tier {
@@ -98,30 +127,38 @@ impl Tier {
             client,
             memory: Semaphore::new(CONCURRENT_OBJECTS),
             seen: Mutex::default(),
+            cluster: OnceLock::new(),
+            rejected: Mutex::default(),
+            accepted: Mutex::default(),
+            examinations: Examinations::default(),
+            scrub_interval: Mutex::new(crate::RepairOptions::default().scrub_interval),
+            pace: Pace::default(),
         }
     }
 
     /// What this node tells the others and its operators. `None` if it neither has a bucket nor has needed one.
     pub(crate) fn report(&self) -> Option<pb::TierReport> {
-        let report = pb::TierReport {
-            url: self
-                .options
-                .as_ref()
-                .map(|options| options.bucket.url())
-                .unwrap_or_default(),
-            problem: self.client.problem().unwrap_or_default(),
-            traffic: Some(self.client.traffic()),
-            ..self.seen.lock().clone()
-        };
+        let mut report = self.seen.lock().clone();
+        (report.url, report.traffic) = (self.client.url(), Some(self.client.traffic()));
+        // A wrong URL explains whatever else fails.
+        let rejected = self.rejected.lock().values().next().cloned();
+        let misplaced = rejected.or_else(|| Some(report.problem.clone()).filter(|problem| !problem.is_empty()));
+        report.problem = misplaced.or_else(|| self.client.problem()).unwrap_or_default();
         (self.options.is_some() || !report.problem.is_empty()).then_some(report)
     }
 }
 
-/// Why a step of background work stopped. The next round repeats it.
-#[derive(Debug, Error)]
+/// Why a step of the tier's work stopped. Repeating it is safe.
+#[derive(Debug, Clone, Error)]
 pub(crate) enum TierError {
     #[error(transparent)]
     Bucket(#[from] BucketError),
     #[error(transparent)]
     Group(#[from] Fault),
+    /// This node's bucket is not the group's.
+    #[error("{0}")]
+    Location(String),
+    /// An object is missing or damaged.
+    #[error("{0}")]
+    Damaged(String),
 }

@@ -1,17 +1,33 @@
-//! This node's report: its disk, its groups' totals, and a check of the bucket.
+//! This node's report: its disk, its groups' totals and losses, and a check of the bucket.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 use weir_proto::control::{self as pb, tier_report::Disk};
-use weir_storage::tier;
+use weir_storage::tier::LostStream;
+use weir_storage::{Storage, StorageError};
 
 use super::Tier;
+use super::group::states;
+use super::location::wrong_url;
 use crate::blocking::blocking;
 use crate::control::ReplicaManager;
 use crate::disk_space::{DiskSpace, Room};
+use crate::group::Group;
 use crate::limits::HOUSEKEEPING_INTERVAL;
+
+/// How often a node without a bucket looks whether it needs one.
+const UNTIERED_INTERVAL: Duration = Duration::from_secs(5);
+const UNTIERED_PAUSE: Duration = Duration::from_millis(10);
+
+/// How many lost streams a report names per group, and how many ranges of each. Every ping carries it.
+const NAMED_STREAMS: usize = 5;
+const NAMED_RANGES: usize = 4;
+
+/// Finding the names takes a scan of all streams, so the next one waits for so many times as long.
+const PAUSES_PER_SCAN: u32 = 19;
 
 /// The longest pause between two checks of a bucket that fails.
 const MAX_CHECK_PAUSE: Duration = Duration::from_secs(30);
@@ -35,6 +51,7 @@ pub(super) async fn check_bucket(manager: Arc<ReplicaManager>) {
 /// Refreshes the report, so that nobody who asks for it waits for a disk.
 pub(super) async fn watch_node(manager: Arc<ReplicaManager>) {
     let context = manager.context();
+    let (tier, mut known) = (&context.tier, BTreeMap::new());
     loop {
         let groups = manager.groups().into_iter().filter_map(|group| {
             let local = group.local()?;
@@ -44,32 +61,127 @@ pub(super) async fn watch_node(manager: Arc<ReplicaManager>) {
                 applied: group.applied(),
                 ..pb::GroupTier::default()
             };
-            Some((head, local.machine.store()))
+            Some((head, local.is_caught_up(), local.machine.store()))
         });
-        let (groups, disk) = (groups.collect::<Vec<_>>(), Arc::clone(&context.disk));
+        let (groups, disk, url) = (groups.collect::<Vec<_>>(), Arc::clone(&context.disk), tier.client.url());
         let looked = blocking(move || {
             let (mut report, mut reusable_bytes) = (pb::TierReport::default(), 0);
-            for (head, store) in groups {
+            for (head, is_current, store) in groups {
                 let usage = store.disk_usage().unwrap_or_default();
                 reusable_bytes += usage.reusable_bytes;
-                report
-                    .groups
-                    .extend(tier::state(&*store).ok().map(|state| pb::GroupTier {
-                        recalls: state.recalls,
-                        local_bytes: usage.live_bytes,
-                        payload_bytes: state.payload_bytes,
-                        objects: state.objects,
-                        object_bytes: state.object_bytes,
-                        ..head
-                    }));
+                let Ok((state, bucket)) = states(&*store) else { continue };
+                let is_elsewhere = url.is_empty() || !(bucket.location.is_empty() || bucket.location == url);
+                if is_current && state.objects > 0 && is_elsewhere {
+                    report.problem = wrong_url(&url, &bucket.location);
+                }
+                report.groups.push(pb::GroupTier {
+                    recalls: state.recalls,
+                    local_bytes: usage.live_bytes,
+                    payload_bytes: state.payload_bytes,
+                    objects: state.objects,
+                    object_bytes: state.object_bytes,
+                    location: bucket.location,
+                    unknown_objects: bucket.unknown_objects,
+                    losses: (is_current && bucket.lost_bytes > 0).then(pb::Losses::default),
+                    ..head
+                });
             }
             report.set_disk(disk.look().map_or(Disk::Ample, |room| level(room, reusable_bytes)));
             report
         });
-        if let Ok(report) = looked.await {
-            *context.tier.seen.lock() = report;
+        if let Ok(mut report) = looked.await {
+            name_losses(&manager, &mut report, &mut known).await;
+            // A group that has found its bucket, or has no objects left, rejects nothing.
+            let url = tier.client.url();
+            let is_elsewhere = |group: &pb::GroupTier| group.objects > 0 && group.location != url;
+            let rejects = |id: u64| {
+                report
+                    .groups
+                    .iter()
+                    .any(|group| group.group == id && is_elsewhere(group))
+            };
+            tier.rejected.lock().retain(|id, _| rejects(*id));
+            let mut seen = tier.seen.lock();
+            if !report.problem.is_empty() && seen.problem.is_empty() {
+                // Not an error: it happens to the last node while a tier is turned on, and other replicas serve its reads.
+                tracing::warn!(cause = report.problem, "this node cannot use the cold tier");
+            }
+            *seen = report;
         }
-        sleep(HOUSEKEEPING_INTERVAL).await;
+        if tier.options.is_some() {
+            sleep(HOUSEKEEPING_INTERVAL).await;
+        } else if timeout(UNTIERED_INTERVAL, tier.client.failed.notified()).await.is_ok() {
+            // A read has needed the bucket. Many of them must not keep this busy.
+            sleep(UNTIERED_PAUSE).await;
+        }
+    }
+}
+
+/// A group's losses, its position in the log then, and when to look again.
+type Known = (pb::Losses, u64, Instant);
+
+/// Fills in the losses of the groups that have any, and logs new ones.
+async fn name_losses(manager: &ReplicaManager, report: &mut pb::TierReport, known: &mut BTreeMap<u64, Known>) {
+    let mut before = std::mem::take(known);
+    for head in report.groups.iter_mut().filter(|head| head.losses.is_some()) {
+        let (mut latest, began) = (before.remove(&head.group), Instant::now());
+        let is_due = (latest.as_ref()).is_none_or(|(_, applied, due)| *applied != head.applied && began >= *due);
+        if let Some(group) = manager.group(head.group).filter(|_| is_due)
+            && let Ok(found) = losses(&group).await
+        {
+            if found.bytes > latest.as_ref().map_or(0, |(known, ..)| known.bytes) {
+                let first = found.named.first().map(|stream| stream.name.as_str());
+                let (bytes, streams) = (found.bytes, found.streams);
+                tracing::error!(group = head.group, bytes, streams, first, "tiered data is lost");
+            }
+            latest = Some((found, head.applied, Instant::now() + began.elapsed() * PAUSES_PER_SCAN));
+        }
+        head.losses = latest
+            .as_ref()
+            .map(|(found, ..)| found.clone())
+            .filter(|found| found.bytes > 0);
+        known.extend(latest.map(|latest| (head.group, latest)));
+    }
+}
+
+/// What the bucket has lost of a group's streams, by the local replica.
+pub(crate) async fn losses(group: &Group) -> Result<pb::Losses, weir_protocol::Fault> {
+    let (mut losses, mut after) = (pb::Losses::default(), None);
+    loop {
+        let scan = move |store: &dyn Storage| -> Result<_, StorageError> {
+            let has_losses = weir_storage::tier::bucket_state(store)?.lost_bytes > 0;
+            if has_losses {
+                store.scan_lost(after.as_ref())
+            } else {
+                Ok(Default::default())
+            }
+        };
+        let page = group.read_store(scan).await?;
+        for stream in page.streams {
+            losses.streams += 1;
+            losses.bytes += stream.ranges.iter().map(|range| range.end - range.start).sum::<u64>();
+            if losses.named.len() < NAMED_STREAMS {
+                losses.named.push(lost_to_pb(stream, NAMED_RANGES));
+            }
+        }
+        after = page.next;
+        if after.is_none() {
+            return Ok(losses);
+        }
+    }
+}
+
+/// With more than `max_ranges` ranges, the last one stands for the rest.
+pub(crate) fn lost_to_pb(stream: LostStream, max_ranges: usize) -> pb::LostStream {
+    let mut ranges = Vec::from_iter(stream.ranges.iter().flat_map(|range| [range.start, range.end]));
+    if stream.ranges.len() > max_ranges {
+        ranges.drain(2 * max_ranges - 1..ranges.len() - 1);
+    }
+    pb::LostStream {
+        name: stream.name.to_string(),
+        ranges,
+        is_deleted: stream.is_deleted,
+        forks: stream.forks.iter().map(ToString::to_string).collect(),
     }
 }
 

@@ -6,9 +6,8 @@ use weir_proto::control::tier_report::Disk;
 use weir_protocol::Fault;
 use weir_storage::tier::{self, Candidate, Command, Extent, Recall};
 
-use super::TierError;
 use super::cache::spans;
-use super::lead::Leader;
+use super::{GroupTier, TierError};
 
 /// About how much one command brings back. Clients' writes wait behind it in the log.
 const COMMAND_BYTES: u64 = 2 << 20;
@@ -16,16 +15,16 @@ const COMMAND_EXTENTS: usize = 256;
 
 const CONCURRENT_DOWNLOADS: usize = 8;
 
-impl Leader {
+impl GroupTier {
     /// Stops while a disk is tight, as clients' writes need the rest. Goes past streams whose objects cannot be read.
     pub(super) async fn recall(&self) -> Result<(), TierError> {
         let (mut after, mut result) = (None, Ok(()));
         loop {
-            let state = self.state().await?;
+            let (state, _) = self.states().await?;
             if !state.recalls || state.payload_bytes == 0 || self.disk() == Disk::Tight || !self.group.leads() {
                 return result;
             }
-            let page = self.scan(after.clone()).await?;
+            let page = self.scan(after.clone(), self.options.after).await?;
             let tiered = page
                 .candidates
                 .into_iter()
@@ -39,12 +38,12 @@ impl Leader {
                 continue;
             };
             match self.recall_some(tiered).await {
-                Err(TierError::Bucket(error)) if !self.tier.client.is_down() => {
+                Err(error @ (TierError::Bucket(_) | TierError::Damaged(_))) if !self.tier.client.is_down() => {
                     // From now on streams go one by one, so that each failure has its stream.
                     if result.is_err() {
                         after = Some(first);
                     }
-                    result = Err(error.into());
+                    result = Err(error);
                 }
                 recalled => recalled?,
             }
@@ -53,7 +52,7 @@ impl Leader {
 
     /// Recalls the last extents of the first of these streams.
     async fn recall_some(&self, streams: Vec<Candidate>) -> Result<(), TierError> {
-        let _memory = self.tier.memory.acquire().await;
+        let memory = self.tier.memory.acquire().await;
         let chosen = self.group.read_store(move |store| {
             let (mut chosen, mut bytes) = (Vec::new(), 0);
             for stream in streams {
@@ -82,12 +81,19 @@ impl Leader {
             .map(download)
             .buffer_unordered(CONCURRENT_DOWNLOADS);
         let blocks: Vec<_> = downloads.try_concat().await?;
+        let unreadable = blocks.iter().filter(|(_, block)| block.is_none());
+        let unreadable: Vec<Extent> = unreadable.map(|(extent, _)| *extent).collect();
+        if !unreadable.is_empty() {
+            drop((blocks, memory));
+            self.explain(unreadable).await?;
+            return Err(TierError::Damaged("a block to recall is missing or damaged".to_owned()));
+        }
         let recalls = chosen.into_iter().filter_map(|(stream, extent)| {
             let (_, block) = blocks.iter().find(|(fetched, _)| *fetched == extent)?;
             Some(Recall {
                 stream,
                 end: extent.end,
-                block: block.encoded().clone(),
+                block: block.as_ref()?.encoded().clone(),
             })
         });
         let command = Command {

@@ -1,16 +1,15 @@
-//! Packs old payload into objects, stores and verifies them, and publishes them through the log.
+//! Packs old payload into objects, and moves the blocks of small, mostly dead or damaged objects to new ones.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use weir_mutant::Mutant;
+use weir_proto::control::tier_report::Disk;
 use weir_protocol::{Fault, StreamName};
-use weir_storage::tier::{self, Candidate, Command, OBJECT_BYTES, OBJECT_EXTENTS, Object, ObjectId, Pack, ScanPage};
+use weir_storage::tier::{self, Candidate, OBJECT_BYTES, OBJECT_EXTENTS, Object, ObjectId, Pack, ScanPage};
 
-use super::TierError;
 use super::lead::{Leader, Scanned};
-use crate::blocking::blocking;
+use super::{GroupTier, TierError};
 
 /// Less payload than this waits for more, until it is twice as old as required. Requests cost more than bytes.
 const MIN_OBJECT_BYTES: u64 = OBJECT_BYTES / 2;
@@ -33,20 +32,13 @@ impl Due {
 }
 
 impl Leader {
-    pub(super) async fn scan(&self, after: Option<StreamName>) -> Result<ScanPage, Fault> {
-        let (age, now) = (self.age, self.group.now());
-        self.group
-            .read_store(move |store| store.scan_tier(after.as_ref(), age, now))
-            .await
-    }
-
     /// Uploads what is due, and repacks objects that are mostly dead.
     pub(super) async fn upload(&mut self) -> Result<Scanned, TierError> {
         let (mut due, mut after, mut took) = (Due::default(), None, Duration::ZERO);
-        let (applied, mut has_younger) = (self.group.applied(), false);
+        let (applied, mut has_younger) = (self.tier.group.applied(), false);
         loop {
             let began = Instant::now();
-            let page = self.scan(after).await?;
+            let page = self.tier.scan(after, self.age).await?;
             took += began.elapsed();
             has_younger |= page.has_younger;
             due.0
@@ -59,7 +51,7 @@ impl Leader {
                 break;
             }
         }
-        let is_overdue = self.age == self.options.after && due.0.iter().any(|stream| stream.is_overdue);
+        let is_overdue = self.age == self.tier.options.after && due.0.iter().any(|stream| stream.is_overdue);
         let mut queued = self.repack_queue().await?;
         let mut is_worth_it = is_overdue || due.bytes() >= MIN_OBJECT_BYTES;
         // Small objects only join others. So a group that gets little has one of them, and an idle one sends nothing.
@@ -82,6 +74,7 @@ impl Leader {
     /// The mostly dead objects first.
     async fn repack_queue(&self) -> Result<Vec<Object>, Fault> {
         let mut queued = self
+            .tier
             .group
             .read_store(|store| tier::repack_queue(store, REPACKED_OBJECTS))
             .await?;
@@ -92,52 +85,66 @@ impl Leader {
     /// Uploads one object with the front of `due`, and with those of the `queued` objects that fit behind it.
     async fn upload_object(&mut self, due: &mut Due, queued: Vec<Object>) -> Result<(), TierError> {
         // A long backlog must not hold up deletes. They report their own failures.
+        let _ = self.tier.collect().await;
         let _ = self.delete().await;
-        let (tier, group) = (&self.tier, self.group.id());
-        let _memory = tier.memory.acquire().await;
-        let state = self.state().await?;
-        if state.recalls || !self.group.leads() {
+        let tier = &self.tier;
+        if tier.states().await?.0.recalls || !tier.group.leads() {
             return Err(Fault::Unavailable("the group uploads no more").into());
         }
-        let id = ObjectId {
-            epoch: state.epoch,
-            // A UUID has fixed bits in both halves.
-            random: uuid::Uuid::new_v4().as_u64_pair().0 ^ uuid::Uuid::new_v4().as_u64_pair().1,
-        };
+        tier.allow_upload(tier.disk() != Disk::Ample).await?;
+        let memory = tier.tier.memory.acquire().await;
         let repacked_bytes: u64 = queued.iter().map(|object| object.live_bytes).sum();
-        let mut pack = self.pack(Pack::new(id, due.bytes() + repacked_bytes), due).await?;
-        self.repack(&mut pack, queued).await?;
-        let finished = blocking(move || pack.finish()).await;
-        let Some((data, publish)) = finished.map_err(|error| Fault::Storage(error.to_string()))? else {
+        let pack = tier.new_pack(due.bytes() + repacked_bytes).await?;
+        let mut pack = tier.add_rows(pack, due).await?;
+        let has_rows = !pack.is_empty();
+        // What made this upload due may be damaged. Then it would only copy small objects, again and again.
+        if !has_rows && !queued.iter().any(Object::is_sparse) {
             return Ok(());
-        };
-        let object = Object {
-            id,
-            bytes: publish.bytes,
-            checksum: publish.checksum,
-            ..Object::default()
-        };
-        let published = async {
-            let stored = async {
-                tier.client.put(group, id, data).await?;
-                tier.client.get(group, object).await.map(drop)
-            };
-            weir_mutant::instead(Mutant::DropBeforePublishing, stored.await, || Ok(()))?;
-            let command = Command {
-                publish: Some(publish),
-                ..Command::default()
-            };
-            Ok(self.group.propose_tier(command).await?)
-        };
-        let published: Result<(), TierError> = published.await;
-        if published.is_err() {
-            // The object may be stored, and even published. Only a sweep can tell.
-            self.sweep_at = self.sweep_at.min(Instant::now() + self.options.grace);
         }
-        published
+        let (moved, suspects) = tier.add_objects(&mut pack, queued).await?;
+        if has_rows || moved.iter().any(Object::is_sparse) {
+            tier.store(pack).await?;
+        }
+        drop(memory);
+        if !suspects.is_empty() {
+            // What it cannot record is reported, and must not stop uploads.
+            let _ = tier.examine(suspects).await;
+        }
+        Ok(())
+    }
+}
+
+impl GroupTier {
+    pub(super) async fn scan(&self, after: Option<StreamName>, age: Duration) -> Result<ScanPage, Fault> {
+        let now = self.group.now();
+        self.group
+            .read_store(move |store| store.scan_tier(after.as_ref(), age, now))
+            .await
     }
 
-    async fn pack(&self, mut pack: Pack, due: &mut Due) -> Result<Pack, Fault> {
+    /// Moves the intact blocks of damaged objects to new ones, as a backup takes only whole objects.
+    pub(super) async fn rewrite(&self) -> Result<(), TierError> {
+        let queue = |store: &dyn weir_storage::Storage| tier::rewrite_queue(store, REPACKED_OBJECTS);
+        let mut queued = self.group.read_store(queue).await?;
+        while !queued.is_empty() {
+            let memory = self.tier.memory.acquire().await;
+            let mut pack = self
+                .new_pack(queued.iter().map(|object| object.live_bytes).sum())
+                .await?;
+            let (_, suspects) = self.add_objects(&mut pack, queued.clone()).await?;
+            self.store(pack).await?;
+            drop(memory);
+            self.examine(suspects).await?;
+            let left = self.group.read_store(queue).await?;
+            if left == queued {
+                return Err(TierError::Damaged("a damaged object cannot be rewritten".to_owned()));
+            }
+            queued = left;
+        }
+        Ok(())
+    }
+
+    async fn add_rows(&self, mut pack: Pack, due: &mut Due) -> Result<Pack, Fault> {
         let mut streams = std::mem::take(&mut due.0);
         let packed = self.group.read_store(move |store| {
             while let Some(stream) = streams.front_mut().filter(|_| !pack.is_full()) {
@@ -154,27 +161,47 @@ impl Leader {
         Ok(pack)
     }
 
-    async fn repack(&self, pack: &mut Pack, queued: Vec<Object>) -> Result<(), Fault> {
-        let (mut moved, mut bytes) = (Vec::new(), 0);
-        for Object { id, live_bytes, .. } in queued {
-            if !pack.has_room(1, bytes + live_bytes) {
+    /// Adds the blocks of those `queued` objects that fit, but for lost ones. Returns the objects from which it took any, and
+    /// those that have a block which cannot be read.
+    async fn add_objects(&self, pack: &mut Pack, queued: Vec<Object>) -> Result<(Vec<Object>, Vec<ObjectId>), Fault> {
+        let (mut moved, mut bytes, mut sources, mut suspects) = (Vec::new(), 0, Vec::new(), Vec::new());
+        for object @ Object { id, live_bytes, .. } in queued {
+            // A full object can exceed the limit by a row.
+            let is_first = pack.is_empty() && moved.is_empty();
+            if !is_first && !pack.has_room(1, bytes + live_bytes) {
                 continue;
             }
-            let extents = self.group.read_store(move |store| tier::extents_in(store, id)).await?;
-            if !pack.has_room(moved.len() + extents.len(), bytes + live_bytes) {
+            let extents = self.group.read_store(move |store| {
+                let is_intact = |extent| {
+                    tier::is_lost(store, &extent)
+                        .map(|lost| (!lost).then_some(extent))
+                        .transpose()
+                };
+                tier::extents_in(store, id)?.into_iter().filter_map(is_intact).collect()
+            });
+            let extents: Vec<_> = extents.await?;
+            if !is_first && !pack.has_room(moved.len() + extents.len(), bytes + live_bytes) {
                 continue;
             }
-            // An object that cannot be read is reported, and stays as it is.
-            if let Ok(blocks) = self.tier.client.get_blocks(self.group.id(), &extents).await {
-                moved.extend(extents.into_iter().zip(blocks));
-                bytes += live_bytes;
-            }
+            // A failure of the bucket is reported, and the object stays as it is.
+            let Ok(blocks) = self.tier.client.get_blocks(self.id(), &extents).await else {
+                continue;
+            };
+            suspects.extend(blocks.iter().any(Option::is_none).then_some(id));
+            sources.extend(blocks.iter().any(Option::is_some).then_some(object));
+            moved.extend(
+                extents
+                    .into_iter()
+                    .zip(blocks)
+                    .filter_map(|(extent, block)| Some((extent, block?))),
+            );
+            bytes += live_bytes;
         }
         // Neighbours in a stream become neighbours in the object, so that one request reads them.
         moved.sort_by_key(|(extent, _)| (extent.stream_id, extent.start));
         for (extent, block) in moved {
             pack.add_block(&extent, &block);
         }
-        Ok(())
+        Ok((sources, suspects))
     }
 }

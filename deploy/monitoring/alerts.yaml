@@ -137,8 +137,15 @@ groups:
           summary: "no backup of this cluster has been completed"
           action: "Schedule weir cluster backup, or read the log of the job that runs it."
 
+      - alert: WeirColdTierLostData
+        expr: sum by (job) (weir_tier_lost_bytes) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "the bucket has lost {{ $value | humanize1024 }}B of streams: reads of them get 500, and backups fail"
+          action: "weir cluster tier lost names them. Run weir cluster tier repair --from BACKUP before that backup is pruned."
+
       - alert: WeirColdTierFails
-        expr: weir_tier_problem == 1
+        expr: weir_tier_problem == 1 unless weir_tier_lost_bytes > 0
         for: 2m
         labels: { severity: critical }
         annotations:

@@ -45,12 +45,16 @@ pub(crate) enum Fault {
     RefusesParts,
     /// Deletes are refused.
     KeepsObjects,
+    /// All requests get 404, as from an ingress that does not know the host.
+    NotFound,
 }
 
 #[derive(Default)]
 pub(crate) struct Bucket {
     pub(crate) fault: Fault,
     pub(crate) requests: u64,
+    /// Each is a method and a part of the URI. The next such request never gets a response.
+    pub(crate) stalls: Vec<String>,
     /// By key. They have no content if another server stores them.
     pub(crate) objects: BTreeMap<String, Bytes>,
     /// The parts of unfinished uploads, by key.
@@ -89,15 +93,24 @@ async fn serve(State(bucket): State<Arc<Mutex<Bucket>>>, request: Request) -> Re
         return error(StatusCode::BAD_REQUEST, "IncompleteBody");
     };
     let Query(query) = Query::<BTreeMap<String, String>>::try_from_uri(&parts.uri).unwrap();
-    let (fault, number) = {
+    let is_this = |stall: &mut String| {
+        let (method, part) = stall.split_once(' ').unwrap_or_default();
+        parts.method == method && parts.uri.to_string().contains(part)
+    };
+    let (fault, number, stalls) = {
         let mut bucket = bucket.lock().unwrap();
         bucket.requests += 1;
-        (bucket.fault, bucket.requests)
+        let stalls = bucket.stalls.extract_if(.., is_this).next().is_some();
+        (bucket.fault, bucket.requests, stalls)
     };
+    if stalls {
+        return std::future::pending().await;
+    }
     let reads = parts.method == Method::GET && !query.contains_key("list-type");
     match fault {
         Fault::Flaky if number.is_multiple_of(3) => return error(StatusCode::SERVICE_UNAVAILABLE, "SlowDown"),
         Fault::Down => return error(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable"),
+        Fault::NotFound => return (StatusCode::NOT_FOUND, "no route").into_response(),
         Fault::Empty if reads => return error(StatusCode::NOT_FOUND, "NoSuchKey"),
         Fault::KeepsObjects if parts.method == Method::DELETE => return error(StatusCode::FORBIDDEN, "AccessDenied"),
         Fault::RefusesParts if query.get("partNumber").is_some_and(|number| number == "2") => {

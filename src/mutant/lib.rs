@@ -65,10 +65,12 @@ pub enum Mutant {
     DropBeforePublishing,
     /// A leader deletes objects that still have extents.
     DeleteWhileReferenced,
+    /// A forced new cluster deletes the objects that it does not know.
+    ForcedClusterSweeps,
 }
 
 /// All bugs with their names.
-pub const MUTANTS: [(Mutant, &str); 19] = [
+pub const MUTANTS: [(Mutant, &str); 20] = [
     (Mutant::AnswerBeforeFsync, "answer-before-fsync"),
     (Mutant::AnswerBeforeQuorum, "answer-before-quorum"),
     (Mutant::ReadWithoutBarrier, "read-without-barrier"),
@@ -88,6 +90,7 @@ pub const MUTANTS: [(Mutant, &str); 19] = [
     (Mutant::FreeForkPrefix, "free-fork-prefix"),
     (Mutant::DropBeforePublishing, "drop-before-publishing"),
     (Mutant::DeleteWhileReferenced, "delete-while-referenced"),
+    (Mutant::ForcedClusterSweeps, "forced-cluster-sweeps"),
 ];
 
 impl Mutant {

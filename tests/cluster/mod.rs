@@ -13,7 +13,8 @@
 //! | `backup` | Backups with a dying node or a slow client, and mistakes around a restore |
 //! | `retention` | Trims, limits, policies and quotas, with forks, subscriptions, a killed node and a backup |
 //! | `bucket_backup`, `tier` | Backups and the cold tier in an S3 server that fails |
-//! | `operator` | Commands and requests that those six share |
+//! | `tier_loss`, `tier_location` | Objects that are lost, damaged or stalled; a wrong `tier_url`, and a forced new cluster |
+//! | `operator` | Commands and requests that those share |
 //! | `full_disk` | A disk that fills up under a node |
 //! | `quorum` | The loss of two of three nodes |
 //! | `alone` | A node that goes on alone, and the cluster that grows from it |
@@ -39,3 +40,5 @@ mod quorum;
 mod repair;
 mod retention;
 mod tier;
+mod tier_location;
+mod tier_loss;

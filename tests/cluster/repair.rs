@@ -9,6 +9,7 @@ use super::operator::{
 };
 use crate::harness::alarms::Injected;
 use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::s3::S3;
 use crate::harness::tests::failure;
 use crate::harness::{Storage, Weir, scratch};
 
@@ -239,4 +240,18 @@ fn without_an_intact_copy_only_that_range_fails_and_everything_says_so() {
             .unwrap_err()
             .contains("node 3 was not verified")
     );
+}
+
+#[test]
+fn a_row_that_no_replica_has_intact_causes_no_endless_uploads() {
+    let (s3, (mut cluster, _)) = (S3::start(), stopped_cluster(&[]));
+    (0..NODES).for_each(|node| damage(&cluster, node, "message 01"));
+    cluster.variables = s3.variables();
+    cluster.set_flags(&["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"]);
+    cluster.start_all();
+    let uploads = || s3.keys("tier").into_iter().filter(|key| key.contains("/1/")).count();
+    eventually("the intact stream is uploaded", || uploads() > 0);
+    // Replaced objects stay for ten seconds, so each further upload would show.
+    std::thread::sleep(std::time::Duration::from_secs(5));
+    assert!(uploads() <= 2, "{:?}", s3.keys("tier"));
 }

@@ -12,16 +12,16 @@ use crate::harness::cluster::{Cluster, NODES, eventually};
 use crate::harness::s3::{Fault, S3};
 use crate::harness::scratch;
 
-fn offset(position: usize) -> String {
+pub(super) fn offset(position: usize) -> String {
     format!("0000000000000000_{position:016}")
 }
 
-fn tier(cluster: &Cluster, field: &str) -> u64 {
+pub(super) fn tier(cluster: &Cluster, field: &str) -> u64 {
     status(cluster, 0)["tier"][field].as_u64().unwrap()
 }
 
 /// The bytes of all streams, and how many of them are tiered.
-fn usage(cluster: &Cluster) -> (u64, u64) {
+pub(super) fn usage(cluster: &Cluster) -> (u64, u64) {
     let usage: Value = serde_json::from_str(&admin(cluster, 0, "/v1/usage").1).unwrap();
     (
         usage["bytes"].as_u64().unwrap(),
@@ -29,14 +29,14 @@ fn usage(cluster: &Cluster) -> (u64, u64) {
     )
 }
 
-fn wait_until_tiered(cluster: &Cluster) {
+pub(super) fn wait_until_tiered(cluster: &Cluster) {
     eventually(
         "everything is tiered",
         || matches!(usage(cluster), (all, tiered) if all == tiered),
     );
 }
 
-fn fork(url: &str, source: &str, position: usize, sub_offset: usize) {
+pub(super) fn fork(url: &str, source: &str, position: usize, sub_offset: usize) {
     let request = client()
         .put(url)
         .header("stream-forked-from", format!("/v1/stream/{source}"));
@@ -79,7 +79,7 @@ fn events(url: &str) -> String {
     Vec::from_iter(data.map(|(_, data)| data.lines().next().unwrap().trim_matches(['[', ']']))).join(",")
 }
 
-fn restart_all(cluster: &mut Cluster, flags: &[&str]) {
+pub(super) fn restart_all(cluster: &mut Cluster, flags: &[&str]) {
     cluster.stop_all();
     cluster.set_flags(flags);
     cluster.start_all();

@@ -49,7 +49,7 @@ fn entry(id: u64, text: &'static str) -> LogEntry {
         at: 1000,
         proposals: vec![pb::Proposal {
             id,
-            op: Some(op_to_pb(&op)),
+            op: op_to_pb(&op.into()),
             ..pb::Proposal::default()
         }],
         ..pb::Batch::default()

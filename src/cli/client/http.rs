@@ -154,6 +154,11 @@ impl Client {
         self.http.request(method, self.resource(path))
     }
 
+    /// A POST to the admin API whose response may take any time.
+    pub(crate) fn long_order(&self, path: &str) -> RequestBuilder {
+        self.live.post(self.resource(path))
+    }
+
     /// A request for a subscription, or for something below it. Each part is one segment of the path.
     pub(crate) fn subscription(&self, method: Method, parts: &[&str]) -> RequestBuilder {
         let mut url = self.resource(&format!("{}/__ds/subscriptions", weir_http::STREAM_ROOT));

@@ -57,7 +57,7 @@ pub(super) struct Problem {
     pub(super) group: u64,
     kind: String,
     file: String,
-    stream: Option<String>,
+    pub(super) stream: Option<String>,
     cause: String,
     pub(super) repair_error: Option<String>,
 }

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytesize::ByteSize;
 use clap::Args;
@@ -11,18 +11,15 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::json;
 use weir_bucket::Folder;
-use weir_cluster::{BackupError, BackupTarget, BackupToken, GroupFile, Manifest, Series};
+use weir_cluster::{BackupTarget, BackupToken, GroupFile, Manifest, Series};
 use weir_server::data_dir::create_files_private;
 use weir_server::exit::Exit;
 
 use crate::client::{Client, ClientError, report, say};
 
-use super::api::{self, Node, Status};
+use super::api::{self, Status};
+use super::sources::Sources;
 use crate::progress::Progress;
-
-/// How often all nodes are tried for one part of a backup, and the pause in between. That outlasts an election.
-const ROUNDS: u32 = 4;
-const ROUND_PAUSE: Duration = Duration::from_secs(2);
 
 /// Copy what the running cluster holds to a directory or a bucket.
 #[derive(Debug, Args)]
@@ -125,72 +122,6 @@ pub(super) fn describe(dir: &Path, manifest: &Manifest, what: &str, json: bool) 
         fields.insert("location".to_owned(), json!(dir.to_string_lossy()));
     }
     report(json, &value, &text)
-}
-
-/// The nodes that a backup asks, by id. The one that was named comes first, and one that fails goes to the end.
-struct Sources<'a> {
-    named: &'a Client,
-    /// `None` stands for `named`.
-    nodes: Vec<(u64, Option<Client>)>,
-    progress: Progress,
-}
-
-impl<'a> Sources<'a> {
-    fn new(named: &'a Client, named_id: u64, nodes: &[Node]) -> Self {
-        let in_use = nodes
-            .iter()
-            .filter(|node| matches!(node.state.as_str(), "active" | "draining"));
-        // The named address may be a load balancer's, so its node is also asked directly.
-        let others = in_use.filter_map(|node| Some((node.id, named.beside(&node.admin_address).ok()?)));
-        let others = others
-            .filter(|(_, client)| client.url() != named.url())
-            .map(|(id, client)| (id, Some(client)));
-        Self {
-            named,
-            nodes: std::iter::once((named_id, None)).chain(others).collect(),
-            progress: Progress::new(),
-        }
-    }
-
-    /// Runs `request` against one node after the other until it succeeds, the `preferred` ones first.
-    async fn ask<T>(
-        &mut self,
-        preferred: impl Fn(u64) -> bool,
-        request: impl AsyncFn(&Client, &mut Progress) -> Result<T, ClientError>,
-    ) -> Result<T, ClientError> {
-        let mut order: Vec<usize> = (0..self.nodes.len()).collect();
-        order.sort_by_key(|index| !preferred(self.nodes[*index].0));
-        let mut errors: Vec<ClientError> = Vec::new();
-        for round in 0..ROUNDS {
-            if round > 0 {
-                tokio::time::sleep(ROUND_PAUSE).await;
-            }
-            errors.clear();
-            for &index in &order {
-                let (node, client) = &self.nodes[index];
-                match request(client.as_ref().unwrap_or(self.named), &mut self.progress).await {
-                    Ok(response) => {
-                        if let Some(error) = errors.first() {
-                            self.progress
-                                .note(&format!("continued with node {node} after an error: {error}"));
-                            self.nodes.rotate_left(index);
-                        }
-                        return Ok(response);
-                    }
-                    Err(local @ ClientError::Backup(BackupError::File { .. })) => return Err(local),
-                    Err(error) => errors.push(error),
-                }
-            }
-            if !errors.iter().any(ClientError::is_transient) {
-                break;
-            }
-        }
-        // A node's refusal says more than another one's silence.
-        let most_telling = errors
-            .into_iter()
-            .min_by_key(|error| (error.exit() == Exit::NotFound, error.is_transient()));
-        Err(most_telling.unwrap_or_else(|| ClientError::NoAdminPort(self.named.url().to_owned())))
-    }
 }
 
 async fn tokens(client: &Client) -> Result<Vec<BackupToken>, ClientError> {

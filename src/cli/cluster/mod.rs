@@ -7,6 +7,8 @@
 //! | `orders` | `upgrade`, `transfer`, `move`, `decommission`, `activate`, `remove`, `replace` |
 //! | `backup`, `restore` | copying a running cluster's streams, and a new cluster from the copy |
 //! | `tier` | the cold tier's figures; recalling its data |
+//! | `tier_repair` | `tier lost`, `repair`, `prune` and `relocate` |
+//! | `sources` | trying one node after the other |
 //! | `hash` | `groups --hash`: comparing replicas |
 //! | `scrub`, `verify` | verifying the cluster's stores, and a backup |
 //! | `wait` | `--wait` |
@@ -20,8 +22,10 @@ mod orders;
 mod restore;
 mod scrub;
 mod show;
+mod sources;
 mod table;
 mod tier;
+mod tier_repair;
 mod verify;
 mod wait;
 
@@ -83,7 +87,7 @@ enum Operation {
     Verify(VerifyArgs),
     /// Make the data directory of a new cluster from a backup; needs no server
     Restore(RestoreArgs),
-    /// Show the cold tier, or bring its data back from the bucket
+    /// Show or repair the cold tier, or bring its data back from the bucket
     Tier(TierArgs),
 }
 

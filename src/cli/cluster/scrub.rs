@@ -1,4 +1,4 @@
-//! `scrub`: verifies all stores now, and waits for the repairs.
+//! `scrub`: verifies all stores and the bucket now, and waits for the repairs.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -29,6 +29,12 @@ struct NodeScrub {
     stores: u64,
     stores_done: u64,
     bytes: u64,
+    /// Older programs do not verify the bucket.
+    #[serde(default)]
+    objects: u64,
+    #[serde(default)]
+    object_bytes: u64,
+    bucket_error: Option<String>,
     repaired: u64,
     problems: Vec<Problem>,
 }
@@ -54,8 +60,12 @@ impl Scrub {
 
     fn summary(&self) -> String {
         let sum = |of: fn(&NodeScrub) -> u64| self.nodes.iter().map(of).sum::<u64>();
+        let objects = match sum(|node| node.objects) {
+            0 => String::new(),
+            count => format!(" and {count} objects ({})", ByteSize(sum(|node| node.object_bytes))),
+        };
         format!(
-            "verified {} of {} stores ({}): {} repaired, {} damaged",
+            "verified {} of {} stores ({}){objects}: {} repaired, {} damaged",
             sum(|node| node.stores_done),
             sum(|node| node.stores),
             ByteSize(sum(|node| node.bytes)),
@@ -74,7 +84,7 @@ pub(super) async fn scrub(client: &Client, json: bool) -> Result<(), ClientError
         let (value, scrub): (_, Scrub) = api::get(client, PATH).await?;
         for problem in scrub
             .damage()
-            .filter(|problem| shown.insert((problem.node, problem.group)))
+            .filter(|problem| shown.insert((problem.node, problem.group, problem.stream.clone())))
         {
             progress.note(&problem.to_string());
         }
@@ -93,7 +103,11 @@ pub(super) async fn scrub(client: &Client, json: bool) -> Result<(), ClientError
     let unverified = started.nodes_in("unreachable").chain(scrub.nodes_in("unreachable"));
     let unverified: BTreeSet<u64> = unverified.chain(scrub.nodes_in("incomplete")).collect();
     let unverified = unverified.iter().map(|node| {
-        format!("node {node} was not verified: it is unreachable, has restarted, or runs an older release")
+        let reply = scrub.nodes.iter().find(|reply| reply.node == *node);
+        match reply.and_then(|reply| reply.bucket_error.as_ref()) {
+            Some(error) => format!("node {node} could not verify the bucket: {error}"),
+            None => format!("node {node} was not verified: it is unreachable, has restarted, or runs an older release"),
+        }
     });
     let failures: Vec<String> = scrub.damage().map(Problem::to_string).chain(unverified).collect();
     if failures.is_empty() {

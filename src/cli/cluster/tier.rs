@@ -1,15 +1,17 @@
 //! `tier`: the cold tier's figures, and undoing it.
 
+use std::path::PathBuf;
+
 use bytesize::ByteSize;
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::api::{self, Status};
-use super::wait;
+use super::{tier_repair, wait};
 use crate::client::{Client, ClientError, report};
 
-/// Show the cold tier, or bring its data back.
+/// Show or repair the cold tier, or bring its data back.
 #[derive(Debug, Args)]
 pub(super) struct TierArgs {
     #[command(subcommand)]
@@ -26,6 +28,26 @@ enum Operation {
     },
     /// Upload old data again, after a recall
     Resume,
+    /// List the streams and ranges that the bucket has lost
+    Lost,
+    /// Put data that the bucket has lost back, from a backup
+    Repair {
+        /// The directory or s3://bucket/path that `weir cluster backup` wrote; of a series, the latest backup
+        #[arg(long, value_name = "BACKUP")]
+        from: PathBuf,
+    },
+    /// Delete the objects that a forced new cluster does not know, once the old cluster is gone for good
+    Prune {
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Accept the tier_url of most nodes as the tier's location, although it lacks objects
+    Relocate {
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
 }
 
 /// `tier` in `/v1/cluster`.
@@ -66,8 +88,12 @@ impl Tier {
 
 pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result<(), ClientError> {
     let ask = || api::get::<Status>(client, "/v1/cluster");
-    let (value, status) = match args.operation {
+    let (value, status) = match &args.operation {
         None => ask().await?,
+        Some(Operation::Lost) => return tier_repair::lost(client, json).await,
+        Some(Operation::Repair { from }) => return tier_repair::repair(client, from, json).await,
+        Some(Operation::Prune { yes }) => return tier_repair::prune(client, *yes, json).await,
+        Some(Operation::Relocate { yes }) => return tier_repair::relocate(client, *yes, json).await,
         Some(Operation::Resume) => return order(client, "resume", "old data is uploaded again", json).await,
         Some(Operation::Recall { wait: false }) => {
             return order(

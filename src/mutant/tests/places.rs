@@ -29,7 +29,8 @@ const PLACES: [(&str, &str, usize); 23] = [
     ("ForgetNoteEarly", "cluster/subscription/relay.rs", 1),
     ("SettleAnyIncarnation", "src/storage/subscriptions/watch.rs", 1),
     ("FreeForkPrefix", "src/storage/retention/pins.rs", 1),
-    ("DropBeforePublishing", "cluster/tier/upload.rs", 1),
+    ("DropBeforePublishing", "cluster/tier/group.rs", 1),
+    ("ForcedClusterSweeps", "cluster/tier/delete.rs", 1),
     ("DeleteWhileReferenced", "src/storage/tier/collect.rs", 1),
     // What `weir` says of itself names none of them.
     ("", "src/cli/main.rs", 0),

@@ -95,12 +95,22 @@ impl Lines {
         self.gauge("weir_backup_completed_timestamp_seconds", help, backed_up_at);
         let Some(tier) = tier else { return };
         let help = "1 while this node cannot use its bucket, or an object in it.";
-        self.gauge("weir_tier_problem", help, !tier.problems.is_empty());
+        self.gauge(
+            "weir_tier_problem",
+            help,
+            !tier.problems.is_empty() || tier.lost_bytes > 0,
+        );
         for (name, what, value) in [
             ("weir_tier_local_bytes", "Disk space of one replica", tier.local_bytes),
             ("weir_tier_tiered_bytes", "Payload in the bucket", tier.tiered_bytes),
             ("weir_tier_objects", "Objects in the bucket", tier.objects),
             ("weir_tier_object_bytes", "Size of the objects", tier.object_bytes),
+            ("weir_tier_lost_bytes", "Data that the bucket has lost", tier.lost_bytes),
+            (
+                "weir_tier_unknown_objects",
+                "Objects of another cluster with this id",
+                tier.unknown_objects,
+            ),
         ] {
             self.gauge(name, &format!("{what}, of the groups that this node leads."), value);
         }

@@ -223,7 +223,7 @@ pub(crate) const KEYS: &[Key] = &[
             max: Duration::from_secs(30 * 24 * 3600),
         },
         default: "24h",
-        help: "How often each store is verified in the background; 0s leaves that to `weir cluster scrub`",
+        help: "How often each store, and the cold tier, is verified in the background; 0s leaves that to `weir cluster scrub`",
     },
     Key {
         name: "replace_after",

@@ -1,0 +1,264 @@
+//! Data that the cold tier's bucket has lost, and objects that the cluster does not know.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use serde::Serialize;
+use weir_proto::control as pb;
+use weir_protocol::{Fault, Offset, StreamName};
+use weir_storage::RulesVersion;
+use weir_storage::tier::{self, ObjectId, Update};
+
+use super::{Admin, AdminError};
+use crate::backup::LostBlock;
+use crate::group::Group;
+use crate::tier::{GroupTier, TierError, losses, lost_to_pb};
+
+pub(crate) const LOSS_ADVICE: &str = "run `weir cluster tier repair --from BACKUP`, or delete or trim what is lost";
+
+const NEEDS_VERSION: &str = "this needs cluster version 6: finish the upgrade";
+
+/// How many blocks a page of [`Admin::lost_blocks`] has.
+const PAGE_BLOCKS: usize = 10_000;
+
+/// A stream whose own tiered data is partly lost.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct LostStream {
+    /// Its group.
+    pub group: u64,
+    /// Its name.
+    pub stream: String,
+    /// What is lost.
+    pub ranges: Vec<LostRange>,
+    /// Whether it is deleted, and only kept for its forks.
+    pub deleted: bool,
+    /// Up to eight of its forks, which may have inherited lost data.
+    pub forks: Vec<String>,
+}
+
+/// Lost bytes of a stream. The offsets may lie within messages.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct LostRange {
+    /// The offset of the first.
+    pub from: String,
+    /// The offset after the last.
+    pub until: String,
+}
+
+/// A page of a group's lost streams.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct LostPage {
+    /// In the order of their names. A page may have none.
+    pub streams: Vec<LostStream>,
+    /// The name after which the next page begins; `None` after the last.
+    pub next: Option<String>,
+}
+
+/// What a comparison of a group's folder with its index has left unresolved.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct TierCheck {
+    /// The lost bytes that streams still need.
+    pub lost_bytes: u64,
+    /// How many streams those are.
+    pub lost_streams: u64,
+    /// Objects of another cluster with the same id, as after a forced new cluster.
+    pub unknown_objects: u64,
+}
+
+impl LostStream {
+    pub(crate) fn of(group: u64, lost: pb::LostStream) -> Self {
+        let offset = |position| Offset::new(position).unwrap_or(Offset::MAX).to_string();
+        let range = |pair: &[u64]| LostRange {
+            from: offset(pair[0]),
+            until: offset(pair[1]),
+        };
+        Self {
+            group,
+            stream: lost.name,
+            ranges: lost.ranges.chunks_exact(2).map(range).collect(),
+            deleted: lost.is_deleted,
+            forks: lost.forks,
+        }
+    }
+
+    /// A sentence without the stream's name.
+    pub(crate) fn describe(&self) -> String {
+        let ranges = self
+            .ranges
+            .iter()
+            .map(|range| format!("from offset {} to {}", range.from, range.until));
+        let forks = match (self.forks.as_slice(), self.deleted) {
+            ([], _) => String::new(),
+            (forks, true) => format!(", which is kept for the forks {forks:?}"),
+            (forks, false) => format!(", which the forks {forks:?} may have inherited"),
+        };
+        format!(
+            "the bucket has lost the data {}{forks}",
+            Vec::from_iter(ranges).join(" and ")
+        )
+    }
+}
+
+fn failed(group: u64, error: impl Into<TierError>) -> AdminError {
+    match error.into() {
+        error @ (TierError::Bucket(_) | TierError::Group(_)) => {
+            AdminError::Unavailable(format!("group {group}: {error}"))
+        }
+        error @ (TierError::Location(_) | TierError::Damaged(_)) => {
+            AdminError::Impossible(format!("group {group}: {error}"))
+        }
+    }
+}
+
+/// Runs work to its end even if the caller gives up, so that repeating a long request gets further.
+async fn detached<T: Send + 'static>(
+    group: u64,
+    work: impl Future<Output = Result<T, TierError>> + Send + 'static,
+) -> Result<T, AdminError> {
+    let ended = tokio::spawn(work).await;
+    let result = ended.unwrap_or_else(|error| Err(Fault::Storage(error.to_string()).into()));
+    result.map_err(|error| failed(group, error))
+}
+
+impl Admin {
+    fn require_bucket_state(&self) -> Result<(), AdminError> {
+        let rules = RulesVersion::new(self.state().cluster_version());
+        if rules.is_ok_and(RulesVersion::has_bucket_state) {
+            Ok(())
+        } else {
+            Err(AdminError::Impossible(NEEDS_VERSION.to_owned()))
+        }
+    }
+
+    fn local_group(&self, group: u64) -> Result<Arc<Group>, AdminError> {
+        self.require_bucket_state()?;
+        let known = self.manager.group(group).filter(|group| group.local().is_some());
+        known.ok_or_else(|| AdminError::Unknown(format!("there is no replica of group {group} on this node")))
+    }
+
+    fn group_tier(&self, group: u64) -> Result<GroupTier, AdminError> {
+        let missing = || AdminError::Impossible(format!("node {} has no tier_url", self.node));
+        GroupTier::of(self.local_group(group)?).ok_or_else(missing)
+    }
+
+    /// Compares a group's folder in the bucket with its index, and records what is lost or back. Verifies no checksums of other
+    /// objects.
+    ///
+    /// # Errors
+    /// Before cluster version 6, on a node without a replica or the bucket, and if either fails.
+    pub async fn check_tier(&self, group: u64) -> Result<TierCheck, AdminError> {
+        let (objects, known) = (self.group_tier(group)?, self.local_group(group)?);
+        detached(group, async move {
+            objects.check().await?;
+            let lost = losses(&known).await?;
+            Ok(TierCheck {
+                lost_bytes: lost.bytes,
+                lost_streams: lost.streams,
+                unknown_objects: known.read_store(tier::bucket_state).await?.unknown_objects,
+            })
+        })
+        .await
+    }
+
+    /// A page of a group's streams whose tiered data is recorded as lost.
+    ///
+    /// # Errors
+    /// Before cluster version 6, and on a node without a current replica.
+    pub async fn lost_streams(&self, group: u64, after: Option<StreamName>) -> Result<LostPage, AdminError> {
+        let known = self.local_group(group)?;
+        let page = known.read_after_barrier(move |store| {
+            let has_losses = tier::bucket_state(store)?.lost_bytes > 0;
+            if has_losses {
+                store.scan_lost(after.as_ref())
+            } else {
+                Ok(tier::LostPage::default())
+            }
+        });
+        let page = page.await.map_err(|fault| failed(group, fault))?;
+        let streams = page.streams.into_iter().map(|lost| lost_to_pb(lost, usize::MAX));
+        Ok(LostPage {
+            streams: streams.map(|lost| LostStream::of(group, lost)).collect(),
+            next: page.next.map(|name| name.to_string()),
+        })
+    }
+
+    /// A page of a group's lost blocks, after the one with this stream id and end. The last page is empty.
+    ///
+    /// # Errors
+    /// As [`Admin::lost_streams`].
+    pub async fn lost_blocks(&self, group: u64, after: (u64, u64)) -> Result<Vec<LostBlock>, AdminError> {
+        let known = self.local_group(group)?;
+        let page = known.read_after_barrier(move |store| tier::lost_extents(store, after, PAGE_BLOCKS));
+        let page = page.await.map_err(|fault| failed(group, fault))?;
+        Ok(page.into_iter().map(LostBlock::of).collect())
+    }
+
+    /// Stores those of [some blocks](crate::BlockSearch::next_blocks) that a group has lost, and returns their payload's size.
+    /// `None` if `blocks` has another format.
+    ///
+    /// # Errors
+    /// As [`Admin::check_tier`].
+    pub async fn restore_blocks(&self, group: u64, blocks: Bytes) -> Result<Option<u64>, AdminError> {
+        let objects = self.group_tier(group)?;
+        let Some(extents) = tier::read_index(ObjectId::default(), &blocks) else {
+            return Ok(None);
+        };
+        detached(group, async move { objects.restore(blocks, extents).await.map(Some) }).await
+    }
+
+    /// Deletes a group's [unknown objects](TierCheck::unknown_objects), and returns how many there were. From then on, the
+    /// objects from before a forced new cluster are deleted like any others.
+    ///
+    /// # Errors
+    /// As [`Admin::check_tier`].
+    pub async fn prune_tier(&self, group: u64) -> Result<u64, AdminError> {
+        let objects = self.group_tier(group)?;
+        detached(group, async move { objects.prune().await }).await
+    }
+
+    /// Records the `tier_url` of most nodes as the location of all groups, whatever it lacks, and returns it.
+    ///
+    /// # Errors
+    /// Before cluster version 6, and if no such URL exists. Some groups may have switched; repeating the call is safe.
+    pub async fn relocate_tier(&self) -> Result<String, AdminError> {
+        self.require_bucket_state()?;
+        let url = self.manager.context().tier.majority_url().await;
+        let url = url.ok_or_else(|| AdminError::Impossible("most nodes must have the same tier_url".to_owned()))?;
+        let mut update = Update::default();
+        (update.location, update.relocate) = (url.clone(), true);
+        let relocate = |group: Arc<Group>| {
+            let update = update.clone();
+            async move {
+                group
+                    .propose_bucket(update)
+                    .await
+                    .map_err(|fault| failed(group.id(), fault))
+            }
+        };
+        try_join_all(self.manager.groups().into_iter().map(relocate)).await?;
+        Ok(url)
+    }
+
+    /// Fails if a backup of the group would lack tiered data.
+    pub(super) async fn prepare_backup(&self, group: &Arc<Group>) -> Result<(), AdminError> {
+        let id = group.id();
+        if let Some(objects) = GroupTier::of(Arc::clone(group)) {
+            objects.prepare_backup().await.map_err(|error| failed(id, error))?;
+        }
+        let lost = losses(group).await.map_err(|fault| failed(id, fault))?;
+        let Some(first) = lost.named.into_iter().next().map(|first| LostStream::of(id, first)) else {
+            return Ok(());
+        };
+        Err(AdminError::Impossible(format!(
+            "group {id} cannot be backed up, as {} of its streams have lost data. Stream {:?}: {}. To go on, {LOSS_ADVICE}",
+            lost.streams,
+            first.stream,
+            first.describe()
+        )))
+    }
+}

@@ -1,0 +1,84 @@
+//! Finds the blocks that a cluster's bucket has lost in a backup, whether that has them in objects or as rows.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use weir_bucket::Folder;
+use weir_storage::tier::{Extent, OBJECT_BYTES, ObjectId, Pack, Salvage};
+
+use super::manifest::{GroupReader, Manifest};
+use super::{BackupError, objects};
+
+/// Identifies the content of a lost block of the cold tier.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LostBlock {
+    /// The stream's id within its group.
+    pub stream_id: u64,
+    /// Its first position in the stream.
+    pub start: u64,
+    /// The position after its last byte.
+    pub end: u64,
+    /// Its checksum.
+    pub checksum: u32,
+}
+
+impl LostBlock {
+    pub(crate) fn of(extent: Extent) -> Self {
+        Self {
+            stream_id: extent.stream_id,
+            start: extent.start,
+            end: extent.end,
+            checksum: extent.checksum,
+        }
+    }
+}
+
+/// A search of one group's file for lost blocks.
+pub struct BlockSearch {
+    /// `None` once nothing more can be found in it.
+    file: Option<GroupReader>,
+    salvage: Salvage,
+}
+
+impl BlockSearch {
+    /// Begins a search. The blocks' checksums prove what is found, so the backup may be of the cluster that this one was
+    /// restored from.
+    ///
+    /// # Errors
+    /// If the group's file cannot be opened.
+    pub fn new(backup: &Folder, manifest: &Manifest, group: u64, lost: &[LostBlock]) -> Result<Self, BackupError> {
+        let wanted = lost.iter().map(|block| Extent {
+            stream_id: block.stream_id,
+            start: block.start,
+            end: block.end,
+            checksum: block.checksum,
+            ..Extent::default()
+        });
+        let has_group = group <= manifest.groups.len() as u64;
+        Ok(Self {
+            file: (has_group.then(|| GroupReader::open(backup, &manifest.cluster, group))).transpose()?,
+            salvage: Salvage::new(wanted),
+        })
+    }
+
+    /// Reads on, and returns the next blocks as the argument of [`crate::Admin::restore_blocks`]; `None` after the last.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or is damaged.
+    pub fn next_blocks(&mut self) -> Result<Option<Bytes>, BackupError> {
+        while let Some(file) = self.file.as_mut().filter(|_| self.salvage.found_bytes() < OBJECT_BYTES) {
+            let body = if self.salvage.is_complete() { None } else { file.next()? };
+            let Some(body) = body else {
+                self.file = None;
+                break;
+            };
+            match objects::parse(&body) {
+                Some((id, object)) => self.salvage.offer_object(id, &object),
+                None => (self.salvage.offer_chunk(&body)).map_err(|error| file.damaged(error.to_string()))?,
+            }
+        }
+        let mut pack = Pack::with_index(ObjectId::default(), self.salvage.found_bytes());
+        self.salvage.pack(&mut pack);
+        Ok(pack.finish().map(|(object, _)| object))
+    }
+}

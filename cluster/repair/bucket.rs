@@ -1,0 +1,70 @@
+//! The bucket's part of a scrub that an operator asked for. One node per group does it.
+
+use std::sync::Arc;
+
+use weir_proto::control::{self as pb, replica_problem::Kind};
+
+use super::Repairs;
+use crate::admin::{LOSS_ADVICE, LostStream};
+use crate::group::Group;
+use crate::tier::{self, GroupTier};
+
+impl Repairs {
+    /// Whether it is this node's turn for a group: the groups take turns among those of their replicas that respond. A choice
+    /// by leadership could miss a group whose leader changes while the nodes begin.
+    pub(super) fn scrubs_objects_of(&self, group: &Group) -> bool {
+        let context = self.manager.context();
+        let routing = context.routing.now();
+        let replicas = routing.replicas(group.id());
+        let turns = replicas.iter().cycle().skip(group.id() as usize).take(replicas.len());
+        let mut nodes = turns.map(|(_, node)| *node);
+        nodes.find(|node| *node == context.node || !context.peers.reachability().is_silent(*node)) == Some(context.node)
+    }
+
+    /// Scrubs a group's objects, and adds the result to the progress.
+    pub(super) async fn scrub_objects(&self, group: Arc<Group>) {
+        let progress = &self.requested_scrub.progress;
+        match self.find_losses(&group).await {
+            Ok(losses) => progress.lock().problems.extend(self.as_problems(group.id(), losses)),
+            Err(cause) => progress.lock().bucket_error = format!("group {}: {cause}", group.id()),
+        }
+    }
+
+    async fn find_losses(&self, group: &Arc<Group>) -> Result<pb::Losses, String> {
+        // A group without objects needs no majority for this, as its store needs none.
+        let state = group.read_store(weir_storage::tier::state).await;
+        let is_untiered = state.as_ref().is_ok_and(|state| state.objects == 0);
+        let Some(objects) = GroupTier::of(Arc::clone(group)).filter(|_| !is_untiered) else {
+            let is_needed = state.is_ok_and(|state| state.objects > 0);
+            return if is_needed {
+                Err("this node has no tier_url".to_owned())
+            } else {
+                Ok(pb::Losses::default())
+            };
+        };
+        let scrubbed = objects.scrub(|bytes| {
+            let mut progress = self.requested_scrub.progress.lock();
+            progress.objects += 1;
+            progress.object_bytes += bytes;
+        });
+        scrubbed.await.map_err(|error| error.to_string())?;
+        tier::losses(group).await.map_err(|fault| fault.to_string())
+    }
+
+    fn as_problems(&self, group: u64, losses: pb::Losses) -> Vec<pb::ReplicaProblem> {
+        let problem = |stream, cause| pb::ReplicaProblem {
+            group,
+            kind: Kind::Damaged.into(),
+            file: self.manager.context().tier.client.url(),
+            stream,
+            cause,
+            repair_error: Some(LOSS_ADVICE.to_owned()),
+        };
+        let more = losses.streams - losses.named.len() as u64;
+        let more =
+            (more > 0).then(|| format!("{more} more streams have lost data; `weir cluster tier lost` lists them"));
+        let named = losses.named.into_iter().map(|lost| LostStream::of(group, lost));
+        let named = named.map(|lost| problem(Some(lost.stream.clone()), lost.describe()));
+        named.chain(more.map(|cause| problem(None, cause))).collect()
+    }
+}

@@ -1,0 +1,196 @@
+//! Decides whether an object that cannot be read is lost, and records that in the log.
+//!
+//! A failed read proves little: the replica may lag behind a repack, and the bucket may fail as a whole. A reader that is told
+//! of a loss skips the data for good, so all of that is ruled out first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::{BoxFuture, FutureExt as _, Shared, try_join_all};
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use parking_lot::Mutex;
+use weir_protocol::Fault;
+use weir_storage::tier::{self, Extent, Object, ObjectId, TIERED};
+
+use super::group::PER_COMMAND;
+use super::salvage::Catalog;
+use super::{GroupTier, TierError};
+
+/// How many objects are examined with one check of the bucket.
+const BATCH_OBJECTS: usize = 32;
+
+/// How often an object is read again after that check, before its damage is believed.
+pub(super) const CONFIRMATIONS: usize = 2;
+
+/// How many examinations reads may have running on a node.
+const MAX_EXAMINATIONS: usize = 16;
+
+type Examination = Shared<BoxFuture<'static, Result<(), TierError>>>;
+
+/// The examinations that reads have started, by group and object.
+#[derive(Default)]
+pub(super) struct Examinations(Mutex<BTreeMap<(u64, ObjectId), Examination>>);
+
+/// A live object, and what is wrong with it.
+struct Suspect {
+    object: Object,
+    /// Its extents, and whether each is recorded as lost.
+    extents: Vec<(Extent, bool)>,
+    /// Whether all reads of it so far have differed from what was stored.
+    is_damaged: bool,
+    /// The extents that none of those reads had intact.
+    unreadable: Vec<Extent>,
+}
+
+impl Suspect {
+    /// The extents whose record is wrong, as they are recorded as lost or are not.
+    fn misrecorded(&self, as_lost: bool) -> impl Iterator<Item = Extent> {
+        let offsets: BTreeSet<u64> = self.unreadable.iter().map(|extent| extent.offset).collect();
+        let is_wrong = move |(extent, is_lost): &&(Extent, bool)| {
+            *is_lost == as_lost && offsets.contains(&extent.offset) != as_lost
+        };
+        self.extents.iter().filter(is_wrong).map(|(extent, _)| *extent)
+    }
+
+    /// Whether it has damage that is not recorded yet.
+    fn is_news(&self) -> bool {
+        let is_known = self.extents.iter().any(|(_, is_lost)| *is_lost);
+        (self.is_damaged && !is_known) || self.misrecorded(false).next().is_some()
+    }
+}
+
+impl GroupTier {
+    /// Returns those of a read's `unreadable` extents that are recorded as lost, and examines the objects of the others.
+    pub(crate) async fn explain(&self, unreadable: Vec<Extent>) -> Result<Vec<Extent>, TierError> {
+        let split = self.group.read_store(move |store| {
+            let (mut lost, mut unexplained) = (Vec::new(), Vec::new());
+            for extent in unreadable {
+                if tier::is_lost(store, &extent)? {
+                    &mut lost
+                } else {
+                    &mut unexplained
+                }
+                .push(extent);
+            }
+            Ok((lost, unexplained, tier::bucket_state(store)?.location))
+        });
+        let (lost, unexplained, location) = split.await?;
+        if !location.is_empty() && location != self.tier.client.url() {
+            return Err(TIERED.into());
+        }
+        let objects: BTreeSet<ObjectId> = unexplained.iter().map(|extent| extent.object).collect();
+        try_join_all(objects.into_iter().filter_map(|id| self.start_examination(id))).await?;
+        self.tier.cache.forget(&unexplained);
+        Ok(lost)
+    }
+
+    /// Examines an object in a task that outlasts the caller, unless that is running already. `None` if too many are.
+    pub(crate) fn start_examination(&self, id: ObjectId) -> Option<Examination> {
+        let mut running = self.tier.examinations.0.lock();
+        let key = (self.id(), id);
+        if !running.contains_key(&key) && running.len() < MAX_EXAMINATIONS {
+            let this = self.clone();
+            let task = tokio::spawn(async move { this.examine(vec![id]).await });
+            let examination = task.map(|ended| ended.unwrap_or(Err(TIERED.into()))).boxed().shared();
+            let (ended, tier) = (examination.clone(), std::sync::Arc::clone(&self.tier));
+            tokio::spawn(ended.map(move |_| drop(tier.examinations.0.lock().remove(&key))));
+            running.insert(key, examination);
+        }
+        running.get(&key).cloned()
+    }
+
+    /// Reads objects, and corrects the record of their extents. Blocks that unknown objects have are put back instead of being
+    /// recorded as lost. Afterwards the local replica has the result.
+    pub(super) async fn examine(&self, objects: Vec<ObjectId>) -> Result<(), TierError> {
+        let mut catalog = Catalog::default();
+        for batch in objects.chunks(BATCH_OBJECTS) {
+            let mut suspects = self.suspects(batch.to_vec()).await?;
+            self.require_location().await?;
+            suspects = self.inspect_all(suspects, |_| true).await?;
+            if suspects.iter().any(Suspect::is_news) {
+                self.tier.client.check_reads(self.group.context().node).await?;
+                for _ in 0..CONFIRMATIONS {
+                    suspects = self.inspect_all(suspects, Suspect::is_news).await?;
+                }
+            }
+            self.record(&suspects, &mut catalog).await?;
+        }
+        Ok(self.group.read_after_barrier(|_| Ok(())).await?)
+    }
+
+    /// Those of the objects that the current index needs.
+    async fn suspects(&self, ids: Vec<ObjectId>) -> Result<Vec<Suspect>, Fault> {
+        let suspects = self.group.read_after_barrier(move |store| {
+            let mut suspects = Vec::new();
+            for id in ids {
+                let Some(object) = tier::object(store, id)?.filter(|object| object.dead_at.is_none()) else {
+                    continue;
+                };
+                let unreadable = tier::extents_in(store, id)?;
+                let extents = unreadable
+                    .iter()
+                    .map(|extent| Ok((*extent, tier::is_lost(store, extent)?)));
+                suspects.push(Suspect {
+                    object,
+                    extents: extents.collect::<Result<_, weir_storage::StorageError>>()?,
+                    is_damaged: true,
+                    unreadable,
+                });
+            }
+            Ok(suspects)
+        });
+        suspects.await
+    }
+
+    async fn inspect_all(
+        &self,
+        suspects: Vec<Suspect>,
+        is_due: fn(&Suspect) -> bool,
+    ) -> Result<Vec<Suspect>, TierError> {
+        let inspect = |suspect: Suspect| async move {
+            if is_due(&suspect) {
+                self.inspect(suspect).await
+            } else {
+                Ok(suspect)
+            }
+        };
+        let inspected = stream::iter(suspects).map(inspect);
+        inspected.buffered(super::CONCURRENT_OBJECTS).try_collect().await
+    }
+
+    /// Reads an object once more. What is intact in any read is not lost.
+    async fn inspect(&self, mut suspect: Suspect) -> Result<Suspect, TierError> {
+        let (client, _memory) = (&self.tier.client, self.tier.memory.acquire().await);
+        if client.get(self.id(), suspect.object).await?.is_some() {
+            (suspect.is_damaged, suspect.unreadable) = (false, Vec::new());
+        } else {
+            let mut blocks = client.get_blocks(self.id(), &suspect.unreadable).await?.into_iter();
+            suspect.unreadable.retain(|_| blocks.next().flatten().is_none());
+        }
+        Ok(suspect)
+    }
+
+    async fn record(&self, suspects: &[Suspect], catalog: &mut Catalog) -> Result<(), TierError> {
+        let news = suspects.iter().filter(|suspect| suspect.is_news());
+        let damaged: Vec<ObjectId> = news.map(|suspect| suspect.object.id).collect();
+        if !self.has_bucket_state() {
+            // An object that was deleted since it was looked up is no damage.
+            let needed = self.suspects(damaged).await?.pop();
+            let report = |suspect: Suspect| self.tier.client.note_damage(self.id(), suspect.object.id);
+            return needed.map(report).map_or(Ok(()), |text| Err(TierError::Damaged(text)));
+        }
+        let misrecorded = |as_lost| Vec::from_iter(suspects.iter().flat_map(|suspect| suspect.misrecorded(as_lost)));
+        let (lost, found) = (misrecorded(false), misrecorded(true));
+        // The log ignores the loss of the extents that this moves.
+        self.salvage(&lost, catalog).await?;
+        for lost in lost.chunks(PER_COMMAND) {
+            self.update(|update| update.lost = lost.to_vec()).await?;
+        }
+        for found in found.chunks(PER_COMMAND) {
+            self.update(|update| update.found = found.to_vec()).await?;
+        }
+        if !damaged.is_empty() {
+            self.update(|update| update.damaged = damaged).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,140 @@
+//! A group's tier, as any node with a replica and a bucket can work on it. The log orders all changes, so none of these steps
+//! needs the leader.
+
+use std::sync::Arc;
+
+use weir_mutant::Mutant;
+use weir_proto::control::tier_report::Disk;
+use weir_protocol::Fault;
+use weir_storage::tier::{self, BucketState, Command, Object, ObjectId, Pack, State, Update};
+use weir_storage::{Storage, StorageError};
+
+use super::{Tier, TierError, TierOptions};
+use crate::blocking::blocking;
+use crate::group::Group;
+
+/// How many extents one command drops or changes, and how many objects it forgets.
+pub(super) const PER_COMMAND: usize = 256;
+
+#[derive(Clone)]
+pub(crate) struct GroupTier {
+    pub(super) group: Arc<Group>,
+    pub(super) tier: Arc<Tier>,
+    pub(super) options: TierOptions,
+}
+
+pub(super) fn states(store: &dyn Storage) -> Result<(State, BucketState), StorageError> {
+    Ok((tier::state(store)?, tier::bucket_state(store)?))
+}
+
+impl GroupTier {
+    /// `None` on a node without a bucket.
+    pub(crate) fn of(group: Arc<Group>) -> Option<Self> {
+        let tier = Arc::clone(&group.context().tier);
+        let options = tier.options.clone()?;
+        Some(Self { group, tier, options })
+    }
+
+    pub(super) fn id(&self) -> u64 {
+        self.group.id()
+    }
+
+    /// Whether the group has switched to the rules that record its bucket's location and losses.
+    pub(super) fn has_bucket_state(&self) -> bool {
+        self.group.rules().has_bucket_state()
+    }
+
+    /// As the local replica has them.
+    pub(super) async fn states(&self) -> Result<(State, BucketState), Fault> {
+        self.group.read_store(states).await
+    }
+
+    /// The fullest disk among the group's replicas. A node with a full disk does not lead, so the leader's own says too little.
+    pub(super) fn disk(&self) -> Disk {
+        let survey = self.tier.cluster.get().map(|cluster| &cluster.survey);
+        let others = self.group.other_replicas().into_iter();
+        let others = others.filter_map(|(_, node)| survey?.disk_of(node));
+        others.fold(self.tier.seen.lock().disk(), Ord::max)
+    }
+
+    /// Proposes an update for this node's bucket.
+    pub(super) async fn update(&self, change: impl FnOnce(&mut Update)) -> Result<(), Fault> {
+        let mut update = Update::default();
+        update.location = self.tier.client.url();
+        change(&mut update);
+        self.group.propose_bucket(update).await
+    }
+
+    /// Drops the extents of trimmed and deleted streams. Needs no bucket.
+    pub(super) async fn collect(&self) -> Result<(), Fault> {
+        let mut has_more = self.group.read_store(tier::has_dead_ranges).await?;
+        while has_more {
+            let command = Command {
+                collect: PER_COMMAND as u32,
+                ..Command::default()
+            };
+            self.group.propose_tier(command).await?;
+            has_more = self.group.read_after_barrier(tier::has_dead_ranges).await?;
+        }
+        Ok(())
+    }
+
+    /// Begins an object with room for about `payload_bytes`.
+    pub(super) async fn new_pack(&self, payload_bytes: u64) -> Result<Pack, Fault> {
+        let id = ObjectId {
+            epoch: self.states().await?.0.epoch,
+            // A UUID has fixed bits in both halves.
+            random: uuid::Uuid::new_v4().as_u64_pair().0 ^ uuid::Uuid::new_v4().as_u64_pair().1,
+        };
+        Ok(if self.has_bucket_state() {
+            Pack::with_index(id, payload_bytes)
+        } else {
+            Pack::new(id, payload_bytes)
+        })
+    }
+
+    /// Stores an object, reads it back, and publishes it. Fails if the log refuses it, as after a fence.
+    pub(super) async fn store(&self, pack: Pack) -> Result<(), TierError> {
+        let finished = blocking(move || pack.finish()).await;
+        let Some((data, publish)) = finished.map_err(|error| Fault::Storage(error.to_string()))? else {
+            return Ok(());
+        };
+        let (client, id) = (&self.tier.client, publish.id);
+        let object = Object {
+            id,
+            bytes: publish.bytes,
+            checksum: publish.checksum,
+            ..Object::default()
+        };
+        let stored = async {
+            client.put(self.id(), id, data).await?;
+            let copy = client.get(self.id(), object).await?;
+            copy.map(drop).ok_or_else(|| client.note_wrong_copy())
+        };
+        weir_mutant::instead(Mutant::DropBeforePublishing, stored.await, || Ok(()))?;
+        if self.has_bucket_state() {
+            self.update(|update| update.publish = Some(publish)).await?;
+        } else {
+            let command = Command {
+                publish: Some(publish),
+                ..Command::default()
+            };
+            self.group.propose_tier(command).await?;
+        }
+        let published = self
+            .group
+            .read_after_barrier(move |store| tier::object(store, id))
+            .await?;
+        Ok(published.map(drop).ok_or(Fault::Unavailable("the upload was fenced"))?)
+    }
+
+    /// Brings the index up to date with deletes and known damage, so that a backup needs only intact objects.
+    pub(crate) async fn prepare_backup(&self) -> Result<(), TierError> {
+        if self.group.read_after_barrier(tier::state).await?.objects > 0 {
+            self.collect().await?;
+            self.require_location().await?;
+            self.rewrite().await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,248 @@
+//! Which bucket is the right one.
+//!
+//! A group records the URL with its first object, and forgets it with the last. While no group has one, the URL of most nodes
+//! counts. A node with another URL uploads and deletes nothing, so the objects are never split over two places.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use tokio::sync::watch;
+use weir_meta::MetaState;
+use weir_proto::control as pb;
+use weir_storage::tier::{self, BucketState};
+
+use super::group::states;
+use super::{GroupTier, Tier, TierError};
+use crate::control::{Survey, in_use};
+use crate::group::Group;
+
+/// The way to the other nodes' reports.
+pub(crate) struct Cluster {
+    pub(crate) survey: Arc<Survey>,
+    pub(crate) states: watch::Receiver<Arc<MetaState>>,
+}
+
+/// The right value of `tier_url`, by the nodes' reports.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Location {
+    /// The groups have their objects there. Several only while they are being relocated.
+    Recorded(BTreeSet<String>),
+    /// No group has recorded one, and most nodes have this.
+    Majority(String),
+    Undecided,
+}
+
+impl Location {
+    /// `nodes` is how many there are, with those that have no report.
+    pub(crate) fn of(reports: &BTreeMap<u64, pb::TierReport>, nodes: usize) -> Self {
+        let mut groups: Vec<_> = reports.values().flat_map(|report| &report.groups).collect();
+        groups.sort_by_key(|group| (group.group, std::cmp::Reverse(group.applied)));
+        groups.dedup_by_key(|group| group.group);
+        let recorded = groups.iter().map(|group| group.location.clone());
+        let recorded: BTreeSet<String> = recorded.filter(|url| !url.is_empty()).collect();
+        if recorded.is_empty() {
+            majority(reports, nodes).map_or(Self::Undecided, Self::Majority)
+        } else {
+            Self::Recorded(recorded)
+        }
+    }
+
+    /// Whether a group without objects may begin to use `url`.
+    pub(crate) fn allows(&self, url: &str) -> bool {
+        match self {
+            Self::Recorded(urls) => urls.iter().eq([url]),
+            Self::Majority(majority) => majority == url,
+            Self::Undecided => false,
+        }
+    }
+
+    /// The URL, if there is one.
+    pub(crate) fn url(&self) -> Option<&String> {
+        match self {
+            Self::Recorded(urls) => urls.first(),
+            Self::Majority(url) => Some(url),
+            Self::Undecided => None,
+        }
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Recorded(urls) => write!(f, "the cold tier is at {}", Vec::from_iter(urls.clone()).join(" and ")),
+            Self::Majority(url) => write!(f, "most nodes have {url}"),
+            Self::Undecided => f.write_str("uploads need the same one on most nodes"),
+        }
+    }
+}
+
+fn majority(reports: &BTreeMap<u64, pb::TierReport>, nodes: usize) -> Option<String> {
+    let urls = || reports.values().map(|report| &report.url).filter(|url| !url.is_empty());
+    urls()
+        .find(|url| urls().filter(|other| other == url).count() * 2 > nodes)
+        .cloned()
+}
+
+impl Tier {
+    /// The latest reports of all nodes that have one, and how many nodes there are.
+    pub(crate) fn reports(&self) -> (BTreeMap<u64, pb::TierReport>, usize) {
+        let Some(Cluster { survey, states }) = self.cluster.get() else {
+            return (BTreeMap::new(), 0);
+        };
+        let others = survey.latest().into_iter();
+        let others = others.filter_map(|(node, response)| Some((node, response.tier?)));
+        let own = self.report().map(|report| (survey.node(), report));
+        (others.chain(own).collect(), in_use(&states.borrow()).count())
+    }
+
+    /// As [`Self::reports`], after asking the nodes.
+    async fn current_reports(&self) -> (BTreeMap<u64, pb::TierReport>, usize) {
+        if let Some(Cluster { survey, states }) = self.cluster.get() {
+            let state = Arc::clone(&states.borrow());
+            survey.round(in_use(&state)).await;
+        }
+        self.reports()
+    }
+
+    /// The URL that most nodes have now.
+    pub(crate) async fn majority_url(&self) -> Option<String> {
+        let (reports, nodes) = self.current_reports().await;
+        majority(&reports, nodes)
+    }
+
+    /// Whether this node lacks a group's bucket, and the node of another replica has it.
+    pub(crate) fn is_served_by_others(&self, group: &Group) -> bool {
+        let (reports, nodes) = self.reports();
+        let location = Location::of(&reports, nodes);
+        let is_right = |url: &str| location.allows(url);
+        let mut others = group
+            .other_replicas()
+            .into_iter()
+            .filter_map(|(_, node)| reports.get(&node));
+        !is_right(&self.client.url()) && others.any(|report| is_right(&report.url))
+    }
+}
+
+impl GroupTier {
+    /// Fails unless this node's bucket is the one that has the group's objects, or the group has none. If that is not recorded,
+    /// but a listing shows it, records it.
+    pub(super) async fn require_location(&self) -> Result<(), TierError> {
+        let (url, id) = (self.tier.client.url(), self.id());
+        let (state, bucket) = self.states().await?;
+        let is_accepted = !self.has_bucket_state() && self.tier.accepted.lock().contains(&id);
+        let result = if state.objects == 0 || bucket.location == url || is_accepted {
+            Ok(())
+        } else {
+            self.accept_location().await
+        };
+        let mut rejected = self.tier.rejected.lock();
+        match &result {
+            Ok(()) => drop(rejected.remove(&id)),
+            Err(TierError::Location(reason)) => {
+                if rejected.insert(id, reason.clone()).is_none() {
+                    tracing::error!(group = id, cause = reason, "this node's tier_url is not accepted");
+                }
+            }
+            Err(_) => {}
+        }
+        result
+    }
+
+    async fn accept_location(&self) -> Result<(), TierError> {
+        let url = self.tier.client.url();
+        let read = |store: &dyn weir_storage::Storage| Ok((states(store)?, tier::live_objects(store, usize::MAX)?));
+        let ((state, BucketState { location, .. }), live) = self.group.read_after_barrier(read).await?;
+        if state.objects == 0 || location == url {
+            return Ok(());
+        }
+        let is_majority = self.tier.majority_url().await.as_ref() == Some(&url);
+        if !location.is_empty() && !is_majority {
+            return Err(TierError::Location(wrong_url(&url, &location)));
+        }
+        let listed = self.list().await?;
+        let found = live.iter().filter(|id| listed.contains(id)).count();
+        // One object shows where a group of version 5 has stored them. Moving to another bucket takes all of them.
+        let is_there = if location.is_empty() {
+            found > 0 || (live.is_empty() && is_majority)
+        } else {
+            found > 0 && found == live.len()
+        };
+        if !is_there {
+            let advice = if location.is_empty() {
+                format!("none of the objects is at {url}: set tier_url to the bucket that has them")
+            } else {
+                wrong_url(&url, &location)
+            };
+            return Err(TierError::Location(format!(
+                "{advice}. If that is lost for good, run `weir cluster tier relocate`"
+            )));
+        }
+        if !self.has_bucket_state() {
+            self.tier.accepted.lock().insert(self.id());
+            return Ok(());
+        }
+        tracing::info!(group = self.id(), url, "recording the cold tier's location");
+        self.update(|update| update.relocate = true).await?;
+        Ok(self.group.read_after_barrier(|_| Ok(())).await?)
+    }
+
+    /// Fails unless an upload to this node's bucket keeps all objects in one place. Needs [`Self::require_location`].
+    pub(super) async fn allow_upload(&self, is_urgent: bool) -> Result<(), TierError> {
+        let (state, _) = self.states().await?;
+        if state.objects == 0 {
+            let (reports, nodes) = self.tier.current_reports().await;
+            let location = Location::of(&reports, nodes);
+            if !location.allows(&self.tier.client.url()) {
+                return Err(TierError::Location(location.to_string()));
+            }
+        } else if state.payload_bytes > 0 && !self.tier.client.has_found_object() && !is_urgent {
+            // The URL does not name the server, so it is the same with a wrong AWS_ENDPOINT_URL.
+            let cause = "this node has not found any of the cluster's objects";
+            return Err(TierError::Location(cause.to_owned()));
+        }
+        Ok(())
+    }
+}
+
+/// What a node says whose URL is not the recorded one. Either may be empty.
+pub(super) fn wrong_url(own: &str, location: &str) -> String {
+    match (own, location) {
+        (_, "") => "streams are in object storage, but this node has no tier_url".to_owned(),
+        ("", _) => format!("streams are in object storage, but this node has no tier_url: set it to {location}"),
+        _ => format!("this node's tier_url is {own}, but the cold tier is at {location}: set tier_url to that"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each node has a URL, and a replica of one group with a position in the log and a location.
+    fn location(nodes: &[(&str, u64, &str)], count: usize) -> Location {
+        let report = |(url, applied, location): &(&str, u64, &str)| pb::TierReport {
+            url: (*url).to_owned(),
+            groups: vec![pb::GroupTier {
+                applied: *applied,
+                location: (*location).to_owned(),
+                ..pb::GroupTier::default()
+            }],
+            ..pb::TierReport::default()
+        };
+        Location::of(&(1..).zip(nodes.iter().map(report)).collect(), count)
+    }
+
+    #[test]
+    fn the_latest_record_counts_and_without_one_the_majority() {
+        let (majority, recorded) = (Location::Majority("a".into()), Location::Recorded(["z".into()].into()));
+        assert_eq!(location(&[("z", 1, ""), ("a", 1, ""), ("a", 1, "")], 3), majority);
+        assert_eq!(location(&[("a", 1, ""), ("a", 1, "")], 4), Location::Undecided);
+        assert_eq!(
+            location(&[("", 1, ""), ("", 1, ""), ("a", 1, "")], 3),
+            Location::Undecided
+        );
+        assert_eq!(location(&[("a", 1, ""), ("a", 1, ""), ("z", 2, "z")], 3), recorded);
+        assert_eq!(location(&[("a", 3, ""), ("a", 3, ""), ("z", 2, "z")], 3), majority);
+        assert!(recorded.allows("z") && !recorded.allows("a") && !Location::Undecided.allows(""));
+    }
+}

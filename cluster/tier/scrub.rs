@@ -1,0 +1,217 @@
+//! Compares a group's folder in the bucket with the index, and verifies the objects' checksums at a bounded rate.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, sleep_until};
+use weir_protocol::Fault;
+use weir_storage::tier::{self, ObjectId};
+use weir_storage::{Storage, StorageError};
+
+use super::{GroupTier, TierError};
+use crate::limits::HOUSEKEEPING_INTERVAL;
+
+/// How much a node reads per second for periodic scrubs (675 GiB a day), and for one that an operator waits for.
+const PERIODIC_BYTES_PER_SECOND: u64 = 8 << 20;
+const REQUESTED_BYTES_PER_SECOND: u64 = 32 << 20;
+
+/// A smaller object counts as this much, which bounds the rate of requests.
+const MIN_COUNTED_BYTES: u64 = 128 << 10;
+
+/// A periodic scrub records its progress after so many objects.
+const STEP_OBJECTS: usize = 32;
+
+/// The longest pause before a leader sees that a scrub is due, or retries.
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+
+/// While data is lost, a leader looks this often whether it is back, but for at most a twentieth of the time.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
+const PAUSES_PER_CHECK: u32 = 19;
+
+/// When a node's scrubs may read the next object.
+#[derive(Default)]
+pub(super) struct Pace(Mutex<Option<Instant>>);
+
+impl Pace {
+    async fn wait(&self, bytes: u64, bytes_per_second: u64) {
+        let turn = {
+            let mut next = self.0.lock();
+            let turn = next.map_or_else(Instant::now, |next| next.max(Instant::now()));
+            *next = Some(turn + Duration::from_micros(bytes.max(MIN_COUNTED_BYTES) * 1_000_000 / bytes_per_second));
+            turn
+        };
+        sleep_until(turn).await;
+    }
+}
+
+/// The objects that have lost extents.
+fn objects_with_losses(store: &dyn Storage) -> Result<BTreeSet<ObjectId>, StorageError> {
+    let (mut objects, mut after) = (BTreeSet::new(), (0, 0));
+    loop {
+        let page = tier::lost_extents(store, after, 4096)?;
+        let Some(last) = page.last() else { return Ok(objects) };
+        after = (last.stream_id, last.end);
+        objects.extend(page.iter().map(|extent| extent.object));
+    }
+}
+
+impl GroupTier {
+    /// The objects in the group's folder.
+    pub(super) async fn list(&self) -> Result<BTreeSet<ObjectId>, TierError> {
+        let (mut listing, mut listed) = (self.tier.client.list(self.id())?, BTreeSet::new());
+        while let Some(id) = listing.next().await? {
+            listed.insert(id);
+        }
+        Ok(listed)
+    }
+
+    /// Those of the `listed` objects that the current index lacks.
+    pub(super) async fn unknown_among(&self, listed: BTreeSet<ObjectId>) -> Result<Vec<ObjectId>, Fault> {
+        let unknown = self.group.read_after_barrier(move |store| {
+            let is_unknown = |id| {
+                tier::object(store, id)
+                    .map(|known| known.is_none().then_some(id))
+                    .transpose()
+            };
+            listed.into_iter().filter_map(is_unknown).collect()
+        });
+        unknown.await
+    }
+
+    /// Compares one listing with the index, and examines the objects on which they disagree.
+    pub(super) async fn compare(&self) -> Result<(), TierError> {
+        self.group.read_after_barrier(|_| Ok(())).await?;
+        self.collect().await?;
+        self.require_location().await?;
+        // These come first: an object that is published during the listing may be missing from it.
+        let needed = |store: &dyn Storage| Ok((tier::live_objects(store, usize::MAX)?, objects_with_losses(store)?));
+        let (mut live, with_losses) = self.group.read_store(needed).await?;
+        let listed = self.list().await?;
+        if live.iter().any(|id| listed.contains(id)) {
+            self.tier.client.note_found_object();
+        }
+        live.retain(|id| listed.contains(id) == with_losses.contains(id));
+        self.examine(live).await?;
+        if !self.has_bucket_state() {
+            return Ok(());
+        }
+        let (state, bucket) = self.states().await?;
+        let inherited = BTreeSet::from_iter(listed.into_iter().filter(|id| id.lineage() != state.lineage()));
+        let unshare = bucket.is_shared && inherited.is_empty() && state.objects == 0;
+        let unknown = self.unknown_among(inherited).await?.len() as u64;
+        if unshare || unknown != bucket.unknown_objects {
+            self.update(|update| (update.unshare, update.unknown_objects) = (unshare, Some(unknown)))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// As [`Self::compare`], and searches the unknown objects for what was recorded as lost earlier.
+    pub(crate) async fn check(&self) -> Result<(), TierError> {
+        self.compare().await?;
+        self.salvage_lost().await?;
+        Ok(self.group.read_after_barrier(|_| Ok(())).await?)
+    }
+
+    /// Compares, and verifies all objects. `on_object` gets the size of each.
+    pub(crate) async fn scrub(&self, mut on_object: impl FnMut(u64) + Send) -> Result<(), TierError> {
+        self.check().await?;
+        let mut next = Some(ObjectId::default());
+        while let Some(first) = next {
+            next = self.verify(first, REQUESTED_BYTES_PER_SECOND, &mut on_object).await?;
+        }
+        Ok(())
+    }
+
+    /// Verifies some objects from `first` on, and returns the next one.
+    async fn verify(
+        &self,
+        first: ObjectId,
+        bytes_per_second: u64,
+        on_object: &mut (impl FnMut(u64) + Send),
+    ) -> Result<Option<ObjectId>, TierError> {
+        let page = self
+            .group
+            .read_store(move |store| tier::live_objects_from(store, first, STEP_OBJECTS + 1));
+        let mut objects = page.await?;
+        let next = objects.drain(STEP_OBJECTS.min(objects.len())..).next();
+        let mut suspects = Vec::new();
+        for object in objects {
+            self.tier.pace.wait(object.bytes, bytes_per_second).await;
+            let _memory = self.tier.memory.acquire().await;
+            match self.tier.client.get(self.id(), object).await? {
+                Some(_) => on_object(object.bytes),
+                None => suspects.push(object.id),
+            }
+        }
+        if !suspects.is_empty() {
+            self.examine(suspects).await?;
+        }
+        Ok(next.map(|object| object.id))
+    }
+
+    /// Scrubs periodically while this node leads the group. The progress is in the log, so a new leader continues.
+    pub(super) async fn scrub_while_leading(self) -> Duration {
+        // The first round compares, as the bucket may have changed while nobody led.
+        let mut recheck_at = None;
+        while self.group.leads() {
+            let interval = *self.tier.scrub_interval.lock();
+            let usual = if interval.is_zero() {
+                MAX_PAUSE
+            } else {
+                (interval / 4).clamp(HOUSEKEEPING_INTERVAL, MAX_PAUSE)
+            };
+            match self.scrub_round(interval, &mut recheck_at).await {
+                Ok(true) => {}
+                Ok(false) => sleep(usual).await,
+                Err(error) => {
+                    tracing::debug!(group = self.id(), %error, "a scrub of the bucket failed");
+                    sleep(usual.min(if recheck_at.is_some() {
+                        MAX_PAUSE
+                    } else {
+                        2 * HOUSEKEEPING_INTERVAL
+                    }))
+                    .await;
+                }
+            }
+        }
+        HOUSEKEEPING_INTERVAL
+    }
+
+    /// Returns whether a verification is in progress.
+    async fn scrub_round(&self, interval: Duration, recheck_at: &mut Option<Instant>) -> Result<bool, TierError> {
+        if recheck_at.is_none() {
+            self.group.read_after_barrier(|_| Ok(())).await?;
+        }
+        let ((state, bucket), began) = (self.states().await?, Instant::now());
+        let is_periodic = !interval.is_zero() && self.has_bucket_state() && state.objects > 0;
+        let since_ms = self.group.now().steady.as_millis().saturating_sub(bucket.scrubbed_at);
+        let is_due = is_periodic && Duration::from_millis(since_ms) >= interval;
+        let is_in_doubt = match *recheck_at {
+            None => state.objects > 0 || bucket.is_shared || bucket.unknown_objects > 0,
+            Some(at) => began >= at && bucket.lost_bytes > 0,
+        };
+        if is_due || is_in_doubt {
+            match self.compare().await {
+                // Before version 6, this is how damage is reported. Another attempt would find the same.
+                Ok(()) | Err(TierError::Damaged(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        if is_due || is_in_doubt || recheck_at.is_none() {
+            *recheck_at = Some(Instant::now() + RECHECK_INTERVAL.max(began.elapsed() * PAUSES_PER_CHECK));
+        }
+        if is_due {
+            self.update(|update| update.begin_scrub = true).await?;
+        }
+        let Some(first) = self.states().await?.1.verify_from.filter(|_| is_periodic) else {
+            return Ok(false);
+        };
+        self.require_location().await?;
+        let next = self.verify(first, PERIODIC_BYTES_PER_SECOND, &mut |_| {}).await?;
+        self.update(|update| (update.verify_from, update.end_scrub) = (next, next.is_none()))
+            .await?;
+        Ok(next.is_some())
+    }
+}

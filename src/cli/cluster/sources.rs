@@ -1,0 +1,80 @@
+//! Sends a request that needs a group's replica to one node after the other.
+
+use std::time::Duration;
+
+use weir_cluster::BackupError;
+use weir_server::exit::Exit;
+
+use super::api::Node;
+use crate::client::{Client, ClientError};
+use crate::progress::Progress;
+
+/// How often all nodes are tried for one request, and the pause in between. That outlasts an election.
+const ROUNDS: u32 = 4;
+const ROUND_PAUSE: Duration = Duration::from_secs(2);
+
+/// The nodes that a command asks, by id. The one that was named comes first, and one that fails goes to the end.
+pub(super) struct Sources<'a> {
+    named: &'a Client,
+    /// `None` stands for `named`.
+    nodes: Vec<(u64, Option<Client>)>,
+    pub(super) progress: Progress,
+}
+
+impl<'a> Sources<'a> {
+    pub(super) fn new(named: &'a Client, named_id: u64, nodes: &[Node]) -> Self {
+        let in_use = nodes
+            .iter()
+            .filter(|node| matches!(node.state.as_str(), "active" | "draining"));
+        // The named address may be a load balancer's, so its node is also asked directly.
+        let others = in_use.filter_map(|node| Some((node.id, named.beside(&node.admin_address).ok()?)));
+        let others = others
+            .filter(|(_, client)| client.url() != named.url())
+            .map(|(id, client)| (id, Some(client)));
+        Self {
+            named,
+            nodes: std::iter::once((named_id, None)).chain(others).collect(),
+            progress: Progress::new(),
+        }
+    }
+
+    /// Runs `request` against one node after the other until it succeeds, the `preferred` ones first.
+    pub(super) async fn ask<T>(
+        &mut self,
+        preferred: impl Fn(u64) -> bool,
+        request: impl AsyncFn(&Client, &mut Progress) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        let mut order: Vec<usize> = (0..self.nodes.len()).collect();
+        order.sort_by_key(|index| !preferred(self.nodes[*index].0));
+        let mut errors: Vec<ClientError> = Vec::new();
+        for round in 0..ROUNDS {
+            if round > 0 {
+                tokio::time::sleep(ROUND_PAUSE).await;
+            }
+            errors.clear();
+            for &index in &order {
+                let (node, client) = &self.nodes[index];
+                match request(client.as_ref().unwrap_or(self.named), &mut self.progress).await {
+                    Ok(response) => {
+                        if let Some(error) = errors.first() {
+                            self.progress
+                                .note(&format!("continued with node {node} after an error: {error}"));
+                            self.nodes.rotate_left(index);
+                        }
+                        return Ok(response);
+                    }
+                    Err(local @ ClientError::Backup(BackupError::File { .. })) => return Err(local),
+                    Err(error) => errors.push(error),
+                }
+            }
+            if !errors.iter().any(ClientError::is_transient) {
+                break;
+            }
+        }
+        // A node's refusal says more than another one's silence.
+        let most_telling = errors
+            .into_iter()
+            .min_by_key(|error| (error.exit() == Exit::NotFound, error.is_transient()));
+        Err(most_telling.unwrap_or_else(|| ClientError::NoAdminPort(self.named.url().to_owned())))
+    }
+}

@@ -1,0 +1,249 @@
+//! `tier lost`, `repair`, `prune` and `relocate`: a bucket that differs from the cluster's index.
+
+use std::path::Path;
+
+use bytesize::ByteSize;
+use reqwest::header::CONTENT_TYPE;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use weir_cluster::{BlockSearch, LostBlock, Manifest, Series};
+
+use super::api::{self, Group, Status};
+use super::backup::folder;
+use super::sources::Sources;
+use super::table::table;
+use crate::client::{Client, ClientError, report, say};
+use crate::confirm::confirm;
+
+/// What a comparison of the bucket with the index has left unresolved.
+#[derive(Default, Deserialize)]
+struct Check {
+    lost_bytes: u64,
+    lost_streams: u64,
+    unknown_objects: u64,
+}
+
+#[derive(Deserialize)]
+struct LostPage {
+    streams: Vec<LostStream>,
+    next: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct LostStream {
+    stream: String,
+    ranges: Vec<LostRange>,
+    deleted: bool,
+    forks: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct LostRange {
+    from: String,
+    until: String,
+}
+
+#[derive(Deserialize)]
+struct Blocks {
+    blocks: Vec<LostBlock>,
+}
+
+/// Asks the groups' replicas.
+struct Replicas<'a>(Sources<'a>);
+
+impl<'a> Replicas<'a> {
+    async fn of(client: &'a Client) -> Result<(Self, Vec<Group>), ClientError> {
+        let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
+        let sources = Sources::new(client, status.answered_by, &status.nodes);
+        Ok((Self(sources), api::groups(client).await?.1))
+    }
+
+    /// Sends a request for `action` below the group's `tier`.
+    async fn ask<T: DeserializeOwned>(
+        &mut self,
+        group: &Group,
+        action: &str,
+        request: impl Fn(&Client, &str) -> reqwest::RequestBuilder,
+    ) -> Result<(Value, T), ClientError> {
+        let path = format!("/v1/cluster/groups/{}/tier/{action}", group.id);
+        let hosts = |node| group.replicas.iter().any(|replica| replica.node == node);
+        let send = async |client: &Client, _: &mut _| {
+            api::understand(client, &client.send(request(client, &path)).await?.body)
+        };
+        self.0.ask(hosts, send).await
+    }
+
+    async fn order<T: DeserializeOwned>(&mut self, group: &Group, action: &str) -> Result<T, ClientError> {
+        self.0.progress.show(format!("group {}: {action}", group.id));
+        let post = |client: &Client, path: &str| {
+            client
+                .long_order(path)
+                .header(CONTENT_TYPE, "application/json")
+                .body("{}")
+        };
+        Ok(self.ask(group, action, post).await?.1)
+    }
+
+    /// Compares the bucket with the index of each group, and adds up the results.
+    async fn check(&mut self, groups: &[Group]) -> Result<Check, ClientError> {
+        let mut total = Check::default();
+        for group in groups {
+            let check: Check = self.order(group, "check").await?;
+            total.lost_bytes += check.lost_bytes;
+            total.lost_streams += check.lost_streams;
+            total.unknown_objects += check.unknown_objects;
+        }
+        Ok(total)
+    }
+
+    async fn lost_blocks(&mut self, group: &Group) -> Result<Vec<LostBlock>, ClientError> {
+        let mut lost: Vec<LostBlock> = Vec::new();
+        loop {
+            let (stream_id, end) = lost.last().map_or((0, 0), |last| (last.stream_id, last.end));
+            let (stream_id, end) = (stream_id.to_string(), end.to_string());
+            let get = |client: &Client, path: &str| client.list(path, &[("stream_id", &stream_id), ("end", &end)]);
+            let (_, Blocks { blocks }) = self.ask(group, "blocks", get).await?;
+            if blocks.is_empty() {
+                return Ok(lost);
+            }
+            lost.extend(blocks);
+        }
+    }
+}
+
+impl Check {
+    fn losses(&self) -> String {
+        let streams = if self.lost_streams == 1 { "stream" } else { "streams" };
+        format!("{} of {} {streams}", ByteSize(self.lost_bytes), self.lost_streams)
+    }
+}
+
+pub(super) async fn lost(client: &Client, json: bool) -> Result<(), ClientError> {
+    let (mut replicas, groups) = Replicas::of(client).await?;
+    replicas.check(&groups).await?;
+    let (mut values, mut rows) = (Vec::new(), Vec::new());
+    for group in &groups {
+        let mut after: Option<String> = None;
+        loop {
+            let query = Vec::from_iter(after.as_deref().map(|after| ("after", after)));
+            let get = |client: &Client, path: &str| client.list(path, &query);
+            let (value, page): (_, LostPage) = replicas.ask(group, "lost", get).await?;
+            values.extend(value["streams"].as_array().into_iter().flatten().cloned());
+            for lost in &page.streams {
+                let name = format!("{}{}", lost.stream, if lost.deleted { " (deleted)" } else { "" });
+                let row = |range: &LostRange| {
+                    [
+                        name.clone(),
+                        range.from.clone(),
+                        range.until.clone(),
+                        lost.forks.join(" "),
+                    ]
+                };
+                rows.extend(lost.ranges.iter().map(row));
+            }
+            after = page.next;
+            if after.is_none() {
+                break;
+            }
+        }
+    }
+    drop(replicas);
+    rows.sort();
+    let text = if rows.is_empty() {
+        "no data is known to be lost; `weir cluster scrub` also verifies the checksums".to_owned()
+    } else {
+        table(["STREAM", "FROM", "UNTIL", "FORKS"], &rows)
+    };
+    report(json, &json!({ "streams": values }), &text)
+}
+
+pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(), ClientError> {
+    let backup = Series(folder(from)?).latest()?;
+    let manifest = Manifest::read_in(&backup)?;
+    let (mut replicas, groups) = Replicas::of(client).await?;
+    let (before, mut restored) = (replicas.check(&groups).await?, 0);
+    for group in &groups {
+        let lost = replicas.lost_blocks(group).await?;
+        if lost.is_empty() {
+            continue;
+        }
+        let mut search = BlockSearch::new(&backup, &manifest, group.id, &lost)?;
+        loop {
+            let progress = format!(
+                "searching group {} of the backup, {} put back",
+                group.id,
+                ByteSize(restored)
+            );
+            replicas.0.progress.show(progress);
+            let Some(blocks) = search.next_blocks()? else { break };
+            let post = |client: &Client, path: &str| {
+                let request = client.long_order(path).header(CONTENT_TYPE, "application/octet-stream");
+                request.body(blocks.clone())
+            };
+            let (_, response): (_, Value) = replicas.ask(group, "blocks", post).await?;
+            restored += response["restored_bytes"].as_u64().unwrap_or_default();
+        }
+    }
+    let left = if before.lost_bytes > 0 {
+        replicas.check(&groups).await?
+    } else {
+        before
+    };
+    drop(replicas);
+    let place = backup.path().display();
+    let text = if restored + left.lost_bytes == 0 {
+        "no data is known to be lost; `weir cluster scrub` also verifies the checksums".to_owned()
+    } else {
+        format!("put {} back from {place}", ByteSize(restored))
+    };
+    let value = json!({ "restored_bytes": restored, "lost_bytes": left.lost_bytes, "lost_streams": left.lost_streams });
+    report(json, &value, &text)?;
+    if left.lost_bytes == 0 {
+        return Ok(());
+    }
+    Err(ClientError::Unhealthy(format!(
+        "{} are still lost, as {place} does not have them. Try another backup, or delete or trim what `weir cluster tier lost` lists",
+        left.losses()
+    )))
+}
+
+pub(super) async fn prune(client: &Client, yes: bool, json: bool) -> Result<(), ClientError> {
+    let (mut replicas, groups) = Replicas::of(client).await?;
+    if !yes {
+        let check = replicas.check(&groups).await?;
+        replicas.0.progress = crate::progress::Progress::new();
+        if check.lost_bytes > 0 {
+            say(format_args!(
+                "weir: {} are lost, and Weir could not find them in these objects",
+                check.losses()
+            ));
+        }
+        confirm(&format!(
+            "Delete {} objects that this cluster does not know? If the cluster that it was forced from still runs, or a copy of \
+             it, that one loses its data.",
+            check.unknown_objects
+        ))?;
+    }
+    let mut deleted = 0;
+    for group in &groups {
+        let response: Value = replicas.order(group, "prune").await?;
+        deleted += response["deleted_objects"].as_u64().unwrap_or_default();
+    }
+    drop(replicas);
+    report(
+        json,
+        &json!({ "deleted_objects": deleted }),
+        &format!("deleted {deleted} objects"),
+    )
+}
+
+pub(super) async fn relocate(client: &Client, yes: bool, json: bool) -> Result<(), ClientError> {
+    if !yes {
+        confirm("Use the tier_url of most nodes from now on? Data that is not there counts as lost.")?;
+    }
+    let response = api::post(client, "/v1/cluster/tier/relocate", &json!({})).await?;
+    let url = response["url"].as_str().unwrap_or_default();
+    let text = format!("the cold tier is at {url} now; `weir cluster tier lost` lists what is not there");
+    report(json, &response, &text)
+}

@@ -1,0 +1,172 @@
+//! Whose objects are where: a wrong `tier_url`, another bucket, and a forced new cluster.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::thread::sleep;
+use std::time::Duration;
+
+use super::operator::{assert_holds, command, create, delete, metric, read_from, status, stream};
+use super::tier::{restart_all, tier, usage, wait_until_tiered};
+use super::tier_loss::content;
+use crate::harness::alarms::{Injected, declare};
+use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::s3::{Fault, S3};
+
+/// The keys of the groups' objects, without those of the nodes' checks.
+fn objects(s3: &S3, path: &str) -> BTreeSet<String> {
+    s3.keys(path).into_iter().filter(|key| !key.contains("/0/")).collect()
+}
+
+fn wait_for_warning(cluster: &Cluster, node: usize, text: &str) {
+    eventually(text, || {
+        status(cluster, node)["tier_warnings"].to_string().contains(text)
+    });
+}
+
+/// Restarts a node with these flags beside the cluster's, and makes it lead group 1.
+fn lead_with(cluster: &mut Cluster, node: usize, flags: &[&str]) {
+    cluster.stop(node);
+    assert_eq!(cluster.start_with(node, flags), None);
+    cluster.wait_until_settled();
+    let id = status(cluster, node)["answered_by"].to_string();
+    eventually("the node leads", || {
+        let _ = command(cluster, node, &["transfer", "1", "--to", &id]);
+        cluster.leader_of(1) == node
+    });
+}
+
+#[test]
+fn a_node_with_another_url_uploads_nothing_and_names_the_right_one() {
+    declare(Injected::Fault);
+    let s3 = S3::start();
+    let (right, typo, moved) = (s3.url("tier"), s3.url("tierr"), s3.url("moved"));
+    let mut cluster = Cluster::start_with_variables(&["--groups", "1", "--tier-after", "1s"], s3.variables());
+    let data = content("old", 100_000);
+    create(&stream(&cluster, 0, "old"), &data);
+
+    // The first node to have a URL does not decide.
+    lead_with(&mut cluster, 2, &["--tier-url", &typo]);
+    wait_for_warning(&cluster, 0, "uploads need the same one on most nodes");
+    sleep(Duration::from_secs(3));
+    assert_eq!((objects(&s3, "tierr").len(), usage(&cluster).1), (0, 0));
+    lead_with(&mut cluster, 0, &["--tier-url", &right]);
+    lead_with(&mut cluster, 1, &["--tier-url", &right]);
+    wait_until_tiered(&cluster);
+
+    for (flags, advice) in [
+        (&["--tier-url", &typo][..], "but the cold tier is at"),
+        (&[], "has no tier_url: set it to"),
+    ] {
+        lead_with(&mut cluster, 2, flags);
+        wait_for_warning(&cluster, 0, &format!("{advice} {right}"));
+        assert_eq!(metric(&cluster, 2, "weir_tier_problem"), 1);
+        create(&stream(&cluster, 2, "new"), "new");
+        // Another replica serves what this node cannot read.
+        assert_holds(&stream(&cluster, 2, "old"), &data);
+        sleep(Duration::from_secs(3));
+        assert_eq!((objects(&s3, "tierr").len(), tier(&cluster, "lost_bytes")), (0, 0));
+        delete(&stream(&cluster, 2, "new"));
+    }
+
+    // A bucket that has all objects is accepted.
+    cluster.stop_all();
+    let copies = s3.bucket().objects.clone().into_iter();
+    s3.bucket().objects = copies
+        .map(|(key, object)| (key.replace("/tier/", "/moved/"), object))
+        .collect();
+    cluster.set_flags(&["--groups", "1", "--tier-after", "1s", "--tier-url", &moved]);
+    cluster.start_all();
+    eventually("the tier has moved", || {
+        status(&cluster, 0)["tier"]["url"] == moved.as_str()
+    });
+    (0..NODES).for_each(|node| assert_holds(&stream(&cluster, node, "old"), &data));
+
+    // An empty one needs an operator's word, also if all nodes agree.
+    restart_all(
+        &mut cluster,
+        &["--groups", "1", "--tier-after", "1s", "--tier-url", &typo],
+    );
+    wait_for_warning(&cluster, 0, "run `weir cluster tier relocate`");
+    assert!(
+        read_from(&stream(&cluster, 0, "old"), "-1")
+            .1
+            .unwrap()
+            .contains("unavailable")
+    );
+    assert!(
+        command(&cluster, 0, &["scrub"])
+            .unwrap_err()
+            .contains("could not verify the bucket")
+    );
+    assert!(
+        command(&cluster, 0, &["tier", "relocate"])
+            .unwrap_err()
+            .contains("--yes")
+    );
+    declare(Injected::Damage);
+    command(&cluster, 0, &["tier", "relocate", "--yes"]).unwrap();
+    assert!(command(&cluster, 0, &["tier", "lost"]).unwrap().contains("old"));
+}
+
+#[test]
+fn a_server_that_responds_404_to_everything_is_reported() {
+    let s3 = S3::start();
+    s3.bucket().fault = Fault::NotFound;
+    let cluster = Cluster::start_with_variables(&["--groups", "1", "--tier-url", &s3.url("tier")], s3.variables());
+    wait_for_warning(&cluster, 0, "404: check AWS_ENDPOINT_URL");
+}
+
+#[test]
+fn a_forced_new_cluster_finds_its_streams_and_deletes_nothing_of_the_old_one() {
+    let s3 = S3::start();
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
+    // This one's object is too large to be merged.
+    create(&stream(&cluster, 0, "large"), &content("large", 3_000_000));
+    wait_until_tiered(&cluster);
+    let (large, names) = (objects(&s3, "tier"), ["s0", "s1", "s2"]);
+    names
+        .iter()
+        .for_each(|name| create(&stream(&cluster, 0, name), &content(name, 50_000)));
+    wait_until_tiered(&cluster);
+    cluster.stop(0);
+    let known = &objects(&s3, "tier") - &large;
+    create(&stream(&cluster, 1, "later"), &content("later", 50_000));
+    eventually("the small objects are merged and deleted", || {
+        objects(&s3, "tier").is_disjoint(&known)
+    });
+    for node in [1, 2] {
+        cluster.kill(node);
+        fs::remove_dir_all(cluster.data_dir(node)).unwrap();
+    }
+    let inherited = objects(&s3, "tier");
+
+    declare(Injected::Damage);
+    assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
+    for name in names {
+        eventually("the stream is readable, and never called lost", || {
+            let (data, error) = read_from(&stream(&cluster, 0, name), "-1");
+            assert!(!error.unwrap_or_default().contains("data-damaged"));
+            data == content(name, 50_000)
+        });
+    }
+    wait_for_warning(&cluster, 0, "`weir cluster tier prune` deletes them");
+    // It deletes its own objects, after a grace period that also lets the first sweep pass.
+    ["large", "s0", "s1", "s2"]
+        .iter()
+        .for_each(|name| delete(&stream(&cluster, 0, name)));
+    eventually("only the old cluster's objects are left", || {
+        tier(&cluster, "objects") == 0 && objects(&s3, "tier").is_subset(&inherited)
+    });
+    assert_eq!(objects(&s3, "tier"), inherited);
+    assert!(!fs::read_to_string(cluster.log_path(0)).unwrap().contains("is lost"));
+
+    assert!(command(&cluster, 0, &["tier", "prune"]).unwrap_err().contains("--yes"));
+    assert_eq!(objects(&s3, "tier"), inherited);
+    let said = command(&cluster, 0, &["tier", "prune", "--yes"]).unwrap();
+    assert!(said.contains(&format!("deleted {} objects", inherited.len())), "{said}");
+    assert_eq!(objects(&s3, "tier").len(), 0);
+    eventually("the warning is gone", || {
+        status(&cluster, 0)["tier_warnings"] == serde_json::json!([])
+    });
+}

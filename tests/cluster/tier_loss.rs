@@ -1,0 +1,293 @@
+//! Objects of the cold tier that are lost, damaged or stalled: scrubs, readers, backups and repairs.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::operator::{append, assert_holds, client, command, create, delete, metric, read_from, status, stream, text};
+use super::tier::{fork, offset, restart_all, tier, usage, wait_until_tiered};
+use crate::harness::alarms::{Injected, declare};
+use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::s3::S3;
+use crate::harness::scratch;
+
+/// Changes the objects that contain `marker`. `None` deletes one.
+pub(super) fn change_objects(s3: &S3, marker: &str, change: impl Fn(Vec<u8>, usize) -> Option<Vec<u8>>) {
+    let objects = &mut s3.bucket().objects;
+    let before = objects.clone();
+    for (key, object) in &before {
+        if let Some(at) = object
+            .windows(marker.len())
+            .position(|bytes| bytes == marker.as_bytes())
+        {
+            objects.remove(key);
+            objects.extend(change(object.to_vec(), at).map(|object| (key.clone(), object.into())));
+        }
+    }
+    assert!(*objects != before, "no object has {marker}");
+}
+
+fn flip(mut object: Vec<u8>, at: usize) -> Option<Vec<u8>> {
+    object[at] ^= 1;
+    Some(object)
+}
+
+pub(super) fn content(name: &str, bytes: usize) -> String {
+    format!("<{name}>{}", text(bytes))
+}
+
+fn lost(cluster: &Cluster) -> Vec<String> {
+    let listed: Value = serde_json::from_str(&command(cluster, 1, &["tier", "lost", "--json"]).unwrap()).unwrap();
+    let mut names = Vec::from_iter(
+        listed["streams"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|lost| lost["stream"].to_string()),
+    );
+    names.sort();
+    names.iter().map(|name| name.trim_matches('"').to_owned()).collect()
+}
+
+fn wait_until_healthy(cluster: &Cluster) {
+    eventually("no node reports a problem", || {
+        status(cluster, 0)["tier_warnings"] == json!([])
+            && (0..NODES).all(|node| metric(cluster, node, "weir_tier_problem") == 0)
+    });
+}
+
+#[test]
+fn a_scrub_names_what_the_bucket_has_lost_and_a_backup_puts_it_back() {
+    let (s3, home) = (S3::start(), scratch());
+    let backup = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
+    let mut cluster = Cluster::start_with_variables(&["--groups", "2"], s3.variables());
+    let url = |cluster: &Cluster, name: &str| stream(cluster, 0, name);
+    let names = ["early-1", "early-2", "early-3", "late", "unsaved"];
+    names[..3]
+        .iter()
+        .for_each(|name| create(&url(&cluster, name), &content(name, 1_500_000)));
+    command(&cluster, 0, &["backup", &backup("rows")]).unwrap();
+    let flags = ["--groups", "2", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    restart_all(&mut cluster, &flags);
+    create(&url(&cluster, "late"), &content("late", 1_500_000));
+    wait_until_tiered(&cluster);
+    command(&cluster, 0, &["backup", &backup("objects")]).unwrap();
+    create(&url(&cluster, "unsaved"), &content("unsaved", 1_500_000));
+    wait_until_tiered(&cluster);
+    let said = command(&cluster, 0, &["scrub"]).unwrap();
+    assert!(said.contains(" objects (") && said.contains("0 damaged"), "{said}");
+
+    change_objects(&s3, "weirtier", |_, _| None);
+    let said = command(&cluster, 2, &["scrub"]).unwrap_err();
+    let range = format!(
+        "from offset {} to {}",
+        offset(0),
+        offset(content("late", 1_500_000).len())
+    );
+    assert!(
+        names.iter().all(|name| said.contains(name)) && said.contains(&range),
+        "{said}"
+    );
+    assert_eq!(lost(&cluster), names);
+    eventually("the status and the metrics show the loss", || {
+        let lost_bytes = (0..NODES).map(|node| metric(&cluster, node, "weir_tier_lost_bytes"));
+        lost_bytes.sum::<u64>() == usage(&cluster).0 && command(&cluster, 1, &["status"]).unwrap().contains(&range)
+    });
+    let said = command(&cluster, 0, &["backup", &backup("failed")]).unwrap_err();
+    assert!(
+        said.contains("have lost data") && said.contains("tier repair"),
+        "{said}"
+    );
+    // The record outlives the nodes, and they upload again as soon as they have found any object.
+    restart_all(&mut cluster, &flags);
+    let (_, error) = read_from(&url(&cluster, "late"), "-1");
+    assert!(error.unwrap().contains("data-damaged"));
+
+    let said = command(&cluster, 0, &["tier", "repair", "--from", &backup("rows")]).unwrap_err();
+    assert!(said.contains("of 2 streams are still lost"), "{said}");
+    assert_eq!(lost(&cluster), ["late", "unsaved"]);
+    command(&cluster, 1, &["tier", "repair", "--from", &backup("objects")]).unwrap_err();
+    assert_eq!(lost(&cluster), ["unsaved"]);
+    for (node, name) in (0..NODES).cycle().zip(&names[..4]) {
+        assert_holds(&stream(&cluster, node, name), &content(name, 1_500_000));
+    }
+
+    delete(&url(&cluster, "unsaved"));
+    command(&cluster, 0, &["backup", &backup("healed")]).unwrap();
+    command(&cluster, 0, &["tier", "repair", "--from", &backup("rows")]).unwrap();
+    command(&cluster, 0, &["scrub"]).unwrap();
+    create(&url(&cluster, "new"), "new");
+    wait_until_tiered(&cluster);
+    wait_until_healthy(&cluster);
+    cluster.assert_replicas_equal();
+}
+
+#[test]
+fn damage_in_a_shared_object_costs_only_its_blocks() {
+    let (s3, home) = (S3::start(), scratch());
+    let mut cluster = Cluster::start_with_variables(&["--groups", "1"], s3.variables());
+    let (names, url) = (
+        ["cut", "flipped", "kept", "long", "zz-last"],
+        |cluster: &Cluster, name: &str| stream(cluster, 1, name),
+    );
+    let messages = Vec::from_iter((0..10).map(|number| content(&format!("message-{number}"), 400_000)));
+    for name in names {
+        create(
+            &url(&cluster, name),
+            &if name == "long" {
+                String::new()
+            } else {
+                content(name, 50_000)
+            },
+        );
+    }
+    messages
+        .iter()
+        .for_each(|message| append(&url(&cluster, "long"), message));
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "2s"];
+    // All streams are due at once, and so share an object.
+    sleep(Duration::from_secs(2));
+    restart_all(&mut cluster, &flags);
+    wait_until_tiered(&cluster);
+    fork(&url(&cluster, "heir"), "flipped", content("flipped", 50_000).len(), 0);
+    for marker in ["<flipped>", "<message-4>"] {
+        change_objects(&s3, marker, flip);
+    }
+    change_objects(&s3, "<zz-last>", |object, at| Some(object[..at].to_vec()));
+    restart_all(&mut cluster, &flags);
+
+    // Readers find it without a scrub, and get all messages that have no byte in a lost block.
+    // The first response meets the damage after its headers, and is aborted.
+    let first = client().get(url(&cluster, "long")).send();
+    first.and_then(|response| response.bytes()).unwrap_err();
+    let (before, error) = read_from(&url(&cluster, "long"), "-1");
+    let error = error.unwrap();
+    let resume = error
+        .split_once("the next intact message is at offset ")
+        .expect(&error)
+        .1;
+    let (after, rest) = read_from(&url(&cluster, "long"), &resume[..offset(0).len()]);
+    assert!(error.contains("data-damaged") && rest.is_none(), "{error} {rest:?}");
+    assert!(
+        before == messages[..2].concat() && after == messages[6..].concat(),
+        "{} and {}",
+        before.len(),
+        after.len()
+    );
+    assert_eq!(lost(&cluster), ["flipped", "long", "zz-last"]);
+    for name in ["cut", "kept"] {
+        assert_holds(&url(&cluster, name), &content(name, 50_000));
+    }
+
+    let trim = client()
+        .post(url(&cluster, "long"))
+        .header("weir-trim-before", &resume[..offset(0).len()]);
+    assert!(trim.send().unwrap().status().is_success());
+    ["flipped", "zz-last"]
+        .iter()
+        .for_each(|name| delete(&url(&cluster, name)));
+    let said = command(&cluster, 0, &["scrub"]).unwrap_err();
+    assert!(
+        said.contains(r#"kept for the forks ["heir"]"#) && !said.contains("long"),
+        "{said}"
+    );
+    delete(&url(&cluster, "heir"));
+    let backup = |name: &str| command(&cluster, 0, &["backup", home.path().join(name).to_str().unwrap()]).unwrap();
+    backup("first");
+    wait_until_healthy(&cluster);
+
+    // Damage in a part that no stream needs stops no backup, and loses nothing.
+    delete(&url(&cluster, "cut"));
+    change_objects(&s3, "<kept>", |object, _| flip(object, 20));
+    backup("second");
+    command(&cluster, 0, &["scrub"]).unwrap();
+    assert_holds(&url(&cluster, "long"), &messages[6..].concat());
+}
+
+#[test]
+fn periodic_scrubs_find_damage_and_see_an_object_come_back() {
+    let s3 = S3::start();
+    let flags = [
+        "--groups",
+        "1",
+        "--tier-url",
+        &s3.url("tier"),
+        "--tier-after",
+        "1s",
+        "--scrub-interval",
+        "2s",
+    ];
+    let cluster = Cluster::start_with_variables(&flags, s3.variables());
+    create(&stream(&cluster, 0, "old"), &content("old", 100_000));
+    wait_until_tiered(&cluster);
+    change_objects(&s3, "<old>", flip);
+    eventually("a scrub finds the flipped bit", || tier(&cluster, "lost_streams") == 1);
+    // Other streams go on to the bucket, and the lost object is not copied again and again.
+    create(&stream(&cluster, 0, "new"), "new");
+    wait_until_tiered(&cluster);
+    change_objects(&s3, "=old>", flip);
+    wait_until_healthy(&cluster);
+    assert_holds(&stream(&cluster, 2, "old"), &content("old", 100_000));
+}
+
+#[test]
+fn a_replica_that_lags_behind_a_repack_reports_no_loss() {
+    let s3 = S3::start();
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
+    create(&stream(&cluster, 0, "old"), &content("old", 50_000));
+    wait_until_tiered(&cluster);
+    let away = (cluster.leader_of(1) + 1) % NODES;
+    let others = Vec::from_iter((0..NODES).filter(|node| *node != away));
+    // A read makes the replica current.
+    assert_eq!(
+        client().head(stream(&cluster, away, "old")).send().unwrap().status(),
+        200
+    );
+    cluster.pause(away);
+    let before = s3.keys("tier");
+    // The others give up their connections to it, so that no entry waits in its socket.
+    sleep(Duration::from_secs(8));
+    create(&stream(&cluster, others[0], "later"), "later");
+    eventually("the object is merged and deleted", || {
+        s3.keys("tier").is_disjoint(&before)
+    });
+    others.iter().for_each(|node| cluster.pause(*node));
+    cluster.resume(away);
+    let early = client()
+        .get(stream(&cluster, away, "old?offset=-1&consistency=eventual"))
+        .send()
+        .unwrap();
+    assert!(matches!(early.status().as_u16(), 200 | 503), "{early:?}");
+    others.iter().for_each(|node| cluster.resume(*node));
+    cluster.wait_until_settled();
+    eventually("the node has caught up", || {
+        read_from(&stream(&cluster, away, "old"), "-1") == (content("old", 50_000), None)
+    });
+    assert_eq!(metric(&cluster, away, "weir_tier_problem"), 0);
+    cluster.stop_all();
+}
+
+#[test]
+fn a_stalled_request_is_repeated() {
+    let s3 = S3::start();
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let cluster = Cluster::start_with_variables(&flags, s3.variables());
+    declare(Injected::Fault);
+    // Each kind of request that an upload, a read and a scrub send stalls once, for ever.
+    s3.bucket().stalls = vec!["PUT /1/".to_owned()];
+    create(&stream(&cluster, 0, "old"), &content("old", 100_000));
+    wait_until_tiered(&cluster);
+    s3.bucket().stalls.push("GET /1/".to_owned());
+    eventually("the stream is readable", || {
+        read_from(&stream(&cluster, 1, "old"), "-1").1.is_none()
+    });
+    s3.bucket().stalls.push("GET list-type".to_owned());
+    command(&cluster, 0, &["scrub"]).unwrap();
+    assert_eq!(s3.bucket().stalls, [""; 0]);
+    assert!(
+        tier(&cluster, "failures") <= 1,
+        "only a read on a busy machine may have timed out"
+    );
+}
