@@ -15,9 +15,17 @@ fn detect_in(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
         .lines()
         .filter_map(|mount| limit_files(mount, &cgroups))
         .flatten();
-    // Without a limit, version 2 has the word `max`, and version 1 a huge number.
-    let limits = files.filter_map(|file| read(&file)?.trim().parse().ok());
+    let limits = files.filter_map(|file| limit_in(&read(&file)?));
     limits.chain(machine_bytes(&text("/proc/meminfo"))).min()
+}
+
+/// The limit in a file of a cgroup. Without one, version 2 has the word `max`, and version 1 a huge number.
+fn limit_in(text: &str) -> Option<u64> {
+    // In version 1, `memory.stat` also covers the ancestors that a container cannot see.
+    let inherited = text
+        .lines()
+        .find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    inherited.unwrap_or(text).trim().parse().ok()
 }
 
 fn machine_bytes(meminfo: &str) -> Option<u64> {
@@ -31,7 +39,7 @@ fn limit_files(mount: &str, cgroups: &str) -> Option<Vec<PathBuf>> {
     let has = |list: &str, wanted: &str| list.split(',').any(|item| item == wanted);
     let (controller, names): (_, &[_]) = match file_system.split(' ').collect::<Vec<_>>()[..] {
         ["cgroup2", ..] => ("", &["memory.max", "memory.high"]),
-        ["cgroup", _, options] if has(options, "memory") => ("memory", &["memory.limit_in_bytes"]),
+        ["cgroup", _, options] if has(options, "memory") => ("memory", &["memory.limit_in_bytes", "memory.stat"]),
         _ => return None,
     };
     let (_, cgroup) = cgroups
@@ -100,6 +108,19 @@ mod tests {
             ];
             assert_eq!(limit(cgroups, &mounts, &files), 512);
         }
+    }
+
+    #[test]
+    fn version_1_has_the_limit_of_an_ancestor_outside_of_its_mount() {
+        let mounts = "31 24 0:27 /task/container /m ro - cgroup cgroup rw,memory";
+        let files = [
+            ("/m/memory.limit_in_bytes", "9223372036854771712"),
+            (
+                "/m/memory.stat",
+                "cache 1\nhierarchical_memory_limit 512\nhierarchical_memsw_limit 1024\ntotal_rss 2",
+            ),
+        ];
+        assert_eq!(limit("4:memory:/task/container", mounts, &files), 512);
     }
 
     #[test]
