@@ -154,19 +154,19 @@ impl StoreFiles for RealFiles {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::HashMap;
+    use std::collections::{BTreeSet, HashMap};
     use std::path::PathBuf;
     use std::sync::{Arc, Mutex, mpsc};
     use std::thread;
     use std::time::Duration;
 
-    use weir_protocol::{ReadFrom, StreamName};
+    use weir_protocol::{Offset, ReadFrom, StreamName};
 
     use super::*;
     use crate::contract::Storage as _;
-    use crate::redb::tests::may_block::{append_bytes, create};
+    use crate::redb::tests::may_block::{append_bytes, apply, create};
     use crate::redb::{RedbOptions, RedbStorage};
-    use crate::{Moment, ScrubCursor};
+    use crate::{Moment, Op, RulesVersion, ScrubCursor};
 
     /// What a power loss leaves of a file's unsynced changes.
     #[derive(Debug, Clone, Copy)]
@@ -180,6 +180,8 @@ mod tests {
     struct Content {
         now: Vec<u8>,
         synced: Vec<u8>,
+        /// Pages that a failed sync has left clean in the page cache. No later sync writes them.
+        lost: BTreeSet<usize>,
     }
 
     /// Files on a disk that loses power after a number of operations.
@@ -192,6 +194,9 @@ mod tests {
         left: usize,
         is_full: bool,
         refused_writes: usize,
+        free_bytes: Option<u64>,
+        /// How many syncs succeed before one fails.
+        good_syncs: Option<usize>,
     }
 
     impl Failing {
@@ -245,7 +250,7 @@ mod tests {
         }
 
         fn free_bytes(&self, _dir: &Path) -> io::Result<u64> {
-            Ok(1 << 40)
+            Ok(self.0.lock().unwrap().free_bytes.unwrap_or(1 << 40))
         }
     }
 
@@ -273,7 +278,25 @@ mod tests {
         }
 
         fn sync_data(&self) -> io::Result<()> {
-            self.change(|content| content.synced.clone_from(&content.now))
+            let mut state = self.0.0.lock().unwrap();
+            let fails = state.good_syncs == Some(0);
+            state.good_syncs = state.good_syncs.and_then(|syncs| syncs.checked_sub(1));
+            drop(state);
+            self.change(|Content { now, synced, lost }| {
+                synced.resize(now.len(), 0);
+                for (page, (now, synced)) in now.chunks(4096).zip(synced.chunks_mut(4096)).enumerate() {
+                    if fails && now != synced {
+                        lost.insert(page);
+                    } else if !lost.contains(&page) {
+                        synced.copy_from_slice(now);
+                    }
+                }
+                if fails {
+                    Err(io::Error::other("a sync failed"))
+                } else {
+                    Ok(())
+                }
+            })?
         }
 
         fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
@@ -284,7 +307,13 @@ mod tests {
             }
             drop(state);
             let offset = usize::try_from(offset).unwrap();
-            self.change(|content| content.now[offset..offset + data.len()].copy_from_slice(data))
+            let end = offset + data.len();
+            self.change(|content| {
+                content
+                    .lost
+                    .retain(|page| !(offset / 4096..end.div_ceil(4096)).contains(page));
+                content.now[offset..end].copy_from_slice(data);
+            })
         }
     }
 
@@ -304,7 +333,7 @@ mod tests {
         let before = digest(&store);
         append_bytes(&store, 15 << 20);
         assert_eq!(store.flush(), Ok(true));
-        let Content { now, synced } = files.0.lock().unwrap().files[&options.path].clone();
+        let Content { now, synced, .. } = files.0.lock().unwrap().files[&options.path].clone();
         let unsynced_pages = now
             .chunks(4096)
             .zip(synced.chunks(4096))
@@ -375,6 +404,42 @@ mod tests {
         drop(store);
         files.restart(Left::Nothing);
         assert_intact(&RedbStorage::open_in(&options, Arc::new(files)).unwrap(), 12 << 20);
+    }
+
+    #[test]
+    fn a_commit_whose_sync_failed_is_not_taken_from_the_page_cache() {
+        let options = RedbOptions {
+            path: PathBuf::from("/streams.redb"),
+            cache_bytes: 1 << 20,
+            waits_for_space: true,
+        };
+        for good_syncs in 0.. {
+            let files = Failing::default();
+            files.restart(Left::Nothing);
+            let open = || RedbStorage::open_in(&options, Arc::new(files.clone())).unwrap();
+            let store = open();
+            apply(&store, Op::Upgrade(RulesVersion::NEWEST));
+            create(&store);
+            append_bytes(&store, 1000);
+            append_bytes(&store, 2000);
+            apply(
+                &store,
+                Op::Trim(StreamName::new("s").unwrap(), Offset::new(1000).unwrap()),
+            );
+            store.checkpoint().unwrap();
+            // With little space, housekeeping makes its commit durable.
+            files.0.lock().unwrap().free_bytes = Some(16 << 20);
+            files.0.lock().unwrap().good_syncs = Some(good_syncs);
+            if store.maintain().is_ok() {
+                assert!(good_syncs > 0);
+                break;
+            }
+            drop(store);
+            // The process restarts, and later the page cache is evicted.
+            drop(open());
+            files.restart(Left::Nothing);
+            assert_intact(&open(), 2000);
+        }
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub(super) fn open(dir: &tempfile::TempDir) -> RedbStorage {
     RedbStorage::open(&options).unwrap()
 }
 
-pub(super) fn apply(storage: &RedbStorage, op: Op) {
+pub(crate) fn apply(storage: &RedbStorage, op: Op) {
     let batch = Batch {
         commands: vec![Command {
             at: Timestamp::from_millis(1).into(),
