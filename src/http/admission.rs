@@ -50,6 +50,7 @@ pub(crate) async fn respond(app: &App, request: &Parts, response: Response) -> R
     let mut body = body.map_err(|error| Problem::of(Code::Internal, &error))?;
     let bytes = body.len() as u64;
     let permit = if request.method.is_safe() {
+        app.read_cache.make_room(bytes).await;
         let mut permit = ResponsePermit::for_read(&app.response_budget, &request.extensions, bytes);
         permit.resize(bytes)?;
         permit

@@ -21,7 +21,7 @@ use crate::compat::Compat;
 use crate::connection::shutdown::ShutdownSignal;
 use crate::cors::Cors;
 use crate::guard::{self, Guard};
-use crate::limits::JSON_SPLITS;
+use crate::limits::{COMPRESSOR_SHARES, JSON_SPLITS};
 use crate::live::broadcast::SubscriberGroups;
 use crate::live::read_cache::ReadCache;
 use crate::login::Session;
@@ -61,6 +61,7 @@ pub(crate) struct Common {
     pub(crate) meters: RequestMetrics,
     body_budget: Arc<Budget>,
     pub(crate) response_budget: Arc<Budget>,
+    pub(crate) compressor_budget: Arc<Budget>,
     /// Permits to parse large JSON bodies.
     pub(crate) splits: Arc<Semaphore>,
     pub(crate) cors: Cors,
@@ -113,6 +114,7 @@ impl App {
             shutdown,
             meters: RequestMetrics::default(),
             body_budget: Budget::new(settings.max_inflight_body_bytes),
+            compressor_budget: Budget::new(response_budget.limit() / COMPRESSOR_SHARES),
             response_budget,
             splits: Arc::new(Semaphore::new(JSON_SPLITS)),
             // [`Settings::validate`] has refused invalid values.

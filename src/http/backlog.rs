@@ -1,7 +1,7 @@
 //! Unsent responses: how much memory they take, and whether their clients read them.
 //!
 //! Responses are read chunk by chunk. With many slow clients the chunks shrink, and the responses keep their length. Only
-//! a single large message, which cannot shrink, may find no room.
+//! a single large message, which cannot shrink, may find no room. Reads in progress take none from it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,7 +21,7 @@ use crate::limits::{
 pub(crate) struct Backlog {
     /// Number of unsent responses.
     held: AtomicU64,
-    /// Their bytes, without those shared with other connections, including reads in progress.
+    /// Their bytes, without those shared with other connections.
     bytes: AtomicU64,
     /// How often `held` fell to 0.
     emptied: AtomicU64,
@@ -81,7 +81,8 @@ impl ResponsePermit {
         let plenty = permit.most_on_connection.saturating_sub(budget.limit() - free);
         let bytes = (plenty / CHUNK_SHARES).max(free / SCARCE_CHUNK_SHARES);
         // The store's buffers come in powers of two.
-        permit.force(most.min(1 << bytes.clamp(MIN_CHUNK_BYTES, MAX_CHUNK_BYTES).ilog2()));
+        let bytes = 1 << bytes.clamp(MIN_CHUNK_BYTES, MAX_CHUNK_BYTES).ilog2();
+        permit.room.expect(most.min(bytes));
         permit
     }
 
@@ -92,8 +93,8 @@ impl ResponsePermit {
     /// Adjusts the permit to what was read. That is more only for a single large message.
     pub(crate) fn resize(&mut self, bytes: u64) -> Result<(), OverBudget> {
         let before = self.bytes();
+        self.force(bytes.min(before));
         if bytes <= before {
-            self.force(bytes);
             return Ok(());
         }
         let on_connection = self
@@ -101,17 +102,17 @@ impl ResponsePermit {
             .as_ref()
             .map_or(0, |backlog| backlog.bytes.load(Ordering::Relaxed));
         let others = on_connection.saturating_sub(before);
-        if others > 0 && others.saturating_add(bytes) > self.most_on_connection {
+        if others > self.most_on_connection / 2 && others.saturating_add(bytes) > self.most_on_connection {
             return Err(OverBudget);
         }
-        self.room.resize(bytes)?;
+        self.room.overdraw(bytes)?;
         self.count_change(before);
         Ok(())
     }
 
     /// As [`ResponsePermit::resize`], even beyond the budget.
     pub(crate) fn force(&mut self, bytes: u64) {
-        let before = self.bytes();
+        let before = self.room.held_bytes();
         self.room.force(bytes);
         self.count_change(before);
     }
@@ -182,6 +183,10 @@ mod tests {
         assert_eq!((sizes[0], sizes[7999]), (MAX_CHUNK_BYTES, MIN_CHUNK_BYTES));
         assert!(sizes.windows(2).all(|pair| pair[0] >= pair[1]));
         assert!(sizes[..200].iter().sum::<u64>() < 100 * MIB);
+        assert!(permit(&budget, &none, 2 * MIB).is_ok(), "nothing was read yet");
+        for (permit, bytes) in permits.iter_mut().zip(sizes) {
+            permit.resize(bytes).unwrap();
+        }
         assert!(permit(&budget, &none, 2 * MIB).is_err());
         assert!(permits[7999].resize(MIN_CHUNK_BYTES).is_ok());
         drop(permits);

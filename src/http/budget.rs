@@ -1,4 +1,4 @@
-//! Memory budgets shared by all requests: one for their bodies, one for unsent responses.
+//! Memory budgets shared by all requests: for their bodies, for unsent responses, and for compressors.
 //!
 //! A budget is an atomic counter. It has no queue and no lock.
 
@@ -12,6 +12,8 @@ use bytes::Bytes;
 pub(crate) struct Budget {
     limit: u64,
     used: AtomicU64,
+    /// The part of `used` that is only expected: see [`Reservation::expect`].
+    expected: AtomicU64,
 }
 
 /// Other requests use too much of the budget.
@@ -23,6 +25,7 @@ impl Budget {
         Arc::new(Self {
             limit,
             used: AtomicU64::new(0),
+            expected: AtomicU64::new(0),
         })
     }
 
@@ -42,6 +45,7 @@ impl Budget {
 pub(crate) struct Reservation {
     budget: Arc<Budget>,
     bytes: u64,
+    is_expected: bool,
 }
 
 impl Reservation {
@@ -50,6 +54,7 @@ impl Reservation {
         Self {
             budget: Arc::clone(budget),
             bytes: 0,
+            is_expected: false,
         }
     }
 
@@ -61,12 +66,25 @@ impl Reservation {
     /// As [`Reservation::force`], but fails if the budget would be exceeded. The only reservation in a budget may
     /// exceed it.
     pub(crate) fn resize(&mut self, bytes: u64) -> Result<(), OverBudget> {
-        let Some(missing) = bytes.checked_sub(self.bytes) else {
-            self.force(bytes);
+        self.resize_beside(bytes, 0)
+    }
+
+    /// As [`Reservation::resize`], but may exceed the budget as long as the others hold at most half of it. So a stored
+    /// message of any size can be read beside light traffic, and the excess is less than that message.
+    pub(crate) fn overdraw(&mut self, bytes: u64) -> Result<(), OverBudget> {
+        self.resize_beside(bytes, self.budget.limit / 2)
+    }
+
+    /// Succeeds if `bytes` fit, or if the others hold no more than `negligible` bytes.
+    fn resize_beside(&mut self, bytes: u64, negligible: u64) -> Result<(), OverBudget> {
+        self.force(bytes.min(self.bytes));
+        let missing = bytes - self.bytes;
+        if missing == 0 {
             return Ok(());
-        };
+        }
         let used = self.budget.used.fetch_add(missing, Ordering::Relaxed);
-        if used > self.bytes && used.saturating_add(missing) > self.budget.limit {
+        let others = used.saturating_sub(self.bytes + self.budget.expected.load(Ordering::Relaxed));
+        if others > negligible && others.saturating_add(bytes) > self.budget.limit {
             self.budget.used.fetch_sub(missing, Ordering::Relaxed);
             return Err(OverBudget);
         }
@@ -74,8 +92,19 @@ impl Reservation {
         Ok(())
     }
 
+    /// As [`Reservation::force`], for bytes that a read has yet to return. Until the next change they lower
+    /// [`Budget::free`], but make no other reservation fail: the read may wait for seconds, on the cold tier or a leader.
+    pub(crate) fn expect(&mut self, bytes: u64) {
+        self.force(bytes);
+        self.budget.expected.fetch_add(bytes, Ordering::Relaxed);
+        self.is_expected = true;
+    }
+
     /// Sets the reservation to `bytes`, even beyond the budget.
     pub(crate) fn force(&mut self, bytes: u64) {
+        if std::mem::take(&mut self.is_expected) {
+            self.budget.expected.fetch_sub(self.bytes, Ordering::Relaxed);
+        }
         if bytes != self.bytes {
             // Wraps around when the reservation shrinks.
             let change = bytes.wrapping_sub(self.bytes);
@@ -87,11 +116,16 @@ impl Reservation {
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
+
+    /// The bytes, unless they are only expected.
+    pub(crate) fn held_bytes(&self) -> u64 {
+        if self.is_expected { 0 } else { self.bytes }
+    }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.budget.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.force(0);
     }
 }
 
@@ -132,6 +166,20 @@ mod tests {
         assert_eq!((&part[..], budget.free()), (&b"b"[..], 6));
         drop(part);
         assert_eq!(budget.free(), 10);
+    }
+
+    #[test]
+    fn one_reservation_at_a_time_overdraws_a_budget_that_is_half_free() {
+        let budget = Budget::new(10);
+        let [mut small, mut large, mut second] = [(); 3].map(|()| Reservation::new(&budget));
+        small.force(6);
+        assert_eq!(large.overdraw(12), Err(OverBudget));
+        small.force(5);
+        assert_eq!(large.overdraw(12), Ok(()));
+        drop(small);
+        assert_eq!(second.overdraw(12), Err(OverBudget));
+        drop(large);
+        assert_eq!(second.overdraw(12), Ok(()));
     }
 
     #[test]

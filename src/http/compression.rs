@@ -1,32 +1,84 @@
 //! Which responses may be compressed: catch-up reads and lists, of types that compress well. Live reads are never
-//! compressed, as a compressor would delay their events.
+//! compressed, as a compressor would delay their events. A response for whose compressor there is no memory is sent as it is.
 
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
-use http::header::CONTENT_LENGTH;
-use http_body::Body as _;
+use bytes::Bytes;
+use http::HeaderMap;
+use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH};
+use http_body::{Body as _, Frame, SizeHint};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
 use tower_http::compression::predicate::Predicate;
 use weir_protocol::ContentType;
 
-use crate::limits::MIN_COMPRESS_BYTES;
+use crate::app::App;
+use crate::budget::Reservation;
+use crate::limits::{GZIP_BYTES, MIN_COMPRESS_BYTES, ZSTD_BYTES};
 use crate::problem::Problem;
 
 /// Marks a response that may be compressed.
 #[derive(Debug, Clone, Copy)]
 struct Allowed;
 
-/// Allows the layer to compress this response if it is large enough and the client accepts that.
-pub(crate) fn allow(response: &mut Response) {
-    let large = response
-        .body()
-        .size_hint()
-        .exact()
-        .is_none_or(|bytes| bytes >= MIN_COMPRESS_BYTES);
-    if large {
-        response.extensions_mut().insert(Allowed);
+/// Allows the layer to compress this response if it is large enough, the client accepts that, and a compressor fits.
+pub(crate) fn allow(app: &App, request: &HeaderMap, response: Response) -> Response {
+    let length = response.body().size_hint().exact();
+    let is_large = length.is_none_or(|bytes| bytes >= MIN_COMPRESS_BYTES);
+    let Some(bytes) = compressor_bytes(request).filter(|_| is_large) else {
+        return response;
+    };
+    let mut compressor = Reservation::new(&app.compressor_budget);
+    if compressor.resize(bytes).is_err() {
+        return response;
+    }
+    let mut response = response.map(|body| {
+        Body::new(Compressible {
+            body,
+            _compressor: compressor,
+        })
+    });
+    response.extensions_mut().insert(Allowed);
+    response
+}
+
+/// The memory of the largest compressor that a request names. The layer chooses among them.
+fn compressor_bytes(request: &HeaderMap) -> Option<u64> {
+    let lists = request.get_all(ACCEPT_ENCODING).into_iter();
+    let words = lists.flat_map(|list| list.to_str().unwrap_or_default().split([',', ';']));
+    let bytes = words.filter_map(|word| match word.trim().to_ascii_lowercase().as_str() {
+        "zstd" | "*" => Some(ZSTD_BYTES),
+        "gzip" | "x-gzip" => Some(GZIP_BYTES),
+        _ => None,
+    });
+    bytes.max()
+}
+
+/// A body with the memory for its compressor, which owns it and is dropped with it.
+struct Compressible {
+    body: Body,
+    _compressor: Reservation,
+}
+
+impl http_body::Body for Compressible {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
     }
 }
 

@@ -55,8 +55,8 @@ pub(crate) const AUTO_RESPONSE_BYTES: u64 = 64 * 1024 * 1024;
 /// passes them as the arguments of one call, and overflows the stack at about 125,000.
 pub(crate) const AUTO_RESPONSE_MESSAGES: u64 = 100_000;
 
-/// All responses of one connection may use one part in `CONNECTION_SHARES` of the memory for responses. The first of
-/// them may have any size.
+/// All responses of one connection may use one part in `CONNECTION_SHARES` of the memory for responses. One of
+/// them may have any size while the others take at most half of that.
 pub(crate) const CONNECTION_SHARES: u64 = 8;
 
 /// The pause after a failed `accept`, which mostly means that file descriptors have run out.
@@ -129,6 +129,12 @@ pub(crate) const STALE_SECONDS: u64 = 300;
 
 /// Responses below this size are not worth compressing, in bytes.
 pub(crate) const MIN_COMPRESS_BYTES: u64 = 1024;
+
+/// The memory of a compressor at the fastest level, in bytes. Most of zstd's is its window of 512 KiB and its block buffers.
+pub(crate) const ZSTD_BYTES: u64 = 1408 * 1024;
+pub(crate) const GZIP_BYTES: u64 = 448 * 1024;
+/// Compressors have a budget of their own, of one part in `COMPRESSOR_SHARES` of the memory for responses.
+pub(crate) const COMPRESSOR_SHARES: u64 = 2;
 
 /// The default and the largest page size of the list of streams.
 pub(crate) const DEFAULT_LIST_LIMIT: usize = 100;

@@ -98,8 +98,8 @@ pub(crate) async fn handle(State(app): State, request: Request) -> Result<Respon
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert(VARY, HeaderValue::from_static("accept-encoding"));
-    compression::allow(&mut response);
-    admission::respond(&app, &parts, response).await
+    let response = admission::respond(&app, &parts, response).await?;
+    Ok(compression::allow(&app, &parts.headers, response))
 }
 
 fn parse(query: &Query<'_>) -> Result<(ListRequest, ListFilter), Problem> {

@@ -49,7 +49,12 @@ pub(crate) struct ReadRequest {
 impl ReadRequest {
     /// Executes the request's first read, which renews the stream's TTL, and checks the precondition.
     pub(crate) async fn first_read(&self, app: &App, max_bytes: u64) -> Result<Windowed<ReadResult>, Problem> {
-        let max_bytes = max_bytes.min(self.max_bytes);
+        let first = self.find_and_read(app, max_bytes.min(self.max_bytes)).await?;
+        app.read_cache.make_room(first.stored_bytes()).await;
+        Ok(first)
+    }
+
+    async fn find_and_read(&self, app: &App, max_bytes: u64) -> Result<Windowed<ReadResult>, Problem> {
         let Some(messages) = self.tail else {
             return self.checked_read(app, self.from, max_bytes).await;
         };

@@ -97,6 +97,7 @@ impl Sender {
                 drop(chunk);
                 permit.force(0);
                 while permit.resize(bytes).is_err() {
+                    self.app.read_cache.make_room(bytes).await;
                     sleep(CHUNK_RETRY_PAUSE).await;
                 }
                 chunk = self.read(bytes).await?;

@@ -42,7 +42,7 @@ pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -
     if compresses {
         response::vary(response.headers_mut(), "accept-encoding");
         if !hides_abort {
-            compression::allow(&mut response);
+            response = compression::allow(app, &parts.headers, response);
         }
     }
     Ok(response)

@@ -144,6 +144,9 @@ struct Key {
     tail: Option<(Offset, bool)>,
 }
 
+/// How often [`ReadCache::make_room`] runs the cache's housekeeping.
+const EVICTION_RUNS: usize = 4;
+
 /// The number of slots in [`RecentReads`].
 const LATEST: usize = 64;
 
@@ -199,6 +202,18 @@ impl ReadCache {
             response_budget,
             batches,
             latest,
+        }
+    }
+
+    /// Drops expired and surplus reads if `bytes` do not fit into the response budget. The cache does that by itself only
+    /// while it is in use, so the last reads before a quiet time would keep their memory.
+    pub(crate) async fn make_room(&self, bytes: u64) {
+        // The cache drops a value some epochs after its eviction, and each run begins at most one.
+        for _ in 0..EVICTION_RUNS {
+            if bytes <= self.response_budget.free() {
+                break;
+            }
+            Box::pin(self.batches.run_pending_tasks()).await;
         }
     }
 
@@ -324,6 +339,7 @@ impl ReadCache {
             batch = SharedRead::new(result, not_yet());
         }
         let stored_bytes = batch.result.stored_bytes();
+        self.make_room(stored_bytes).await;
         batch.room = permit.share(stored_bytes).map_err(|_| Missing::NoRoom)?;
         Ok(batch)
     }

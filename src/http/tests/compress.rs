@@ -3,6 +3,7 @@
 use http_body_util::BodyExt as _;
 use tower::{ServiceBuilder, ServiceExt as _};
 use tower_http::decompression::DecompressionLayer;
+use weir_http::Settings;
 
 use crate::support::{Front, path};
 
@@ -54,6 +55,37 @@ async fn a_compressed_answer_is_what_a_plain_one_would_have_been() {
         let response = client.oneshot(request).await.unwrap();
         let body = response.into_body().collect().await.unwrap().to_bytes();
         assert_eq!(body, messages);
+    }
+}
+
+#[tokio::test]
+async fn responses_go_as_they_are_while_compressors_fill_their_budget() {
+    let front = Front::with(Settings {
+        max_read_bytes: 1 << 20,
+        max_inflight_answer_bytes: 8 << 20,
+        ..Settings::default()
+    });
+    let name = "s".repeat(1000);
+    front.create(&name, "text/plain", &long_text()).await;
+    for (target, coding, most) in [
+        (path(&name), "zstd", 2),
+        (path(&name), "gzip", 9),
+        ("/v1/streams".to_owned(), "zstd", 2),
+    ] {
+        let accepted = [("accept-encoding", coding)];
+        let mut unsent = Vec::new();
+        for _ in 0..20 {
+            unsent.push(front.start("GET", &target, &accepted, "").await);
+        }
+        let compressed = unsent
+            .iter()
+            .filter(|response| response.headers().contains_key("content-encoding"));
+        assert_eq!(compressed.count(), most, "{coding}");
+        let plain = front.send("GET", &target, &accepted, "").await;
+        assert_eq!(plain.body, front.get(&target).await.body);
+        drop(unsent);
+        let again = front.send("GET", &target, &accepted, "").await;
+        assert_eq!(again.header("content-encoding"), coding);
     }
 }
 

@@ -76,6 +76,35 @@ async fn one_large_message_finds_room_or_is_refused() {
     }
 }
 
+#[tokio::test]
+async fn a_message_that_is_larger_than_the_budget_is_served_beside_light_traffic() {
+    let front = Front::with(tight());
+    front.send("PUT", &path("chat"), &[BINARY], "hello").await;
+    front.send("PUT", &path("l"), &[BINARY], "").await;
+    let _unsent = front.start("GET", &path("chat"), &[], "").await;
+    let long_poll = path("l") + "?offset=-1&live=long-poll";
+    // A waiting client gets it through the read cache, which must not keep its memory from later clients.
+    let (woken, _) = tokio::join!(front.start("GET", &long_poll, &[], ""), async {
+        while front.fake.reads.load(Ordering::Relaxed) < 2 {
+            tokio::task::yield_now().await;
+        }
+        front.send("POST", &path("l"), &[BINARY], vec![b'y'; 2 * MIB]).await
+    });
+    assert_eq!(length(woken).await, 2 * MIB);
+    // The cache frees memory by epochs, which the threads of other tests can hold up.
+    let is_free = async {
+        while front.get(&path("l")).await.status == 429 {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(PATIENCE, is_free).await.unwrap();
+    for target in [&path("l"), &long_poll] {
+        assert_eq!(length(front.start("GET", target, &[], "").await).await, 2 * MIB);
+    }
+    let mut events = Events::of(front.start("GET", &(path("l") + "?offset=-1&live=sse"), &[], "").await);
+    assert_eq!(events.data().await.len(), (2 * MIB).div_ceil(3) * 4);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_large_message_in_the_middle_waits_for_room() {
     let front = Front::with(tight());
