@@ -4,6 +4,7 @@
 //! clients see each incarnation's id with the epoch added. Stores are not rewritten: forks and subscriptions keep
 //! referring to the stored ids. The initial epoch is 0, so an upgrade changes no entity tag.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -38,10 +39,15 @@ impl EpochStreams {
     }
 
     fn stored(&self, mut precondition: Precondition) -> Precondition {
-        if let Some(incarnation) = &mut precondition.incarnation {
-            incarnation.id = incarnation.id.wrapping_sub(self.states.borrow().epoch());
-        }
+        precondition.incarnation = precondition
+            .incarnation
+            .map(|incarnation| self.stored_incarnation(incarnation));
         precondition
+    }
+
+    fn stored_incarnation(&self, mut incarnation: Incarnation) -> Incarnation {
+        incarnation.id = incarnation.id.wrapping_sub(self.states.borrow().epoch());
+        incarnation
     }
 
     fn published<T, E>(&self, mut result: WriteResult<T, E>) -> WriteResult<T, E> {
@@ -129,6 +135,16 @@ impl Streams for EpochStreams {
         let mut result = self.streams.read_windowed(name, read).await?;
         self.publish(&mut result.incarnation);
         Ok(result)
+    }
+
+    async fn local_boundary(
+        &self,
+        name: &StreamName,
+        incarnation: Incarnation,
+        range: Range<Offset>,
+    ) -> Option<Offset> {
+        let incarnation = self.stored_incarnation(incarnation);
+        self.streams.local_boundary(name, incarnation, range).await
     }
 
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {

@@ -1,5 +1,6 @@
 //! Implements the trait [`Streams`]. Each operation goes to the stream's group, and forks between groups go to [`Forks`].
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -7,11 +8,12 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_protocol::{
-    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError, ListError,
-    ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, ReadResult, Retention,
-    StreamMetadata, StreamName, Streams, TailWatch, TrimError, Window, Windowed, WriteResult,
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError,
+    Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom,
+    ReadResult, Retention, StreamMetadata, StreamName, Streams, TailWatch, TrimError, Window, Windowed, WriteResult,
 };
 use weir_storage::Op;
+use weir_storage::tier::{BoundaryQuery, LocalBoundary};
 
 use crate::codec::{Malformed, read_from_pb, read_response_to_pb};
 use crate::fork::Forks;
@@ -58,6 +60,13 @@ impl ClusterStreams {
             // No replica has all of the range, but one may have its beginning.
             read.max_bytes = read.max_bytes.div_ceil(8);
         }
+    }
+
+    /// Asks the group of the query's stream.
+    async fn find_boundary(&self, query: BoundaryQuery) -> Option<LocalBoundary> {
+        let group = self.router.group(&StreamName::new(&query.stream).ok()?).ok()?;
+        let found = group.read_store(move |storage| storage.local_boundary(&query)).await;
+        found.ok()
     }
 
     /// Serves a read for another node. A fork may have inherited data from groups that the other node does not know.
@@ -183,6 +192,21 @@ impl Streams for ClusterStreams {
             }
             response => response,
         }
+    }
+
+    async fn local_boundary(
+        &self,
+        name: &StreamName,
+        incarnation: Incarnation,
+        range: Range<Offset>,
+    ) -> Option<Offset> {
+        let query = BoundaryQuery::new(name, incarnation.id, range.start.position()..range.end.position());
+        let (mut next, mut position) = (Some(query), None);
+        while let Some(query) = next {
+            let found = self.find_boundary(query).await.unwrap_or_default();
+            (next, position) = (found.elsewhere, found.position.or(position));
+        }
+        position.and_then(Offset::new)
     }
 
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {

@@ -1,10 +1,11 @@
 //! Background work of leaders: trims the streams that are due, and applies changed policies to existing streams.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::{StreamExt as _, stream};
 use tokio::time::timeout;
-use weir_protocol::{Consistency, Offset, Read, ReadFrom, StreamName, Streams as _};
+use weir_protocol::{Consistency, Incarnation, Offset, Read, ReadFrom, StreamName, Streams as _};
 use weir_storage::retention::{Command, Limits, Sweep};
 
 use crate::background::{Duty, Supervisor};
@@ -30,6 +31,8 @@ pub(crate) fn spawn_sweeps(streams: &Arc<ClusterStreams>, supervisor: &Superviso
 /// Works off what was due at the start. Whatever fails stays queued for the next round.
 async fn sweep_group(streams: &ClusterStreams, group: &Group) {
     let mut now = group.now().steady;
+    // Once a read has timed out, the streams that need the bucket wait for the next round, and hold up no others.
+    let is_slow = &AtomicBool::new(false);
     while group.leads() {
         let (due, scans) = (
             group.due_sweeps(now, SWEPT_PER_COMMAND as usize),
@@ -39,7 +42,9 @@ async fn sweep_group(streams: &ClusterStreams, group: &Group) {
             return;
         }
         let sweeps = stream::iter(due).map(|name| async move {
-            let found = timeout(SWEEP_READ_TIMEOUT, by_size(streams, &name)).await;
+            let search = by_size(streams, &name, !is_slow.load(Ordering::Relaxed));
+            let found = timeout(SWEEP_READ_TIMEOUT, search).await;
+            is_slow.fetch_or(found.is_err(), Ordering::Relaxed);
             Sweep {
                 stream: name.to_string(),
                 ..found.ok().flatten().unwrap_or_default()
@@ -62,7 +67,7 @@ async fn sweep_group(streams: &ClusterStreams, group: &Group) {
 
 /// Finds the last message boundary that the stream's size limit allows a trim at. The state machine queues the stream again if
 /// this fails.
-async fn by_size(streams: &ClusterStreams, name: &StreamName) -> Option<Sweep> {
+async fn by_size(streams: &ClusterStreams, name: &StreamName, may_use_bucket: bool) -> Option<Sweep> {
     let stream = streams.head_windowed(name, Consistency::Eventual).await.ok()?;
     let (incarnation, earliest) = (stream.incarnation, stream.window.earliest.position());
     let target = Limits::from(stream.window.retention).size_target(stream.next_offset);
@@ -77,8 +82,9 @@ async fn by_size(streams: &ClusterStreams, name: &StreamName) -> Option<Sweep> {
         (result.incarnation == incarnation && !result.is_empty()).then(|| result.next_offset.position())
     };
     // Messages can only be read forwards, so first find any boundary shortly before the target.
-    let (mut boundary, mut distance) = (earliest, SWEEP_LOOK_BACK_BYTES);
-    while target.saturating_sub(distance) > boundary {
+    let local = local_boundary(streams, name, incarnation, (earliest, target)).await;
+    let (mut boundary, mut distance) = (local.or(may_use_bucket.then_some(earliest))?, SWEEP_LOOK_BACK_BYTES);
+    while local.is_none() && target.saturating_sub(distance) > boundary {
         match read_end(target - distance, Read::TO_BOUNDARY).await? {
             end if end <= target => boundary = end,
             _ => distance *= 4,
@@ -96,4 +102,26 @@ async fn by_size(streams: &ClusterStreams, name: &StreamName) -> Option<Sweep> {
         boundary,
         ..Sweep::default()
     })
+}
+
+/// A boundary shortly before `target`, from which no byte up to there is tiered.
+async fn local_boundary(
+    streams: &ClusterStreams,
+    name: &StreamName,
+    incarnation: Incarnation,
+    (earliest, target): (u64, u64),
+) -> Option<u64> {
+    if target <= earliest {
+        return Some(earliest);
+    }
+    let mut distance = SWEEP_LOOK_BACK_BYTES;
+    loop {
+        let from = target.saturating_sub(distance).max(earliest);
+        let range = Offset::new(from)?..Offset::new(target + 1)?;
+        let found = streams.local_boundary(name, incarnation, range).await;
+        if found.is_some() || from == earliest {
+            return found.map(|boundary| boundary.position());
+        }
+        distance = distance.saturating_mul(4);
+    }
 }

@@ -1,14 +1,15 @@
 //! Checks the rights of every operation. With logins, handlers reach the streams only through [`Guard`].
 
+use std::ops;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use weir_auth::{LiveRead, Range, Right, Use};
 use weir_protocol::{
-    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError, ListError,
-    ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, ReadResult, Retention,
-    StreamMetadata, StreamName, Streams, TailEvent, TailWatch, TrimError, Windowed, WriteResult,
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError,
+    Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom,
+    ReadResult, Retention, StreamMetadata, StreamName, Streams, TailEvent, TailWatch, TrimError, Windowed, WriteResult,
 };
 
 use crate::login::Session;
@@ -132,6 +133,16 @@ impl Streams for Guard {
         self.session.require(Right::Read, name.as_str())?;
         // Handlers count what they send: one response may take several reads.
         self.streams.read_windowed(name, read).await
+    }
+
+    async fn local_boundary(
+        &self,
+        name: &StreamName,
+        incarnation: Incarnation,
+        range: ops::Range<Offset>,
+    ) -> Option<Offset> {
+        self.session.require(Right::Read, name.as_str()).ok()?;
+        self.streams.local_boundary(name, incarnation, range).await
     }
 
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {

@@ -1,8 +1,11 @@
 //! The trait between the front end and the layer that stores the streams: a single node's storage, or a cluster.
 
+use std::ops::Range;
+
 use async_trait::async_trait;
 
 use crate::error::{AppendError, CreateError, DeleteError, Fault, HeadError, ListError, ReadError, TrimError};
+use crate::etag::Incarnation;
 use crate::list_filter::ListFilter;
 use crate::name::StreamName;
 use crate::offset::{Offset, ReadFrom};
@@ -87,6 +90,19 @@ pub trait Streams: Send + Sync + 'static {
     /// As [`Streams::read`], with the stream's window.
     async fn read_windowed(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
         self.read(name, read).await.map(Windowed::whole)
+    }
+
+    /// The first message boundary in `range` from which the rest of `range` can be read without object storage. With it, a
+    /// reader that looks back touches tiered bytes only if it needs them.
+    ///
+    /// `None` if there is none, or it is not known. The caller then finds one by reading: see [`Read::TO_BOUNDARY`].
+    async fn local_boundary(
+        &self,
+        _name: &StreamName,
+        _incarnation: Incarnation,
+        _range: Range<Offset>,
+    ) -> Option<Offset> {
+        None
     }
 
     /// Watches a stream's tail, starting with this call. To miss no append, watch first and then read.

@@ -22,7 +22,7 @@ use crate::memtable_budget::MemtableBudget;
 use crate::moment::Moment;
 use crate::reference::{Fetched, ForkOf, Reference, ReferenceCursor, ReferencePage, RemoteRange};
 use crate::retention::{Usage, UsageQuery};
-use crate::tier::{Blocks, Candidate, LostPage, Object, Pack, ScanPage};
+use crate::tier::{Blocks, BoundaryQuery, Candidate, LocalBoundary, LostPage, Object, Pack, ScanPage};
 use crate::version::RulesVersion;
 
 /// Persistent streams.
@@ -130,6 +130,14 @@ pub trait Storage: Send + Sync + 'static {
         _blocks: &Blocks,
     ) -> Result<Fetched, ReadError> {
         self.fetch(place, from, max_bytes)
+    }
+
+    /// Finds a message boundary without the cold tier's blocks. A backend without a tier need not find any.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    fn local_boundary(&self, _query: &BoundaryQuery) -> Result<LocalBoundary, StorageError> {
+        Ok(LocalBoundary::default())
     }
 
     /// One page of the streams after `after` that are tiered, or have rows of at least this `age`.

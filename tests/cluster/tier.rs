@@ -261,6 +261,79 @@ fn a_failing_bucket_affects_cold_reads_only() {
 }
 
 #[test]
+fn reads_of_local_bytes_do_not_ask_the_bucket() {
+    const BINARY: &str = "application/octet-stream";
+    const JSON: &str = "application/json";
+    let s3 = S3::start();
+    let flags = ["--groups", "2", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let cluster = Cluster::start_with_variables(&flags, s3.variables());
+    let url = |target: &str| stream(&cluster, 0, target);
+    let post = |name: &str, kind: &str, body: &str| {
+        let request = client().post(url(name)).header("content-type", kind);
+        assert_eq!(request.body(body.to_owned()).send().unwrap().status(), 204, "{name}");
+    };
+    let read = |target: &str| {
+        let (status, _, body) = response(&url(target));
+        assert_eq!(status, 200, "{target}");
+        String::from_utf8(body).unwrap()
+    };
+    for (name, kind, old) in [
+        ("binary", BINARY, "old"),
+        ("chat", JSON, "[1,2,3]"),
+        ("limited", JSON, "[1,2,3]"),
+    ] {
+        let mut request = client().put(url(name)).header("content-type", kind);
+        if name == "limited" {
+            request = request.header("weir-retain-bytes", 100);
+        }
+        assert_eq!(request.body(old).send().unwrap().status(), 201);
+    }
+    wait_until_tiered(&cluster);
+    s3.bucket().fault = Fault::Hangs;
+
+    for message in ["new", "newer"] {
+        post("binary", BINARY, message);
+    }
+    // An offset inside a message stands for all of it.
+    for query in [
+        offset(3),
+        offset(4),
+        offset(3) + "&live=long-poll",
+        "-1&tail=2".to_owned(),
+    ] {
+        assert_eq!(read(&format!("binary?offset={query}")), "newnewer");
+    }
+    assert_eq!(read("binary?offset=now"), "");
+    post("chat", JSON, "[4,5,6,7]");
+    assert_eq!(read("chat?offset=-1&tail=4"), "[4,5,6,7]");
+    assert_eq!(read("chat?offset=-1&tail=2&live=long-poll"), "[6,7]");
+    assert_eq!(read(&format!("chat?offset=-1&tail=2&before={}", offset(10))), "[4,5]");
+    // Some are in their source's group, and some are not.
+    for number in 0..4 {
+        let (of_chat, of_binary) = (format!("chat-{number}"), format!("binary-{number}"));
+        fork(&url(&of_chat), "chat", 6, 2);
+        post(&of_chat, JSON, "8");
+        assert_eq!(read(&format!("{of_chat}?offset=-1&tail=3")), "[4,5,8]");
+        fork(&url(&of_binary), "binary", 3, 0);
+        post(&of_binary, BINARY, "own");
+        assert_eq!(read(&format!("{of_binary}?offset={}", offset(3))), "own");
+    }
+    let close = client().post(url("binary")).header("stream-closed", "true");
+    assert_eq!(close.send().unwrap().status(), 204);
+    assert!(read(&format!("binary?offset={}&live=sse", offset(3))).contains("bmV3bmV3ZXI="));
+    assert_eq!(response(&url("chat?offset=-1&tail=5")).0, 503, "this one is tiered");
+
+    let trim = client().post(url("chat")).header("weir-trim-before", offset(6));
+    assert_eq!(trim.send().unwrap().status(), 204);
+    post("limited", JSON, &format!("[{}]", ["100"; 500].join(",")));
+    eventually("the size limit trims", || {
+        let head = client().head(url("limited")).send().unwrap();
+        let earliest = head.headers().get("stream-earliest-offset");
+        earliest.is_some_and(|earliest| earliest.to_str().unwrap() > offset(1000).as_str())
+    });
+}
+
+#[test]
 fn objects_are_freed_and_a_restored_cluster_keeps_its_own() {
     let s3 = S3::start();
     let (tier_url, backup) = (s3.url("tier"), s3.url("backup"));

@@ -76,18 +76,37 @@ impl History<'_> {
         Ok(self.read(position - 1, Read::TO_BOUNDARY).await?.next_offset.position())
     }
 
+    /// The first boundary in this range from which its rest is not in the cold tier, if one is known.
+    async fn local_boundary(&self, from: u64, until: u64) -> Option<u64> {
+        let range = offset(from)..offset(until);
+        let found = self
+            .app
+            .streams
+            .local_boundary(self.name, self.incarnation, range)
+            .await;
+        found.map(|boundary| boundary.position())
+    }
+
     /// The last message boundary at or before `position`. Reads nothing before the boundary `floor`.
     pub(crate) async fn round_down(&self, position: Offset, floor: Offset) -> Result<Offset, ReadError> {
+        let at = position.position();
+        if position > floor && self.local_boundary(at, at + 1).await.is_some() {
+            return Ok(position);
+        }
         let after = offset(self.round_up(position.position(), floor).await?);
         self.rewind(after, u64::from(after > position), floor).await
     }
 
     /// The boundary that lies `messages` before the boundary `end`, or else `floor`. Looks back in growing windows, so the
-    /// cost is proportional to the size of these messages.
+    /// cost is proportional to the size of these messages. A window reaches into the cold tier only if its last message does.
     pub(crate) async fn rewind(&self, end: Offset, mut messages: u64, floor: Offset) -> Result<Offset, ReadError> {
         let (mut end, mut window) = (end.position(), MIN_CHUNK_BYTES);
         while messages > 0 && end > floor.position() {
-            let start = self.round_up(end.saturating_sub(window), floor).await?;
+            let from = end.saturating_sub(window).max(floor.position());
+            let start = match self.local_boundary(from, end).await {
+                Some(start) => start,
+                None => self.round_up(from, floor).await?,
+            };
             let (found, _) = self.scan(start, end, |_, _| true).await?;
             if found > messages {
                 let (_, position) = self.scan(start, end, |number, _| number <= found - messages).await?;

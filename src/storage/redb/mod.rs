@@ -94,7 +94,7 @@ use crate::retention::{Usage, UsageQuery, ranges, usage};
 use crate::rows::{Mutations, Rows as _};
 use crate::rules;
 use crate::tier::read::WithBlocks;
-use crate::tier::{self, Blocks, Candidate, LostPage, Pack, ScanPage};
+use crate::tier::{self, Blocks, BoundaryQuery, Candidate, LocalBoundary, LostPage, Pack, ScanPage};
 use crate::version::RulesVersion;
 
 /// About how much a stream takes besides its name and payload.
@@ -373,6 +373,10 @@ impl Storage for RedbStorage {
         self.serve(Some(&place.source), |view| {
             blocks.separate_loss(rules::fetch(&WithBlocks { view, blocks }, place, from, max_bytes))
         })?
+    }
+
+    fn local_boundary(&self, query: &BoundaryQuery) -> Result<LocalBoundary, StorageError> {
+        self.with_view(|view| tier::boundary::find(view, query))
     }
 
     fn scan_tier(&self, after: Option<&StreamName>, age: Duration, now: Moment) -> Result<ScanPage, StorageError> {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use weir_protocol::{CreateError, Offset, ReadError, ReadFrom, ReadResult, StreamName, Unmet};
 use weir_storage::tier::{
-    self, Block, Blocks, Command, Extent, ObjectId, Pack, Publish, Recall, Salvage, TIERED, Update,
+    self, Block, Blocks, BoundaryQuery, Command, Extent, ObjectId, Pack, Publish, Recall, Salvage, TIERED, Update,
 };
 use weir_storage::{
     Boundary, ExportVerifier, ExtendedBatch, ExtendedOp, Moment, Op, Outcome, ResolvedOrigin, RulesVersion,
@@ -191,6 +191,26 @@ impl Tiered {
     }
 }
 
+/// Checks that the store finds the first boundary from which the last part of a stream can be read without a block.
+fn check_local_boundary(plain: &Store, tiered: &Store, stream: &str) {
+    let Ok(all) = plain.read(stream, ReadFrom::Start, ALL) else {
+        return;
+    };
+    let (mut starts, mut tail) = (Vec::new(), all.start.position());
+    for length in all.runs.iter().flat_map(|run| &run.lengths) {
+        starts.push(tail);
+        tail += u64::from(*length);
+    }
+    let is_local = |start: &u64| tiered.read(stream, at(*start), ALL).is_ok();
+    let local = &starts[starts.partition_point(|start| !is_local(start))..];
+    let middle = starts.get(starts.len() / 2).copied().unwrap_or(tail);
+    for from in [all.start.position(), middle, middle + 1] {
+        let query = BoundaryQuery::new(&name(stream), all.incarnation.id, from..tail);
+        let found = tiered.storage().local_boundary(&query).unwrap().position;
+        assert_eq!(found, local.iter().copied().find(|start| *start >= from), "{query:?}");
+    }
+}
+
 /// A result without the way in which it is cut into runs.
 fn flat(result: Result<ReadResult, ReadError>) -> Result<(Vec<String>, ReadResult), ReadError> {
     result.map(|result| {
@@ -336,6 +356,7 @@ fn run(rules: RulesVersion, steps: Vec<Step>) {
         }
         assert_healthy(&**tiered.store.storage());
         for stream in NAMES {
+            check_local_boundary(&plain, &tiered.store, stream);
             let middle = boundary(&plain, stream, 500).map_or(0, |(at, _)| at.position());
             for (from, max_bytes) in [(ReadFrom::Start, ALL), (at(middle), 50), (at(middle + 1), 100_000)] {
                 let (actual, expected) = (

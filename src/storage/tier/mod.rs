@@ -15,6 +15,7 @@
 //! | `lost` | extents that the bucket has lost, and the streams that they belong to |
 //! | `salvage` | rebuilds lost blocks from other objects and from backups |
 //! | `read` | reads through blocks that the caller has fetched |
+//! | `boundary` | finds message boundaries without the bucket |
 //!
 //! Invariants:
 //! - A stream's tiered bytes are a prefix of its own bytes. Each of them that is not freed is in exactly one extent.
@@ -24,6 +25,7 @@
 //! - A block's checksum never changes, wherever the block moves.
 
 mod block;
+pub(crate) mod boundary;
 mod bucket;
 mod collect;
 mod index;
@@ -38,6 +40,7 @@ mod salvage;
 pub(crate) mod scan;
 
 pub use self::block::Block;
+pub use self::boundary::{BoundaryQuery, LocalBoundary};
 pub(crate) use self::bucket::update;
 pub use self::bucket::{BucketState, Update, bucket_state};
 pub use self::collect::{dead_objects, has_dead_ranges};
