@@ -1,6 +1,37 @@
-//! The advice in errors about damaged or mismatched files.
+//! Tells damaged files from other reasons why a node does not open, and what errors about them advise.
+
+use std::io;
+
+use thiserror::Error;
+use weir_journal::{Journal, ReplicaKey};
+
+use crate::raft::ReplicatedState;
+
+/// Where a data directory has the journal, and the meta group's state.
+pub(crate) const JOURNAL_DIR: &str = "journal";
+pub(crate) const META_DIR: &str = "meta";
 
 /// Tells an operator what to do about files that do not fit together.
 pub(crate) const ADVICE: &str = "If this is a copy that was made while its node ran, it cannot be used: `weir cluster \
                                  backup` makes one that can. Otherwise restore a backup, or empty the directory and let \
                                  this node join as a new one";
+
+#[derive(Debug, Error)]
+#[error("{0}")]
+struct Damaged(String);
+
+/// The error for a file that is not as it was written. A newer format is no damage, and neither is a failed read.
+pub(crate) fn damage(what: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, Damaged(what.into()))
+}
+
+/// Whether the error comes from [`damage`].
+pub(crate) fn is_damage(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|source| source.is::<Damaged>())
+}
+
+/// Whether the journal has lost entries that a replica's state includes.
+pub(crate) fn is_log_lost(journal: &Journal, key: ReplicaKey, machine: &dyn ReplicatedState) -> bool {
+    let end = journal.state(key).last.map_or(0, |last| last.index);
+    !machine.came_by_snapshot() && machine.position().is_ok_and(|position| position.index() > end)
+}

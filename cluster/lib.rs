@@ -47,7 +47,7 @@
 //! | `failure_detector` | which nodes respond, and which groups have a leader |
 //! | `version` | cluster versions, and which nodes may talk to each other |
 //! | `time`, `agreement`, `clock` | the cluster's clocks; what the nodes' clocks agree on; the operating system's clock |
-//! | `damaged_files` | what errors about damaged files advise |
+//! | `damaged_files` | which errors mean damaged files, and what they advise |
 //! | `disk_space` | admission control on a nearly full disk |
 //! | `memory_disk` | the journal's disk on a node that keeps everything in memory |
 //! | `blocking` | blocking calls on threads of their own |

@@ -20,7 +20,7 @@ const SCRUB_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct ReplicaProblem {
     /// Its node.
     pub node: u64,
-    /// Its group.
+    /// Its group. 0 stands for the node's journal, identity and meta state.
     pub group: u64,
     /// `damaged`, `disk-full` or `lagging`.
     pub kind: &'static str,
@@ -73,6 +73,8 @@ pub struct RepairReport {
     pub repaired: u64,
     /// What its scrubs have read since it started.
     pub scrubbed_bytes: u64,
+    /// How often it has returned as a new node since it started, because its files were damaged.
+    pub rejoins: u64,
 }
 
 /// The progress of the last scrub that was requested from a node.
@@ -132,6 +134,7 @@ impl Admin {
             problems: problems_of(self.node.0, self.repairs.problems()),
             repaired,
             scrubbed_bytes,
+            rejoins: self.repairs.has_rejoined().into(),
         }
     }
 

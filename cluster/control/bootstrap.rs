@@ -273,16 +273,7 @@ async fn try_join(introduced: &Introduced, peers: &Arc<Peers>, addresses: &[Stri
             return Err(BootstrapError::Refused(reply.refused));
         }
         match reply.cluster.parse() {
-            Ok(cluster) => {
-                return Ok(Asked::Admitted(Member {
-                    cluster,
-                    node: NodeId(reply.node),
-                    meta_replica: ReplicaId(reply.meta_replica),
-                    bootstrap: Vec::new(),
-                    started: false,
-                    peers: reply.peers.into_iter().collect(),
-                }));
-            }
+            Ok(cluster) => return Ok(Asked::Admitted(Member::joined(cluster, reply))),
             Err(_) => reasons.push(format!("{address}: its cluster's id cannot be understood")),
         }
     }

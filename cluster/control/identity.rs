@@ -4,13 +4,17 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use thiserror::Error;
 use weir_journal::Disk;
 use weir_meta::{ClusterId, NodeId, NodeUuid, ReplicaId};
+use weir_proto::control::JoinReply;
 
-const FILE: &str = "identity.json";
+use crate::damaged_files::{JOURNAL_DIR, damage, is_damage};
+
+pub(crate) const IDENTITY_FILE: &str = "identity.json";
 
 /// The identity file cannot be read or written.
 #[derive(Debug, Error)]
@@ -18,6 +22,12 @@ const FILE: &str = "identity.json";
 pub struct IdentityError {
     path: PathBuf,
     source: io::Error,
+}
+
+impl IdentityError {
+    pub(crate) fn is_damage(&self) -> bool {
+        is_damage(&self.source)
+    }
 }
 
 /// A node's identity. A node with an empty disk is a new node, whatever its host name.
@@ -46,9 +56,23 @@ pub(crate) struct Member {
     /// Whether the node has ever had a journal. If so, a missing journal means data loss.
     #[serde(default)]
     pub(crate) started: bool,
-    /// Peer addresses of other nodes, used until the meta group's state is known.
+    /// Peer addresses of other nodes, for when the meta group's state is not known yet, or is damaged.
     #[serde(default)]
     pub(crate) peers: BTreeMap<u64, String>,
+}
+
+impl Member {
+    /// The place of a node that the cluster has just registered.
+    pub(crate) fn joined(cluster: ClusterId, reply: JoinReply) -> Self {
+        Self {
+            cluster,
+            node: NodeId(reply.node),
+            meta_replica: ReplicaId(reply.meta_replica),
+            bootstrap: Vec::new(),
+            started: false,
+            peers: reply.peers.into_iter().collect(),
+        }
+    }
 }
 
 /// Version of the file's format. Version 1 is not written to the file, as programs that read only that one refuse unknown
@@ -85,20 +109,25 @@ impl Identity {
         }
     }
 
+    /// Reads the identity from `dir`.
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Self> {
+        unseal(&read(disk, &dir.join(IDENTITY_FILE))?)
+    }
+
     /// Reads the identity from `dir`, or creates one.
     pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Self, IdentityError> {
-        let path = dir.join(FILE);
+        let path = dir.join(IDENTITY_FILE);
         let failed = |source| IdentityError {
             path: path.clone(),
             source,
         };
-        match read(disk, &path) {
-            Ok(bytes) => unseal(&bytes).map_err(failed),
+        match Self::read(disk, dir) {
+            Ok(identity) => Ok(identity),
             // With a new identity, the node would register as a new one, and could not open the journal that is here.
-            Err(error) if error.kind() == io::ErrorKind::NotFound && dir.join("journal").exists() => {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && dir.join(JOURNAL_DIR).exists() => {
                 let missing = "it is missing, though there is a journal: restore it, or empty the data directory and let this \
                                node join as a new one";
-                Err(failed(io::Error::new(error.kind(), missing)))
+                Err(failed(damage(missing)))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let identity = Self::draw();
@@ -112,36 +141,37 @@ impl Identity {
     /// Writes the file atomically.
     pub(crate) fn save(&self, disk: &dyn Disk, dir: &Path) -> Result<(), IdentityError> {
         let failed = |source| IdentityError {
-            path: dir.join(FILE),
+            path: dir.join(IDENTITY_FILE),
             source,
         };
-        let bytes = self.seal().map_err(|error| failed(error.into()))?;
-        write_atomically(disk, dir, FILE, &bytes).map_err(failed)
-    }
-
-    fn seal(&self) -> Result<Vec<u8>, serde_json::Error> {
-        let text = serde_json::to_string_pretty(self)?;
-        let sealed = Sealed {
-            crc32c: crc32c::crc32c(text.as_bytes()),
-            identity: serde_json::from_str(&text)?,
-        };
-        serde_json::to_vec(&sealed)
+        let bytes = seal(self).map_err(failed)?;
+        write_atomically(disk, dir, IDENTITY_FILE, &bytes).map_err(failed)
     }
 }
 
-fn unseal(bytes: &[u8]) -> io::Result<Identity> {
-    let invalid = |error: serde_json::Error| io::Error::new(io::ErrorKind::InvalidData, error);
-    let Versioned { format } = serde_json::from_slice(bytes).map_err(invalid)?;
+/// Encodes a small file's content, with a checksum.
+pub(crate) fn seal(content: &impl Serialize) -> io::Result<Vec<u8>> {
+    let text = serde_json::to_string_pretty(content)?;
+    let sealed = Sealed {
+        crc32c: crc32c::crc32c(text.as_bytes()),
+        identity: serde_json::from_str(&text)?,
+    };
+    Ok(serde_json::to_vec(&sealed)?)
+}
+
+/// Decodes the result of [`seal`].
+pub(crate) fn unseal<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
+    let damaged = |error: serde_json::Error| damage(format!("it is damaged: {error}"));
+    let Versioned { format } = serde_json::from_slice(bytes).map_err(damaged)?;
     if format > FORMAT {
         let newer = format!("a newer Weir wrote it: it has format {format}, and this program reads {FORMAT}");
         return Err(io::Error::new(io::ErrorKind::InvalidData, newer));
     }
-    let sealed: Sealed<'_> = serde_json::from_slice(bytes).map_err(invalid)?;
+    let sealed: Sealed<'_> = serde_json::from_slice(bytes).map_err(damaged)?;
     if crc32c::crc32c(sealed.identity.get().as_bytes()) != sealed.crc32c {
-        let damaged = "it is damaged: its checksum is another one";
-        return Err(io::Error::new(io::ErrorKind::InvalidData, damaged));
+        return Err(damage("it is damaged: its checksum is another one"));
     }
-    serde_json::from_str(sealed.identity.get()).map_err(invalid)
+    serde_json::from_str(sealed.identity.get()).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 /// Replaces a file atomically and durably. After a crash, it has either the old or the new content.
@@ -157,6 +187,7 @@ pub(crate) fn write_atomically(disk: &dyn Disk, dir: &Path, name: &str, bytes: &
 /// Reads a whole file, which must be small.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     let file = disk.open(path)?;
+    file.forget_cached();
     let mut bytes = vec![0; usize::try_from(file.size()?).map_err(|_| io::ErrorKind::FileTooLarge)?];
     file.read_at(&mut bytes, 0)?;
     Ok(bytes)
@@ -168,8 +199,9 @@ mod tests {
 
     #[test]
     fn a_newer_file_is_not_taken_for_a_damaged_one() {
-        let newer = unseal(br#"{"format":2,"crc32c":1,"something":"new"}"#).unwrap_err();
+        let newer = unseal::<Identity>(br#"{"format":2,"crc32c":1,"something":"new"}"#).unwrap_err();
         assert!(newer.to_string().contains("a newer Weir wrote it"), "{newer}");
+        assert!(!is_damage(&newer));
     }
 
     #[test]
@@ -183,12 +215,12 @@ mod tests {
             started: true,
             peers: BTreeMap::from([(2, "127.0.0.1:4436".to_owned())]),
         });
-        let bytes = identity.seal().unwrap();
-        assert_eq!(unseal(&bytes).unwrap(), identity);
+        let bytes = seal(&identity).unwrap();
+        assert_eq!(unseal::<Identity>(&bytes).unwrap(), identity);
         for bit in 0..bytes.len() * 8 {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(unseal(&damaged).is_err(), "bit {bit}");
+            assert!(is_damage(&unseal::<Identity>(&damaged).unwrap_err()), "bit {bit}");
         }
     }
 }

@@ -14,6 +14,7 @@ use weir_proto::{control as pb, raft};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::identity::{read, write_atomically};
+use crate::damaged_files::damage;
 use crate::raft::{
     ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotMark, SnapshotSink, SnapshotSource,
     Staged, StateHash,
@@ -31,8 +32,8 @@ pub(crate) struct MetaGroupState {
     /// `None` without a file.
     mark: Option<SnapshotMark>,
     states: watch::Sender<Arc<MetaState>>,
-    /// Held while the file is written.
-    saving: Mutex<()>,
+    /// What the file has, if it exists. Locked while the file is written or verified.
+    saved: Mutex<Option<Bytes>>,
     newest_version: u32,
 }
 
@@ -56,10 +57,8 @@ fn invalid(what: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Err
 impl MetaGroupState {
     /// Opens the state of a replica of the meta group. Without a file, it is empty.
     pub(crate) fn open(place: Option<Place>) -> io::Result<Self> {
-        let current = match &place {
-            Some(place) => load(place)?,
-            None => Current::default(),
-        };
+        let saved = place.as_ref().map(load).transpose()?.flatten();
+        let current = saved.as_deref().map(decode).transpose()?.unwrap_or_default();
         Ok(Self {
             mark: match &place {
                 Some(place) => Some(SnapshotMark::at(place.dir.join(format!("{}.snapshot", place.file)))?),
@@ -68,7 +67,7 @@ impl MetaGroupState {
             place,
             states: watch::Sender::new(Arc::new(current.state.clone())),
             current: Mutex::new(current),
-            saving: Mutex::default(),
+            saved: Mutex::new(saved),
             newest_version: weir_meta::NEWEST_VERSION,
         })
     }
@@ -93,15 +92,31 @@ impl MetaGroupState {
 
     /// Makes writers of the file take turns. A writer takes the lock before it reads the state, so that an older state
     /// never overwrites a newer one. Closing a replica makes a checkpoint while an earlier one may still be running.
-    fn turn_to_save(&self) -> MutexGuard<'_, ()> {
-        self.saving.lock()
+    fn turn_to_save(&self) -> MutexGuard<'_, Option<Bytes>> {
+        self.saved.lock()
     }
 
-    fn save(&self, bytes: &[u8]) -> io::Result<()> {
-        match &self.place {
-            Some(place) => write_atomically(&*place.disk, &place.dir, &place.file, bytes),
-            None => Ok(()),
+    fn save(&self, saved: &mut Option<Bytes>, bytes: Bytes) -> io::Result<()> {
+        if let Some(place) = &self.place {
+            write_atomically(&*place.disk, &place.dir, &place.file, &bytes)?;
+            *saved = Some(bytes);
         }
+        Ok(())
+    }
+
+    /// The state's file, if it differs from what was saved. Blocks.
+    pub(crate) fn damaged_file(&self) -> io::Result<Option<PathBuf>> {
+        let (Some(place), saved) = (&self.place, self.turn_to_save()) else {
+            return Ok(None);
+        };
+        Ok((load(place)? != *saved).then(|| place.dir.join(&place.file)))
+    }
+
+    /// Writes the last checkpoint again. The current state may be ahead of the durable log. Blocks.
+    pub(crate) fn save_again(&self) -> io::Result<()> {
+        let mut saved = self.turn_to_save();
+        let bytes = saved.clone().unwrap_or_else(|| encode(&Current::default()));
+        self.save(&mut saved, bytes)
     }
 
     fn publish(&self, state: &MetaState) {
@@ -117,11 +132,11 @@ fn check_version(version: u32, newest: u32) -> io::Result<()> {
     }
 }
 
-fn load(place: &Place) -> io::Result<Current> {
+fn load(place: &Place) -> io::Result<Option<Bytes>> {
     place.disk.create_dir(&place.dir)?;
     match read(&*place.disk, &place.dir.join(&place.file)) {
-        Ok(bytes) => decode(&bytes),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Current::default()),
+        Ok(bytes) => Ok(Some(bytes.into())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -145,7 +160,7 @@ fn encode(current: &Current) -> Bytes {
 }
 
 fn decode(bytes: &[u8]) -> io::Result<Current> {
-    let damaged = || invalid("the meta group's state is damaged");
+    let damaged = || damage("the meta group's state is damaged");
     let (sum, rest) = bytes.split_first_chunk::<4>().ok_or_else(damaged)?;
     if u32::from_le_bytes(*sum) != crc32c::crc32c(rest) {
         return Err(damaged());
@@ -198,9 +213,9 @@ impl ReplicatedState for MetaGroupState {
 
     /// Writes the whole state at once, as it is small and rarely changes.
     fn begin_checkpoint(&self, log_end: u64) -> io::Result<PendingCheckpoint> {
-        let _turn = self.turn_to_save();
+        let mut saved = self.turn_to_save();
         let current = self.current().clone();
-        self.save(&encode(&current))?;
+        self.save(&mut saved, encode(&current))?;
         let mark = self.mark.as_ref().filter(|_| current.position.index() <= log_end);
         mark.map_or(Ok(()), |mark| mark.clear(mark.times_set()))?;
         Ok(Box::new(|| Ok(())))
@@ -237,9 +252,9 @@ impl ReplicatedState for MetaGroupState {
         if received.position != position {
             return Err(invalid("a snapshot holds another state than it said"));
         }
-        let _turn = self.turn_to_save();
+        let mut saved = self.turn_to_save();
         self.mark.as_ref().map_or(Ok(()), SnapshotMark::set)?;
-        self.save(&bytes)?;
+        self.save(&mut saved, *bytes)?;
         let mut current = self.current();
         *current = received;
         self.publish(&current.state);

@@ -5,6 +5,8 @@
 //! | `serve` | dispatches the requests of other nodes, for the data path as well |
 //! | `identity` | the file with a node's identity and its place in the cluster |
 //! | `bootstrap` | the first start: bootstrapping a cluster, or joining one |
+//! | `rejoin` | whether a node with damaged files may return as a new one |
+//! | `majority` | whether the cluster can do without a node's files |
 //! | `first_election` | the first election of a group that was bootstrapped with the cluster |
 //! | `succession` | another leader for a group whose leader's process has ended |
 //! | `discovery` | which nodes respond at the known addresses |
@@ -33,9 +35,11 @@ mod fitness;
 mod group_calls;
 mod identity;
 mod locate;
+mod majority;
 mod meta_group_state;
 mod moves;
 mod reconcile;
+mod rejoin;
 mod reminder;
 mod replica_manager;
 mod serve;
@@ -52,13 +56,15 @@ pub use discovery::DiskError;
 pub(crate) use fitness::{ENDING, Fitness, run as watch_fitness, target as transfer_target};
 pub(crate) use group_calls::{group_status, transfer_leadership};
 pub use identity::IdentityError;
-pub(crate) use identity::{Identity, Member, read, write_atomically};
+pub(crate) use identity::{IDENTITY_FILE, Identity, Member, read, seal, unseal, write_atomically};
 pub(crate) use locate::Locator;
+pub(crate) use majority::{Needed, check_majorities};
 pub(crate) use meta_group_state::{MetaGroupState, Place};
 pub(crate) use reconcile::{Reconciler, run as reconcile};
+pub(crate) use reminder::Reminder;
 pub use replica_manager::StorageKind;
 pub(crate) use replica_manager::{
-    GROUPS_DIR, ReplicaManager, StoreOptions, addresses, replica_dir, routing_table, store_file,
+    GROUPS_DIR, HostError, ReplicaManager, StoreOptions, addresses, replica_dir, routing_table, store_file,
 };
 pub(crate) use serve::{Dispatcher, Hello, MemberParts, Process, SharedDispatcher};
 pub(crate) use succession::succeed;

@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use weir_meta::plan::{feasible_moves, leader_balance, meta_voters, rebalance_moves};
+use weir_meta::plan::{feasible_moves, leader_balance, may_remove, meta_voters, rebalance_moves};
 use weir_meta::{GroupId, MetaCommand, MetaState, NodeId, NodeState, ReplicaId};
 
 use super::commands::Commands;
 use super::fitness::Fitness;
 use super::group_calls::transfer_leadership;
 use super::meta_group_state::MetaGroupState;
+use super::rejoin::REJOIN_VERSION;
 use super::survey::{Survey, in_use};
 use crate::limits::CAUGHT_UP_ENTRIES;
 use crate::peer::Peers;
@@ -69,6 +70,7 @@ pub(crate) async fn run(reconciler: Reconciler) {
         let living = reconciler.repairs.without_dead_nodes(&state);
         let leaders = reconciler.groups(&living, is_balanced).await;
         reconciler.plan(&living, is_balanced.then_some(&leaders)).await;
+        reconciler.remove_replaced(&state).await;
         // The groups must not wait for a slow change of the meta group's members. The next round tries again.
         let members = reconciler.meta_members(&state, &living);
         if tokio::time::timeout(MEMBERS_TIMEOUT, members).await.is_err() {
@@ -147,6 +149,19 @@ impl Reconciler {
             return;
         }
         self.drop_meta_members(state, &status).await;
+    }
+
+    /// Removes lost nodes once others have taken over their replicas and their vote.
+    async fn remove_replaced(&self, state: &MetaState) {
+        for (node, info) in state.nodes() {
+            if matches!(info.state, NodeState::Lost { .. })
+                && state.cluster_version() >= REJOIN_VERSION
+                && may_remove(state, *node).is_ok()
+                && self.commands.run_here(&MetaCommand::RemoveNode(*node)).await.is_ok()
+            {
+                tracing::info!(%node, "a lost node is replaced, and removed");
+            }
+        }
     }
 
     /// Removes the replicas of lost and removed nodes, which only cost messages.

@@ -9,14 +9,14 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_secs(60);
 
 /// A period in which something is missing.
-pub(super) struct Reminder {
+pub(crate) struct Reminder {
     since: Instant,
     logged: Option<Instant>,
 }
 
 impl Reminder {
     /// The period begins now.
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             since: Instant::now(),
             logged: None,
@@ -24,7 +24,7 @@ impl Reminder {
     }
 
     /// Whether to log it now. If so, it counts as logged.
-    pub(super) fn is_due(&mut self) -> bool {
+    pub(crate) fn is_due(&mut self) -> bool {
         let is_due = match self.logged {
             Some(logged) => logged.elapsed() >= INTERVAL,
             None => self.since.elapsed() >= PATIENCE,
@@ -36,7 +36,7 @@ impl Reminder {
     }
 
     /// Whether it was ever logged.
-    pub(super) fn was_logged(&self) -> bool {
+    pub(crate) fn was_logged(&self) -> bool {
         self.logged.is_some()
     }
 }

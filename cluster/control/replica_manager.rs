@@ -20,7 +20,7 @@ use weir_storage::{
 
 use super::first_election::first_election;
 use crate::blocking::{has_threads, on_its_own_thread};
-use crate::damaged_files::ADVICE;
+use crate::damaged_files::{ADVICE, JOURNAL_DIR, is_log_lost};
 use crate::group::{Ailment, Group, LocalReplica, NodeContext, Offline, StoreKind, StreamsState};
 use crate::raft::{OpenReplicaError, RaftSettings, Replica, ReplicaOptions, become_only_member};
 use crate::routing::RoutingTable;
@@ -80,6 +80,8 @@ pub(crate) enum HostError {
     State { path: PathBuf, source: std::io::Error },
     #[error(transparent)]
     Replica(#[from] OpenReplicaError),
+    #[error("the journal in {path} lacks entries: {source}")]
+    LogLost { path: PathBuf, source: OpenReplicaError },
 }
 
 impl HostError {
@@ -91,7 +93,7 @@ impl HostError {
             Self::Replica(error) => error
                 .is_state_lost
                 .then(|| "the file is missing, or older than the log".to_owned()),
-            Self::Directory { .. } => None,
+            Self::Directory { .. } | Self::LogLost { .. } => None,
         }
     }
 }
@@ -274,11 +276,11 @@ impl ReplicaManager {
         })?;
         let machine = opened.await.unwrap_or_else(|_| Err(torn(&dir)))?;
         let machine = Arc::new(machine);
+        let key = ReplicaKey {
+            group: group.id(),
+            replica,
+        };
         if self.leaves_others.load(Ordering::Relaxed) {
-            let key = ReplicaKey {
-                group: group.id(),
-                replica,
-            };
             let left = become_only_member(&self.context.journal, key, self.context.node, &*machine).await;
             left.map_err(|source| HostError::State {
                 path: dir.clone(),
@@ -304,6 +306,10 @@ impl ReplicaManager {
                 Some(damage) => HostError::Store {
                     path: dir,
                     source: StorageError::Damaged(damage.to_string()),
+                },
+                None if is_log_lost(&self.context.journal, key, &*machine) => HostError::LogLost {
+                    path: self.options.dir.with_file_name(JOURNAL_DIR),
+                    source: error,
                 },
                 None => error.into(),
             })?;

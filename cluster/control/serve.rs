@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::time::{Instant, timeout};
-use weir_meta::{Detail, GroupId, MetaCommand, MetaError, NodeId, NodeState};
+use weir_meta::{Detail, GroupId, MetaCommand, MetaError, MetaState, NodeId, NodeState};
 use weir_proto::control as pb;
 use weir_proto::peer::Frame;
 use weir_protocol::Timestamp;
@@ -86,6 +86,28 @@ pub(crate) struct MemberParts {
     pub(crate) manager: Arc<ReplicaManager>,
     pub(crate) repairs: Arc<Repairs>,
     pub(crate) streams: Arc<ClusterStreams>,
+    /// Held while a damaged node's request to return is decided.
+    pub(crate) rejoining: tokio::sync::Mutex<()>,
+}
+
+impl MemberParts {
+    pub(super) fn state(&self) -> Arc<MetaState> {
+        Arc::clone(&self.machine.states().borrow())
+    }
+
+    /// The response to a node that has been registered.
+    pub(super) fn joined(&self, detail: &Detail) -> Option<pb::JoinReply> {
+        let Detail::Registered { node, meta_replica, .. } = detail else {
+            return None;
+        };
+        Some(pb::JoinReply {
+            cluster: self.cluster.clone(),
+            node: node.0,
+            meta_replica: meta_replica.0,
+            peers: addresses(&self.state()).collect(),
+            refused: String::new(),
+        })
+    }
 }
 
 type Response = (Status, Bytes);
@@ -193,6 +215,13 @@ impl Dispatcher {
     async fn handle(&self, method: Method, frame: Frame, permit: &mut MemoryPermit) -> Response {
         match method {
             Method::Join => self.join(frame.body).await,
+            Method::Rejoin => match self.member.get() {
+                Some(parts) => match super::rejoin::serve(parts, frame.body).await {
+                    Some(reply) => (Status::Done, reply.encode_to_vec().into()),
+                    None => (Status::Malformed, NOTHING),
+                },
+                None => (Status::Unavailable, NOTHING),
+            },
             Method::Hello | Method::Append => (Status::Malformed, NOTHING),
             Method::Meta => match self.member.get() {
                 Some(parts) => parts.commands.serve(frame.body).await,
@@ -347,15 +376,9 @@ impl Dispatcher {
             _ => return (Status::Malformed, NOTHING),
         };
         let reply = match parts.commands.run(&command).await {
-            Ok(outcome) => match outcome.detail {
-                Detail::Registered { node, meta_replica, .. } => pb::JoinReply {
-                    cluster: parts.cluster.clone(),
-                    node: node.0,
-                    meta_replica: meta_replica.0,
-                    peers: addresses(&parts.machine.states().borrow()).collect(),
-                    refused: String::new(),
-                },
-                _ => return (Status::Unavailable, NOTHING),
+            Ok(outcome) => match parts.joined(&outcome.detail) {
+                Some(reply) => reply,
+                None => return (Status::Unavailable, NOTHING),
             },
             // The first node has not finished yet. A retry will succeed.
             Err(CommandError::Refused(MetaError::NotBootstrapped) | CommandError::NoLeader) => {

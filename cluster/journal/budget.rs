@@ -97,12 +97,14 @@ impl Journal {
     /// The index up to which a replica should purge its log, for the journal to stay within `budget_bytes`, or within
     /// [`Options::max_segments`] if that is more. The oldest entries of all replicas go first. A journal at rest needs
     /// less: only the entries after `replicated`, which is the last index that all of the group's members have.
+    /// Entries in a damaged segment are over any budget.
     pub fn over_budget(&self, key: ReplicaKey, budget_bytes: u64, replicated: Option<u64>) -> Option<u64> {
         let options = &self.context.options;
         let budget_bytes = budget_bytes.max(options.segment_bytes.saturating_mul(options.max_segments as u64 - 1));
         let floor_bytes = budget_bytes / FLOOR_PART / self.context.logs.read().len().max(1) as u64;
         let replicated = replicated.filter(|_| self.context.queue().load.is_resting());
         let first_kept = self.oldest_segment_within(budget_bytes)?;
+        let retired = self.context.queue().retired();
         let log = self.context.log(key)?;
         let log = log.lock();
         let bytes_from = |first: u32| log.disk.usage.range(first..).map(|(_, usage)| usage.bytes).sum::<u64>();
@@ -112,7 +114,13 @@ impl Journal {
             left_bytes -= record_bytes(location.length as usize);
             is_excess
         });
-        excess.last().map(|(index, ..)| index)
+        let excess = excess.last().map(|(index, ..)| index);
+        if log.disk.usage.range(..=retired).next().is_none() {
+            return excess;
+        }
+        let entries = log.disk.index.iter_from(0);
+        let in_retired = entries.filter(|(_, location, _)| location.segment <= retired);
+        excess.max(in_retired.map(|(index, ..)| index).max())
     }
 
     fn oldest_segment_within(&self, budget_bytes: u64) -> Option<u32> {

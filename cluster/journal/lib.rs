@@ -8,6 +8,7 @@
 //! | `writer/` | group commit: fill a frame, write it, sync it, run the callbacks |
 //! | `inline_commit` | running the writer on a thread that is already awake, for a single caller |
 //! | `segment_gc` | freeing old segments, moving their live records forward |
+//! | `scrub` | verifying the segments of an open journal; retiring damaged ones |
 //! | `budget` | the size of new segments; which entries are over the budget |
 //! | `prepare` | creating and recycling segments ahead of need |
 //! | `recover/` | opening existing files: scan, checks, replay |
@@ -46,6 +47,7 @@ mod queue;
 mod read;
 mod recover;
 mod replica_log;
+mod scrub;
 mod segment;
 mod segment_gc;
 mod submit;
@@ -57,7 +59,8 @@ pub use error::{Damage, Failure, OpenError, ReadError, SubmitError};
 pub use journal::{Journal, Recovered, Stepper};
 pub use limits::{Identity, MAX_SEGMENT_BYTES, MAX_VOTE_BYTES, MIN_SEGMENT_BYTES, Options, WRITE_TIME_BOUNDS_US};
 pub use prepare::Prepared;
-pub use recover::Cut;
+pub use recover::{Cut, owner};
+pub use scrub::{ScrubCursor, Scrubbed};
 pub use submit::append_bytes;
 pub use types::{Callback, Entry, Leader, LogId, ReplicaKey, ReplicaState, SpaceStatus, Stats};
 pub use writer::Step;

@@ -11,7 +11,7 @@ use crate::{
     disk::DiskFile,
     error::{Failure, is_open_files, is_space},
     format::header::SegmentHeader,
-    limits::{LARGE_FRAME_BYTES, PREWRITE_BYTES, PREWRITE_PIECE_BYTES},
+    limits::{LARGE_FRAME_BYTES, PREWRITE_BYTES, PREWRITE_PIECE_BYTES, SEGMENT_HEADER_BYTES},
     pages::aligned_zeros,
     segment::{self, Segment},
 };
@@ -61,7 +61,7 @@ impl Preparer {
     }
 
     fn one_segment(&mut self) -> io::Result<Prepared> {
-        let (old, wanted, bytes, takes_any) = {
+        let (old, wanted, bytes, takes_any, retired) = {
             let mut queue = self.context.queue();
             if queue.failure().is_some() {
                 return Ok(Prepared::Stopped);
@@ -76,12 +76,20 @@ impl Preparer {
                 wanted,
                 queue.load.segment_bytes(),
                 queue.takes_any_segment(),
+                queue.retired(),
             )
         };
         let fits = |old: &Segment| old.bytes == bytes || (takes_any && self.context.options.is_segment_size(old.bytes));
         let old_path = old.as_ref().map(|old| old.path.clone());
         let made = match old {
             None if !wanted => return Ok(Prepared::Idle),
+            // The file may be missing, too short, or on bad sectors.
+            Some(old) if old.number <= retired => {
+                return match self.context.disk.remove(&old.path) {
+                    Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+                    _ => Ok(Prepared::Worked),
+                };
+            }
             // A reader may still use the file, and overwriting it would make a valid entry look damaged. So it is
             // deleted.
             Some(old) if !wanted || !fits(&old) || Arc::strong_count(&old) > 1 => {
@@ -185,6 +193,7 @@ fn finish(context: &Context, number: u32, bytes: u64, file: Arc<dyn DiskFile>, f
         seed,
         bytes,
         skipped_bytes: 0.into(),
+        synced_bytes: SEGMENT_HEADER_BYTES.into(),
         path,
         file,
     })

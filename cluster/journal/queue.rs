@@ -72,12 +72,16 @@ pub(crate) struct Queue {
     /// Bytes of submissions that are not synced yet, those being submitted included.
     queued_bytes: u64,
     last_stamp: u64,
-    /// Size of the segment being written.
+    /// Number of the segment being written.
+    current: u32,
+    /// Its size.
     current_bytes: u64,
     /// Bytes left in it.
     remaining: u64,
     /// Segments ready to be written, in order.
     ready: VecDeque<Arc<Segment>>,
+    /// The last segment that a scrub found damaged, or 0. It and those before it are freed as soon as possible.
+    retired: u32,
     /// Segments to recycle or delete.
     free: Vec<Arc<Segment>>,
     /// The last attempt to make a segment found no space.
@@ -99,6 +103,8 @@ impl Queue {
             submissions: Vec::new(),
             queued_bytes: 0,
             last_stamp: 0,
+            current: 0,
+            retired: 0,
             current_bytes: 0,
             remaining: 0,
             ready: VecDeque::new(),
@@ -217,13 +223,15 @@ impl Queue {
     /// The next segment to be written.
     pub(crate) fn next_segment(&mut self) -> Option<Arc<Segment>> {
         let next = self.ready.pop_front()?;
-        (self.current_bytes, self.remaining) = (next.bytes, next.usable());
+        (self.current, self.current_bytes, self.remaining) = (next.number, next.bytes, next.usable());
         Some(next)
     }
 
-    /// Whether the writer should leave its segment early, to reach those of another size. That never takes the reserve.
+    /// Whether the writer should leave its segment early, to reach those of another size, or because it is retired. That
+    /// never takes the reserve.
     fn should_skip(&self) -> bool {
-        self.ready.len() > SPARE_SEGMENTS && self.queued_bytes <= self.ready[1].usable()
+        let needed = SPARE_SEGMENTS + usize::from(self.current > self.retired);
+        self.ready.len() >= needed && self.queued_bytes <= self.ready[1].usable()
     }
 
     /// Size of the smallest segment that the writer is going to use.
@@ -271,7 +279,7 @@ impl Queue {
         if ready.iter().any(|segment| segment.bytes > self.load.segment_bytes()) {
             self.load.set_busy();
         }
-        (self.current_bytes, self.remaining) = (tail.bytes, tail.bytes - offset);
+        (self.current, self.current_bytes, self.remaining) = (tail.number, tail.bytes, tail.bytes - offset);
         (self.ready, self.free) = (ready, free);
     }
 
@@ -293,7 +301,8 @@ impl Queue {
 
     /// How many freed segments wait for recycling.
     fn kept_segments(&self) -> usize {
-        if self.wants_segment() || self.load.is_resting() {
+        let has_retired = self.free.iter().any(|segment| segment.number <= self.retired);
+        if self.wants_segment() || self.load.is_resting() || has_retired {
             0
         } else {
             KEPT_SEGMENTS
@@ -366,6 +375,18 @@ impl Queue {
     /// Size of the segments that are ready or free.
     pub(crate) fn unused_bytes(&self) -> u64 {
         self.ready.iter().chain(&self.free).map(|segment| segment.bytes).sum()
+    }
+
+    pub(crate) fn ready_segments(&self) -> Vec<Arc<Segment>> {
+        self.ready.iter().cloned().collect()
+    }
+
+    pub(crate) fn retire(&mut self, number: u32) {
+        self.retired = self.retired.max(number);
+    }
+
+    pub(crate) fn retired(&self) -> u32 {
+        self.retired
     }
 
     pub(crate) fn spare_segments(&self) -> u64 {

@@ -17,6 +17,8 @@ pub(crate) struct Segment {
     pub(crate) bytes: u64,
     /// Bytes at the end that this process left unused.
     pub(crate) skipped_bytes: AtomicU64,
+    /// Where the synced frames end.
+    pub(crate) synced_bytes: AtomicU64,
     pub(crate) path: PathBuf,
     pub(crate) file: Arc<dyn DiskFile>,
 }

@@ -142,8 +142,12 @@ impl Writer {
                 chosen
             };
             for (id, from) in chosen {
-                let payload = read_stored(log.key, id, from, segment.clone())
-                    .map_err(|error| Failure::new(format!("cannot move an old entry: {error}")))?;
+                let payload = match read_stored(log.key, id, from, segment.clone()) {
+                    Ok(payload) => payload,
+                    // The entry stays until its replica purges it.
+                    Err(_) if self.oldest <= self.context.queue().retired() => continue,
+                    Err(error) => return Err(Failure::new(format!("cannot move an old entry: {error}"))),
+                };
                 moves.push(Move {
                     log: log.clone(),
                     id,

@@ -52,7 +52,7 @@ impl DataDirectory {
         }
     }
 
-    fn save(&self) -> Result<(), OpenError> {
+    pub(super) fn save(&self) -> Result<(), OpenError> {
         if !self.in_memory {
             self.identity.save(&*self.disk, &self.dir)?;
         }

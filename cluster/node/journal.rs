@@ -13,6 +13,7 @@ use super::options::OpenError;
 use crate::background::Supervisor;
 use crate::blocking::blocking;
 use crate::control::{Identity, Member};
+use crate::damaged_files::JOURNAL_DIR;
 use crate::disk_space::{DiskSpace, SparingDisk};
 use crate::memory_disk::MemoryDisk;
 use crate::platform::Threads;
@@ -34,7 +35,7 @@ pub(super) async fn open_journal(
     memory: MemoryBudget,
     supervisor: &Supervisor,
 ) -> Result<Arc<Journal>, OpenError> {
-    let path = dir.join("journal");
+    let path = dir.join(JOURNAL_DIR);
     // Checked before a new journal is created in its place, which the next start would take for the old one.
     if member.started && !in_memory && !has_segments(&**disk, &path) {
         return Err(OpenError::JournalLost(path));

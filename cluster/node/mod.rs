@@ -7,6 +7,8 @@
 //! | `data_directory` | The data directory, and the node's identity in it |
 //! | `peer_endpoint` | The endpoint for other nodes |
 //! | `bootstrap` | Bootstraps a cluster, or waits until an existing one registers the node |
+//! | `rejoin` | Brings a node with damaged files back as a new node |
+//! | `attempts` | Lets a node start again on the same peer port |
 //! | `journal` | Opens the journal |
 //! | `memory` | Divides the node's memory among caches and queues |
 //! | `flush` | Flushes memtables in the background |
@@ -15,6 +17,7 @@
 //! | `force_new_cluster` | Continues as a new cluster after the loss of a majority of the disks |
 
 mod announce;
+mod attempts;
 mod bootstrap;
 mod data_directory;
 mod flush;
@@ -24,6 +27,7 @@ mod memory;
 mod open;
 mod options;
 mod peer_endpoint;
+mod rejoin;
 mod tasks;
 
 use std::sync::Arc;

@@ -1,46 +1,50 @@
 //! Opens a node, step by step: its data directory, its cluster, its journal, the meta group, the streams.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore, watch as signal};
-use weir_journal::Journal;
+use weir_journal::{Journal, ReplicaKey};
 use weir_meta::MetaState;
 use weir_storage::MemtableBudget;
 
+use super::attempts::Attempts;
 use super::bootstrap::{bootstrap_cluster, complete_restored, introduce, wait_for_state};
 use super::data_directory::DataDirectory;
 use super::flush::flush_memtables;
 use super::journal::open_journal;
 use super::memory::MemoryBudget;
-use super::options::{NodeOptions, NodeSetup, OpenError};
+use super::options::{Failure, NodeOptions, NodeSetup, OpenError};
 use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
+use super::rejoin::{Intent, rejoin};
 use super::tasks::{Tasks, first_failure};
 use super::{Node, force_new_cluster};
 use crate::background::Supervisor;
 use crate::blocking::{blocking, stay_on_this_thread};
 use crate::control::StorageKind;
 use crate::control::{
-    self, Commands, Discovery, Introduced, Locator, Member, MemberParts, MetaGroupState, Place, Process,
+    self, Commands, Discovery, HostError, Introduced, Locator, Member, MemberParts, MetaGroupState, Place,
     ReplicaManager, StoreOptions, Survey, addresses, in_use, routing_table,
 };
+use crate::damaged_files::{JOURNAL_DIR, META_DIR, is_damage, is_log_lost};
 use crate::disk_space::DiskSpace;
 use crate::group::{CommandDelay, NodeContext};
 use crate::limits::READS_UNDER_WAY;
 use crate::peer::{Addresses, Peers};
 use crate::platform::{Network, Threads};
 use crate::raft::{RaftSettings, Replica, ReplicaOptions, Rounds};
-use crate::repair::Repairs;
+use crate::repair::{NodeFiles, Repairs};
 use crate::router::Router;
 use crate::routing::{Routing, RoutingTable};
 use crate::streams::ClusterStreams;
 use crate::subscription::Service;
 use crate::tier::{Tier, TierOptions};
-use crate::time::ClusterTime;
 use crate::version::Compatibility;
 
 impl Node {
     /// Opens a node. The first start bootstraps or joins a cluster. Later ones recover the node's state, also after a crash.
+    /// A node whose journal, identity or meta state is damaged returns as a new node, if its groups can do without it.
     /// Waits for other nodes where necessary. Must be called within a tokio runtime.
     ///
     /// # Errors
@@ -59,11 +63,44 @@ impl Node {
     }
 
     async fn open_as(setup: NodeSetup, forces_new_cluster: bool) -> Result<Self, OpenError> {
+        // Damage in a simulation is a bug, and only redb is replicated.
+        if setup.options.storage != StorageKind::Redb || matches!(setup.options.platform.threads, Threads::None(_)) {
+            let opened = Self::attempt(setup, forces_new_cluster, false).await;
+            return opened.map_err(Failure::into_error);
+        }
+        let mut attempts = Attempts::new(setup)?;
+        let interrupted = Intent::load(attempts.options())?;
+        let (cause, intent) = match interrupted {
+            Some(intent) => (OpenError::Replica(intent.cause.clone()), Some(intent)),
+            None => match Box::pin(Self::attempt(attempts.next_setup()?, forces_new_cluster, false)).await {
+                Err(Failure::Damage(cause)) => {
+                    let intent = Intent::draw(attempts.options(), &cause);
+                    (cause, intent)
+                }
+                opened => return opened.map_err(Failure::into_error),
+            },
+        };
+        let Some(intent) = intent else { return Err(cause) };
+        if !Box::pin(rejoin(attempts.next_setup()?, intent, forces_new_cluster)).await? {
+            return Err(cause);
+        }
+        let opened = Box::pin(Self::attempt(attempts.next_setup()?, false, true)).await;
+        opened.map_err(Failure::into_error)
+    }
+
+    async fn attempt(setup: NodeSetup, forces_new_cluster: bool, has_rejoined: bool) -> Result<Self, Failure> {
         let mut opening = Opening::join(setup, forces_new_cluster).await?;
         let recovered = opening.recover().await?;
         let services = opening.serve_peers(&recovered);
-        let states = opening.open_replicas(&recovered, &services).await?;
-        Ok(opening.start(recovered, services, states))
+        match opening.open_replicas(&recovered, &services).await {
+            Ok(states) => Ok(opening.start(recovered, services, states, has_rejoined)),
+            Err(failure) => {
+                if matches!(failure, Failure::Damage(_)) {
+                    opening.abandon(recovered, services).await;
+                }
+                Err(failure)
+            }
+        }
     }
 }
 
@@ -134,12 +171,7 @@ impl Opening {
         let until_stopped = supervisor.until(stopped.clone());
         until_stopped.spawn("disk-reserve", Arc::clone(&space), DiskSpace::run);
 
-        let known = NodeState {
-            versions: Arc::new(Compatibility::new(options.versions)),
-            time: Arc::new(ClusterTime::new(Arc::clone(&options.clock))),
-            fitness: Arc::default(),
-            process: Process::default(),
-        };
+        let known = NodeState::of(&options);
         let versions = &known.versions;
         let endpoint = PeerEndpoint::of(
             hello(&options, &data_dir.identity),
@@ -182,7 +214,7 @@ impl Opening {
     }
 
     /// Recovers the journal and the meta group.
-    async fn recover(&mut self) -> Result<Recovered, OpenError> {
+    async fn recover(&mut self) -> Result<Recovered, Failure> {
         let (data_dir, member, peers) = (&mut self.data_dir, &self.member, &self.peers);
         let disk = (data_dir.in_memory, &data_dir.disk, &self.space);
         let machine = open_machine(&self.stores, data_dir, member).await?;
@@ -220,7 +252,7 @@ impl Opening {
             discovery.check_alone().await?;
             force_new_cluster::begin(data_dir, &journal, member, &machine).await?;
         }
-        let meta = Meta::open(&self.stores, member, machine, &journal, &peers.peers).await?;
+        let meta = Meta::open(&self.stores, &data_dir.dir, member, machine, &journal, &peers.peers).await?;
         if self.forces_new_cluster {
             let (own, version) = (&self.introduced.node, self.stores.versions.newest);
             force_new_cluster::take_over(&meta.commands, &meta.machine, member.node, own, version).await?;
@@ -285,6 +317,7 @@ impl Opening {
             machine: Arc::clone(&meta.machine),
             manager: Arc::clone(&manager),
             streams: Arc::clone(&streams),
+            rejoining: tokio::sync::Mutex::default(),
         });
         Services {
             manager,
@@ -299,7 +332,7 @@ impl Opening {
         &mut self,
         recovered: &Recovered,
         services: &Services,
-    ) -> Result<signal::Receiver<Arc<MetaState>>, OpenError> {
+    ) -> Result<signal::Receiver<Arc<MetaState>>, Failure> {
         let (meta, manager) = (&recovered.meta, &services.manager);
         // A node without a state must reach another member to get one.
         let locator = Locator {
@@ -326,7 +359,7 @@ impl Opening {
             true => manager.follow_as_only_node(&state).await,
             false => manager.follow(&state).await,
         };
-        followed.map_err(|error| OpenError::Replica(error.to_string()))?;
+        followed.map_err(|error| Failure::new(error.to_string(), matches!(error, HostError::LogLost { .. })))?;
         if self.forces_new_cluster {
             force_new_cluster::leave_objects(manager, &state).await?;
             force_new_cluster::note_end(&self.data_dir)?;
@@ -334,8 +367,35 @@ impl Opening {
         Ok(states)
     }
 
+    /// Closes what was opened, so that nothing of the damaged node takes part in a group or writes to its files.
+    async fn abandon(self, recovered: Recovered, services: Services) {
+        self.stop.send_replace(true);
+        services.manager.end().await;
+        for group in services.manager.groups() {
+            if let Some(local) = group.local() {
+                group.set_local(None);
+                let _ = local.replica.close().await;
+            }
+        }
+        let _ = recovered.meta.replica.close().await;
+        let _ = blocking(move || recovered.journal.close()).await;
+    }
+
     /// Starts the background tasks.
-    fn start(self, recovered: Recovered, services: Services, states: signal::Receiver<Arc<MetaState>>) -> Node {
+    fn start(
+        self,
+        recovered: Recovered,
+        services: Services,
+        states: signal::Receiver<Arc<MetaState>>,
+        has_rejoined: bool,
+    ) -> Node {
+        if !self.data_dir.in_memory {
+            let DataDirectory {
+                dir, disk, identity, ..
+            } = &self.data_dir;
+            let files = NodeFiles::new(dir.clone(), Arc::clone(disk), identity.clone(), has_rejoined);
+            services.repairs.include(files);
+        }
         let Recovered { journal, meta, .. } = recovered;
         let Services { manager, streams, .. } = services;
         let subscriptions = Arc::new(Service::new(Arc::clone(&streams), meta.machine.states()));
@@ -423,22 +483,23 @@ impl Peered {
     }
 }
 
+fn meta_file(member: &Member) -> String {
+    format!("{}.state", member.meta_replica.0)
+}
+
 async fn open_machine(
     stores: &StoreOptions,
     data_dir: &DataDirectory,
     member: &Member,
-) -> Result<Arc<MetaGroupState>, OpenError> {
-    let place = (!data_dir.in_memory).then(|| Place {
-        disk: Arc::clone(&data_dir.disk),
-        dir: data_dir.dir.join("meta"),
-        file: format!("{}.state", member.meta_replica.0),
-    });
+) -> Result<Arc<MetaGroupState>, Failure> {
+    let (dir, file) = (data_dir.dir.join(META_DIR), meta_file(member));
+    let (path, disk) = (dir.join(&file), Arc::clone(&data_dir.disk));
+    let place = (!data_dir.in_memory).then_some(Place { disk, dir, file });
     let versions = stores.versions;
     let machine = blocking(move || MetaGroupState::open(place)?.knowing(versions)).await;
     let machine = machine.map_err(OpenError::Thread)?;
-    Ok(Arc::new(
-        machine.map_err(|error| OpenError::Replica(error.to_string()))?,
-    ))
+    let failed = |error| Failure::new(format!("{}: {error}", path.display()), is_damage(&error));
+    machine.map(Arc::new).map_err(failed)
 }
 
 /// This node's replica of the meta group.
@@ -451,11 +512,12 @@ struct Meta {
 impl Meta {
     async fn open(
         stores: &StoreOptions,
+        dir: &Path,
         member: &Member,
         machine: Arc<MetaGroupState>,
         journal: &Arc<Journal>,
         peers: &Arc<Peers>,
-    ) -> Result<Self, OpenError> {
+    ) -> Result<Self, Failure> {
         let number = member.meta_replica.0;
         let replica = Replica::open(ReplicaOptions {
             group: 0,
@@ -468,7 +530,20 @@ impl Meta {
             // The first node starts the meta group as its only member, and then adds the others.
             initial_members: (!member.bootstrap.is_empty()).then(|| [(number, member.node.0)].into_iter().collect()),
         });
-        let replica = replica.await.map_err(|error| OpenError::Replica(error.to_string()))?;
+        let replica = replica.await.map_err(|error| {
+            let key = ReplicaKey {
+                group: 0,
+                replica: number,
+            };
+            let damaged = if error.is_state_lost {
+                dir.join(META_DIR).join(meta_file(member))
+            } else if is_log_lost(journal, key, &*machine) {
+                dir.join(JOURNAL_DIR)
+            } else {
+                return Failure::new(error.to_string(), false);
+            };
+            Failure::new(format!("{}: {error}", damaged.display()), true)
+        })?;
         let commands = Arc::new(Commands::new(Arc::clone(&replica), Arc::clone(peers), member.node.0));
         Ok(Self {
             replica,

@@ -155,6 +155,36 @@ pub enum OpenError {
     Thread(std::io::Error),
 }
 
+/// Why one attempt to open a node failed.
+pub(super) enum Failure {
+    /// The journal, the identity or the meta state is damaged. The node may be able to return as a new one.
+    Damage(OpenError),
+    Other(OpenError),
+}
+
+impl Failure {
+    pub(super) fn new(message: String, is_damage: bool) -> Self {
+        let kind = if is_damage { Self::Damage } else { Self::Other };
+        kind(OpenError::Replica(message))
+    }
+
+    pub(super) fn into_error(self) -> OpenError {
+        let (Self::Damage(error) | Self::Other(error)) = self;
+        error
+    }
+}
+
+impl<E: Into<OpenError>> From<E> for Failure {
+    fn from(error: E) -> Self {
+        let error = error.into();
+        match &error {
+            OpenError::Journal(weir_journal::OpenError::Damaged(_)) | OpenError::JournalLost(_) => Self::Damage(error),
+            OpenError::Identity(identity) if identity.is_damage() => Self::Damage(error),
+            _ => Self::Other(error),
+        }
+    }
+}
+
 fn advice(error: &weir_journal::OpenError) -> String {
     match error {
         weir_journal::OpenError::Damaged(_) => format!(". {ADVICE}"),

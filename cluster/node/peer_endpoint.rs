@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use tokio::sync::watch as signal;
+use weir_meta::ClusterId;
 
 use super::memory::MemoryBudget;
 use super::options::NodeOptions;
@@ -32,6 +33,17 @@ pub(super) struct NodeState {
     pub(super) time: Arc<ClusterTime>,
     pub(super) fitness: Arc<Fitness>,
     pub(super) process: Process,
+}
+
+impl NodeState {
+    pub(super) fn of(options: &NodeOptions) -> Self {
+        Self {
+            versions: Arc::new(Compatibility::new(options.versions)),
+            time: Arc::new(ClusterTime::new(Arc::clone(&options.clock))),
+            fitness: Arc::default(),
+            process: Process::default(),
+        }
+    }
 }
 
 /// Serves the requests of other nodes.
@@ -85,7 +97,11 @@ impl PeerEndpoint {
     /// Sets the node's cluster. From now on, nodes of other clusters are refused.
     pub(super) fn name(&self, member: &Member) {
         self.dispatcher.node.store(member.node.0, Ordering::Relaxed);
-        *self.dispatcher.cluster.write() = member.cluster.to_string();
+        self.name_cluster(member.cluster);
+    }
+
+    pub(super) fn name_cluster(&self, cluster: ClusterId) {
+        *self.dispatcher.cluster.write() = cluster.to_string();
     }
 
     pub(super) fn let_in(&self, parts: MemberParts) {
@@ -96,7 +112,7 @@ impl PeerEndpoint {
 
 #[cfg(test)]
 mod tests {
-    use weir_meta::{ClusterId, NodeId, ReplicaId};
+    use weir_meta::{NodeId, ReplicaId};
 
     use super::*;
 

@@ -59,6 +59,8 @@ pub(crate) enum Method {
     ListLevel = 26,
     /// Get the names of a stream's forks.
     ForkNames = 27,
+    /// Return as a new node after damage. Needs cluster version 6.
+    Rejoin = 30,
 }
 
 impl Method {
@@ -90,6 +92,7 @@ impl Method {
             24 => Self::CurrentVote,
             26 => Self::ListLevel,
             27 => Self::ForkNames,
+            30 => Self::Rejoin,
             _ => return None,
         })
     }

@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `scrub` | verifies the stores, periodically and on request |
 //! | `bucket` | the cold tier's part of a requested scrub |
+//! | `node_files` | scrubs and repairs the journal, the identity and the meta state |
+//! | `old_files` | keeps a damaged node's files until its successor is rebuilt |
 //! | `supervise` | reacts to a replica's ailment: reports it, transfers leadership, schedules repairs |
 //! | `rebuild` | replaces a store with a copy from a healthy replica |
 //! | `patch` | repairs a store in place, when no replica is healthy |
@@ -15,6 +17,8 @@
 //! - A damaged store is kept until its replacement has been read back and verified.
 
 mod bucket;
+mod node_files;
+mod old_files;
 mod patch;
 mod rebuild;
 mod scrub;
@@ -25,8 +29,8 @@ mod supervise;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -37,8 +41,11 @@ use weir_proto::control::{self as pb, replica_problem::Kind};
 use weir_storage::StorageError;
 
 use crate::background::Supervisor;
-use crate::control::{MetaGroupState, ReplicaManager, StorageKind, Survey, store_file};
+use crate::control::{MetaGroupState, Needed, ReplicaManager, StorageKind, Survey, check_majorities, store_file};
 use crate::group::Ailment;
+
+pub(crate) use node_files::NodeFiles;
+pub(crate) use old_files::OldFiles;
 
 /// When a node repairs without being asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,6 +88,8 @@ pub(crate) struct Repairs {
     manager: Arc<ReplicaManager>,
     meta: Arc<MetaGroupState>,
     survey: Arc<Survey>,
+    /// Unset on a node that keeps everything in memory.
+    files: OnceLock<Arc<NodeFiles>>,
     options: Mutex<RepairOptions>,
     /// By group.
     failures: Mutex<BTreeMap<u64, supervise::Failures>>,
@@ -97,6 +106,7 @@ impl Repairs {
             manager,
             meta,
             survey,
+            files: OnceLock::new(),
             options: Mutex::default(),
             failures: Mutex::default(),
             reported: Mutex::default(),
@@ -110,10 +120,18 @@ impl Repairs {
         *self.options.lock() = options;
     }
 
+    /// Includes the node's own files in scrubs and repairs. Must precede the start of the background tasks.
+    pub(crate) fn include(&self, files: NodeFiles) {
+        self.files.get_or_init(|| Arc::new(files));
+    }
+
     /// Starts the background work.
     pub(crate) fn spawn(self: &Arc<Self>, supervisor: &Supervisor) {
         supervisor.spawn("scrub", Arc::clone(self), async |repairs| repairs.run_scrubs().await);
         supervisor.spawn("health", Arc::clone(self), async |repairs| repairs.supervise().await);
+        supervisor.spawn("node-files", Arc::clone(self), async |repairs| {
+            repairs.tend_node_files().await
+        });
         // A repair closes a replica and replaces its files.
         let repairs = Arc::clone(self);
         supervisor.spawn_critical("repair", async move { repairs.run_repairs().await });
@@ -125,6 +143,17 @@ impl Repairs {
             self.repaired.load(Ordering::Relaxed),
             self.scrubbed_bytes.load(Ordering::Relaxed),
         )
+    }
+
+    /// Whether this process has replaced a damaged node.
+    pub(crate) fn has_rejoined(&self) -> bool {
+        self.files.get().is_some_and(|files| files.has_rejoined())
+    }
+
+    /// Checks that the cluster can do without the files of `node`.
+    pub(crate) async fn check_majorities(&self, state: &MetaState, node: NodeId) -> Result<(), Needed> {
+        let links = (&self.manager.context().peers, &*self.survey);
+        check_majorities(links, self.problems(), state, node).await
     }
 
     fn state(&self) -> Arc<MetaState> {
@@ -167,7 +196,8 @@ impl Repairs {
                     .and_then(supervise::Failures::lasting_error),
             })
         });
-        problems.collect()
+        let files = self.files.get().map(|files| files.problems());
+        files.into_iter().flatten().chain(problems).collect()
     }
 
     /// The nodes that have been unreachable for `replace_after`.

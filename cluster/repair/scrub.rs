@@ -85,11 +85,12 @@ impl Repairs {
                 .await;
             progress.lock().stores_done += u64::from(is_done);
         }
+        let has_node_files = self.scrub_node_files(|bytes| progress.lock().bytes += bytes).await;
         for group in with_objects {
             self.scrub_objects(group).await;
         }
         let mut progress = progress.lock();
-        let is_complete = progress.stores_done == progress.stores && progress.bucket_error.is_empty();
+        let is_complete = has_node_files && progress.stores_done == progress.stores && progress.bucket_error.is_empty();
         (progress.is_running, progress.is_complete) = (false, is_complete);
     }
 
@@ -170,11 +171,17 @@ impl Repairs {
             })
             .await?;
             let step = step?;
-            let at_rate = Duration::from_micros(step.bytes * 1_000_000 / BYTES_PER_SECOND);
+            let pause = pause_after(step.bytes, took);
             self.scrubbed_bytes.fetch_add(step.bytes, Ordering::Relaxed);
             on_step(step);
-            sleep(at_rate.max(took * PAUSES_PER_STEP).min(MAX_PAUSE)).await;
+            sleep(pause).await;
         }
         Ok(())
     }
+}
+
+/// The pause after a step that read `bytes`.
+pub(super) fn pause_after(bytes: u64, took: Duration) -> Duration {
+    let at_rate = Duration::from_micros(bytes * 1_000_000 / BYTES_PER_SECOND);
+    at_rate.max(took * PAUSES_PER_STEP).min(MAX_PAUSE)
 }

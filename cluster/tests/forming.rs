@@ -1,11 +1,11 @@
-//! The first start of a cluster, and starts that must be refused.
+//! The first start of a cluster, starts on damaged files, and starts that must be refused.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use weir_cluster::OpenError;
+use weir_cluster::{Node, NodeOptions, OpenError, Versions};
 
-use crate::support::{append, create_text, name, places, read_all, replicas_are_equal, three, until, until_led};
+use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, three, until, until_led};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_started_in_any_order_with_one_late_form_one_cluster() {
@@ -70,8 +70,7 @@ async fn a_node_with_an_empty_disk_is_a_new_node() {
     assert_eq!(after.nodes.len(), 4, "{after:?}");
     let own = after.nodes.iter().find(|node| node.id == after.answered_by).unwrap();
     assert!(before.nodes.iter().all(|old| old.uuid != own.uuid));
-    let lost: Vec<_> = after.nodes.iter().filter(|node| node.state == "lost").collect();
-    assert_eq!(lost.len(), 1, "{after:?}");
+    assert!(["lost", "removed"].contains(&&*after.nodes[0].state), "{after:?}");
     assert_eq!(read_all(&node, "a", Default::default()).await, "kept");
     // It replaces the lost node, and gets the same data again.
     until("the new node hosts all groups", || async {
@@ -80,6 +79,10 @@ async fn a_node_with_an_empty_disk_is_a_new_node() {
             group.change.is_none() && group.replicas.iter().any(|replica| replica.node == own.id)
         };
         groups.iter().all(|group| on_new(group) && group.replicas.len() == 3)
+    })
+    .await;
+    until("the lost node is removed", || async {
+        node.admin().nodes()[0].state == "removed"
     })
     .await;
     nodes.push(node);
@@ -115,4 +118,94 @@ async fn another_clusters_disk_is_refused() {
     std::fs::rename(&right, &left).unwrap();
     let refused = places[0].open(|_| {}).await;
     assert!(matches!(refused, Err(OpenError::Journal(_))), "{:?}", refused.err());
+}
+
+fn damage(file: std::path::PathBuf) -> Vec<u8> {
+    let mut bytes = std::fs::read(&file).unwrap();
+    bytes[20] ^= 1;
+    std::fs::write(file, &bytes).unwrap();
+    bytes
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_founder_without_nodes_or_join_finds_those_that_joined_it_from_a_new_address() {
+    let (mut places, addresses) = places(3).await;
+    let mut nodes = vec![places[0].open(|_| {}).await.unwrap()];
+    nodes[0].streams().create(&name("a"), create_text()).await.unwrap();
+    append(&nodes[0], "a", "kept").await;
+    for place in &mut places[1..] {
+        let join = addresses[..1].to_vec();
+        nodes.push(place.open(|options| options.join = join).await.unwrap());
+    }
+    let dir = places[0].dir.path().to_owned();
+    until("all three have everything", || async {
+        let status = nodes[0].admin().status().await;
+        let voters = status.nodes.iter().filter(|node| node.votes_in_meta_group);
+        let identity = std::fs::read_to_string(dir.join("identity.json")).unwrap();
+        status.settled && voters.count() == 3 && identity.contains(&addresses[2])
+    })
+    .await;
+    nodes.remove(0).close().await.unwrap();
+    damage(dir.join("meta/1.state"));
+    places[0].move_away().await;
+    let node = places[0].open(|_| {}).await.unwrap();
+    assert_eq!(read_all(&node, "a", Default::default()).await, "kept");
+    until("the old node is removed", || async {
+        let states = node.admin().nodes().into_iter().map(|node| node.state);
+        states.eq(["removed", "active", "active", "active"])
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_is_refused_where_the_node_is_needed_or_the_cluster_is_older() {
+    let newest = Versions::KNOWN.newest;
+    for (count, replication_factor, newest) in [(1, 3, newest), (2, 3, newest), (3, 1, newest), (3, 3, 5)] {
+        let (mut places, addresses) = places(count).await;
+        let wish = |options: &mut NodeOptions| {
+            options.nodes.clone_from(&addresses);
+            (options.replication_factor, options.versions.newest) = (replication_factor, newest);
+        };
+        let opened = futures_util::future::join_all(places.iter_mut().map(|place| place.open(wish))).await;
+        let mut nodes: Vec<Node> = opened.into_iter().map(Result::unwrap).collect();
+        nodes.pop().unwrap().close().await.unwrap();
+        let place = places.last_mut().unwrap();
+        let file = place.dir.path().join(format!("meta/{count}.state"));
+        let damaged = damage(file.clone());
+        let refused = place.open(wish).await.err().unwrap().to_string();
+        assert!(refused.contains(file.to_str().unwrap()), "{refused}");
+        assert_eq!(std::fs::read(file).unwrap(), damaged);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_newer_file_a_copy_and_the_directory_of_another_cluster_are_left_alone() {
+    let ((mut places, mut nodes), mut stranger) = (three().await, Place::new().await);
+    let addresses: Vec<String> = places.iter().map(|place| place.address.clone()).collect();
+    let wish = |options: &mut NodeOptions| options.join.clone_from(&addresses);
+    let identity = |place: &Place| place.dir.path().join("identity.json");
+
+    nodes.pop().unwrap().close().await.unwrap();
+    let intact = std::fs::read(identity(&places[2])).unwrap();
+    std::fs::write(identity(&places[2]), r#"{"format":2}"#).unwrap();
+    assert!(matches!(places[2].open(wish).await, Err(OpenError::Identity(_))));
+    std::fs::write(identity(&places[2]), intact).unwrap();
+
+    let mut copy = Place::new().await;
+    let mut cp = std::process::Command::new("cp");
+    let copied = cp.arg("-rT").args([places[2].dir.path(), copy.dir.path()]).status();
+    assert!(copied.unwrap().success());
+    nodes.push(places[2].open(wish).await.unwrap());
+    let damaged = damage(identity(&copy));
+    assert!(matches!(copy.open(wish).await, Err(OpenError::Identity(_))));
+    assert_eq!(std::fs::read(identity(&copy)).unwrap(), damaged);
+
+    // With an intact meta state, it would know that it has no other nodes.
+    stranger.open(|_| {}).await.unwrap().close().await.unwrap();
+    damage(stranger.dir.path().join("meta/1.state"));
+    let damaged = damage(identity(&stranger));
+    let waited = tokio::time::timeout(Duration::from_secs(3), stranger.open(wish)).await;
+    assert!(waited.is_err());
+    assert_eq!(std::fs::read(identity(&stranger)).unwrap(), damaged);
+    assert_eq!(nodes[0].admin().nodes().len(), 3);
 }

@@ -41,6 +41,13 @@ groups:
           summary: "{{ $labels.instance }} has rebuilt a replica that was damaged or out of space"
           action: "Its log names the group, file and stream. A disk that has damaged data once may do so again."
 
+      - alert: WeirNodeRejoined
+        expr: increase(weir_rejoins_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} found its journal, identity or meta state damaged, and has returned as a new node"
+          action: "Its log names the file. Wait for weir cluster status --wait before you restart another node, and check the disk."
+
       - alert: WeirNoRoom
         expr: weir_refuses_writes == 1
         for: 1m

@@ -67,10 +67,12 @@ pub enum Mutant {
     DeleteWhileReferenced,
     /// A forced new cluster deletes the objects that it does not know.
     ForcedClusterSweeps,
+    /// A node with damaged files gives them up, whether or not its groups have a majority without it.
+    RejoinWithoutMajority,
 }
 
 /// All bugs with their names.
-pub const MUTANTS: [(Mutant, &str); 20] = [
+pub const MUTANTS: [(Mutant, &str); 21] = [
     (Mutant::AnswerBeforeFsync, "answer-before-fsync"),
     (Mutant::AnswerBeforeQuorum, "answer-before-quorum"),
     (Mutant::ReadWithoutBarrier, "read-without-barrier"),
@@ -91,6 +93,7 @@ pub const MUTANTS: [(Mutant, &str); 20] = [
     (Mutant::DropBeforePublishing, "drop-before-publishing"),
     (Mutant::DeleteWhileReferenced, "delete-while-referenced"),
     (Mutant::ForcedClusterSweeps, "forced-cluster-sweeps"),
+    (Mutant::RejoinWithoutMajority, "rejoin-without-majority"),
 ];
 
 impl Mutant {

@@ -9,6 +9,7 @@
 //! | `damage` | Starts on a data directory with damaged or missing files |
 //! | `old_copy` | A follower whose directory is replaced by an older copy |
 //! | `repair` | Damaged stores in a cluster: failover, scrubs, rebuilds |
+//! | `rejoin` | A damaged journal, identity or meta state in a cluster |
 //! | `full_follower` | One disk that is smaller than the data |
 //! | `backup` | Backups with a dying node or a slow client, and mistakes around a restore |
 //! | `retention` | Trims, limits, policies and quotas, with forks, subscriptions, a killed node and a backup |
@@ -37,6 +38,7 @@ mod moved;
 mod old_copy;
 mod operator;
 mod quorum;
+mod rejoin;
 mod repair;
 mod retention;
 mod tier;

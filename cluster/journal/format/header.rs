@@ -86,8 +86,9 @@ impl SegmentHeader {
         let crc = crc32c::crc32c(page.get(..CHECKED).ok_or_else(short)?);
         if crc != stored {
             // Another version may have its checksum elsewhere. Report the version instead of damage, if it is a
-            // plausible one.
-            if version != VERSION && version < 1000 {
+            // plausible one, and the checksum is not that of this version's header.
+            let as_ours = [&MAGIC[..], &VERSION.to_le_bytes(), &page[12..CHECKED]].concat();
+            if version != VERSION && version < 1000 && crc32c::crc32c(&as_ours) != stored {
                 return Err(HeaderError::Version { found: version });
             }
             return Err(HeaderError::Damaged {

@@ -1,6 +1,7 @@
 //! Opening existing files. Recovery reads all live segments. It writes only the last frame, over itself, so it needs no
 //! space.
 
+mod owner;
 mod replay;
 mod scan;
 
@@ -20,6 +21,7 @@ use crate::{
     types::ReplicaKey,
 };
 
+pub use owner::owner;
 use scan::{Scanner, Walk};
 
 /// A torn frame at the end of the journal.
@@ -163,6 +165,7 @@ fn open_segment(dir: &Path, number: u32, options: &Options, disk: &dyn Disk) -> 
         seed,
         bytes: size,
         skipped_bytes: 0.into(),
+        synced_bytes: SEGMENT_HEADER_BYTES.into(),
         path,
         file,
     })))

@@ -1,6 +1,10 @@
 //! Replaying the records of the live segments, in order.
 
-use std::{collections::HashMap, path::Path, sync::Arc};
+use std::{
+    collections::HashMap,
+    path::Path,
+    sync::{Arc, atomic::Ordering},
+};
 
 use crate::{
     error::{Damage, OpenError},
@@ -31,6 +35,7 @@ pub(crate) fn replay(dir: &Path, loaded: &mut Loaded, scanner: &mut Scanner) -> 
             .into());
         }
         expected = walk.last.map(|last| last.number + 1).or(expected);
+        segment.synced_bytes.store(walk.offset, Ordering::Release);
         loaded.frames += walk.frames;
     }
     for (key, inner) in logs.iter() {

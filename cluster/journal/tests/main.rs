@@ -8,6 +8,7 @@ mod damage;
 mod inline_commit;
 mod model;
 mod reads;
+mod scrub;
 mod segments;
 mod space;
 mod support;

@@ -1,6 +1,6 @@
 //! Writing a frame to its segment, durably.
 
-use std::{io, time::Instant};
+use std::{io, sync::atomic::Ordering, time::Instant};
 
 use super::{Writer, fill::Built};
 use crate::{
@@ -89,6 +89,7 @@ impl Writer {
         self.took = began.elapsed();
         self.next_frame += 1;
         self.offset = self.next_offset();
+        self.current.synced_bytes.store(self.offset, Ordering::Release);
         self.context.counters.wrote(self.frame.len() as u64, self.took);
     }
 

@@ -8,7 +8,7 @@ use weir_mutant::MUTANTS;
 use crate::absent::workspace;
 
 /// Each bug's file, and how often the file names the bug.
-const PLACES: [(&str, &str, usize); 23] = [
+const PLACES: [(&str, &str, usize); 26] = [
     ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 1),
     ("AnswerBeforeQuorum", "cluster/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/group/read.rs", 1),
@@ -32,6 +32,8 @@ const PLACES: [(&str, &str, usize); 23] = [
     ("DropBeforePublishing", "cluster/tier/group.rs", 1),
     ("ForcedClusterSweeps", "cluster/tier/delete.rs", 1),
     ("DeleteWhileReferenced", "src/storage/tier/collect.rs", 1),
+    ("RejoinWithoutMajority", "cluster/node/rejoin.rs", 1),
+    ("RejoinWithoutMajority", "cluster/control/rejoin.rs", 1),
     // What `weir` says of itself names none of them.
     ("", "src/cli/main.rs", 0),
 ];

@@ -71,6 +71,8 @@ impl Lines {
             report.scrubbed_bytes,
         );
         self.counter("weir_repairs_total", "Replicas that were repaired.", report.repaired);
+        let help = "1 if this process found its files damaged, and returned as a new node.";
+        self.counter("weir_rejoins_total", help, report.rejoins);
         self.head(
             "weir_replica_problem",
             "gauge",
@@ -358,6 +360,8 @@ mod tests {
             // tests/cluster/repair.rs checks these.
             "weir_replica_problem",
             "weir_repairs_total",
+            // tests/cluster/rejoin.rs checks this.
+            "weir_rejoins_total",
             // tests/cluster/retention.rs checks this.
             "weir_quotas_exceeded",
         ];

@@ -1,0 +1,191 @@
+//! Decides whether a node with damaged files may return as a new node. `node/rejoin` is the other side.
+//!
+//! Only the meta group's leader agrees, to one node at a time, and only right after it has checked the majorities. Its
+//! decision is the entry that registers the new node and marks the old one as lost.
+
+use std::time::Duration;
+
+use prost::Message as _;
+use weir_meta::{MetaCommand, MetaState, NewNode, NodeId, NodeUuid};
+use weir_mutant::Mutant;
+use weir_proto::control::{self as pb, rejoin_reply::Verdict};
+
+use super::commands::CommandError;
+use super::majority::Needed;
+use super::replica_manager::addresses;
+use super::serve::MemberParts;
+
+/// The first cluster version in which damaged nodes return, and lost nodes are removed, without an operator.
+pub(super) const REJOIN_VERSION: u32 = 6;
+
+/// Timeout for a majority to confirm that this node leads the meta group.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Why a node may not return now.
+#[derive(Debug, PartialEq, Eq)]
+enum Objection {
+    Wait(String),
+    /// Only an operator can help.
+    Refuse(String),
+}
+
+/// Responds to an encoded [`pb::RejoinRequest`]. `None` if it is malformed.
+pub(super) async fn serve(parts: &MemberParts, body: bytes::Bytes) -> Option<pb::RejoinReply> {
+    let request = pb::RejoinRequest::decode(body).ok()?;
+    let MetaCommand::RegisterNode(successor) = MetaCommand::decode(&request.successor).ok()? else {
+        return None;
+    };
+    let verdict = match decide(parts, request.uuid.parse().ok()?, successor, request.commit).await {
+        Ok(joined) => Verdict::Granted(joined),
+        Err(Objection::Wait(reason)) => Verdict::Wait(reason),
+        Err(Objection::Refuse(reason)) => Verdict::Refused(reason),
+    };
+    Some(pb::RejoinReply {
+        verdict: Some(verdict),
+        peers: addresses(&parts.state()).map(|(_, address)| address).collect(),
+    })
+}
+
+async fn decide(
+    parts: &MemberParts,
+    uuid: NodeUuid,
+    successor: NewNode,
+    commit: bool,
+) -> Result<pb::JoinReply, Objection> {
+    let replica = parts.commands.replica();
+    let turn = parts.rejoining.try_lock();
+    let _turn = turn.map_err(|_| Objection::Wait("it is deciding on another request".to_owned()))?;
+    let confirmed = async { replica.applied(replica.read_index(None).await.ok()?).await.ok() };
+    let leads = replica.is_leader() && matches!(tokio::time::timeout(CONFIRM_TIMEOUT, confirmed).await, Ok(Some(())));
+    let state = parts.state();
+    // Any node may refuse: a cluster that needs the damaged node has no leader to do so.
+    let old = examine(&state, uuid, &successor)?;
+    if !leads {
+        let reason = "it is not the leader of a majority of the meta group";
+        return Err(Objection::Wait(reason.to_owned()));
+    }
+    let old = old.ok_or_else(|| Objection::Refuse(format!("the cluster has no node with the UUID {uuid}")))?;
+    let checked = parts.repairs.check_majorities(&state, old).await;
+    match weir_mutant::instead(Mutant::RejoinWithoutMajority, checked, || Ok(())) {
+        Ok(()) => {}
+        Err(error @ Needed::Running(_)) => {
+            return Err(Objection::Refuse(format!("{error}, so this directory is a copy")));
+        }
+        Err(error) => return Err(Objection::Wait(error.to_string())),
+    }
+    if !commit {
+        return Ok(pb::JoinReply::default());
+    }
+    let failed = |error: CommandError| match error {
+        CommandError::Refused(_) => Objection::Refuse(error.to_string()),
+        CommandError::NoLeader => Objection::Wait(error.to_string()),
+    };
+    // A registration marks the holder of its address as lost. So the old node takes the address first, if it has moved.
+    if let Some(info) = state.node(old).filter(|info| info.state.in_use()) {
+        let update = MetaCommand::UpdateNode {
+            node: old,
+            addresses: successor.addresses.clone(),
+            zone: info.zone.clone(),
+        };
+        parts.commands.run_here(&update).await.map_err(failed)?;
+    }
+    let register = MetaCommand::RegisterNode(successor);
+    let outcome = parts.commands.run_here(&register).await.map_err(failed)?;
+    tracing::info!(node = %old, "a node with damaged files returns as a new node");
+    parts
+        .joined(&outcome.detail)
+        .ok_or_else(|| failed(CommandError::NoLeader))
+}
+
+/// The checks that need only the state. Returns the damaged node, if the state has it.
+fn examine(state: &MetaState, uuid: NodeUuid, successor: &NewNode) -> Result<Option<NodeId>, Objection> {
+    let Some((old, info)) = state.node_by_uuid(uuid) else {
+        return Ok(None);
+    };
+    let refuse = |reason: String| Err(Objection::Refuse(reason));
+    if state.cluster_version() < REJOIN_VERSION {
+        let version = state.cluster_version();
+        return refuse(format!(
+            "that needs cluster version {REJOIN_VERSION}, and the cluster has {version}"
+        ));
+    }
+    // Set if a crash has interrupted an earlier attempt.
+    let registered = state.node_by_uuid(successor.uuid).map(|(node, _)| node);
+    if !info.state.in_use() && registered.is_none() {
+        return refuse(format!("node {old} is {} already", info.state));
+    }
+    let mut groups = state.groups().iter().filter(|(_, group)| group.change.is_none());
+    if let Some((id, group)) = groups.find(|(_, group)| group.replica_on(old).is_some() && group.replicas.len() <= 2) {
+        let count = group.replicas.len();
+        return refuse(format!(
+            "group {id} has no majority without node {old}, which has 1 of its {count} replicas"
+        ));
+    }
+    if state.meta_voters().contains(&info.meta_replica) && state.meta_voters().len() <= 2 {
+        return refuse(format!("the meta group has no majority without node {old}"));
+    }
+    match state.node_at(&successor.addresses.peer) {
+        Some(holder) if holder != old && Some(holder) != registered => Err(Objection::Wait(format!(
+            "the directory is that of node {old}, but the address {} is that of node {holder}",
+            successor.addresses.peer
+        ))),
+        _ => Ok(Some(old)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use weir_meta::{Addresses, Bootstrap, ClusterId};
+
+    use super::*;
+
+    fn node(uuid: u128, host: u128) -> NewNode {
+        let address = |port: u16| format!("host-{host}:{port}").parse().unwrap();
+        NewNode {
+            uuid: NodeUuid(uuid),
+            addresses: Addresses {
+                peer: address(1),
+                client: address(2),
+                admin: address(3),
+            },
+            zone: "".parse().unwrap(),
+        }
+    }
+
+    fn cluster(nodes: u128, replication_factor: u32, version: u32) -> MetaState {
+        let mut state = MetaState::new();
+        let bootstrap = Bootstrap {
+            cluster: ClusterId(1),
+            groups: 4,
+            replication_factor,
+            version,
+            nodes: (1..=nodes).map(|number| node(number, number)).collect(),
+        };
+        state.apply(MetaCommand::Bootstrap(bootstrap)).unwrap();
+        state
+    }
+
+    #[test]
+    fn a_cluster_that_needs_the_node_or_is_too_old_refuses() {
+        let verdict = |state| examine(&state, NodeUuid(2), &node(9, 2));
+        assert_eq!(verdict(cluster(3, 3, REJOIN_VERSION)), Ok(Some(NodeId(2))));
+        for (nodes, factor, version) in [(2, 3, 6), (3, 1, 6), (3, 2, 6), (3, 3, 5)] {
+            let verdict = verdict(cluster(nodes, factor, version));
+            assert!(
+                matches!(verdict, Err(Objection::Refuse(_))),
+                "{nodes} {factor} {version}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_node_takes_no_address_of_another_and_is_replaced_once() {
+        let mut state = cluster(3, 3, REJOIN_VERSION);
+        let verdict = |state: &MetaState, successor| examine(state, NodeUuid(2), &successor);
+        assert!(matches!(verdict(&state, node(9, 3)), Err(Objection::Wait(_))));
+        assert_eq!(verdict(&state, node(9, 7)), Ok(Some(NodeId(2))));
+        state.apply(MetaCommand::RegisterNode(node(9, 2))).unwrap();
+        assert_eq!(verdict(&state, node(9, 2)), Ok(Some(NodeId(2))));
+        assert!(matches!(verdict(&state, node(10, 2)), Err(Objection::Refuse(_))));
+    }
+}

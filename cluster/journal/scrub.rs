@@ -1,0 +1,204 @@
+//! Verifies the segments of an open journal, and retires those that are damaged.
+//!
+//! The index and the replicas' states are in memory, so an open journal does not need a damaged segment to continue. It
+//! leaves the segment, asks the replicas to purge their entries in it ([`Journal::over_budget`]), and deletes it.
+
+use std::{io, sync::Arc, sync::atomic::Ordering, thread, time::Duration};
+
+use crate::{
+    disk::DiskFile,
+    error::{Damage, ReadError},
+    format::{
+        frame::{FRAME_HEADER_BYTES, FrameHeader},
+        header::SegmentHeader,
+    },
+    journal::Journal,
+    limits::SEGMENT_HEADER_BYTES,
+    segment::Segment,
+};
+
+/// A read during a direct write may leave an old page in the page cache. So only a repeated mismatch is damage.
+const READS: u32 = 3;
+const READ_PAUSE: Duration = Duration::from_millis(20);
+
+/// The position of a scrub. The default is the start of the journal.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ScrubCursor {
+    segment: u32,
+    /// 0 before the segment's header.
+    offset: u64,
+    /// The last segment that existed when the scrub began. Without this bound, a busy writer could outrun the scrub.
+    last: Option<u32>,
+}
+
+/// The result of one step of a scrub.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Scrubbed {
+    /// How much was verified.
+    pub bytes: u64,
+    /// The damage that this step found.
+    pub damage: Option<Damage>,
+}
+
+impl Journal {
+    /// Verifies about `max_bytes` of what recovery would read, and advances the cursor. Returns `None` at the end. Blocks.
+    ///
+    /// # Errors
+    /// When a segment cannot be read. Damage is no error.
+    pub fn scrub(&self, cursor: &mut ScrubCursor, max_bytes: u64) -> Result<Option<Scrubbed>, ReadError> {
+        let segments = self.needed_segments();
+        let last = *cursor
+            .last
+            .get_or_insert(segments.iter().map(|segment| segment.number).max().unwrap_or_default());
+        let left = segments
+            .into_iter()
+            .filter(|segment| (cursor.segment..=last).contains(&segment.number));
+        // While this reference exists, the file is not recycled. It may be deleted.
+        let Some(segment) = left.min_by_key(|segment| segment.number) else {
+            return Ok(None);
+        };
+        let from = if segment.number == cursor.segment {
+            cursor.offset
+        } else {
+            0
+        };
+        let synced = segment.synced_bytes.load(Ordering::Acquire);
+        let mut verified = self.verify(&segment, from..synced, max_bytes, from == 0);
+        for _ in 1..READS {
+            if matches!(verified, Err(ReadError::Damaged(_))) {
+                thread::sleep(READ_PAUSE);
+                verified = self.verify(&segment, from..synced, max_bytes, true);
+            }
+        }
+        (cursor.segment, cursor.offset) = match verified {
+            Ok(end) if end < synced => (segment.number, end),
+            _ => (segment.number + 1, 0),
+        };
+        let (bytes, damage) = match verified {
+            Ok(end) => (end - from, None),
+            Err(_) if !self.is_needed(segment.number) => (0, None),
+            Err(ReadError::Damaged(damage)) => {
+                self.context.queue().retire(segment.number);
+                self.context.wake_all();
+                (0, Some(damage))
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(Some(Scrubbed { bytes, damage }))
+    }
+
+    /// Whether recovery still needs a segment that a scrub found damaged. If so, the journal would not open again.
+    pub fn is_damaged(&self) -> bool {
+        let retired = self.context.queue().retired();
+        self.is_needed(retired)
+    }
+
+    fn is_needed(&self, number: u32) -> bool {
+        let segments = self.context.segments.read();
+        segments.keys().next().is_some_and(|oldest| *oldest <= number)
+    }
+
+    /// The segments in use, and the prepared ones: recovery refuses those too if their headers are damaged.
+    fn needed_segments(&self) -> Vec<Arc<Segment>> {
+        let mut segments = self.context.queue().ready_segments();
+        segments.extend(self.context.segments.read().values().cloned());
+        segments
+    }
+
+    /// Verifies whole frames from the start of `range`, and returns where they end.
+    fn verify(
+        &self,
+        segment: &Segment,
+        range: std::ops::Range<u64>,
+        max_bytes: u64,
+        forgets_cache: bool,
+    ) -> Result<u64, ReadError> {
+        // By its name, as recovery would: the open file may have been deleted or replaced.
+        let file = self.context.disk.open(&segment.path);
+        let file = file.map_err(|error| read_error(segment, 0, error))?;
+        if forgets_cache {
+            file.forget_cached();
+        }
+        let mut window = Window {
+            segment,
+            file: &*file,
+            start: 0,
+            bytes: Vec::new(),
+        };
+        let mut offset = range.start;
+        if offset == 0 {
+            verify_header(&mut window)?;
+            offset = SEGMENT_HEADER_BYTES;
+        }
+        let stop = range.end.min(offset.saturating_add(max_bytes.max(1)));
+        while offset < stop {
+            let mismatch = |found: &str| damage(segment, offset, "a frame", found);
+            let header = window.get(offset, FRAME_HEADER_BYTES, stop)?;
+            let header = FrameHeader::decode(header, segment.seed, offset)
+                .ok_or_else(|| mismatch("a header that does not match its checksum"))?;
+            let frame = window.get(offset, header.length as usize, stop)?;
+            if !header.matches(&frame[FRAME_HEADER_BYTES..], segment.seed, offset) {
+                return Err(mismatch("bytes that do not match their checksum"));
+            }
+            offset = header.end(offset);
+        }
+        Ok(offset)
+    }
+}
+
+fn verify_header(window: &mut Window<'_>) -> Result<(), ReadError> {
+    let segment = window.segment;
+    let size = window.file.size().map_err(|error| read_error(segment, 0, error))?;
+    if size != segment.bytes {
+        let (expected, found) = (format!("{} bytes", segment.bytes), format!("a file of {size} bytes"));
+        return Err(damage(segment, 0, &expected, &found));
+    }
+    match SegmentHeader::decode(window.get(0, SEGMENT_HEADER_BYTES as usize, 0)?) {
+        Ok((_, seed)) if seed == segment.seed => Ok(()),
+        _ => Err(damage(segment, 0, "the segment's header", "other bytes")),
+    }
+}
+
+/// The part of a segment that was read last.
+struct Window<'a> {
+    segment: &'a Segment,
+    file: &'a dyn DiskFile,
+    start: u64,
+    bytes: Vec<u8>,
+}
+
+impl Window<'_> {
+    /// The `length` bytes at `offset`, which must not decrease. If they have to be read, so is everything up to `ahead`.
+    fn get(&mut self, offset: u64, length: usize, ahead: u64) -> Result<&[u8], ReadError> {
+        let end = offset + length as u64;
+        if end > self.start + self.bytes.len() as u64 {
+            self.start = offset;
+            self.bytes.resize((end.max(ahead) - offset) as usize, 0);
+            let read = self.file.read_at(&mut self.bytes, offset);
+            read.map_err(|error| read_error(self.segment, offset, error))?;
+        }
+        let at = (offset - self.start) as usize;
+        Ok(&self.bytes[at..at + length])
+    }
+}
+
+fn damage(segment: &Segment, offset: u64, expected: &str, found: &str) -> ReadError {
+    ReadError::Damaged(Damage {
+        path: segment.path.clone(),
+        offset,
+        expected: expected.to_owned(),
+        found: found.to_owned(),
+    })
+}
+
+fn read_error(segment: &Segment, offset: u64, source: io::Error) -> ReadError {
+    match source.kind() {
+        io::ErrorKind::NotFound => damage(segment, offset, "a segment", "no such file"),
+        io::ErrorKind::UnexpectedEof => damage(segment, offset, "a frame", "the end of the file"),
+        _ => ReadError::Io {
+            path: segment.path.clone(),
+            source,
+        },
+    }
+}

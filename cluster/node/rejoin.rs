@@ -1,0 +1,267 @@
+//! Brings a node with a damaged journal, identity or meta state back as a new node. `control/rejoin` is the cluster's side.
+//!
+//! 1. The node asks the cluster until it agrees. Up to here, no file changes.
+//! 2. It records its [`Intent`]. From now on the old files are never opened, and a start continues with the next step.
+//! 3. The cluster checks again, registers the new node, and marks the old one as lost.
+//! 4. The node sets the old files aside (`repair/old_files`), and writes its new identity.
+//! 5. It deletes the intent, before it creates a journal. So the intent's UUID is never that of a node which has voted.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use prost::Message as _;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch as signal;
+use weir_journal::Disk;
+use weir_meta::{ClusterId, MetaCommand, MetaState, NewNode, NodeUuid};
+use weir_mutant::Mutant;
+use weir_proto::control::{self as pb, rejoin_reply::Verdict};
+
+use super::bootstrap::introduce;
+use super::data_directory::DataDirectory;
+use super::force_new_cluster;
+use super::options::{NodeOptions, NodeSetup, OpenError};
+use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
+use crate::background::Supervisor;
+use crate::blocking::blocking;
+use crate::control::{
+    Identity, Member, MetaGroupState, Place, Reminder, addresses, read, seal, unseal, write_atomically,
+};
+use crate::damaged_files::{ADVICE, JOURNAL_DIR, META_DIR};
+use crate::peer::{CallError, Method, Peers, Status};
+use crate::repair::OldFiles;
+
+const INTENT_FILE: &str = "rejoin.json";
+
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Which node is replaced by which.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Intent {
+    cluster: ClusterId,
+    uuid: NodeUuid,
+    successor: NodeUuid,
+    /// The error that the start failed with.
+    pub(super) cause: String,
+    /// Peer addresses at which other nodes may be.
+    peers: BTreeSet<String>,
+    #[serde(skip)]
+    is_recorded: bool,
+}
+
+fn file_error(path: &Path) -> impl FnOnce(io::Error) -> OpenError {
+    move |error| OpenError::Replica(format!("{} cannot be used: {error}", path.display()))
+}
+
+impl Intent {
+    /// The intent of a start that was interrupted.
+    pub(super) fn load(options: &NodeOptions) -> Result<Option<Self>, OpenError> {
+        let path = options.data_dir.join(INTENT_FILE);
+        if !path.exists() {
+            return Ok(None);
+        }
+        let intent = read(&*options.platform.disk, &path).and_then(|bytes| unseal(&bytes));
+        Ok(Some(Self {
+            is_recorded: true,
+            ..intent.map_err(file_error(&path))?
+        }))
+    }
+
+    /// Finds out from the intact files which node this was. `None` unless that is certain, and it has other nodes to ask.
+    pub(super) fn draw(options: &NodeOptions, cause: &OpenError) -> Option<Self> {
+        let (disk, dir) = (&options.platform.disk, &options.data_dir);
+        let identity = Identity::read(&**disk, dir).ok();
+        let member = identity.as_ref().and_then(|identity| identity.member.as_ref());
+        let by_identity = member.zip(identity.as_ref());
+        let by_identity = by_identity.map(|(member, identity)| (member.cluster, identity.uuid));
+        let by_journal = weir_journal::owner(&dir.join(JOURNAL_DIR), &**disk).ok().flatten();
+        let by_journal = by_journal.map(|owner| {
+            let [cluster, uuid] = [owner.cluster, owner.node].map(u128::from_be_bytes);
+            (ClusterId(cluster), NodeUuid(uuid))
+        });
+        let (cluster, uuid) = by_identity.or(by_journal)?;
+        if by_journal.is_some_and(|owner| owner != (cluster, uuid)) {
+            return None;
+        }
+        let mut peers: BTreeSet<String> = options.nodes.iter().chain(&options.join).cloned().collect();
+        if let Some(member) = member {
+            let others = member.peers.iter().filter(|(node, _)| **node != member.node.0);
+            peers.extend(others.map(|(_, address)| address.clone()));
+        }
+        if let Some(state) = stored_state(disk, dir)
+            && let Some((own, _)) = state.node_by_uuid(uuid)
+        {
+            let mut others = addresses(&state).filter(|(node, _)| *node != own.0).peekable();
+            others.peek()?;
+            peers.extend(others.map(|(_, address)| address));
+        }
+        peers.remove(&options.peer_address);
+        (!peers.is_empty()).then(|| Self {
+            cluster,
+            uuid,
+            successor: Identity::draw().uuid,
+            // That advice is wrong for a node that waits: its directory may have the last copy.
+            cause: cause.to_string().replace(&format!(". {ADVICE}"), ""),
+            peers,
+            is_recorded: false,
+        })
+    }
+}
+
+/// The meta group's state, if it is intact.
+fn stored_state(disk: &Arc<dyn Disk>, dir: &Path) -> Option<Arc<MetaState>> {
+    let dir = dir.join(META_DIR);
+    let file = disk
+        .list(&dir)
+        .ok()?
+        .into_iter()
+        .find(|name| name.ends_with(".state"))?;
+    let disk = Arc::clone(disk);
+    let machine = MetaGroupState::open(Some(Place { disk, dir, file })).ok()?;
+    Some(Arc::clone(&machine.states().borrow()))
+}
+
+/// Leaves a data directory with the identity of a new member. Waits while the cluster lacks a majority. Returns `false` if
+/// only an operator can help.
+pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool) -> Result<bool, OpenError> {
+    let NodeSetup { options, memory, .. } = setup;
+    let mut data_dir = DataDirectory {
+        dir: options.data_dir.clone(),
+        disk: Arc::clone(&options.platform.disk),
+        in_memory: false,
+        identity: Identity {
+            uuid: intent.successor,
+            member: None,
+            restored: Vec::new(),
+        },
+    };
+    // The operator has declared this directory the last copy.
+    if !matches!(force_new_cluster::is_due(&data_dir, is_forced), Ok(false)) {
+        return Ok(false);
+    }
+    tracing::error!(
+        cause = intent.cause,
+        "this node's files are damaged; it returns as a new node if its groups have a healthy majority without it"
+    );
+    let known = NodeState::of(&options);
+    let versions = Arc::clone(&known.versions);
+    let client = Client {
+        successor: introduce(&options, &data_dir.identity)?.node,
+        peers: Peers::new(
+            intent.cluster.to_string(),
+            0,
+            Arc::default(),
+            options.platform.network.clone(),
+            versions,
+        ),
+    };
+    // Other nodes learn that the old node is gone, and a node with an empty disk learns that there is a cluster.
+    let (_stop, stopped) = signal::channel(false);
+    let endpoint = PeerEndpoint::of(hello(&options, &data_dir.identity), &data_dir.identity, known, memory);
+    endpoint.name_cluster(intent.cluster);
+    endpoint.open(options.peer_listener, &stopped, &Supervisor::default());
+
+    let (old_files, intent_path) = (OldFiles::of(&data_dir.dir, intent.uuid), data_dir.dir.join(INTENT_FILE));
+    if !intent.is_recorded {
+        if weir_mutant::is(Mutant::RejoinWithoutMajority) {
+            old_files.set_aside().map_err(file_error(old_files.path()))?;
+        } else if client.ask_until_decided(&mut intent, false).await.is_none() {
+            return Ok(false);
+        }
+        let written =
+            seal(&intent).and_then(|bytes| write_atomically(&*data_dir.disk, &data_dir.dir, INTENT_FILE, &bytes));
+        written.map_err(file_error(&intent_path))?;
+    }
+    let Some(joined) = client.ask_until_decided(&mut intent, true).await else {
+        return Ok(false);
+    };
+    let member = Member::joined(intent.cluster, joined);
+    let node = member.node;
+    data_dir.identity.member = Some(member);
+    let replaced = blocking(move || {
+        let kept = old_files
+            .set_aside()
+            .and_then(|()| old_files.keep_if_room(&data_dir.space()));
+        let is_kept = kept.map_err(file_error(old_files.path()))?;
+        data_dir.save()?;
+        let removed = data_dir.disk.remove(&intent_path);
+        let removed = removed.and_then(|()| data_dir.disk.sync_dir(&data_dir.dir));
+        removed.map_err(file_error(&intent_path))?;
+        Ok::<_, OpenError>(is_kept.then(|| old_files.path().display().to_string()))
+    });
+    let old_files = replaced.await.map_err(OpenError::Thread)??;
+    tracing::warn!(%node, old_files, "this node has returned as a new node, and its replicas are being rebuilt");
+    Ok(true)
+}
+
+/// Calls the cluster on behalf of the new node.
+struct Client {
+    successor: NewNode,
+    /// They name the cluster, so the nodes of any other refuse the calls.
+    peers: Peers,
+}
+
+impl Client {
+    /// Asks until the meta group's leader agrees. `None` if the cluster refuses.
+    async fn ask_until_decided(&self, intent: &mut Intent, commit: bool) -> Option<pb::JoinReply> {
+        let request = pb::RejoinRequest {
+            uuid: intent.uuid.to_string(),
+            successor: MetaCommand::RegisterNode(self.successor.clone()).encode().into(),
+            commit,
+        };
+        let (body, mut reminder) = (Bytes::from(request.encode_to_vec()), Reminder::new());
+        loop {
+            let asked = intent
+                .peers
+                .iter()
+                .map(|address| self.ask(address.clone(), body.clone()));
+            let mut asked: FuturesUnordered<_> = asked.collect();
+            let (mut reasons, mut refusal) = (Vec::new(), None);
+            while let Some((address, reply)) = asked.next().await {
+                intent.peers.extend(reply.peers);
+                match reply.verdict {
+                    Some(Verdict::Granted(joined)) => return Some(joined),
+                    Some(Verdict::Wait(reason)) => reasons.push(format!("{address}: {reason}")),
+                    Some(Verdict::Refused(reason)) => refusal = Some(reason),
+                    None => reasons.push(format!("{address}: its response cannot be decoded")),
+                }
+            }
+            if let Some(reason) = refusal {
+                tracing::error!(reason, "this node cannot return as a new node");
+                return None;
+            }
+            intent.peers.remove(self.successor.addresses.peer.as_str());
+            if reminder.is_due() {
+                tracing::warn!(
+                    cause = intent.cause,
+                    asked = ?reasons,
+                    "this damaged node waits for a healthy majority of its groups; keep its files, as they may be the last copy"
+                );
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn ask(&self, address: String, body: Bytes) -> (String, pb::RejoinReply) {
+        let verdict = match self.peers.call_at(&address, Method::Rejoin, body, CALL_TIMEOUT).await {
+            Ok(body) => return (address, pb::RejoinReply::decode(body).unwrap_or_default()),
+            Err(CallError::Refused {
+                status: Status::Malformed,
+                ..
+            }) => Verdict::Refused(format!("the node at {address} runs an older release")),
+            Err(CallError::Refused { .. }) => Verdict::Wait("it is starting, or is damaged as well".to_owned()),
+            Err(error) => Verdict::Wait(error.to_string()),
+        };
+        let reply = pb::RejoinReply {
+            verdict: Some(verdict),
+            peers: Vec::new(),
+        };
+        (address, reply)
+    }
+}

@@ -1,0 +1,254 @@
+//! Scrubs and repairs the files that all of a node's replicas depend on: its journal, its identity and the meta state.
+//!
+//! A running node has in memory what it needs of them, so it repairs them without another node: it writes the identity and
+//! the meta state again, and the journal retires a damaged segment. Their damage is reported as that of group 0.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+use weir_journal::{Disk, ScrubCursor};
+use weir_proto::control::{self as pb, replica_problem::Kind};
+
+use super::Repairs;
+use super::scrub::{STEP_BYTES, pause_after};
+use crate::blocking::blocking;
+use crate::control::{IDENTITY_FILE, Identity, addresses};
+use crate::damaged_files::is_damage;
+
+const ROUND_PAUSE: Duration = Duration::from_millis(500);
+const RECORD_RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+/// Retiring a segment takes a checkpoint and a purge of each replica. If it takes longer than this, something prevents it.
+const RETIREMENT_TIME: Duration = Duration::from_secs(60);
+
+/// A node's own files.
+pub(crate) struct NodeFiles {
+    dir: PathBuf,
+    disk: Arc<dyn Disk>,
+    /// What the identity file should have. Locked while the file is read or written.
+    identity: Mutex<Identity>,
+    /// Whether this process has replaced a damaged node.
+    has_rejoined: bool,
+    damaged: Mutex<BTreeMap<Part, Damaged>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Journal,
+    Identity,
+    MetaState,
+}
+
+struct Damaged {
+    file: PathBuf,
+    cause: String,
+    since: Instant,
+    repair_error: Option<String>,
+}
+
+impl NodeFiles {
+    pub(crate) fn new(dir: PathBuf, disk: Arc<dyn Disk>, identity: Identity, has_rejoined: bool) -> Self {
+        Self {
+            dir,
+            disk,
+            identity: Mutex::new(identity),
+            has_rejoined,
+            damaged: Mutex::default(),
+        }
+    }
+
+    pub(super) fn has_rejoined(&self) -> bool {
+        self.has_rejoined
+    }
+
+    pub(super) fn problems(&self) -> Vec<pb::ReplicaProblem> {
+        let problem = |damaged: &Damaged| pb::ReplicaProblem {
+            group: 0,
+            kind: Kind::Damaged.into(),
+            file: damaged.file.display().to_string(),
+            stream: None,
+            cause: damaged.cause.clone(),
+            repair_error: damaged.repair_error.clone(),
+        };
+        self.damaged.lock().values().map(problem).collect()
+    }
+
+    fn report(&self, part: Part, file: &Path, cause: String) {
+        let mut all = self.damaged.lock();
+        if all.get(&part).is_none_or(|known| known.file != file) {
+            tracing::error!(group = 0, file = %file.display(), cause, "replica is damaged");
+        }
+        all.entry(part).or_insert_with(|| Damaged {
+            file: file.to_owned(),
+            cause,
+            since: Instant::now(),
+            repair_error: None,
+        });
+    }
+
+    fn is_identity_intact(&self) -> io::Result<bool> {
+        let identity = self.identity.lock();
+        match Identity::read(&*self.disk, &self.dir) {
+            Ok(stored) => Ok(stored.uuid == identity.uuid && stored.member.is_some()),
+            Err(error) if is_damage(&error) || error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn save_identity(&self) -> io::Result<()> {
+        let identity = self.identity.lock();
+        identity.save(&*self.disk, &self.dir).map_err(io::Error::other)
+    }
+
+    /// Returns whether the file has these addresses now.
+    fn record_peers(&self, peers: BTreeMap<u64, String>) -> bool {
+        let mut identity = self.identity.lock();
+        let mut changed = identity.clone();
+        changed
+            .member
+            .iter_mut()
+            .for_each(|member| member.peers.clone_from(&peers));
+        let is_recorded = changed == *identity || changed.save(&*self.disk, &self.dir).is_ok();
+        if is_recorded {
+            *identity = changed;
+        }
+        is_recorded
+    }
+}
+
+impl Repairs {
+    /// Runs forever, unless the node keeps everything in memory.
+    pub(super) async fn tend_node_files(&self) {
+        if let Some(files) = self.files.get() {
+            tokio::join!(
+                self.scrub_node_files_periodically(),
+                self.repair_node_files(files),
+                self.follow_peers(files),
+                self.delete_old_files(&files.dir)
+            );
+        }
+    }
+
+    /// Keeps the identity's addresses current. With a damaged meta state, they may be all that the node knows of others.
+    async fn follow_peers(&self, files: &Arc<NodeFiles>) {
+        let mut states = self.meta.states();
+        loop {
+            let (files, peers) = (Arc::clone(files), addresses(&states.borrow_and_update()).collect());
+            if !blocking(move || files.record_peers(peers)).await.unwrap_or_default() {
+                sleep(RECORD_RETRY_PAUSE).await;
+            } else if states.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// A start verifies all these files, so the interval counts from there.
+    async fn scrub_node_files_periodically(&self) {
+        let mut scrubbed_at = Instant::now();
+        loop {
+            sleep(ROUND_PAUSE * 2).await;
+            let interval = self.options.lock().scrub_interval;
+            if !interval.is_zero() && scrubbed_at.elapsed() >= interval {
+                self.scrub_node_files(|_| {}).await;
+                scrubbed_at = Instant::now();
+            }
+        }
+    }
+
+    /// Returns whether the scrub ran to its end. `on_step` gets the bytes of each step.
+    pub(super) async fn scrub_node_files(&self, on_step: impl FnMut(u64)) -> bool {
+        let Some(files) = self.files.get() else { return true };
+        let scrubbed = self.scrub_small_files(files).await;
+        let scrubbed = scrubbed.and(self.scrub_journal(files, on_step).await);
+        if let Err(error) = &scrubbed {
+            tracing::warn!(group = 0, %error, "scrub failed");
+        }
+        scrubbed.is_ok()
+    }
+
+    async fn scrub_small_files(&self, files: &Arc<NodeFiles>) -> io::Result<()> {
+        let (files, meta) = (Arc::clone(files), Arc::clone(&self.meta));
+        let scrubbed = blocking(move || {
+            let report = |part, file: &Path| files.report(part, file, "it differs from what was written".to_owned());
+            if !files.is_identity_intact()? {
+                report(Part::Identity, &files.dir.join(IDENTITY_FILE));
+            }
+            if let Some(file) = meta.damaged_file()? {
+                report(Part::MetaState, &file);
+            }
+            Ok(())
+        });
+        scrubbed.await?
+    }
+
+    async fn scrub_journal(&self, files: &NodeFiles, mut on_step: impl FnMut(u64)) -> io::Result<()> {
+        let mut cursor = ScrubCursor::default();
+        loop {
+            let (journal, began) = (Arc::clone(&self.manager.context().journal), Instant::now());
+            let step;
+            (step, cursor) = blocking(move || (journal.scrub(&mut cursor, STEP_BYTES), cursor)).await?;
+            let Some(step) = step.map_err(io::Error::other)? else {
+                return Ok(());
+            };
+            if let Some(damage) = step.damage {
+                let (offset, expected, found) = (damage.offset, damage.expected, damage.found);
+                let cause = format!("at byte {offset}: expected {expected}, found {found}");
+                files.report(Part::Journal, &damage.path, cause);
+            }
+            self.scrubbed_bytes.fetch_add(step.bytes, Ordering::Relaxed);
+            on_step(step.bytes);
+            sleep(pause_after(step.bytes, began.elapsed())).await;
+        }
+    }
+
+    async fn repair_node_files(&self, files: &Arc<NodeFiles>) {
+        loop {
+            sleep(ROUND_PAUSE).await;
+            let parts: Vec<Part> = files.damaged.lock().keys().copied().collect();
+            for part in parts {
+                let (own, meta) = (Arc::clone(files), Arc::clone(&self.meta));
+                let written = match part {
+                    Part::Journal => Ok(()),
+                    Part::Identity => blocking(move || own.save_identity()).await.flatten(),
+                    Part::MetaState => blocking(move || meta.save_again()).await.flatten(),
+                };
+                self.record_repair(files, part, written);
+            }
+        }
+    }
+
+    fn record_repair(&self, files: &NodeFiles, part: Part, written: io::Result<()>) {
+        let mut all = files.damaged.lock();
+        let Some(damaged) = all.get_mut(&part) else { return };
+        let error = match written {
+            Err(error) => Some(error.to_string()),
+            Ok(()) if part == Part::Journal && self.manager.context().journal.is_damaged() => {
+                let reason = "the segment is still needed: a replica cannot purge its log, or the disk is full";
+                (damaged.since.elapsed() >= RETIREMENT_TIME).then(|| reason.to_owned())
+            }
+            Ok(()) => {
+                tracing::info!(group = 0, file = %damaged.file.display(), "replica is repaired");
+                // A scrub's progress is locked before the problems. It counts the repair before the problem goes.
+                drop(all);
+                self.count_repair();
+                files.damaged.lock().remove(&part);
+                return;
+            }
+        };
+        if let Some(error) = error.as_ref().filter(|_| damaged.repair_error.is_none()) {
+            tracing::warn!(group = 0, error, "replica cannot be repaired now; retrying");
+        }
+        damaged.repair_error = error;
+    }
+
+    fn count_repair(&self) {
+        self.repaired.fetch_add(1, Ordering::Relaxed);
+        self.requested_scrub.progress.lock().repaired += 1;
+    }
+}

@@ -1,0 +1,158 @@
+//! The files of a damaged node that has returned as a new one. They stay until the rebuild is verified, if there is room.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tokio::time::sleep;
+use weir_meta::{NodeState, NodeUuid};
+use weir_proto::control::replica_problem::Kind;
+
+use super::Repairs;
+use crate::blocking::blocking;
+use crate::control::{GROUPS_DIR, IDENTITY_FILE, in_use};
+use crate::damaged_files::{JOURNAL_DIR, META_DIR};
+use crate::disk_space::DiskSpace;
+
+/// Has a subdirectory for each former node, named by its UUID.
+const DIR: &str = "damaged";
+
+/// Space for a new journal's first segments.
+const JOURNAL_BYTES: u64 = 192 << 20;
+
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+
+/// The files of one former node.
+#[derive(Debug, Clone)]
+pub(crate) struct OldFiles {
+    data_dir: PathBuf,
+    uuid: NodeUuid,
+    path: PathBuf,
+}
+
+impl OldFiles {
+    pub(crate) fn of(data_dir: &Path, uuid: NodeUuid) -> Self {
+        Self {
+            data_dir: data_dir.to_owned(),
+            uuid,
+            path: data_dir.join(DIR).join(uuid.to_string()),
+        }
+    }
+
+    fn all(data_dir: &Path) -> Vec<Self> {
+        let entries = fs::read_dir(data_dir.join(DIR)).into_iter().flatten().flatten();
+        let uuids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        uuids.map(|uuid| Self::of(data_dir, uuid)).collect()
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Moves the node's files out of the way, durably. Can be repeated after a crash.
+    pub(crate) fn set_aside(&self) -> io::Result<()> {
+        fs::create_dir_all(&self.path)?;
+        for name in [GROUPS_DIR, META_DIR, JOURNAL_DIR, IDENTITY_FILE] {
+            let (from, to) = (self.data_dir.join(name), self.path.join(name));
+            if from.symlink_metadata().is_ok() && !to.try_exists()? {
+                fs::rename(from, to)?;
+            }
+        }
+        let dirs = [&self.path, &self.data_dir.join(DIR), &self.data_dir];
+        dirs.into_iter().try_for_each(|dir| File::open(dir)?.sync_all())
+    }
+
+    /// Deletes the files unless as much again fits beside them. Returns whether they stay. The caller has just learned that
+    /// the cluster can do without them.
+    pub(crate) fn keep_if_room(&self, space: &DiskSpace) -> io::Result<bool> {
+        let is_kept = space.has_room_for(allocated_bytes(&self.path.join(GROUPS_DIR)) + JOURNAL_BYTES);
+        if !is_kept {
+            self.delete(NO_ROOM)?;
+        }
+        Ok(is_kept)
+    }
+
+    fn delete(&self, reason: &str) -> io::Result<()> {
+        fs::remove_dir_all(&self.path)?;
+        // Fails if the files of another former node are left.
+        let _ = fs::remove_dir(self.data_dir.join(DIR));
+        tracing::info!(path = %self.path.display(), reason, "the damaged node's files are deleted");
+        Ok(())
+    }
+}
+
+const NO_ROOM: &str = "the disk has no room for them, and every group has a healthy majority";
+
+fn allocated_bytes(path: &Path) -> u64 {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    let sizes = entries.map(|entry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => allocated_bytes(&entry.path()),
+        Ok(metadata) => metadata.blocks() * 512,
+        Err(_) => 0,
+    });
+    sizes.sum()
+}
+
+impl Repairs {
+    /// Deletes the files of former nodes once they may go. Ends when none are left.
+    pub(super) async fn delete_old_files(&self, data_dir: &Path) {
+        let data_dir = data_dir.to_owned();
+        let all = blocking(move || OldFiles::all(&data_dir)).await;
+        let deletions = all.unwrap_or_default().into_iter().map(|files| async move {
+            let reason = tokio::select! {
+                () = self.until_rebuilt(files.uuid) => "the rebuild is verified",
+                () = self.until_room_is_needed(files.uuid) => NO_ROOM,
+            };
+            let path = files.path.clone();
+            if let Err(error) = blocking(move || files.delete(reason)).await.flatten() {
+                tracing::warn!(path = %path.display(), %error, "the damaged node's files were not deleted");
+            }
+        });
+        futures_util::future::join_all(deletions.collect::<Vec<_>>()).await;
+    }
+
+    /// Waits until other replicas have replaced all of the former node's, and this node's stores have passed a scrub.
+    async fn until_rebuilt(&self, uuid: NodeUuid) {
+        loop {
+            sleep(ROUND_PAUSE).await;
+            let state = self.state();
+            let former = state.node_by_uuid(uuid);
+            if former.is_none_or(|(_, info)| info.state != NodeState::Removed) || self.is_damage_reported().await {
+                continue;
+            }
+            let mut is_verified = true;
+            for group in self.manager.groups() {
+                is_verified = is_verified && self.scrub_store(&group, |_| {}).await.is_ok();
+            }
+            if is_verified && !self.is_damage_reported().await {
+                return;
+            }
+        }
+    }
+
+    /// While any node has damage, the old files may have the last intact copy of that part.
+    async fn is_damage_reported(&self) -> bool {
+        let others = self.survey.round(in_use(&self.state())).await;
+        let mut problems = others
+            .into_values()
+            .flat_map(|node| node.problems)
+            .chain(self.problems());
+        problems.any(|problem| problem.kind() == Kind::Damaged)
+    }
+
+    /// Waits until the disk is about to fill, at a time when the cluster can do without the former node's files.
+    async fn until_room_is_needed(&self, uuid: NodeUuid) {
+        loop {
+            sleep(ROUND_PAUSE).await;
+            let state = self.state();
+            if !self.manager.context().disk.has_plenty()
+                && let Some((former, _)) = state.node_by_uuid(uuid)
+                && self.check_majorities(&state, former).await.is_ok()
+            {
+                return;
+            }
+        }
+    }
+}

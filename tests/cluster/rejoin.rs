@@ -1,0 +1,318 @@
+//! A damaged journal, identity or meta state in a cluster. A running node repairs it, and a starting one returns as a new
+//! node, but only while the others can do without its files.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use super::operator::{admin, append, assert_holds, command, create, metric, status, stream, text};
+use crate::harness::alarms::{Injected, declare};
+use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::disk::Disk;
+use crate::harness::{announce, scratch};
+
+const FLAGS: [&str; 2] = ["--groups", "2"];
+const DATA: &str = "<the first message><the second message>";
+
+/// The exit code of a node whose storage does not open.
+const NOT_OPENED: Option<i32> = Some(12);
+
+fn filled(cluster: Cluster) -> Cluster {
+    let url = stream(&cluster, 0, "kept");
+    create(&url, "<the first message>");
+    append(&url, "<the second message>");
+    // A running node writes its journal's last page again, which would undo damage there.
+    create(&stream(&cluster, 0, "padding"), &text(10_000));
+    cluster.assert_replicas_equal();
+    cluster
+}
+
+fn files_in(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let files = paths.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] });
+    files.collect()
+}
+
+/// One byte of a file.
+struct Place {
+    file: PathBuf,
+    offset: u64,
+}
+
+impl Place {
+    /// The first `text` in a file below `dir` whose name ends with `suffix`.
+    fn of(dir: &Path, suffix: &str, text: &str) -> Self {
+        let mut files = files_in(dir);
+        files.retain(|file| file.to_str().unwrap().ends_with(suffix));
+        let found = files.into_iter().find_map(|file| {
+            let bytes = fs::read(&file).ok()?;
+            let written = &bytes[..bytes.len().min(1 << 20)];
+            let offset = written.windows(text.len()).position(|part| part == text.as_bytes())? as u64;
+            Some(Self { file, offset })
+        });
+        found.unwrap_or_else(|| panic!("no {suffix} has {text}"))
+    }
+
+    fn in_journal(cluster: &Cluster, node: usize) -> Self {
+        Self::of(cluster.data_dir(node), ".seg", "the first message")
+    }
+
+    fn in_identity(cluster: &Cluster, node: usize) -> Self {
+        Self::of(cluster.data_dir(node), "identity.json", "uuid")
+    }
+
+    fn in_meta_state(cluster: &Cluster, node: usize) -> Self {
+        Self::of(cluster.data_dir(node), ".state", "127.0.0.1")
+    }
+
+    /// Flips a bit. A second call undoes that.
+    fn flip(&self) {
+        declare(Injected::Damage);
+        let (file, mut byte) = (File::options().read(true).write(true).open(&self.file).unwrap(), [0]);
+        file.read_exact_at(&mut byte, self.offset).unwrap();
+        file.write_all_at(&[byte[0] ^ 1], self.offset).unwrap();
+        file.sync_all().unwrap();
+    }
+
+    fn name(&self) -> &str {
+        self.file.to_str().unwrap()
+    }
+}
+
+fn log(cluster: &Cluster, node: usize) -> String {
+    fs::read_to_string(cluster.log_path(node)).unwrap()
+}
+
+fn has_logged(cluster: &Cluster, node: usize, parts: &[&str]) -> bool {
+    let log = log(cluster, node);
+    log.lines().any(|line| parts.iter().all(|part| line.contains(part)))
+}
+
+fn node_states(cluster: &Cluster, node: usize) -> Vec<String> {
+    let status = status(cluster, node);
+    let nodes = status["nodes"].as_array().unwrap().iter();
+    nodes.map(|node| node["state"].as_str().unwrap().to_owned()).collect()
+}
+
+/// Waits until `node` has replaced its former self, and the cluster has had `replaced` such nodes in all.
+fn assert_returns(cluster: &Cluster, node: usize, replaced: usize) {
+    assert_eq!(metric(cluster, node, "weir_rejoins_total"), 1);
+    eventually("the old node is removed, and its files are deleted", || {
+        let removed = node_states(cluster, node)
+            .into_iter()
+            .filter(|state| state == "removed");
+        removed.count() == replaced && !cluster.data_dir(node).join("damaged").exists()
+    });
+    assert_eq!(node_states(cluster, node).len(), NODES + replaced);
+    cluster.wait_until_settled();
+    eventually("the replicas are equal", || {
+        command(cluster, node, &["groups", "--hash"]).is_ok()
+    });
+    assert_holds(&stream(cluster, node, "kept"), DATA);
+}
+
+#[test]
+fn each_node_in_turn_returns_from_another_kind_of_damage() {
+    let mut cluster = filled(Cluster::start(&FLAGS));
+    let id = status(&cluster, 1)["cluster"].clone();
+    // The first of them is the node that founded the cluster.
+    let kinds = [Place::in_journal, Place::in_identity, Place::in_meta_state];
+    for (node, kind) in kinds.into_iter().enumerate() {
+        cluster.stop(node);
+        let place = kind(&cluster, node);
+        place.flip();
+        cluster.start_all();
+        assert!(has_logged(&cluster, node, &["files are damaged", place.name()]));
+        assert_returns(&cluster, node, node + 1);
+        assert!(has_logged(
+            &cluster,
+            node,
+            &["files are deleted", "rebuild is verified"]
+        ));
+        assert_eq!(status(&cluster, node)["cluster"], id);
+    }
+}
+
+#[test]
+fn a_node_returns_whose_journal_ends_before_its_stores() {
+    let mut cluster = Cluster::start(&FLAGS);
+    cluster.stop(1);
+    let old: Vec<_> = files_in(&cluster.data_dir(1).join("journal"));
+    let old: Vec<_> = old.into_iter().map(|file| (fs::read(&file).unwrap(), file)).collect();
+    cluster.start_all();
+    let mut cluster = filled(cluster);
+    cluster.stop(1);
+    declare(Injected::Damage);
+    old.iter().for_each(|(bytes, file)| fs::write(file, bytes).unwrap());
+    cluster.start_all();
+    assert!(has_logged(
+        &cluster,
+        1,
+        &["files are damaged", "journal", "log was lost"]
+    ));
+    assert_returns(&cluster, 1, 1);
+}
+
+/// The files that hold a node's data, with their contents.
+fn contents(cluster: &Cluster, node: usize) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut files = files_in(cluster.data_dir(node));
+    files.retain(|file| !file.ends_with("LOCK") && !file.ends_with("RESERVE"));
+    let read = |file: PathBuf| (file.clone(), fs::read(file).unwrap());
+    files.into_iter().map(read).collect()
+}
+
+#[test]
+fn two_damaged_nodes_change_nothing_until_one_is_whole_again() {
+    let mut cluster = filled(Cluster::start(&FLAGS));
+    cluster.stop_all();
+    let places = [Place::in_journal(&cluster, 0), Place::in_identity(&cluster, 1)];
+    places.iter().for_each(Place::flip);
+    let before = [0, 1].map(|node| contents(&cluster, node));
+    let _output = [0, 1, 2].map(|node| cluster.spawn(node));
+    for node in [0, 1] {
+        eventually("the node says why it waits", || {
+            has_logged(&cluster, node, &["waits for a healthy majority", places[node].name()])
+        });
+        assert!(contents(&cluster, node) == before[node]);
+        let probes = ["/livez", "/readyz"].map(|path| admin(&cluster, node, path).0);
+        assert_eq!(probes, [200, 503]);
+    }
+    cluster.kill(1);
+    places[1].flip();
+    cluster.start_all();
+    eventually("the first node is ready", || admin(&cluster, 0, "/readyz").0 == 200);
+    assert_returns(&cluster, 0, 1);
+    assert_eq!(metric(&cluster, 1, "weir_rejoins_total"), 0);
+}
+
+#[test]
+fn a_replica_that_is_damaged_does_not_count_towards_the_majority() {
+    let mut cluster = filled(Cluster::start(&FLAGS));
+    cluster.stop_all();
+    // No store of the group is intact, so none is repaired. The meta group has its majority.
+    for node in [1, 2] {
+        Place::of(cluster.data_dir(node), ".redb", "the first message").flip();
+    }
+    let _output = [1, 2].map(|node| cluster.spawn(node));
+    for node in [1, 2] {
+        eventually("the damage is found", || {
+            let _ = command(&cluster, node, &["scrub"]);
+            has_logged(&cluster, node, &["replica is damaged"])
+        });
+    }
+    Place::in_identity(&cluster, 0).flip();
+    let before = contents(&cluster, 0);
+    let _output = cluster.spawn(0);
+    eventually("the node says why it waits", || {
+        has_logged(&cluster, 0, &["no healthy majority without node 1"])
+    });
+    assert!(contents(&cluster, 0) == before);
+}
+
+#[test]
+fn a_return_continues_wherever_it_was_interrupted() {
+    let mut cluster = filled(Cluster::start(&FLAGS));
+    cluster.stop(0);
+    let place = Place::in_journal(&cluster, 0);
+    place.flip();
+    let dir = cluster.data_dir(0).to_owned();
+    // Each obstacle ends the process at another step: before it has an intent, and once the cluster has registered it.
+    fs::create_dir(dir.join("rejoin.json.new")).unwrap();
+    assert_eq!(cluster.start_with(0, &[]), NOT_OPENED);
+    assert_eq!(node_states(&cluster, 1), ["active"; NODES]);
+    fs::remove_dir(dir.join("rejoin.json.new")).unwrap();
+    fs::write(dir.join("damaged"), "").unwrap();
+    assert_eq!(cluster.start_with(0, &[]), NOT_OPENED);
+    fs::remove_file(dir.join("damaged")).unwrap();
+
+    // The old node is lost by now, so its files must not be opened even if they are intact.
+    place.flip();
+    fs::create_dir(dir.join("identity.json.new")).unwrap();
+    assert_eq!(cluster.start_with(0, &[]), NOT_OPENED);
+    let old = fs::read_dir(dir.join("damaged"))
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap()
+        .path();
+    Place::of(&old, ".redb", "the first message");
+    fs::remove_dir(dir.join("identity.json.new")).unwrap();
+    // As if only some of the files had been moved.
+    for name in ["journal", "identity.json"] {
+        fs::rename(old.join(name), dir.join(name)).unwrap();
+    }
+    cluster.start_all();
+    assert_returns(&cluster, 0, 1);
+}
+
+#[test]
+fn without_room_for_both_copies_the_old_files_go_first() {
+    let disk = match Disk::mount(1 << 30) {
+        Ok(disk) => disk,
+        Err(reason) => return announce(&format!("rejoin without room: SKIPPED: {reason}")),
+    };
+    let home = scratch();
+    let dirs = vec![home.path().join("1"), home.path().join("2"), disk.path().join("data")];
+    let mut cluster = filled(Cluster::start_in(home, dirs, &FLAGS));
+    eventually("the journal has its full size", || disk.free_bytes() < 750 << 20);
+    cluster.stop(2);
+    Place::in_identity(&cluster, 2).flip();
+    disk.take("ballast", disk.free_bytes() - (120 << 20));
+    cluster.start_all();
+    assert!(has_logged(&cluster, 2, &["files are deleted", "no room"]));
+    assert_returns(&cluster, 2, 1);
+}
+
+#[test]
+fn a_scrub_finds_and_repairs_damage_in_a_running_node() {
+    let mut cluster = filled(Cluster::start(&FLAGS));
+    let kinds = [Place::in_journal, Place::in_identity, Place::in_meta_state];
+    // The second kind stays damaged for as long as this is in the way of its new file.
+    let obstacle = cluster.data_dir(2).join("identity.json.new");
+    fs::create_dir(&obstacle).unwrap();
+    let places = kinds.map(|kind| kind(&cluster, 2));
+    places.iter().for_each(Place::flip);
+    let failure = command(&cluster, 0, &["scrub"]).unwrap_err();
+    assert!(failure.contains("2 repaired, 1 damaged"), "{failure}");
+    for place in &places {
+        assert!(
+            has_logged(&cluster, 2, &["is damaged", place.name()]),
+            "{}",
+            place.name()
+        );
+    }
+    let (status, file) = (status(&cluster, 0), places[1].name());
+    assert_eq!(
+        (&status["settled"], &status["problems"][0]["file"]),
+        (&false.into(), &file.into())
+    );
+    let series = format!(r#"weir_replica_problem{{group="0",kind="damaged",file="{file}",stream=""}} 1"#);
+    assert!(admin(&cluster, 2, "/metrics").1.contains(&series));
+
+    fs::remove_dir(&obstacle).unwrap();
+    cluster.wait_until_settled();
+    assert_eq!(metric(&cluster, 2, "weir_repairs_total"), 3);
+    assert!(command(&cluster, 0, &["scrub"]).unwrap().contains("0 repaired"));
+    cluster.kill(2);
+    cluster.start_all();
+    assert_eq!(node_states(&cluster, 2), ["active"; NODES]);
+    assert_holds(&stream(&cluster, 2, "kept"), DATA);
+}
+
+#[test]
+fn periodic_scrubs_repair_the_journals_of_all_nodes_at_once() {
+    let mut cluster = filled(Cluster::start(&[&FLAGS[..], &["--scrub-interval", "1s"]].concat()));
+    for node in 0..NODES {
+        Place::in_journal(&cluster, node).flip();
+    }
+    for node in 0..NODES {
+        eventually("the journal is repaired", || {
+            metric(&cluster, node, "weir_repairs_total") == 1
+        });
+    }
+    cluster.kill_all();
+    cluster.start_all();
+    assert_eq!(node_states(&cluster, 0), ["active"; NODES]);
+    (0..NODES).for_each(|node| assert_holds(&stream(&cluster, node, "kept"), DATA));
+}
