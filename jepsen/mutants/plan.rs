@@ -34,8 +34,7 @@ impl MutantPlan {
     }
 }
 
-/// The run that should find the bug. `None` for a bug that only the simulation can find, as it checks every step
-/// and has a bucket.
+/// The run that should find the bug. `None` for a bug that only the simulation can find, as it checks every step.
 pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
     let (workload, nemeses, time_s): (_, &[Kind], _) = match mutant {
         Mutant::SwitchLate | Mutant::DropBeforePublishing | Mutant::DeleteWhileReferenced => return None,
@@ -69,6 +68,10 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         Mutant::ForkBeforeRetain => (Workload::Fork, &[Kind::Partition, Kind::Kill], 45),
         // A source is trimmed past the boundary of its fork.
         Mutant::FreeForkPrefix => (Workload::Retention, &[Kind::Partition], 15),
+        // Two of three nodes give up their files, so the third cannot recover a majority.
+        Mutant::RejoinWithoutMajority => (Workload::Queue, &[Kind::Journals], 10),
+        // The objects that the lost nodes wrote last look like orphans to the survivor.
+        Mutant::ForcedClusterSweeps => (Workload::Retention, &[Kind::Force], 10),
     };
     let mut run = Plan::new(workload, nemeses, time_s, 1);
     if mutant == Mutant::ReuseReplicaId {
