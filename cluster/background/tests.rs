@@ -46,7 +46,7 @@ impl Led for Group {
 }
 
 /// Two groups, whose rounds are `round(group, number of the round)`.
-fn lead<F>(duty: Duty, round: fn(u64, usize) -> F) -> [Arc<Group>; 2]
+fn lead<F>(duty: Duty, round: impl Fn(u64, usize) -> F + Send + Sync + 'static) -> [Arc<Group>; 2]
 where
     F: Future<Output = Duration> + Send + 'static,
 {
