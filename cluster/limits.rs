@@ -280,6 +280,12 @@ pub(crate) const CREATE_CONFIRM_TIME: Duration = Duration::from_secs(60);
 /// How often a group with TTLs writes the steady clock to its log at least. A restart takes back no more time than this.
 pub(crate) const STEADY_NOTE_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The same for a group in which nothing waits for the clock. Its messages may get an age limit later.
+pub(crate) const IDLE_STEADY_NOTE_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// How often a follower asks for the leader's steady clock at least. Machines' clocks drift by less than a millisecond meanwhile.
+pub(crate) const CLOCK_SYNC_INTERVAL: Duration = Duration::from_secs(10);
+
 /// On a full disk, a group accepts writes as long as its store has this much free space inside its file. That is several
 /// times what can be accepted until the next check.
 pub(crate) const MIN_REUSABLE_BYTES: u64 = 32 * 1024 * 1024;

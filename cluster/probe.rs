@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use weir_journal::LogId;
+use weir_journal::{Leader, LogId};
 use weir_proto::entry as pb;
+use weir_protocol::Timestamp;
 use weir_storage::{Op, Outcome, ProducerTable, RedbOptions, RedbStorage, StoreFiles, subscriptions, tier};
 use weir_subscription::{Note, Subscription};
 
@@ -111,6 +112,10 @@ impl Probe {
     pub fn subscription_work(&self, group: u64) -> io::Result<SubscriptionWork> {
         let local = self.manager.group(group).and_then(|group| group.local());
         let store = local.ok_or(io::ErrorKind::NotFound)?.machine.store();
+        let now = self
+            .steady_clock(group)
+            .map(|(_, now)| now)
+            .or_else(|| self.time.known_steady());
         let queued = subscriptions::queued(&*store, subscriptions::Queue::Upkeep, MAX_WORK, |_| true)
             .map_err(io::Error::other)?;
         let heads = queued
@@ -119,8 +124,15 @@ impl Probe {
         Ok(SubscriptionWork {
             notes: subscriptions::notes(&*store, MAX_WORK, MAX_WORK, |_| true).map_err(io::Error::other)?,
             subscriptions: heads.collect::<Result<_, _>>().map_err(io::Error::other)?,
-            now_ms: self.time.known_steady().unwrap_or_default().as_millis(),
+            now_ms: now.unwrap_or_default().as_millis(),
         })
+    }
+
+    /// The steady clock of a replica on this node, with the leader that stamped its last command. `None` before cluster
+    /// version 6, and until the replica has applied a command from its log.
+    #[must_use]
+    pub fn steady_clock(&self, group: u64) -> Option<(Leader, Timestamp)> {
+        self.manager.group(group)?.local()?.peek_clock(&self.time)
     }
 
     /// Holds back this node's commands for subscriptions, as a busy machine would, so that others overtake them.

@@ -9,6 +9,9 @@
 //! steady clock follows the machine's monotonic clock. When the log or another node is ahead, it catches up with
 //! them, so the nodes' steady clocks differ only by the delay of a message. After a restart, it continues from the
 //! last time in the log.
+//!
+//! All groups share this steady clock up to cluster version 5. Catching up can end a duration early, so from version 6 on,
+//! each group has its own (`group/clock`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -80,7 +83,8 @@ impl ClusterTime {
         }
     }
 
-    fn since_start_ms(&self) -> i64 {
+    /// This machine's monotonic clock: the time since `started`, in milliseconds.
+    pub(crate) fn monotonic_ms(&self) -> i64 {
         let elapsed = || u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         i64::try_from(self.own.monotonic_ms().unwrap_or_else(elapsed)).unwrap_or(i64::MAX)
     }
@@ -88,11 +92,11 @@ impl ClusterTime {
     /// The steady clock, if the log or another node has set it.
     pub(crate) fn known_steady(&self) -> Option<Timestamp> {
         let offset = self.steady.load(Ordering::Relaxed);
-        (offset != UNKNOWN).then(|| timestamp(self.since_start_ms().saturating_add(offset)))
+        (offset != UNKNOWN).then(|| timestamp(self.monotonic_ms().saturating_add(offset)))
     }
 
     /// The steady clock. If nothing has set it, it starts at the time of day.
-    pub(crate) fn steady(&self) -> Timestamp {
+    fn steady(&self) -> Timestamp {
         if let Some(steady) = self.known_steady() {
             return steady;
         }
@@ -116,7 +120,7 @@ impl ClusterTime {
     /// Moves the steady clock forward to `steady`, if it is behind.
     pub(crate) fn hear_steady(&self, steady: Timestamp) {
         let heard = i64::try_from(steady.as_millis()).unwrap_or(i64::MAX);
-        let offset = heard.saturating_sub(self.since_start_ms());
+        let offset = heard.saturating_sub(self.monotonic_ms());
         self.steady.fetch_max(offset, Ordering::Relaxed);
     }
 
@@ -124,7 +128,7 @@ impl ClusterTime {
     pub(crate) fn wall(&self) -> Timestamp {
         match self.wall.load(Ordering::Relaxed) {
             UNKNOWN => self.own.now(),
-            offset => timestamp(self.since_start_ms().saturating_add(offset)),
+            offset => timestamp(self.monotonic_ms().saturating_add(offset)),
         }
     }
 
@@ -134,9 +138,14 @@ impl ClusterTime {
     }
 
     pub(crate) fn now(&self) -> Moment {
+        self.moment(self.steady())
+    }
+
+    /// The time of day, together with a time of a steady clock.
+    pub(crate) fn moment(&self, steady: Timestamp) -> Moment {
         let wall = self.wall();
         let agreed = Moment {
-            steady: self.steady(),
+            steady,
             wall,
             settled: self.passed(&self.settled).min(wall),
         };
@@ -147,7 +156,7 @@ impl ClusterTime {
     /// set.
     pub(crate) fn own_offset_ms(&self) -> i64 {
         let own = i64::try_from(self.own.now().as_millis()).unwrap_or(i64::MAX);
-        own.saturating_sub(self.since_start_ms())
+        own.saturating_sub(self.monotonic_ms())
     }
 
     /// The time of day, if the nodes have agreed on it.
@@ -227,7 +236,7 @@ impl ClusterTime {
             noted.clear();
         }
         let wall = i64::try_from(self.wall().as_millis()).unwrap_or(i64::MAX);
-        noted.push_back((Instant::now(), wall.saturating_sub(self.since_start_ms())));
+        noted.push_back((Instant::now(), wall.saturating_sub(self.monotonic_ms())));
         // The oldest record kept must cover the whole confirmation time.
         while noted.get(1).is_some_and(|(at, _)| at.elapsed() >= REMOVAL_CONFIRM_TIME) {
             noted.pop_front();
@@ -254,7 +263,7 @@ impl ClusterTime {
         match offset.load(Ordering::Relaxed) {
             UNKNOWN => Timestamp::default(),
             i64::MAX => self.wall(),
-            offset => timestamp(self.since_start_ms().saturating_add(offset)).min(self.wall()),
+            offset => timestamp(self.monotonic_ms().saturating_add(offset)).min(self.wall()),
         }
     }
 

@@ -21,6 +21,10 @@ pub(crate) fn op_to_pb(op: &ExtendedOp) -> Option<PbOp> {
     match op {
         ExtendedOp::Basic(op) => Some(basic_to_pb(op)),
         ExtendedOp::Bucket(update) => Some(PbOp::Bucket(update.encode_to_vec().into())),
+        ExtendedOp::Retain(retain, fork_time) => Some(PbOp::Retain(pb::Retain {
+            fork_time: Some(fork_time.as_millis()),
+            ..retain_to_pb(retain)
+        })),
         // The crates are released together. A leader refuses a proposal without an operation.
         _ => None,
     }
@@ -131,7 +135,10 @@ pub(crate) fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
                 limit: usize::try_from(expire.limit).map_err(|_| Malformed)?,
             }
         }
-        PbOp::Retain(retain) => Op::Retain(retain_from_pb(retain)?),
+        PbOp::Retain(retain) => match retain.fork_time.map(Timestamp::from_millis) {
+            Some(fork_time) => return Ok(ExtendedOp::Retain(retain_from_pb(retain)?, fork_time)),
+            None => Op::Retain(retain_from_pb(retain)?),
+        },
         PbOp::Release(release) => Op::Release(reference_from_pb(release.reference)?),
         PbOp::Acknowledge(settle) => Op::Acknowledge {
             fork_id: settle.fork_id,

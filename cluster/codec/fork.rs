@@ -65,6 +65,7 @@ pub(super) fn retain_to_pb(retain: &Retain) -> pb::Retain {
         lifetime: Some(lifetime_to_pb(retain.lifetime)),
         fork: retain.fork.to_string(),
         fork_id: retain.fork_id,
+        fork_time: None,
     }
 }
 

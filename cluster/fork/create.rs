@@ -4,7 +4,7 @@ use weir_protocol::{
     Consistency, Create, CreateError, CreateStreamResult, Created, Fault, ForkRequest, HeadError, Offset, Precondition,
     StreamName, Window, Written,
 };
-use weir_storage::{Op, Outcome, Reference, ResolvedOrigin, Retain, Retained};
+use weir_storage::{ExtendedOp, Op, Outcome, Reference, ResolvedOrigin, Retain, Retained, RulesVersion};
 
 use super::Forks;
 use crate::limits::{NEAR_SUB_OFFSET, RELEASE_WAIT};
@@ -125,7 +125,15 @@ impl Forks {
 
     async fn retain_given(&self, retain: Retain) -> Result<(Retained, Offset), CreateError> {
         let group = self.router.group(&retain.request.source)?;
-        match group.propose(Op::Retain(retain)).await {
+        let version = RulesVersion::new(self.router.context().versions.running());
+        let retained = if version.is_ok_and(RulesVersion::has_clock_per_group) {
+            // The fork's group checks the time limit, by its own clock.
+            let at = self.router.group(&retain.fork)?.ask_steady().await?;
+            group.propose(ExtendedOp::Retain(retain, at)).await
+        } else {
+            group.propose(Op::Retain(retain)).await
+        };
+        match retained {
             Ok(Outcome::Retain(result)) => Ok((result?, Offset::ZERO)),
             Ok(Outcome::RetainTrimmed(retained, earliest)) => Ok((retained, earliest)),
             Ok(other) => Err(mixed_up(&other).into()),

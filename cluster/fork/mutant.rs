@@ -32,7 +32,7 @@ impl Forks {
         let retained = Retained {
             reference: Reference {
                 fork_id,
-                retained_at: source.now().steady,
+                retained_at: self.router.group(name)?.ask_steady().await?,
                 source: request.source.clone(),
                 source_id,
                 fork: name.clone(),

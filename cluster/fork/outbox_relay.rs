@@ -106,14 +106,12 @@ impl Forks {
     pub(super) async fn reconcile(&self, group: &Group) -> Result<(), Fault> {
         let after = self.relay.known().cursors.remove(&group.id());
         let page = group.references(after, REFERENCES_PER_ROUND).await?;
-        let now = group.now().steady.as_millis();
-        let is_old = |reference: &Reference| now > reference.retained_at.as_millis() + REFERENCE_PROBE_AGE_MS;
         let doubtful: Vec<Reference> = {
             let mut known = self.relay.known();
             if let Some(next) = page.next {
                 known.cursors.insert(group.id(), next);
             }
-            let references = page.references.into_iter().filter(is_old);
+            let references = page.references.into_iter();
             references
                 .filter(|reference| !known.confirmed.contains(&reference.fork_id))
                 .collect()
@@ -122,8 +120,12 @@ impl Forks {
         join_all(cleared).await.into_iter().collect()
     }
 
-    /// Releases a reference if its fork does not exist and can no longer be created.
+    /// Releases a reference if its fork does not exist and can no longer be created. A young one is left alone.
     async fn clear(&self, reference: Reference) -> Result<(), Fault> {
+        let now = self.router.group(&reference.fork)?.ask_steady().await?;
+        if now.as_millis() <= reference.retained_at.as_millis().saturating_add(REFERENCE_PROBE_AGE_MS) {
+            return Ok(());
+        }
         let Probed { exists, decided } = self.probe(reference.clone()).await?;
         if exists {
             self.relay.confirm(reference.fork_id);

@@ -98,12 +98,13 @@ impl Group {
         }
         self.context.time.compared().await;
         self.upgrade(local).await?;
+        let leader = local.lead_clock(&self.context.time).await?;
         local.stamp(&self.context.time, batch);
         let replica = &local.replica;
         let term = replica.leads_in();
         let commit = local.machine.commits.begin(self.id, batch, spans);
         let response = replica
-            .propose(batch, Some(&self.context.rounds))
+            .propose_as(Some(leader), batch, Some(&self.context.rounds))
             .await
             .map_err(|error| failure(&error))?;
         Ok(while_leading(Arc::downgrade(replica), term, response, commit))

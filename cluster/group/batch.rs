@@ -151,7 +151,7 @@ pub(super) fn gather(
 /// Whether a command adds data to a stream. A full disk must still accept all other commands, for which it has a reserve:
 /// without renewals, streams would expire although they are read, and without deletes, the disk would stay full.
 fn needs_room(op: &ExtendedOp) -> bool {
-    matches!(op, ExtendedOp::Basic(op) if adds_data(op))
+    matches!(op, ExtendedOp::Basic(op) if adds_data(op)) || matches!(op, ExtendedOp::Retain(..))
 }
 
 fn adds_data(op: &Op) -> bool {

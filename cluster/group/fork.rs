@@ -5,7 +5,7 @@ use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_protocol::{Consistency, Fault, Offset, Read, ReadError, StreamName, Windowed};
 use weir_storage::tier::Blocks;
-use weir_storage::{Fetched, Inherited, Moment, Reference, ReferenceCursor, ReferencePage, RemoteRange, Storage};
+use weir_storage::{Fetched, Inherited, Reference, ReferenceCursor, ReferencePage, RemoteRange, Storage};
 
 use super::failover::{NOT_SERVING, read_reply};
 use super::remote::NOBODY;
@@ -22,23 +22,15 @@ impl Group {
         self.local().is_some_and(|local| local.replica.is_leader())
     }
 
-    /// The current time, on the clocks that stamp the group's commands.
-    pub(crate) fn now(&self) -> Moment {
-        match self.local() {
-            Some(local) => local.now(&self.context.time),
-            None => self.context.time.now(),
-        }
-    }
-
     /// Looks up a fork whose data begins in another group. Returns where that data is, and the fork's metadata. Renews
     /// the fork's TTL if `read` does.
     pub(crate) async fn inherited(&self, name: &StreamName, read: Read) -> Result<Windowed<Inherited>, ReadError> {
         let local = self.local().ok_or(NOT_SERVING)?;
-        let now = self.now();
+        let at = local.read_time(&self.context.time);
         let wanted = name.clone();
-        let inherited = self.with_storage(&local, move |storage| storage.inherited_windowed(&wanted, now));
+        let inherited = self.with_storage(&local, move |storage| storage.inherited_windowed(&wanted, at.now));
         let inherited = inherited.await??;
-        renew::renew(self, name, read, (now, inherited.ttl_deadline)).await?;
+        renew::renew(self, name, read, (at, inherited.ttl_deadline)).await?;
         Ok(inherited)
     }
 

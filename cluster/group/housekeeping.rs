@@ -11,8 +11,8 @@ use super::reclaim::reclaim;
 use super::{Group, LocalReplica};
 use crate::blocking::blocking;
 use crate::limits::{
-    CHECKPOINT_EVERY, EXPIRED_PER_COMMAND, EXPIRY_GRACE_MS, HOUSEKEEPING_INTERVAL, LOOK_ANYWAY_EVERY,
-    MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE, STEADY_NOTE_INTERVAL,
+    CHECKPOINT_EVERY, EXPIRED_PER_COMMAND, EXPIRY_GRACE_MS, HOUSEKEEPING_INTERVAL, IDLE_STEADY_NOTE_INTERVAL,
+    LOOK_ANYWAY_EVERY, MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE, STEADY_NOTE_INTERVAL,
 };
 
 /// At how many points of an interval the groups' rounds begin.
@@ -83,6 +83,7 @@ impl Group {
     pub(crate) async fn expire_streams(self: Arc<Self>) -> Duration {
         if let Some(local) = self.local()
             && self.upgrade(&local).await.is_ok()
+            && local.lead_clock(&self.context.time).await.is_ok()
         {
             expire(&self, &local).await;
         }
@@ -129,9 +130,8 @@ async fn expire(group: &Group, local: &LocalReplica) {
         wall,
         settled: wall,
     };
-    if group.context.time.unlogged() >= STEADY_NOTE_INTERVAL
-        && (has_ttl(local) || !group.due_sweeps(Timestamp::MAX, 1).is_empty())
-    {
+    let unlogged = local.unlogged(&group.context.time);
+    if unlogged >= IDLE_STEADY_NOTE_INTERVAL || unlogged >= STEADY_NOTE_INTERVAL && has_deadlines(group, local) {
         group.log_steady().await;
     }
     let limit = EXPIRED_PER_COMMAND;
@@ -142,33 +142,15 @@ async fn expire(group: &Group, local: &LocalReplica) {
     while let Ok(Outcome::Expire(Expired { more: true, .. })) = group.propose(Op::Expire { cutoff, limit }).await {}
 }
 
-/// Whether any stream has a TTL, which runs on the steady clock.
-fn has_ttl(local: &LocalReplica) -> bool {
+/// Whether a TTL, an age limit or a subscription waits for the steady clock.
+fn has_deadlines(group: &Group, local: &LocalReplica) -> bool {
     let any = Moment {
         steady: Timestamp::MAX,
         ..Moment::default()
     };
-    local.machine.steady().is_some() && matches!(local.machine.store().has_due(any), Ok(true))
-}
-
-impl Group {
-    /// Whether the group's rules use the steady clock.
-    pub(crate) fn has_steady_clock(&self) -> bool {
-        self.local().is_some_and(|local| local.machine.steady().is_some())
-    }
-
-    /// Writes the steady clock's time to the log. After a restart of all nodes, the clock resumes from the latest time
-    /// in any log.
-    pub(crate) async fn log_steady(&self) -> bool {
-        let nothing = Op::Expire {
-            cutoff: Moment::default(),
-            limit: 0,
-        };
-        let is_logged = self.propose(nothing).await.is_ok();
-        // Makes the clock take note of the logged time.
-        self.now();
-        is_logged
-    }
+    matches!(local.machine.store().has_due(any), Ok(true))
+        || !group.due_sweeps(Timestamp::MAX, 1).is_empty()
+        || group.has_subscription_work()
 }
 
 async fn maintain(group: &Group, local: &Arc<LocalReplica>) -> Result<(), StorageError> {

@@ -6,6 +6,7 @@
 //! | `attempt`, `leader_hint` | sending a batch to the leader, and retries; where a refusal says the leader is |
 //! | `read`, `read_barrier` | reads; the read index that makes them linearizable |
 //! | `list` | one level of the hierarchy of names; a stream's forks |
+//! | `time`, `clock` | stamping commands with the time; the group's steady clock |
 //! | `renew` | TTL renewals caused by reads |
 //! | `watch` | waking subscribers when a stream changes |
 //! | `remote` | reads and watches of a group without a local replica |
@@ -27,6 +28,7 @@
 
 mod attempt;
 mod batch;
+mod clock;
 mod copy;
 mod dedup_table;
 mod failover;
@@ -53,6 +55,7 @@ mod subscription;
 #[cfg(test)]
 mod tests;
 mod tier;
+mod time;
 mod trace;
 mod upgrade;
 mod watch;
@@ -63,10 +66,9 @@ use std::sync::{Arc, Weak};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore};
 use weir_journal::{Journal, SpaceStatus};
-use weir_proto::entry as pb;
 use weir_protocol::{StreamName, TailWatch};
-use weir_storage::Moment;
 
+use self::clock::GroupClock;
 use self::copy::CopySessions;
 use self::failover::ForwardedReads;
 use self::lag::Lag;
@@ -76,7 +78,7 @@ use self::renew::Renewals;
 use self::streams_state::Triggers;
 use crate::background::{Led, Supervisor, Trigger};
 use crate::disk_space::DiskSpace;
-use crate::limits::{LEADER_PAUSE, MAX_GROUP_REMOTE_READS, MIN_REUSABLE_BYTES};
+use crate::limits::{HOUSEKEEPING_INTERVAL, LEADER_PAUSE, MAX_GROUP_REMOTE_READS, MIN_REUSABLE_BYTES};
 use crate::peer::Peers;
 use crate::raft::{LeaderHint, Replica, Rounds};
 use crate::routing::Routing;
@@ -146,6 +148,8 @@ pub(crate) struct Group {
     upgrading: tokio::sync::Mutex<()>,
     /// The subscriptions as they were counted last, where this node led.
     conditions: Mutex<Conditions>,
+    /// The steady clock in the last response from another node, minus this machine's monotonic clock.
+    remote_offset_ms: Mutex<Option<i64>>,
 }
 
 /// The replica on this node.
@@ -163,6 +167,7 @@ pub(crate) struct LocalReplica {
     /// Whether a checkpoint or maintenance has failed.
     has_failed: AtomicBool,
     copies: CopySessions,
+    clock: GroupClock,
 }
 
 impl LocalReplica {
@@ -176,25 +181,8 @@ impl LocalReplica {
             lag: Lag::default(),
             has_failed: AtomicBool::new(false),
             copies: CopySessions::default(),
+            clock: GroupClock::default(),
         }
-    }
-
-    /// The current time, on the clocks that stamp the group's commands.
-    pub(crate) fn now(&self, time: &ClusterTime) -> Moment {
-        let Some(last) = self.machine.steady() else {
-            return time.wall().into();
-        };
-        time.hear_logged(last);
-        time.now()
-    }
-
-    /// Gives a batch the current time.
-    fn stamp(&self, time: &ClusterTime, batch: &mut pb::Batch) {
-        let now = self.now(time);
-        let has_two_clocks = self.machine.steady().is_some();
-        batch.at = now.steady.as_millis();
-        batch.wall = has_two_clocks.then_some(now.wall.as_millis());
-        batch.settled = (has_two_clocks && now.settled < now.wall).then_some(now.settled.as_millis());
     }
 
     /// Whether the store has free pages that it has not returned to the disk.
@@ -255,12 +243,14 @@ impl Group {
             remote_reads: Semaphore::new(MAX_GROUP_REMOTE_READS),
             upgrading: tokio::sync::Mutex::default(),
             conditions: Mutex::default(),
+            remote_offset_ms: Mutex::default(),
         });
         let (supervisor, this) = (&group.context.supervisor, || Arc::downgrade(&group));
         supervisor.spawn_critical("propose", propose::run(this(), proposals));
         supervisor.spawn_critical("read-barrier", read_barrier::run(this(), reads));
         supervisor.spawn_critical("checkpoint", housekeeping::make_checkpoints(this()));
         supervisor.spawn("renew", this(), renew::run);
+        supervisor.spawn("clock", this(), time::follow_leader);
         supervisor.spawn("maintain", this(), housekeeping::maintain_store);
         group
     }
@@ -312,11 +302,13 @@ impl Group {
                 group: self.id,
                 releases: Arc::clone(&self.context.releases),
                 subscription_work: Arc::clone(&self.context.subscription_work),
+                time: Arc::clone(&self.context.time),
             });
-        }
-        // The clock takes over the times of all groups, as groups keep references for each other by the same clock.
-        if let Some(steady) = local.as_ref().and_then(|local| local.machine.steady()) {
-            self.context.time.hear_logged(steady);
+            if let Some(last) = local.machine.last_stamp() {
+                self.context.time.hear_logged(last.at);
+            }
+            // Starts the clock.
+            local.now(&self.context.time);
         }
         *self.local.write() = local;
         if is_new {
@@ -378,9 +370,13 @@ impl Group {
         }
     }
 
-    /// Writes down which streams were read lately.
+    /// Writes down which streams were read lately and, on the leader, how far the steady clock has come.
     pub(crate) async fn flush_renewals(&self) {
         renew::flush(self).await;
+        let unlogged = self.local().map(|local| local.unlogged(&self.context.time));
+        if self.leads() && unlogged >= Some(HOUSEKEEPING_INTERVAL) && !self.lacks_majority() {
+            self.log_steady().await;
+        }
     }
 
     /// Lets no further write in, and waits for those that wait.

@@ -45,7 +45,8 @@ impl Group {
     ) -> Result<Windowed<ReadResult>, ReadError> {
         let local = self.readable(read.consistency).await?.ok_or(NOT_SERVING)?;
         permit.acquire(read.max_bytes).await?;
-        let now = local.now(&self.context.time);
+        let at = local.read_time(&self.context.time);
+        let now = at.now;
         let cached = local.machine.store().try_read(name, read.from, read.max_bytes, now);
         let result = if let Some(result) = cached {
             result?
@@ -57,7 +58,7 @@ impl Group {
         };
         // Renewing may take a while, so excess memory is returned first.
         permit.resize(response_bytes(&result));
-        renew::renew(self, name, read, (now, result.ttl_deadline)).await?;
+        renew::renew(self, name, read, (at, result.ttl_deadline)).await?;
         Ok(result)
     }
 

@@ -10,7 +10,7 @@ use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use weir_proto::raft as pb;
-use weir_protocol::{Fault, Timestamp};
+use weir_protocol::Fault;
 
 use super::failover::NOT_SERVING;
 use super::trace::Spans;
@@ -172,7 +172,7 @@ impl Group {
     }
 
     /// Gets a read index from the leader. Returns `None` if there is no leader, or it just lost its leadership.
-    async fn read_index(&self, local: &LocalReplica) -> Option<u64> {
+    pub(super) async fn read_index(&self, local: &LocalReplica) -> Option<u64> {
         if local.replica.is_leader() {
             return match tokio::time::timeout(READ_TIMEOUT, local.replica.read_index(None)).await {
                 Ok(Ok(index)) => Some(index),
@@ -190,6 +190,7 @@ impl Group {
             from: 0,
             to: replica,
         };
+        let asked_ms = self.context.time.monotonic_ms();
         let call = self.context.peers.call(
             address,
             TrafficClass::Control,
@@ -200,10 +201,7 @@ impl Group {
         match self.response_of(replica, call).await {
             Ok(body) => {
                 let reply = pb::ReadIndex::decode(body).ok()?;
-                // Reads must not use an earlier time than the leader uses for writes.
-                if reply.steady != 0 {
-                    self.context.time.hear_steady(Timestamp::from_millis(reply.steady));
-                }
+                self.hear_time(local, &reply, asked_ms);
                 Some(reply.index)
             }
             Err(CallError::Refused {

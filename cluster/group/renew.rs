@@ -6,15 +6,16 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use weir_protocol::{Consistency, Fault, Read, StreamName, Timestamp};
-use weir_storage::{Moment, Op};
+use weir_storage::Op;
 
 use super::Group;
+use super::time::ReadTime;
 use crate::limits::{MAX_BATCH_COMMANDS, MAX_WAITING_RENEWALS, RENEWAL_INTERVAL, RENEWAL_URGENT_MS};
 
 /// Pending renewals: the time of each stream's last read, on the steady clock.
 #[derive(Default)]
 pub(super) struct Renewals {
-    waiting: Mutex<BTreeMap<StreamName, Timestamp>>,
+    waiting: Mutex<BTreeMap<StreamName, Renewal>>,
     /// Wakes the task that proposes them. An idle node must not run it.
     collected: Arc<Notify>,
 }
@@ -25,20 +26,40 @@ impl Drop for Renewals {
     }
 }
 
+/// The time of a stream's last read.
+#[derive(Clone, Copy)]
+struct Renewal {
+    at: Timestamp,
+    /// See [`ReadTime::is_binding`].
+    is_binding: bool,
+}
+
+impl Renewal {
+    async fn propose(self, group: &Group, name: &StreamName) -> Result<(), Fault> {
+        group.propose_at(Op::Touch(name.clone()), self.at).await?;
+        if !self.is_binding {
+            // The leader's clock may be far ahead of the read's. Its TTL must not count from before the read.
+            group.propose(Op::Touch(name.clone())).await?;
+        }
+        Ok(())
+    }
+}
+
 impl Renewals {
     /// Records a renewal. Returns `false` if there are too many already.
-    fn collect(&self, name: &StreamName, at: Timestamp) -> bool {
+    fn collect(&self, name: &StreamName, renewal: Renewal) -> bool {
         let mut waiting = self.waiting.lock();
         if waiting.len() >= MAX_WAITING_RENEWALS && !waiting.contains_key(name) {
             return false;
         }
-        let latest = waiting.entry(name.clone()).or_insert(at);
-        *latest = at.max(*latest);
+        let latest = waiting.entry(name.clone()).or_insert(renewal);
+        latest.at = latest.at.max(renewal.at);
+        latest.is_binding &= renewal.is_binding;
         self.collected.notify_one();
         true
     }
 
-    fn take(&self) -> BTreeMap<StreamName, Timestamp> {
+    fn take(&self) -> BTreeMap<StreamName, Renewal> {
         std::mem::take(&mut *self.waiting.lock())
     }
 }
@@ -53,17 +74,26 @@ pub(super) async fn renew(
     group: &Group,
     name: &StreamName,
     read: Read,
-    (at, deadline): (Moment, Option<Timestamp>),
+    (at, deadline): (ReadTime, Option<Timestamp>),
 ) -> Result<(), Fault> {
     let Some(deadline) = deadline.filter(|_| read.renews) else {
         return Ok(());
     };
-    let left_ms = deadline.as_millis().saturating_sub(at.wall.as_millis());
+    let left_ms = deadline.as_millis().saturating_sub(at.now.wall.as_millis());
     let may_wait = left_ms > RENEWAL_URGENT_MS || read.consistency == Consistency::Eventual;
-    if may_wait && group.renewals.collect(name, at.steady) {
+    let renewal = Renewal {
+        at: at.now.steady,
+        is_binding: at.is_binding,
+    };
+    // By the clock of a later leader, the deadline may be close. This leader's first command rules that out.
+    let is_first = !at.is_binding && read.consistency == Consistency::Linearizable;
+    if may_wait && is_first && renewal.propose(group, name).await.is_ok() {
         return Ok(());
     }
-    group.propose_at(Op::Touch(name.clone()), at.steady).await.map(drop)
+    if may_wait && group.renewals.collect(name, renewal) {
+        return Ok(());
+    }
+    renewal.propose(group, name).await
 }
 
 /// Proposes the collected renewals periodically, until the group is dropped.
@@ -85,10 +115,10 @@ pub(super) async fn run(group: Weak<Group>) {
 /// none must be lost.
 pub(super) async fn flush(group: &Group) {
     let waiting: Vec<_> = group.renewals.take().into_iter().collect();
-    let propose = async |(name, at): &(StreamName, Timestamp)| {
-        let proposed = group.propose_at(Op::Touch(name.clone()), *at).await;
+    let propose = async |(name, renewal): &(StreamName, Renewal)| {
+        let proposed = renewal.propose(group, name).await;
         if proposed.is_err() {
-            group.renewals.collect(name, *at);
+            group.renewals.collect(name, *renewal);
         }
         proposed.is_ok()
     };
@@ -99,7 +129,7 @@ pub(super) async fn flush(group: &Group) {
             break;
         }
     }
-    for (name, at) in pieces.flatten() {
-        group.renewals.collect(name, *at);
+    for (name, renewal) in pieces.flatten() {
+        group.renewals.collect(name, *renewal);
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use weir_proto::{entry as pb, raft};
-use weir_protocol::{HeadError, StreamName, TailEvent, TailWatch as _, Timestamp};
+use weir_protocol::{HeadError, StreamName, TailEvent, TailWatch as _};
 
 use super::attempt::AttemptError;
 use super::copy::serve_copy;
@@ -146,15 +146,7 @@ impl Group {
     async fn serve_read_index(&self, local: &LocalReplica, body: Bytes) -> Result<Reply, Malformed> {
         let asker = raft::CurrentVote::decode(body)?;
         Ok(match local.replica.read_index(Some(asker)).await {
-            Ok(index) => {
-                let steady = local.machine.steady().map(|_| local.now(&self.context.time).steady);
-                let reply = raft::ReadIndex {
-                    leader: None,
-                    index,
-                    steady: steady.map_or(0, Timestamp::as_millis),
-                };
-                (Status::Done, reply.encode_to_vec().into())
-            }
+            Ok(index) => (Status::Done, self.with_time(local, index).await.encode_to_vec().into()),
             Err(WriteError::NotLeader(hint)) => (Status::NotLeader, encode_hint(hint)),
             Err(_) => (Status::Unavailable, Bytes::new()),
         })

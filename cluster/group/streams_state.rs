@@ -3,12 +3,13 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use prost::Message as _;
+use weir_journal::Leader;
 use weir_proto::entry::{self as pb, proposal};
 use weir_proto::raft;
 use weir_protocol::Timestamp;
@@ -18,6 +19,7 @@ use weir_storage::{
 };
 use xxhash_rust::xxh3::Xxh3;
 
+use super::clock::Stamp;
 use super::dedup_table::{DedupTable, Lookup};
 use super::snapshot::{Outgoing, Sink, UnsupportedSnapshot};
 use super::staging::{StagedFile, Staging};
@@ -29,6 +31,7 @@ use crate::raft::{
     ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotMark, SnapshotSink, SnapshotSource,
     Staged, StateHash,
 };
+use crate::time::ClusterTime;
 use crate::version::Versions;
 
 /// How a group's store is opened, and whether a snapshot can replace it.
@@ -45,6 +48,7 @@ pub(super) struct Triggers {
     pub(super) group: u64,
     pub(super) releases: Arc<Trigger>,
     pub(super) subscription_work: Arc<Trigger>,
+    pub(super) time: Arc<ClusterTime>,
 }
 
 /// The streams of one replica.
@@ -65,9 +69,9 @@ pub(crate) struct StreamsState {
     triggers: OnceLock<Triggers>,
     /// The newest rules that may come into force here.
     newest: RulesVersion,
-    /// Version of the rules in force, and the steady clock at the last command: copies that are read without a lock.
+    /// Version of the rules in force, and the time of the last command: copies that are read while entries are applied.
     rules: AtomicU32,
-    steady: AtomicU64,
+    last_stamp: Mutex<Option<Stamp>>,
     pub(super) commits: Commits,
 }
 
@@ -77,6 +81,9 @@ struct Replicated {
     position: Position,
     dedup_table: DedupTable,
     rules: RulesVersion,
+    /// See [`Stamp::leader`] and [`Stamp::is_stored`]. Replicas differ in these, and do not store them.
+    stamped_by: Option<Leader>,
+    is_stamp_stored: bool,
 }
 
 /// Entries that are being written to the store.
@@ -163,7 +170,7 @@ impl StreamsState {
             triggers: OnceLock::new(),
             newest: RulesVersion::NEWEST,
             rules: AtomicU32::default(),
-            steady: AtomicU64::default(),
+            last_stamp: Mutex::default(),
             commits: Commits::default(),
         };
         machine.tell(&replicated);
@@ -204,18 +211,36 @@ impl StreamsState {
         self.rules.load(Ordering::Relaxed)
     }
 
-    /// The steady clock at the last command. `None` while the wall clock serves for both.
-    pub(crate) fn steady(&self) -> Option<Timestamp> {
-        let steady = self.steady.load(Ordering::Relaxed);
-        (steady != 0).then(|| Timestamp::from_millis(steady))
+    /// Whether the group has a steady clock of its own.
+    pub(crate) fn has_own_clock(&self) -> bool {
+        RulesVersion::new(self.rules()).is_ok_and(RulesVersion::has_clock_per_group)
     }
 
-    /// Publishes the values that others read without a lock.
+    /// The steady clock at the last command. `None` while the wall clock serves for both.
+    pub(super) fn last_stamp(&self) -> Option<Stamp> {
+        *self.last_stamp.lock()
+    }
+
+    /// Publishes the values that others read while entries are applied.
     fn tell(&self, replicated: &Replicated) {
-        self.rules.store(replicated.rules.number(), Ordering::Relaxed);
-        if replicated.rules.has_steady_clock() {
-            self.steady.store(replicated.dedup_table.last_at(), Ordering::Relaxed);
+        let at = replicated.dedup_table.last_at();
+        if let Some(leader) = replicated
+            .stamped_by
+            .filter(|_| replicated.rules.has_steady_clock() && at != 0)
+        {
+            let stamp = Stamp {
+                at: Timestamp::from_millis(at),
+                leader,
+                is_stored: replicated.is_stamp_stored,
+                applied_ms: self.triggers.get().map(|triggers| triggers.time.monotonic_ms()),
+            };
+            // Raft's own entries have no stamp.
+            let is_same =
+                |last: &Stamp| (last.at, last.leader, last.is_stored) == (stamp.at, stamp.leader, stamp.is_stored);
+            let mut last = self.last_stamp.lock();
+            *last = last.filter(is_same).or(Some(stamp));
         }
+        self.rules.store(replicated.rules.number(), Ordering::Relaxed);
     }
 
     /// Switches to the rules of `version` for all later commands. `at` is the batch's time.
@@ -389,6 +414,7 @@ fn load(store: &dyn Storage) -> io::Result<Replicated> {
         });
     };
     let applied = raft::Applied::decode(bytes).map_err(|error| malformed(error.into()))?;
+    let leader = applied.log_id.and_then(|id| id.leader).unwrap_or_default();
     Ok(Replicated {
         position: Position {
             log_id: applied.log_id,
@@ -396,6 +422,11 @@ fn load(store: &dyn Storage) -> io::Result<Replicated> {
         },
         dedup_table: DedupTable::from_pb(applied.last_at, applied.sessions).map_err(malformed)?,
         rules,
+        stamped_by: Some(Leader {
+            term: leader.term,
+            node: leader.replica,
+        }),
+        is_stamp_stored: true,
     })
 }
 
@@ -425,7 +456,10 @@ impl ReplicatedState for StreamsState {
         for entry in entries {
             is_ours.push(entry.command.is_some());
             match entry.command {
-                Some(command) => self.add(&mut replicated, &mut chunk, command)?,
+                Some(command) => {
+                    self.add(&mut replicated, &mut chunk, command)?;
+                    (replicated.stamped_by, replicated.is_stamp_stored) = (Some(entry.leader), false);
+                }
                 None => chunk.slots.push(Vec::new()),
             }
         }

@@ -165,6 +165,7 @@ impl Group {
     ) -> Result<Option<T>, Fault> {
         let remote = |_| async {
             let reply: pb::SubscriptionReply = self.ask(Method::Subscription, &request, READ_TIMEOUT).await?;
+            self.hear_remote(reply.steady);
             let malformed = |_| super::remote::NOBODY;
             reply.found.map(|found| T::decode(found).map_err(malformed)).transpose()
         };
@@ -177,7 +178,8 @@ impl Group {
         let found = self
             .read_after_barrier(move |storage| read_for_peer(storage, request))
             .await;
-        Ok(plain_reply(found.map(|found| pb::SubscriptionReply { found })))
+        let steady = self.now().steady.as_millis();
+        Ok(plain_reply(found.map(|found| pb::SubscriptionReply { found, steady })))
     }
 
     async fn count_conditions(&self) -> Result<Conditions, Fault> {

@@ -3,6 +3,7 @@
 
 use weir_proto::entry as pb;
 use weir_proto::entry::proposal::Op;
+use weir_protocol::Timestamp;
 
 use super::attempt::AttemptError;
 use super::{Group, LocalReplica};
@@ -44,9 +45,17 @@ impl Group {
             }],
             ..pb::Batch::default()
         };
+        let time = &self.context.time;
+        let leader = local.lead_clock(time).await?;
         // As all batches: the time of day would move a steady clock that is behind it.
-        local.stamp(&self.context.time, &mut upgrade);
-        match tokio::time::timeout(COMMAND_ATTEMPT_TIMEOUT, local.replica.write(&upgrade)).await {
+        local.stamp(time, &mut upgrade);
+        if !local.machine.has_own_clock() {
+            // The group's own clock starts at this stamp.
+            let (at, now_ms) = (Timestamp::from_millis(upgrade.at), time.monotonic_ms());
+            local.clock.hear(leader, at, now_ms, now_ms);
+        }
+        let write = async { local.replica.propose_as(Some(leader), &upgrade, None).await?.await };
+        match tokio::time::timeout(COMMAND_ATTEMPT_TIMEOUT, write).await {
             Ok(Ok(_)) => {
                 tracing::info!(
                     group = self.id,

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::RaftError;
 use openraft::raft::Precondition;
 
-use super::replica::{Replica, WriteError, raft_write_error};
+use super::replica::{LeaderHint, Replica, WriteError, raft_write_error};
 use super::types::Member;
 
 /// The membership that a change was decided on, as the index of its entry. The change is refused if the membership is a
@@ -77,17 +78,28 @@ impl Replica {
         keeps_learners: bool,
         expected: ExpectedMembership,
     ) -> Result<(), WriteError> {
+        // openraft logs a change that it refuses as an error, so the usual reasons are checked here.
+        let transferred_in = self.transferred_in.lock().await;
+        let Some(term) = self.leads_in() else {
+            return Err(WriteError::NotLeader(self.leader()));
+        };
+        if *transferred_in == Some(term) {
+            return Err(WriteError::NotLeader(LeaderHint::default()));
+        }
         let members = *self.raft().metrics().borrow_watched().membership_config.log_id();
         if members.map_or(0, |members| members.index) != expected.0 {
             return Err(WriteError::Refused("its members have changed since".to_owned()));
         }
+        if !self.status().is_settled {
+            return Err(WriteError::Refused(
+                "the last change of its members is not committed yet".to_owned(),
+            ));
+        }
         let condition = Some(Precondition::LastMembershipLogId {
             last_membership_log_id: members,
         });
-        let changed = self
-            .raft()
-            .change_membership_if(change, keeps_learners, condition)
-            .await;
+        let changed = self.raft().change_membership_if(change, keeps_learners, condition);
+        let changed = self.gate.pass(changed).await.map_err(RaftError::Fatal).flatten();
         changed.map(drop).map_err(raft_write_error)
     }
 }
@@ -105,7 +117,6 @@ mod tests {
     use super::super::tests::initial_members::{KEY, open, open_journal, told};
     use super::super::types::Membership;
     use super::*;
-    use crate::raft::LeaderHint;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_joint_configuration_is_left_only_forwards() {

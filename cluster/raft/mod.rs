@@ -14,6 +14,7 @@
 //! | `pipeline` | append requests in flight to one replica, and the order of their responses |
 //! | `serve` | messages from other replicas |
 //! | `snapshot` | sending and receiving snapshots in chunks |
+//! | `gate` | cuts a replica off from callers and from the network before its shutdown |
 //! | `mark` | a marker file that tells that the state came from a snapshot |
 //! | `encode` | encoding of messages and records |
 //! | `types` | openraft's types with Weir's parameters |
@@ -25,6 +26,7 @@
 
 mod backlog;
 mod encode;
+mod gate;
 mod log_store;
 mod mark;
 mod members;

@@ -22,6 +22,7 @@ use weir_mutant::Mutant;
 use weir_proto::raft as pb;
 
 use super::encode::{self, Malformed};
+use super::gate::Gate;
 use super::log_store::LogStore;
 use super::pipeline::{Responses, Sent};
 use super::snapshot;
@@ -40,6 +41,7 @@ const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Creates connections from one replica to the others of its group.
 pub(super) struct Network {
+    pub(super) gate: Gate,
     pub(super) log: LogStore,
     pub(super) peers: Arc<Peers>,
     pub(super) group: u64,
@@ -49,6 +51,7 @@ pub(super) struct Network {
 impl Network {
     fn connect(&self, target: u64, member: &Member, class: TrafficClass) -> Connection {
         Connection {
+            gate: self.gate.clone(),
             log: self.log.clone(),
             peers: Arc::clone(&self.peers),
             class,
@@ -80,6 +83,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
 /// A connection to another replica. The underlying links are shared by all replicas of a node.
 pub(super) struct Connection {
+    gate: Gate,
     log: LogStore,
     peers: Arc<Peers>,
     class: TrafficClass,
@@ -231,7 +235,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             has_entries: !request.entries.is_empty(),
             response: connection.start_append(request, timeout),
         });
-        let responses = Responses::new(requests);
+        let responses = Responses::new(requests).take_while(|_| std::future::ready(!connection.gate.is_closed()));
         Box::pin(async move { Ok(responses.boxed()) })
     }
 

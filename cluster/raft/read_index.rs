@@ -162,7 +162,8 @@ impl Replica {
     }
 
     pub(super) async fn read_index_by_heartbeats(&self) -> Result<u64, WriteError> {
-        match self.raft().get_read_log_id(ReadPolicy::ReadIndex).await {
+        let confirmed = self.gate.pass(self.raft().get_read_log_id(ReadPolicy::ReadIndex)).await;
+        match confirmed.map_err(RaftError::Fatal).flatten() {
             Ok((read, _applied)) => Ok(read.index()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 Err(WriteError::NotLeader(leader_hint(&forward)))

@@ -15,13 +15,14 @@ use openraft::vote::RaftLeaderId as _;
 use openraft::{Raft, RaftState};
 use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
-use weir_journal::{Journal, ReplicaKey};
+use weir_journal::{Journal, Leader, ReplicaKey};
 
 use super::encode;
+use super::gate::Gate;
 use super::log_store::LogStore;
 use super::network::Network;
 use super::replicated_state::{ApplyResult, ReplicatedState};
-use super::rounds::Rounds;
+use super::rounds::{Proposal, Rounds};
 use super::runtime;
 use super::settings::RaftSettings;
 use super::snapshot::SnapshotReceiver;
@@ -130,6 +131,10 @@ pub(crate) struct Replica {
     group: u64,
     id: u64,
     raft: WeirRaft,
+    /// Every call of `raft` that sends to its core goes through this.
+    pub(super) gate: Gate,
+    /// Held during a membership change, which a leadership transfer would break off. Has the term of the last transfer.
+    pub(super) transferred_in: tokio::sync::Mutex<Option<u64>>,
     pub(super) server_metrics: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     data_metrics: WatchReceiverOf<TypeConfig, RaftDataMetrics<TypeConfig>>,
     log: LogStore,
@@ -179,7 +184,9 @@ impl Replica {
         }
         state.catch_up().await.map_err(|error| failed(error.to_string()))?;
         let has_begun = log.bounds().1 > 0 || state.index() > 0 || options.initial_members.is_some();
+        let gate = Gate::default();
         let network = Network {
+            gate: gate.clone(),
             log: log.clone(),
             peers: Arc::clone(&options.peers),
             group,
@@ -193,7 +200,10 @@ impl Replica {
         runtime::set_pace(options.settings.heartbeat);
         let opening = state.opening();
         log.omit_commands(true);
-        let raft = Raft::new(replica, Arc::new(config), network, log.clone(), state).await;
+        let raft = gate
+            .pass(Raft::new(replica, Arc::new(config), network, log.clone(), state))
+            .await
+            .flatten();
         let raft = raft.map_err(|error| failed(error.to_string()))?;
         log.omit_commands(false);
         opening.end();
@@ -211,6 +221,8 @@ impl Replica {
             server_metrics: raft.server_metrics(),
             data_metrics: raft.data_metrics(),
             raft,
+            gate,
+            transferred_in: tokio::sync::Mutex::default(),
             log,
             peers: options.peers,
             machine,
@@ -258,13 +270,23 @@ impl Replica {
     pub(crate) async fn succeed(&self) -> Result<bool, WriteError> {
         let stopped = |fatal: Fatal<TypeConfig>| WriteError::Stopped(fatal.to_string());
         let heard = |state: &RaftState<TypeConfig>| (*state.vote_ref(), state.vote_last_modified());
-        let (vote, heard_at) = self.raft.with_raft_state(heard).await.map_err(stopped)?;
+        let (vote, heard_at) = self
+            .gate
+            .pass(self.raft.with_raft_state(heard))
+            .await
+            .flatten()
+            .map_err(stopped)?;
         let is_silent = heard_at.is_none_or(|at| at.elapsed() > self.settings.heartbeat * 3 / 2);
         if !vote.committed || !is_silent {
             return Ok(false);
         }
         let order = TransferLeaderRequest::new(vote, self.id, None);
-        let taken = self.raft.handle_transfer_leader(order).await.map_err(stopped)?;
+        let taken = self
+            .gate
+            .pass(self.raft.handle_transfer_leader(order))
+            .await
+            .flatten()
+            .map_err(stopped)?;
         Ok(taken.is_ok())
     }
 
@@ -276,6 +298,32 @@ impl Replica {
     pub(crate) fn leads_in(&self) -> Option<u64> {
         let metrics = self.server_metrics.borrow_watched();
         metrics.state.is_leader().then(|| metrics.vote.leader_id.term())
+    }
+
+    /// This replica as a leader, if it leads and has applied all entries of earlier leaders.
+    pub(crate) fn established(&self) -> Option<Leader> {
+        let applied = self.data_metrics.borrow_watched().last_applied?.leader_id;
+        let metrics = self.server_metrics.borrow_watched();
+        (metrics.state.is_leader() && metrics.vote.leader_id == applied).then(|| journal_leader(&applied))
+    }
+
+    /// Waits until [`Replica::established`] has a result.
+    pub(crate) async fn until_established(&self) -> Result<Leader, WriteError> {
+        let (mut data, mut server) = (self.data_metrics.clone(), self.server_metrics.clone());
+        loop {
+            if let Some(leader) = self.established() {
+                return Ok(leader);
+            }
+            if !self.is_leader() {
+                return Err(WriteError::NotLeader(self.leader()));
+            }
+            let changed = tokio::select! {
+                biased;
+                changed = data.changed() => changed,
+                changed = server.changed() => changed,
+            };
+            changed.map_err(|_| WriteError::Stopped("its task ended".to_owned()))?;
+        }
     }
 
     /// Whether a majority has acknowledged this leader within an election timeout. A leader that is cut off from the
@@ -334,18 +382,26 @@ impl Replica {
 
     /// Appends a command to the log, in the order of the calls unless one is large. The returned future waits until it
     /// is applied. With `rounds`, the command may wait briefly for others.
-    pub(crate) async fn propose<M: prost::Message + Clone + 'static>(
+    ///
+    /// With `leader`, the command is appended only while that leadership lasts, and not in a later term of this replica.
+    pub(crate) async fn propose_as<M: prost::Message + Clone + 'static>(
         &self,
+        leader: Option<Leader>,
         command: &M,
         rounds: Option<&Rounds>,
     ) -> Result<impl Future<Output = WriteOutcome> + Send + use<M>, WriteError> {
         let command = encode::command(command).await;
         let command = command.map_err(|error| WriteError::Refused(error.to_string()))?;
         let (responder, committed, applied) = openraft::impls::ProgressResponder::new();
+        let proposal = Proposal {
+            leader: leader.map(|leader| LeaderId::new(leader.term, leader.node)),
+            command,
+            responder,
+        };
         let ticket = match rounds {
-            Some(rounds) => Some(rounds.propose(self, command, responder).await),
+            Some(rounds) => Some(rounds.propose(self, proposal).await),
             None => {
-                let sent = Box::pin(self.raft.client_write_ff(command, Some(responder))).await;
+                let sent = proposal.send(&self.raft, &self.gate).await;
                 sent.map_err(|fatal| WriteError::Stopped(fatal.to_string()))?;
                 None
             }
@@ -368,7 +424,7 @@ impl Replica {
 
     /// Appends a command to the log, and waits until it is applied.
     pub(crate) async fn write<M: prost::Message + Clone + 'static>(&self, command: &M) -> WriteOutcome {
-        self.propose(command, None).await?.await
+        self.propose_as(None, command, None).await?.await
     }
 
     /// Whether the log is applied up to `index`.
@@ -398,13 +454,19 @@ impl Replica {
         // From the transfer on, the leader takes no proposals until the successor leads, or until others notice that
         // there is no leader. So it waits until the successor is ready.
         let mut patience = TRANSFER_ATTEMPTS;
-        while !self.can_take_over(to) {
+        let mut transferred_in = loop {
+            if let Ok(transferred_in) = self.transferred_in.try_lock()
+                && self.can_take_over(to)
+            {
+                break transferred_in;
+            }
             patience -= 1;
             if patience == 0 {
                 return Err(WriteError::Refused(format!("replica {to} could not take over now")));
             }
             tokio::time::sleep(TRANSFER_PAUSE).await;
-        }
+        };
+        *transferred_in = self.leads_in();
         let asked = self.raft.trigger().transfer_leader(to).await;
         asked.map_err(|fatal| WriteError::Stopped(fatal.to_string()))
     }
@@ -452,17 +514,13 @@ impl Replica {
     pub(crate) fn view(&self) -> ReplicaView {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let leader = |id: &LeaderId| weir_journal::Leader {
-            term: id.term(),
-            node: *id.node_id(),
-        };
         ReplicaView {
             group: self.group,
             replica: self.id,
-            vote: (leader(&metrics.vote.leader_id), metrics.vote.committed),
+            vote: (journal_leader(&metrics.vote.leader_id), metrics.vote.committed),
             leads: metrics.current_leader == Some(self.id),
             applied: metrics.last_applied.map(|id| weir_journal::LogId {
-                leader: leader(&id.leader_id),
+                leader: journal_leader(&id.leader_id),
                 index: id.index,
             }),
         }
@@ -480,12 +538,13 @@ impl Replica {
     pub(crate) async fn checkpoint(&self, is_due: bool) -> Result<(), WriteError> {
         let min_bytes = if is_due { 0 } else { self.keep_log_bytes / 4 };
         let stopped = |error: String| WriteError::Stopped(error);
-        let raft = self.raft.clone();
+        let (raft, gate) = (self.raft.clone(), self.gate.clone());
         // A task of its own, as openraft logs an error if the caller is gone before the response, for example at
         // shutdown.
         let begun = tokio::spawn(async move {
-            raft.with_state_machine(move |state| Box::pin(async move { state.begin_checkpoint(min_bytes).await }))
-                .await
+            let begin =
+                raft.with_state_machine(move |state| Box::pin(async move { state.begin_checkpoint(min_bytes).await }));
+            gate.pass(begin).await.flatten()
         });
         let begun = begun.await.map_err(|error| stopped(error.to_string()))?;
         let begun = begun.map_err(|fatal| stopped(fatal.to_string()))?;
@@ -549,6 +608,7 @@ impl Replica {
 
     /// Stops the replica.
     pub(crate) async fn close(&self) -> Result<(), WriteError> {
+        self.gate.close().await;
         let _ = self.raft.shutdown().await;
         // The last checkpoint comes after the last entry: what was applied since a checkpoint may lack the replicated state
         // that belongs to it. The log must be durable before a checkpoint.
@@ -562,6 +622,13 @@ impl Replica {
             Err(error) if is_full(&error) => Ok(()),
             result => result.map_err(stopped),
         }
+    }
+}
+
+/// openraft stops when its last handle is dropped.
+impl Drop for Replica {
+    fn drop(&mut self) {
+        self.gate.begin_close();
     }
 }
 
@@ -584,6 +651,13 @@ fn compare(machine: &dyn ReplicatedState, applied: u64, begin: u64, end: u64) ->
 }
 /// The result of a write.
 pub(crate) type WriteOutcome = Result<ApplyResult, WriteError>;
+
+pub(super) fn journal_leader(id: &LeaderId) -> Leader {
+    Leader {
+        term: id.term(),
+        node: *id.node_id(),
+    }
+}
 
 pub(super) fn leader_hint(forward: &ForwardToLeader<TypeConfig>) -> LeaderHint {
     let node = forward.leader_node.map(|member| member.node);

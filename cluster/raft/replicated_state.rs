@@ -28,6 +28,8 @@ impl Position {
 pub(crate) struct LogEntry {
     /// The command. `None` for Raft's own entries.
     pub(crate) command: Option<Bytes>,
+    /// The leader that proposed it.
+    pub(crate) leader: weir_journal::Leader,
 }
 
 /// Result of applying an entry, for the caller that proposed it on this replica.

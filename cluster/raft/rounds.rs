@@ -12,12 +12,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use openraft::errors::Fatal;
 use openraft::type_config::alias::WriteResponderOf;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
+use super::gate::Gate;
 use super::replica::{Replica, WeirRaft};
-use super::types::{Command, TypeConfig};
+use super::types::{Command, LeaderId, TypeConfig};
 use crate::background::Supervisor;
 use crate::blocking::has_threads;
 
@@ -52,12 +54,30 @@ pub(crate) struct Rounds {
     is_dense: Arc<AtomicBool>,
 }
 
+/// A command on its way to a replica's log.
+pub(super) struct Proposal {
+    /// The only leader that may append it, if it matters.
+    pub(super) leader: Option<LeaderId>,
+    pub(super) command: Command,
+    pub(super) responder: WriteResponderOf<TypeConfig>,
+}
+
+impl Proposal {
+    pub(super) async fn send(self, raft: &WeirRaft, gate: &Gate) -> Result<(), Fatal<TypeConfig>> {
+        let mut write = raft.write(self.command).responder(self.responder);
+        if let Some(leader) = self.leader {
+            write = write.with_leader(leader);
+        }
+        gate.pass(write.into_future()).await.flatten()
+    }
+}
+
 struct Queued {
     group: u64,
     raft: WeirRaft,
+    gate: Gate,
     has_followers: bool,
-    command: Command,
-    responder: WriteResponderOf<TypeConfig>,
+    proposal: Proposal,
     /// Closed with the command's [`Ticket`].
     done: oneshot::Receiver<()>,
 }
@@ -81,19 +101,13 @@ impl Rounds {
         }
     }
 
-    /// Proposes a command with the next round, or at once if it is alone. If the replica has stopped, `responder` is
+    /// Proposes a command with the next round, or at once if it is alone. If the replica has stopped, its responder is
     /// dropped, which tells the caller.
-    pub(super) async fn propose(
-        &self,
-        replica: &Replica,
-        command: Command,
-        responder: WriteResponderOf<TypeConfig>,
-    ) -> Ticket {
+    pub(super) async fn propose(&self, replica: &Replica, proposal: Proposal) -> Ticket {
         let is_alone = Arc::strong_count(&self.in_flight) == 1 && !self.is_dense.load(Ordering::Relaxed);
         let _in_flight = Arc::clone(&self.in_flight);
         if is_alone {
-            // Boxed, so that it does not enlarge the future of every write.
-            let _ = Box::pin(replica.raft().client_write_ff(command, Some(responder))).await;
+            let _ = proposal.send(replica.raft(), &replica.gate).await;
             return Ticket {
                 _in_flight,
                 _done: None,
@@ -104,9 +118,9 @@ impl Rounds {
         let _ = self.queue.send(Queued {
             group: replica.group(),
             raft: replica.raft().clone(),
+            gate: replica.gate.clone(),
             has_followers: !replica.is_alone(),
-            command,
-            responder,
+            proposal,
             done,
         });
         Ticket {
@@ -132,7 +146,9 @@ async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBoo
         }
         last_commands = round.len();
         is_dense.store(round.len() > 1, Ordering::Relaxed);
-        let is_large = round.iter().any(|queued| queued.command.0.len() >= LARGE_COMMAND_BYTES);
+        let is_large = round
+            .iter()
+            .any(|queued| queued.proposal.command.0.len() >= LARGE_COMMAND_BYTES);
         let limit = wait_limit(scheduling_delay).filter(|_| !is_large);
         // Without followers, a round costs less than the wait for a fuller one.
         let pays = round.len() > 1 && round.iter().any(|queued| queued.has_followers);
@@ -141,10 +157,7 @@ async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBoo
         round.sort_by_key(|queued| queued.group);
         let mut in_flight = Vec::with_capacity(round.len());
         for queued in round {
-            let _ = queued
-                .raft
-                .client_write_ff(queued.command, Some(queued.responder))
-                .await;
+            let _ = queued.proposal.send(&queued.raft, &queued.gate).await;
             in_flight.push(queued.done);
         }
         if let Some(limit) = limit {

@@ -1,4 +1,4 @@
-//! openraft's runtime: tokio, with two differences.
+//! openraft's runtime: tokio, with two differences. Its tasks also inherit their replica's [`Gate`].
 //!
 //! **Aligned ticks.** Each replica's ticks, several per heartbeat, would start at a random moment. With many replicas,
 //! they would wake an idle CPU hundreds of times a second, and heartbeats of different groups would never share a
@@ -17,6 +17,7 @@ use openraft::impls::TokioRuntime;
 use openraft::{AsyncRuntime, OptionalSend};
 use tokio::time::Instant as TokioInstant;
 
+use super::gate::Gate;
 use crate::blocking::has_threads;
 
 /// Interval of the node's ticks, in milliseconds; 0 until it is set. All replicas of a process have the same settings.
@@ -71,7 +72,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        TokioRuntime::spawn(Gate::inherit(future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
+use openraft::errors::RaftError;
 use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderError,
     TransferLeaderRequest, VoteRequest, VoteResponse,
@@ -16,6 +17,7 @@ use weir_proto::peer::Frame;
 use weir_proto::raft as pb;
 
 use super::encode::{self, Malformed};
+use super::gate::Gate;
 use super::replica::{Replica, WeirRaft};
 use super::snapshot::Received;
 use super::state_machine::{SnapshotData, is_full};
@@ -86,6 +88,10 @@ impl Appends {
             tokio::spawn(reply.send(Status::StorageFull, Bytes::new()));
             return;
         }
+        if replica.gate.is_closed() {
+            tokio::spawn(reply.send(Status::Failed, Bytes::from_static(b"the replica is closed")));
+            return;
+        }
         let key = (replica.group(), frame.from);
         if self.queues.get(&key).is_some_and(|(taker, _)| *taker != replica.id()) {
             self.queues.remove(&key);
@@ -94,7 +100,12 @@ impl Appends {
         for _ in 0..2 {
             // The task holds Raft's handle, not the replica: that would keep its files open for as long as the stream
             // lasts.
-            let begin = || (replica.id(), start(replica.raft().clone(), self.bounds));
+            let begin = || {
+                (
+                    replica.id(),
+                    start(replica.raft().clone(), replica.gate.clone(), self.bounds),
+                )
+            };
             let (_, queue) = self.queues.entry(key).or_insert_with(begin);
             match queue.try_send(waiting) {
                 Ok(()) | Err(mpsc::error::TrySendError::Full(_)) => return,
@@ -109,7 +120,7 @@ impl Appends {
 }
 
 /// Starts a task that feeds append requests to a replica in order, without waiting until each is durable.
-fn start(raft: WeirRaft, bounds: Bounds) -> Queue {
+fn start(raft: WeirRaft, gate: Gate, bounds: Bounds) -> Queue {
     let (queue, waiting) = mpsc::channel(bounds.waiting);
     tokio::spawn(async move {
         let (told, mut held_back) = mpsc::unbounded_channel();
@@ -123,8 +134,17 @@ fn start(raft: WeirRaft, bounds: Bounds) -> Queue {
             let request = intake.next().await?;
             Some((request, intake))
         });
-        let mut responses = std::pin::pin!(raft.stream_append(requests));
-        while let Some(response) = responses.next().await {
+        let feeding = gate.clone();
+        let requests = requests.take_while(move |_| std::future::ready(!feeding.is_closed()));
+        let Ok(responses) = gate.pass(async { raft.stream_append(requests) }).await else {
+            return;
+        };
+        let mut responses = std::pin::pin!(responses);
+        while let Some(response) = gate
+            .pass(responses.next())
+            .await
+            .unwrap_or_else(|fatal| Some(Err(fatal)))
+        {
             let Some(pending) = held_back.recv().await else {
                 return;
             };
@@ -244,11 +264,11 @@ impl Replica {
             leadership_transfer: request.leadership_transfer,
         };
         let response = if is_pre_vote {
-            self.raft().pre_vote(request).await
+            self.gate.pass(self.raft().pre_vote(request)).await
         } else {
-            self.raft().vote(request).await
+            self.gate.pass(self.raft().vote(request)).await
         };
-        Ok(match response {
+        Ok(match response.map_err(RaftError::Fatal).flatten() {
             Ok(response) => (Status::Done, vote_reply(&response)),
             Err(error) => failed(&error),
         })
@@ -260,7 +280,12 @@ impl Replica {
         let from: Vote = encode::vote_from_pb(request.from_leader.as_ref())?;
         let last: Option<LogId> = encode::maybe_log_id(request.last_log_id.as_ref())?;
         let request = TransferLeaderRequest::new(from, request.to, last);
-        let reply = match self.raft().handle_transfer_leader(request).await {
+        let reply = match self
+            .gate
+            .pass(self.raft().handle_transfer_leader(request))
+            .await
+            .flatten()
+        {
             Ok(Ok(())) => Reply::Done(pb::Blank {}),
             Ok(Err(TransferLeaderError::VoteChanged { actual, .. })) => Reply::VoteChanged(encode::vote_to_pb(&actual)),
             Ok(Err(TransferLeaderError::LogNotFlushed { actual, .. })) => {
@@ -295,7 +320,12 @@ impl Replica {
                     meta,
                     snapshot: SnapshotData::Incoming(staged),
                 };
-                match self.raft().install_full_snapshot(vote, snapshot).await {
+                match self
+                    .gate
+                    .pass(self.raft().install_full_snapshot(vote, snapshot))
+                    .await
+                    .flatten()
+                {
                     Ok(SnapshotResponse { vote }) => {
                         // openraft answers at once when the replica has all these entries, also those that are not on its
                         // disk yet; the leader then counts them as stored here.

@@ -28,7 +28,12 @@ pub(crate) const BYTES_PER_SECOND: u64 = 64 * 1024 * 1024;
 impl Replica {
     /// A snapshot of the current state. Followers can take one, too.
     pub(crate) async fn snapshot(&self) -> io::Result<Arc<dyn SnapshotSource>> {
-        let snapshot = self.raft().get_snapshot().await.map_err(io::Error::other)?;
+        let snapshot = self
+            .gate
+            .pass(self.raft().get_snapshot())
+            .await
+            .map_err(io::Error::other)?;
+        let snapshot = snapshot.map_err(io::Error::other)?;
         match snapshot.map(|snapshot| snapshot.snapshot) {
             Some(SnapshotData::Outgoing(source)) => Ok(source),
             _ => Err(io::Error::other("the replica has no state yet")),

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 
 use super::encode;
 use super::log_store::LogStore;
+use super::replica::journal_leader;
 use super::replicated_state::{
     ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotSource, Staged,
 };
@@ -110,7 +111,10 @@ fn add(position: &mut Position, entry: Entry) -> LogEntry {
             None
         }
     };
-    LogEntry { command }
+    LogEntry {
+        command,
+        leader: journal_leader(&entry.log_id.leader_id),
+    }
 }
 
 /// Like [`add`], but for an entry from the journal.

@@ -71,7 +71,7 @@ impl Service {
         let fence = self.authenticate_report(id, token, &said).await?.fence;
         let known = self.load(id, Links::Active).await?;
         known.check_worker(&fence, false)?;
-        let now = self.router().context().time.steady().as_millis();
+        let now = self.router().control_group(id)?.reported_now().steady.as_millis();
         let has_wake = |wake: &Wake| wake.id == fence.wake_id && wake.lease_until.is_some_and(|until| until > now);
         let is_current = known.wake.as_ref().is_some_and(has_wake);
         if is_current {

@@ -25,7 +25,7 @@ impl Service {
             self.require_active(&known)?;
         }
         let is_pending = known.links.values().any(Linked::is_pending);
-        let now = self.router().context().time.steady().as_millis();
+        let now = self.router().control_group(id)?.reported_now().steady.as_millis();
         let lease = known.wake.as_ref().and_then(|wake| wake.lease_until);
         let seen = if known.config.is_webhook() || lease.is_some_and(|until| until > now) {
             // The claim is going to be refused.

@@ -98,7 +98,7 @@ impl Service {
         let (key, signs_at) = secrets
             .next_key()
             .ok_or_else(|| Refusal::new(Code::Internal, "the new key is not there"))?;
-        let now = self.router().context().time.steady().as_millis();
+        let now = group.reported_now().steady.as_millis();
         Ok(NextKey {
             id: key.id().to_owned(),
             signs_in_ms: signs_at.saturating_sub(now),

@@ -160,6 +160,14 @@ impl Service {
     }
 }
 
+/// Converts a time on the steady clock of `now`.
+fn time_of_day(now: weir_storage::Moment, steady_ms: u64) -> Option<Timestamp> {
+    let wall_ms = steady_ms
+        .saturating_add(now.wall.as_millis())
+        .checked_sub(now.steady.as_millis());
+    wall_ms.map(Timestamp::from_millis)
+}
+
 /// Each operation is the inherent method of the same name, in its own file.
 #[async_trait]
 impl Subscriptions for Service {
@@ -192,11 +200,11 @@ impl Subscriptions for Service {
     }
 
     fn time_of_day(&self, steady_ms: u64) -> Option<Timestamp> {
-        let now = self.router().context().time.now();
-        let wall_ms = steady_ms
-            .saturating_add(now.wall.as_millis())
-            .checked_sub(now.steady.as_millis());
-        wall_ms.map(Timestamp::from_millis)
+        time_of_day(self.router().context().time.now(), steady_ms)
+    }
+
+    fn time_of_day_for(&self, id: &str, steady_ms: u64) -> Option<Timestamp> {
+        time_of_day(self.router().control_group(id).ok()?.reported_now(), steady_ms)
     }
 
     async fn update(&self, id: &str, update: Update) -> Result<Subscription, Refusal> {

@@ -177,6 +177,10 @@ impl Subscriptions for SubscriptionGuard {
         self.subscriptions.time_of_day(steady_ms)
     }
 
+    fn time_of_day_for(&self, id: &str, steady_ms: u64) -> Option<Timestamp> {
+        self.subscriptions.time_of_day_for(id, steady_ms)
+    }
+
     /// They are public.
     async fn keys(&self) -> Result<Vec<Value>, Refusal> {
         self.subscriptions.keys().await

@@ -57,7 +57,9 @@ pub(crate) fn describe(
     max_streams: usize,
 ) -> Value {
     let key_id = keys.first().and_then(|key| key["kid"].as_str()).unwrap_or_default();
-    described_within(subscription, key_id, max_streams, |at| subscriptions.time_of_day(at))
+    described_within(subscription, key_id, max_streams, |at| {
+        subscriptions.time_of_day_for(&subscription.id, at)
+    })
 }
 
 fn invalid(text: String) -> Refusal {

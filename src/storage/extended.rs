@@ -15,6 +15,9 @@ pub enum ExtendedOp {
     Basic(Op),
     /// Record what a bucket has. The outcome is [`crate::Outcome::Tier`].
     Bucket(Box<tier::Update>),
+    /// [`Op::Retain`], with the current time on the steady clock of the fork's group, which dates the reference. Rules with one
+    /// clock for all groups use the command's time.
+    Retain(crate::Retain, weir_protocol::Timestamp),
 }
 
 impl ExtendedOp {
@@ -23,7 +26,7 @@ impl ExtendedOp {
     pub fn into_basic(self) -> Option<Op> {
         match self {
             Self::Basic(op) => Some(op),
-            Self::Bucket(_) => None,
+            Self::Bucket(_) | Self::Retain(..) => None,
         }
     }
 }

@@ -18,7 +18,7 @@ pub const RETAINED_FOR_MS: u64 = 30_000;
 pub struct Reference {
     /// Identifies this attempt to create the fork. Unique.
     pub fork_id: u64,
-    /// When the source was retained, by the clock of the source's group.
+    /// When the source was retained, by the clock of the fork's group. Up to version 5 of the rules, all groups share one.
     pub retained_at: Timestamp,
     /// The source.
     pub source: StreamName,

@@ -149,6 +149,12 @@ pub trait Subscriptions: Send + Sync + 'static {
         None
     }
 
+    /// Like [`Self::time_of_day`], for a wake of the subscription `id`. Prefer this one: the steady clocks of different
+    /// subscriptions may differ by the outages that they have seen.
+    fn time_of_day_for(&self, _id: &str, steady_ms: u64) -> Option<Timestamp> {
+        self.time_of_day(steady_ms)
+    }
+
     /// The public keys of webhooks' signatures, as JWKs. The first is the one that signs.
     async fn keys(&self) -> Result<Vec<Value>, Refusal>;
 }

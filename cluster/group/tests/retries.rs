@@ -55,6 +55,7 @@ fn entry(id: u64, text: &'static str) -> LogEntry {
         ..pb::Batch::default()
     };
     LogEntry {
+        leader: weir_journal::Leader { term: 1, node: 1 },
         command: Some(batch.encode_to_vec().into()),
     }
 }

@@ -223,7 +223,7 @@ async fn answers_to_what_was_sent_before_a_read_do_not_confirm_it() {
     timeout(PATIENCE, everywhere).await.unwrap();
 
     is_holding.store(true, Ordering::SeqCst);
-    let writing = replica.propose(&entry::Batch::default(), None).await.unwrap();
+    let writing = replica.propose_as(None, &entry::Batch::default(), None).await.unwrap();
     let index = committed + 2;
     let to_second = on_second.up_to(|asked| asked.last == Some(index)).await;
     let mut to_third = on_third.up_to(|asked| asked.last == Some(index)).await;

@@ -14,7 +14,7 @@ use crate::raft::{Replica, Rounds, WriteError};
 
 async fn write(replica: &Replica, rounds: &Rounds, entries: usize) -> Result<(), WriteError> {
     for _ in 0..entries {
-        replica.propose(&Batch::default(), Some(rounds)).await?.await?;
+        replica.propose_as(None, &Batch::default(), Some(rounds)).await?.await?;
     }
     Ok(())
 }

@@ -28,11 +28,12 @@ mod remote;
 mod touch;
 mod trim;
 
-use weir_protocol::{Offset, Unmet, Window};
+use weir_protocol::{Offset, Timestamp, Unmet, Window};
 
-use crate::command::{Applied, Change, Command, Op, Outcome};
+use crate::command::{Applied, Change, Command, Op, Outcome, Retain};
 use crate::error::StorageError;
 use crate::extended::{ExtendedBatch, ExtendedOp};
+use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::retention;
 use crate::rows::{Mutations, Rows};
@@ -76,6 +77,15 @@ pub(crate) fn run<R: Rows>(
     for (at, op) in batch.commands {
         outcomes.push(match op {
             ExtendedOp::Basic(op) => step(&mut overlay, Command { at, op })?,
+            ExtendedOp::Retain(retain, fork_time) => {
+                overlay.begin_command();
+                let retained_at = if overlay.rules().has_clock_per_group() {
+                    fork_time
+                } else {
+                    at.steady
+                };
+                retain_source(&mut overlay, retain, at, retained_at)?
+            }
             ExtendedOp::Bucket(update) if overlay.rules().has_bucket_state() => {
                 tier::update(&mut overlay, *update, at)?;
                 Outcome::Tier
@@ -94,6 +104,19 @@ pub(crate) fn run<R: Rows>(
             .any(|(key, value)| value.is_some() && is_work(key)),
     };
     Ok((applied, mutations))
+}
+
+fn retain_source<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    retain: Retain,
+    at: Moment,
+    retained_at: Timestamp,
+) -> Result<Outcome, StorageError> {
+    Ok(match settle(remote::retain(overlay, retain, at, retained_at))? {
+        Ok((retained, Offset::ZERO)) => Outcome::Retain(Ok(retained)),
+        Ok((retained, earliest)) => Outcome::RetainTrimmed(retained, earliest),
+        Err(error) => Outcome::Retain(Err(error)),
+    })
 }
 
 fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outcome, StorageError> {
@@ -129,11 +152,7 @@ fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outco
             Outcome::Touch
         }
         Op::Expire { cutoff, limit } => Outcome::Expire(expire::expire(overlay, cutoff, limit)?),
-        Op::Retain(retain) => match settle(remote::retain(overlay, retain, at))? {
-            Ok((retained, Offset::ZERO)) => Outcome::Retain(Ok(retained)),
-            Ok((retained, earliest)) => Outcome::RetainTrimmed(retained, earliest),
-            Err(error) => Outcome::Retain(Err(error)),
-        },
+        Op::Retain(retain) => retain_source(overlay, retain, at, at.steady)?,
         Op::Release(reference) => {
             remote::release(overlay, reference)?;
             Outcome::Release

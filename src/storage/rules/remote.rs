@@ -1,6 +1,6 @@
 //! Forks whose source is in another group: the commands of both groups.
 
-use weir_protocol::{CreateError, Fault, Lifetime, Offset};
+use weir_protocol::{CreateError, Fault, Lifetime, Offset, Timestamp};
 
 use crate::command::Retain;
 use crate::error::StorageError;
@@ -19,13 +19,14 @@ pub(crate) fn retain<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     retain: Retain,
     at: Moment,
+    retained_at: Timestamp,
 ) -> Result<(Retained, Offset), Stop<CreateError>> {
     let (content_type, boundary) = (retain.content_type.as_ref(), retain.boundary);
     let origin = fork::resolve(overlay, &retain.request, content_type, retain.lifetime, boundary, at)?;
     let (source_id, depth) = (origin.fork.as_ref()).map_or((0, 0), |fork| (fork.source_id, fork.depth));
     let reference = Reference {
         fork_id: retain.fork_id,
-        retained_at: at.steady,
+        retained_at,
         source: retain.request.source,
         source_id,
         fork: retain.fork,

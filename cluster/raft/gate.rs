@@ -1,0 +1,116 @@
+//! Cuts a replica's Raft off from its callers and from the network before it is shut down.
+//!
+//! openraft logs an error for every request and every response that meets its stopped core, also after an orderly
+//! shutdown. So whatever may send to the core checks the gate first, and [`Gate::close`] waits for the polls that have
+//! already passed it. These include the polls of openraft's own tasks, which inherit the gate of the code that spawns them.
+
+use std::cell::RefCell;
+use std::future::{Future, poll_fn};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
+
+use openraft::errors::Fatal;
+use parking_lot::RwLock;
+
+use super::types::TypeConfig;
+
+thread_local! {
+    /// The gate of the future that this thread is polling.
+    static CURRENT: RefCell<Option<Gate>> = const { RefCell::new(None) };
+}
+
+/// See the module. Clones share it.
+#[derive(Clone, Default)]
+pub(super) struct Gate(Arc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    is_closed: AtomicBool,
+    /// Held for reading during each poll.
+    polls: RwLock<()>,
+}
+
+/// Restores [`CURRENT`], also after a panic.
+struct Restore(Option<Gate>);
+
+impl Drop for Restore {
+    fn drop(&mut self) {
+        CURRENT.set(self.0.take());
+    }
+}
+
+impl Gate {
+    pub(super) fn is_closed(&self) -> bool {
+        self.0.is_closed.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn begin_close(&self) {
+        self.0.is_closed.store(true, Ordering::SeqCst);
+    }
+
+    /// After this, no poll runs that has found the gate open.
+    pub(super) async fn close(&self) {
+        self.begin_close();
+        // Does not block the thread: a poll may be waiting for the disk.
+        while self.0.polls.try_write().is_none() {
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        }
+    }
+
+    fn during<T>(&self, poll: impl FnOnce() -> T) -> T {
+        // Polls that begin after the gate was closed need not be waited for.
+        let _polling = (!self.is_closed()).then(|| self.0.polls.read());
+        let _restore = Restore(CURRENT.replace(Some(self.clone())));
+        poll()
+    }
+
+    /// Runs a call of openraft's API. Once the gate is closed, the call is dropped.
+    pub(super) async fn pass<T>(&self, call: impl Future<Output = T>) -> Result<T, Fatal<TypeConfig>> {
+        let mut call = pin!(call);
+        poll_fn(|context| {
+            self.during(|| {
+                if self.is_closed() {
+                    Poll::Ready(Err(Fatal::Stopped))
+                } else {
+                    call.as_mut().poll(context).map(Ok)
+                }
+            })
+        })
+        .await
+    }
+
+    /// Gives a task that openraft spawns the gate of its parent. The task runs to its end.
+    pub(super) fn inherit<F: Future>(task: F) -> impl Future<Output = F::Output> {
+        let gate = CURRENT.with_borrow(Clone::clone).unwrap_or_default();
+        let mut task = Box::pin(task);
+        poll_fn(move |context| gate.during(|| task.as_mut().poll(context)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn closing_waits_for_the_polls_of_spawned_tasks_and_refuses_later_calls() {
+        let gate = Gate::default();
+        let ((began, has_begun), (end, may_end)) = (mpsc::channel(), mpsc::channel::<()>());
+        let task = async move {
+            began.send(()).unwrap();
+            may_end.recv().unwrap();
+        };
+        let spawn = async { drop(tokio::spawn(Gate::inherit(task))) };
+        gate.pass(spawn).await.unwrap();
+        has_begun.recv().unwrap();
+        let mut closed = pin!(gate.close());
+        assert!(futures_util::FutureExt::now_or_never(&mut closed).is_none());
+        end.send(()).unwrap();
+        tokio::time::timeout(Duration::from_secs(60), closed).await.unwrap();
+        assert_eq!(gate.pass(async {}).await, Err(Fatal::Stopped));
+    }
+}
