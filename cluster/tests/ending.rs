@@ -5,11 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::future::join_all;
 use parking_lot::{Condvar, Mutex};
 use redb::StorageBackend;
+use weir_cluster::Node;
 use weir_storage::{RealFiles, StoreFiles};
 
-use crate::support::{PATIENCE, Place, create_text, name, until_led};
+use crate::support::{PATIENCE, Place, append_text, create_text, name, three, until, until_led};
 
 const GROUPS: u64 = 16;
 
@@ -110,4 +112,44 @@ async fn groups_are_closed_at_the_same_time() {
     let begun = *disk.0.begun.lock();
     assert!(begun >= TOGETHER, "{begun} stores were synced");
     assert!(disk.0.is_slow.load(Ordering::SeqCst), "one waited for the other");
+}
+
+/// A replica closes while appends, votes and heartbeats are on their way to it. Its `Place` checks the log.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restarts_and_a_shutdown_under_load_log_no_error() {
+    let (mut places, mut nodes) = three().await;
+    let names: Vec<_> = (0..12).map(|number| name(&number.to_string())).collect();
+    for stream in &names {
+        nodes[0].streams().create(stream, create_text()).await.unwrap();
+    }
+    let load = |node: &Node| {
+        let streams = node.streams();
+        let writers = names.clone().into_iter().map(move |stream| {
+            let streams = Arc::clone(&streams);
+            async move {
+                loop {
+                    let _ = streams.append(&stream, append_text("x")).await;
+                    tokio::task::yield_now().await;
+                }
+            }
+        });
+        join_all(writers)
+    };
+    for at in 0..3 {
+        let node = nodes.remove(at);
+        tokio::select! {
+            _ = load(&nodes[0]) => {}
+            closed = node.close() => closed.unwrap(),
+        }
+        drop(node);
+        nodes.insert(at, places[at].open(|_| {}).await.unwrap());
+        until("the node has caught up", || async {
+            nodes[at].admin().is_ready().is_ok()
+        })
+        .await;
+    }
+    tokio::select! {
+        _ = load(&nodes[0]) => {}
+        closed = join_all(nodes.iter().map(Node::close)) => closed.into_iter().for_each(Result::unwrap),
+    }
 }

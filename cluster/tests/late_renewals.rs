@@ -1,35 +1,16 @@
 //! Subscriptions of a stream whose TTL has just ended, by a clock that only the test moves.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use weir_protocol::{Clock, Create, Lifetime, Payload, Timestamp};
+use weir_protocol::{Clock, Create, Lifetime, Payload};
 use weir_subscription::Linked;
 
 use crate::subscriptions::{BASE_URL, create_json, finish, pull};
-use crate::support::{Place, create_text, name, until, until_led};
-
-struct Still(AtomicU64);
-
-impl Still {
-    fn pass_seconds(&self, seconds: u64) {
-        self.0.fetch_add(seconds * 1000, Ordering::Relaxed);
-    }
-}
-
-impl Clock for Still {
-    fn now(&self) -> Timestamp {
-        Timestamp::from_millis(1_797_580_800_000 + self.0.load(Ordering::Relaxed))
-    }
-
-    fn monotonic_ms(&self) -> Option<u64> {
-        Some(self.0.load(Ordering::Relaxed))
-    }
-}
+use crate::support::{Place, Still, create_text, name, until, until_led};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_is_not_lost_while_it_can_be_renewed() {
-    let clock = Arc::new(Still(AtomicU64::new(0)));
+    let clock = Arc::new(Still::default());
     let mut place = Place::new().await;
     let node = place
         .open(|options| options.clock = Arc::clone(&clock) as Arc<dyn Clock>)

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod acks;
 #[cfg(test)]
+mod alarms;
+#[cfg(test)]
 mod alone;
 #[cfg(test)]
 mod clocks;
@@ -10,6 +12,8 @@ mod clocks;
 mod dead_nodes;
 #[cfg(test)]
 mod deliveries;
+#[cfg(test)]
+mod durations;
 #[cfg(test)]
 mod ending;
 #[cfg(test)]
@@ -26,6 +30,8 @@ mod membership;
 mod moved;
 #[cfg(test)]
 mod owners;
+#[cfg(test)]
+mod partition;
 #[cfg(test)]
 #[path = "../../tests/harness/ports.rs"]
 mod ports;

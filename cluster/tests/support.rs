@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -11,9 +12,11 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use weir_cluster::{Node, NodeOptions, Platform, StorageKind, SystemClock, Versions};
 use weir_protocol::{
-    Append, Appended, Consistency, ContentType, Create, Lifetime, Payload, ProducerHeaders, Read, ReadFrom, StreamName,
+    Append, Appended, Clock, Consistency, ContentType, Create, Lifetime, Payload, ProducerHeaders, Read, ReadFrom,
+    StreamName, Timestamp,
 };
 
+use crate::alarms::Alarms;
 use crate::ports::port;
 
 /// Elections take a few seconds, and the machine may be busy.
@@ -28,32 +31,60 @@ pub(crate) async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl 
     }
 }
 
-/// A node's data directory and address, whether or not it runs.
+/// A clock that only the test moves.
+#[derive(Default)]
+pub(crate) struct Still(AtomicU64);
+
+impl Still {
+    pub(crate) fn pass_seconds(&self, seconds: u64) {
+        self.0.fetch_add(seconds * 1000, Ordering::Relaxed);
+    }
+}
+
+impl Clock for Still {
+    fn now(&self) -> Timestamp {
+        Timestamp::from_millis(1_797_580_800_000 + self.0.load(Ordering::Relaxed))
+    }
+
+    fn monotonic_ms(&self) -> Option<u64> {
+        Some(self.0.load(Ordering::Relaxed))
+    }
+}
+
+/// A node's data directory and address, whether or not it runs. Dropping it fails a test that has raised [`Alarms`].
 pub(crate) struct Place {
     pub(crate) dir: TempDir,
     pub(crate) address: String,
     listener: Option<TcpListener>,
+    alarms: Arc<Alarms>,
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        // The directory goes next, under tasks that may still run.
+        self.alarms.expect_damage();
+        let raised = self.alarms.take();
+        assert!(
+            raised.is_empty() || std::thread::panicking(),
+            "false alarms: {raised:#?}"
+        );
+    }
 }
 
 impl Place {
     pub(crate) async fn new() -> Self {
-        // A failure may occur once in hundreds of runs, so failed tests show the log.
-        let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| "info,openraft=warn".to_owned());
-        let filter = tracing_subscriber::EnvFilter::new(filter);
-        let _ = tracing_subscriber::fmt()
-            .with_env_filter(filter)
-            .with_test_writer()
-            .try_init();
         let listener = TcpListener::bind(("127.0.0.1", port())).await.unwrap();
         Self {
             dir: tempfile::tempdir().unwrap(),
             address: listener.local_addr().unwrap().to_string(),
             listener: Some(listener),
+            alarms: Alarms::of_this_test(),
         }
     }
 
     /// Keeps the address, with an empty disk.
     pub(crate) fn wipe(&mut self) {
+        self.alarms.expect_errors();
         self.dir = tempfile::tempdir().unwrap();
     }
 

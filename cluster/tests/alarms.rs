@@ -1,0 +1,123 @@
+//! Fails a test whose nodes raise a false alarm: they report damage or repair something, or log an error without a fault.
+//!
+//! Tests share a process, so an event belongs to the test whose runtime logs it. An event from another thread counts for all.
+
+#[allow(unreachable_pub, reason = "the fault tests export it")]
+#[path = "../../jepsen/history/alarm.rs"]
+mod alarm;
+
+use std::fmt::{Debug, Write as _};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use tokio::runtime::{Handle, Id};
+use tracing::field::{Field, Visit};
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::layer::{Context, SubscriberExt as _};
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{EnvFilter, Layer};
+
+use self::alarm::Alarm;
+
+static TESTS: Mutex<Vec<(Id, Weak<Alarms>)>> = Mutex::new(Vec::new());
+
+/// The false alarms of one test.
+#[derive(Default)]
+pub(crate) struct Alarms(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    has_fault: bool,
+    has_damage: bool,
+    raised: Vec<String>,
+}
+
+impl Alarms {
+    /// Those of the calling test. They are collected while the result is held, as each `Place` does.
+    pub(crate) fn of_this_test() -> Arc<Self> {
+        // A failure may occur once in hundreds of runs, so failed tests show the log.
+        let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| "info,openraft=warn".to_owned());
+        let log = tracing_subscriber::fmt::layer().with_test_writer();
+        let _ = tracing_subscriber::registry()
+            .with(log.with_filter(EnvFilter::new(filter)))
+            .with(Collector.with_filter(LevelFilter::INFO))
+            .try_init();
+        let (runtime, mut tests) = (Handle::current().id(), TESTS.lock());
+        let mut known = tests.iter().filter(|(id, _)| *id == runtime);
+        known.find_map(|(_, alarms)| alarms.upgrade()).unwrap_or_else(|| {
+            let alarms = Arc::default();
+            tests.push((runtime, Arc::downgrade(&alarms)));
+            alarms
+        })
+    }
+
+    /// Allows errors from now on, as the test injects a fault.
+    pub(crate) fn expect_errors(&self) {
+        self.0.lock().has_fault = true;
+    }
+
+    /// Also allows reports of damage, and repairs.
+    pub(crate) fn expect_damage(&self) {
+        let mut state = self.0.lock();
+        (state.has_fault, state.has_damage) = (true, true);
+    }
+
+    /// The false alarms since the last call.
+    pub(crate) fn take(&self) -> Vec<String> {
+        std::mem::take(&mut self.0.lock().raised)
+    }
+}
+
+struct Collector;
+
+impl<S: Subscriber> Layer<S> for Collector {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let (level, target) = (*event.metadata().level(), event.metadata().target());
+        if level != Level::ERROR && target.starts_with("openraft") {
+            return;
+        }
+        let mut line = Line(format!("00:00Z {level} {target}:"));
+        event.record(&mut line);
+        let Some(alarm) = Alarm::of(&line.0) else {
+            return;
+        };
+        let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
+        let tests = TESTS.lock();
+        let concerned = tests.iter().filter(|(id, _)| runtime.is_none_or(|own| own == *id));
+        for alarms in concerned.filter_map(|(_, alarms)| alarms.upgrade()) {
+            let mut state = alarms.0.lock();
+            if !(state.has_damage || state.has_fault && alarm == Alarm::Error) {
+                state.raised.push(line.0.clone());
+            }
+        }
+    }
+}
+
+/// An event as a line of a node's log.
+struct Line(String);
+
+impl Visit for Line {
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        write!(self.0, " {field}={value:?}").unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fault_excuses_errors_and_only_damage_excuses_a_repair() {
+    let alarms = Alarms::of_this_test();
+    let raised = async || {
+        let log = async {
+            tracing::warn!("nodes do not answer any more");
+            tracing::error!("RaftCore stopped");
+            tracing::info!("replica is repaired");
+        };
+        tokio::spawn(log).await.unwrap();
+        alarms.take().len()
+    };
+    assert_eq!(raised().await, 2);
+    alarms.expect_errors();
+    assert_eq!(raised().await, 1);
+    alarms.expect_damage();
+    assert_eq!(raised().await, 0);
+}
