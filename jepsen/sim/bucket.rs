@@ -47,6 +47,8 @@ pub struct Objects {
     pub trouble: u64,
     /// How often each kind of trouble has happened.
     pub counts: BTreeMap<&'static str, u64>,
+    /// Whether any request had the fate [`Fate::Wrong`].
+    pub(crate) has_lied: bool,
     rng: Rng,
     now_ms: u64,
     requests: u64,
@@ -73,6 +75,7 @@ impl Objects {
             steps: Vec::new(),
             trouble: 0,
             counts: BTreeMap::new(),
+            has_lied: false,
             rng: Rng::of(seed, "bucket"),
             now_ms: 0,
             requests: 0,
@@ -106,6 +109,7 @@ impl Objects {
             ("bucket-lies", Fate::Wrong, usual_ms),
         ]);
         *self.counts.entry(name).or_default() += 1;
+        self.has_lied |= fate == Fate::Wrong;
         (fate, delay_ms)
     }
 }

@@ -31,4 +31,9 @@ impl Clock for SimClock {
         let now = BEGIN_MS + i64::try_from(elapsed).unwrap_or(i64::MAX) + self.skew();
         Timestamp::from_millis(u64::try_from(now).unwrap_or_default())
     }
+
+    /// Also works between steps, where invariants read the steady clocks.
+    fn monotonic_ms(&self) -> Option<u64> {
+        Some(crate::trace::now_ms())
+    }
 }

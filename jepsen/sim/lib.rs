@@ -15,6 +15,7 @@
 //! | `script` | The clients |
 //! | `judge` | Runs the checkers on the history |
 //! | `invariant/` | Invariants that are checked after every step |
+//! | `alarms` | Fails a simulation whose nodes raise an alarm without a fault |
 //! | `files` | The files of redb, on the disk that loses unsynced data (`../disk`) |
 //! | `network`, `links` | Connections, and the partitions between hosts |
 //! | `webhook` | Webhooks from the nodes to the clients' host |
@@ -31,6 +32,7 @@
 //!   from production.
 
 mod admin;
+mod alarms;
 pub mod bucket;
 pub mod clock;
 pub mod encryption;

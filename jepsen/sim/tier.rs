@@ -78,6 +78,11 @@ impl Tier {
         }
     }
 
+    /// Whether the bucket has dropped an upload or returned wrong bytes.
+    pub(crate) fn has_lied(&self) -> bool {
+        self.objects.lock().has_lied
+    }
+
     /// The options of a node.
     #[must_use]
     pub fn options(&self, node: usize) -> TierOptions {

@@ -41,6 +41,11 @@ pub fn at(now_ms: u64) {
     TRACE.with_borrow_mut(|trace| trace.now_ms = now_ms);
 }
 
+/// The simulated time of the current step.
+pub(crate) fn now_ms() -> u64 {
+    TRACE.with_borrow(|trace| trace.now_ms)
+}
+
 /// Adds bytes to the hash that went to a disk or over a connection.
 pub fn hash(place: u64, bytes: &[u8], number: u64) {
     let sum = u64::from(crc32c::crc32c(bytes)) ^ number.rotate_left(32) ^ (place << 56) ^ bytes.len() as u64;
@@ -133,9 +138,10 @@ impl Subscriber for Logs {
         let mut text = String::new();
         let metadata = event.metadata();
         let host = HOST.with_borrow(Clone::clone);
-        let _ = write!(text, "{host} {} {}:", metadata.level(), metadata.target());
+        let _ = write!(text, "{} {}:", metadata.level(), metadata.target());
         event.record(&mut Fields(&mut text));
-        line(&text);
+        crate::alarms::note_line(&host, &text);
+        line(&format!("{host} {text}"));
     }
 
     fn enter(&self, id: &span::Id) {

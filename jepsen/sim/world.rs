@@ -11,6 +11,7 @@ use turmoil::Sim;
 use weir_cluster::Versions;
 use weir_jepsen::history::{self, Mark, Stage, StateHash};
 
+use crate::alarms::Alarms;
 use crate::clock::SimClock;
 use crate::disk::SimDisk;
 use crate::fault::Fault;
@@ -102,6 +103,7 @@ pub struct World {
     links: Links,
     script: Rc<Script>,
     invariants: Invariants,
+    alarms: Alarms,
     tier: Option<Tier>,
     rng: Rng,
     now_ms: u64,
@@ -136,6 +138,11 @@ impl World {
             .variant
             .tier
             .then(|| Tier::of(plan.seed, plan.load.as_millis() as u64));
+        let mut alarms = Alarms::default();
+        if tier.is_some() {
+            // Its bucket fails.
+            alarms.expect_errors();
+        }
         let mut machines = Vec::new();
         for number in 1..=plan.cluster.nodes {
             let machine = Rc::new(machine(&plan, number, &invariants, tier.as_ref()));
@@ -154,6 +161,7 @@ impl World {
             machines,
             script,
             invariants,
+            alarms,
             tier,
             rng: Rng::of(plan.seed, "world"),
             now_ms: 0,
@@ -324,6 +332,10 @@ impl World {
             });
         }
         self.ended_processes()?;
+        if self.tier.as_ref().is_some_and(Tier::has_lied) {
+            self.alarms.expect_lost_objects();
+        }
+        self.alarms.check(&self.machines)?;
         self.begin_again();
         self.end_faults();
         self.invariants.check(&self.machines)?;
@@ -459,7 +471,13 @@ impl World {
                 // An operator never downgrades a node once the cluster no longer supports the old program.
                 Step::Replace(_, program)
                     if program != Versions::KNOWN && self.versions().contains(&Versions::KNOWN.newest) => {}
-                Step::Replace(node, program) => self.replace(node - 1, program),
+                Step::Replace(node, program) => {
+                    if program != Versions::KNOWN {
+                        // The version may rise before the old program has started, which is then refused.
+                        self.alarms.expect_errors();
+                    }
+                    self.replace(node - 1, program);
+                }
             }
         }
     }
@@ -508,6 +526,7 @@ impl World {
     }
 
     fn begin(&mut self, fault: &Fault, lasts_ms: u64) {
+        self.alarms.note_fault(fault);
         self.last_id += 1;
         let id = self.last_id;
         self.record(id, fault, Stage::Begin);

@@ -9,6 +9,7 @@
 //! | `state` | Every replica's state follows from its log |
 //! | `producers` | The producer table is the fold of the log |
 //! | `slots` | One group per stream |
+//! | `clock` | A group's steady clock never gains on the simulated time |
 //!
 //! Most invariants are checked after every step. States are compared after some of the changes, and all at the end
 //! ([`crate::plan::Plan::look_at_one_of`]). Producer tables are compared every 50 entries of a group, and at the end.
@@ -16,6 +17,7 @@
 //! Terms are openraft's: a leader is a pair of term and replica, so one term may have several leaders one after the other.
 //! Raft's statements about terms hold for these pairs.
 
+mod clock;
 mod commit;
 mod durable;
 mod election;
@@ -32,6 +34,7 @@ use serde::{Deserialize, Serialize};
 use weir_cluster::{Probe, ReplicaView};
 use weir_journal::{Journal, ReplicaKey};
 
+use self::clock::Clocks;
 use self::commit::Committed;
 pub use self::durable::Durable;
 use self::election::Elections;
@@ -117,6 +120,7 @@ pub struct Invariants {
     states: States,
     elections: Elections,
     slots: Slots,
+    clocks: Clocks,
     counts: Counts,
 }
 
@@ -160,6 +164,7 @@ impl Invariants {
             states: States::new(seed, look_at_one_of),
             elections: Elections::default(),
             slots: Slots::default(),
+            clocks: Clocks::default(),
             counts: Counts::default(),
         }
     }
@@ -194,6 +199,7 @@ impl Invariants {
                 if group == 0 && self.slots.may_differ(node, replica.view.applied) {
                     self.slots.check(node, replica.probe.slots())?;
                 }
+                self.clocks.check(replica)?;
                 self.counts.entries += self.logs.check(replica)?;
                 let (committed, news) = self.committed.check(replica)?;
                 self.counts.committed += committed;
