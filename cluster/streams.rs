@@ -65,8 +65,7 @@ impl ClusterStreams {
     /// Asks the group of the query's stream.
     async fn find_boundary(&self, query: BoundaryQuery) -> Option<LocalBoundary> {
         let group = self.router.group(&StreamName::new(&query.stream).ok()?).ok()?;
-        let found = group.read_store(move |storage| storage.local_boundary(&query)).await;
-        found.ok()
+        group.local_boundary(&query).await.ok()
     }
 
     /// Serves a read for another node. A fork may have inherited data from groups that the other node does not know.

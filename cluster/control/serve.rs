@@ -260,6 +260,7 @@ impl Dispatcher {
             | Method::Wait
             | Method::List
             | Method::Fetch
+            | Method::LocalBoundary
             | Method::Policies
             | Method::Usage
             | Method::ListLevel

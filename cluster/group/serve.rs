@@ -51,6 +51,7 @@ impl Group {
             Method::ListLevel => self.serve_list_level(body, permit).await,
             Method::ForkNames => self.serve_fork_names(body, permit).await,
             Method::Fetch => self.serve_fetch(body, permit).await,
+            Method::LocalBoundary => self.serve_local_boundary(body).await,
             Method::Subscription => self.serve_subscription(body).await,
             Method::Policies => Ok(self.serve_policies().await),
             Method::Usage => self.serve_usage(body).await,

@@ -1,13 +1,17 @@
 //! Commands and reads of the cold tier in one group.
 
+use bytes::Bytes;
+use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 use weir_protocol::{Fault, ReadError};
-use weir_storage::tier::{Blocks, Command, Extent, TIERED, Update};
+use weir_storage::tier::{Blocks, BoundaryQuery, Command, Extent, LocalBoundary, TIERED, Update};
 use weir_storage::{ExtendedOp, Op, Outcome, RulesVersion, Storage};
 
-use super::failover::NOT_SERVING;
+use super::failover::{NOT_SERVING, plain_reply};
 use super::{Group, LocalReplica, NodeContext, mixed_up};
-use crate::limits::TIERED_READ_TIMEOUT;
+use crate::codec::Malformed;
+use crate::limits::{READ_TIMEOUT, TIERED_READ_TIMEOUT};
+use crate::peer::{Method, Status};
 use crate::tier::GroupTier;
 use crate::write::SWITCHING;
 
@@ -19,7 +23,31 @@ fn tier_outcome(outcome: Outcome) -> Result<(), Fault> {
     }
 }
 
+/// The first cluster version with [`Method::LocalBoundary`].
+const LOCAL_BOUNDARY_VERSION: u32 = 6;
+
 impl Group {
+    /// Asks the local replica, or a node that has one. A boundary never moves, so any replica will do.
+    pub(crate) async fn local_boundary(&self, query: &BoundaryQuery) -> Result<LocalBoundary, Fault> {
+        match self.local_boundary_here(query.clone()).await {
+            Err(NOT_SERVING) if self.context.versions.running() >= LOCAL_BOUNDARY_VERSION => {
+                self.ask(Method::LocalBoundary, query, READ_TIMEOUT).await
+            }
+            result => result,
+        }
+    }
+
+    async fn local_boundary_here(&self, query: BoundaryQuery) -> Result<LocalBoundary, Fault> {
+        let local = self.serving().ok_or(NOT_SERVING)?;
+        let found = self.with_storage(&local, move |storage| storage.local_boundary(&query));
+        Ok(found.await??)
+    }
+
+    pub(super) async fn serve_local_boundary(&self, body: Bytes) -> Result<(Status, Bytes), Malformed> {
+        let query = BoundaryQuery::decode(body)?;
+        Ok(plain_reply(self.local_boundary_here(query).await))
+    }
+
     pub(crate) async fn propose_tier(&self, command: Command) -> Result<(), Fault> {
         tier_outcome(self.propose(Op::Tier(Box::new(command))).await?)
     }

@@ -55,6 +55,8 @@ pub(crate) enum Method {
     Usage = 23,
     /// Get a replica's vote, to confirm a read index. Releases up to cluster version 4 refuse this.
     CurrentVote = 24,
+    /// Find a message boundary without the cold tier. Needs cluster version 6.
+    LocalBoundary = 35,
     /// List one level of a group's streams. This and the next method need cluster version 5.
     ListLevel = 26,
     /// Get the names of a stream's forks.
@@ -90,6 +92,7 @@ impl Method {
             22 => Self::Policies,
             23 => Self::Usage,
             24 => Self::CurrentVote,
+            35 => Self::LocalBoundary,
             26 => Self::ListLevel,
             27 => Self::ForkNames,
             30 => Self::Rejoin,
@@ -107,6 +110,7 @@ impl Method {
                 | Self::ListLevel
                 | Self::ForkNames
                 | Self::Fetch
+                | Self::LocalBoundary
                 | Self::Subscription
                 | Self::Policies
                 | Self::Usage
