@@ -61,24 +61,30 @@ impl Group {
     ) -> Result<Fetched, ReadError> {
         self.serving().ok_or(NOT_SERVING)?;
         permit.acquire(max_bytes).await?;
-        let fetched = self.fetch_here(place, from, max_bytes).await?;
+        let fetched = self.fetch_here(place, from, max_bytes, permit).await?;
         if fetched != Fetched::Behind {
             return Ok(fetched);
         }
         permit.release();
         self.barrier().await?;
         permit.acquire(max_bytes).await?;
-        match self.fetch_here(place, from, max_bytes).await? {
+        match self.fetch_here(place, from, max_bytes, permit).await? {
             Fetched::Behind => Err(Fault::Storage(MISSING.to_owned()).into()),
             fetched => Ok(fetched),
         }
     }
 
-    async fn fetch_here(&self, place: &RemoteRange, from: Offset, max_bytes: u64) -> Result<Fetched, ReadError> {
+    async fn fetch_here(
+        &self,
+        place: &RemoteRange,
+        from: Offset,
+        max_bytes: u64,
+        permit: &mut MemoryPermit,
+    ) -> Result<Fetched, ReadError> {
         let local = self.local().ok_or(NOT_SERVING)?;
         let place = place.clone();
         let fetch = move |storage: &dyn Storage, blocks: &Blocks| storage.fetch_tiered(&place, from, max_bytes, blocks);
-        self.read_tiered(&local, max_bytes, fetch).await
+        self.read_tiered(&local, max_bytes, permit, fetch).await
     }
 
     pub(super) async fn serve_fetch(

@@ -54,7 +54,7 @@ impl Group {
             let (name, Read { from, max_bytes, .. }) = (name.clone(), read);
             let read =
                 move |storage: &dyn Storage, blocks: &Blocks| storage.read_tiered(&name, from, max_bytes, now, blocks);
-            self.read_tiered(&local, max_bytes, read).await?
+            self.read_tiered(&local, max_bytes, permit, read).await?
         };
         // Renewing may take a while, so excess memory is returned first.
         permit.resize(response_bytes(&result));

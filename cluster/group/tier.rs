@@ -11,7 +11,7 @@ use super::failover::{NOT_SERVING, plain_reply};
 use super::{Group, LocalReplica, NodeContext, mixed_up};
 use crate::codec::Malformed;
 use crate::limits::{READ_TIMEOUT, TIERED_READ_TIMEOUT};
-use crate::peer::{Method, Status};
+use crate::peer::{MemoryPermit, Method, Status};
 use crate::tier::GroupTier;
 use crate::write::SWITCHING;
 
@@ -80,6 +80,7 @@ impl Group {
         &self,
         local: &LocalReplica,
         max_bytes: u64,
+        permit: &mut MemoryPermit,
         mut read: impl Fn(&dyn Storage, &Blocks) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
         let (mut blocks, mut began, mut is_damaged) = (Blocks::default(), None, false);
@@ -92,6 +93,7 @@ impl Group {
                 return result;
             };
             drop(result);
+            permit.acquire_for_tier(max_bytes).await?;
             let (start, deadline) = *began.get_or_insert_with(|| (missing.at, Instant::now() + TIERED_READ_TIMEOUT));
             if Instant::now() >= deadline {
                 return Err(TIERED.into());

@@ -10,11 +10,12 @@ use crate::limits::{PERMIT_TIMEOUT, RESPONSE_OVERHEAD_BYTES};
 
 /// Memory budgets for the responses of one stream.
 ///
-/// Three separate budgets prevent deadlocks and keep groups independent:
+/// Four separate budgets prevent deadlocks and keep groups independent:
 /// - `forks` is for reads of forks whose data begins in another group. They hold their memory while they fetch from
 ///   other nodes.
 /// - `fetches` is for those fetches, which never wait for another node's memory. With a shared budget, nodes that read
 ///   from each other could deadlock.
+/// - `tiered` is for reads and fetches that wait for the bucket, which may be slow.
 /// - `reads` is for all other reads, which must not wait for a group that does not respond.
 pub(super) struct Budgets {
     /// The size of each.
@@ -22,6 +23,7 @@ pub(super) struct Budgets {
     reads: Arc<Semaphore>,
     forks: Arc<Semaphore>,
     fetches: Arc<Semaphore>,
+    tiered: Arc<Semaphore>,
 }
 
 impl Budgets {
@@ -32,6 +34,7 @@ impl Budgets {
             reads: budget(),
             forks: budget(),
             fetches: budget(),
+            tiered: budget(),
         }
     }
 
@@ -44,6 +47,7 @@ impl Budgets {
                 _ => None,
             },
             forks: (method == Method::Read).then(|| Arc::clone(&self.forks)),
+            tiered: matches!(method, Method::Read | Method::Fetch).then(|| Arc::clone(&self.tiered)),
             budget_bytes: self.bytes,
             ..MemoryPermit::default()
         }
@@ -57,6 +61,8 @@ pub(crate) struct MemoryPermit {
     budget_bytes: u32,
     /// The budget to switch to if the read turns out to need data from another group.
     forks: Option<Arc<Semaphore>>,
+    /// The same if it needs the cold tier.
+    tiered: Option<Arc<Semaphore>>,
     permits: Option<OwnedSemaphorePermit>,
     is_refused: bool,
 }
@@ -75,6 +81,18 @@ impl MemoryPermit {
         if let Some(forks) = self.forks.take() {
             self.release();
             self.budget = Some(forks);
+        }
+        self.acquire(payload_bytes).await
+    }
+
+    /// Like [`MemoryPermit::acquire`], but from the budget for reads that need the cold tier.
+    ///
+    /// # Errors
+    /// As [`MemoryPermit::acquire`].
+    pub(crate) async fn acquire_for_tier(&mut self, payload_bytes: u64) -> Result<(), Fault> {
+        if let Some(tiered) = self.tiered.take() {
+            self.release();
+            self.budget = Some(tiered);
         }
         self.acquire(payload_bytes).await
     }

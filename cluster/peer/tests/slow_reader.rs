@@ -134,3 +134,16 @@ async fn room_is_waited_for_and_given_back() {
     assert!(budgets.permit(Method::List).acquire(1).await.is_ok());
     assert!(MemoryPermit::default().acquire(u64::MAX / 2).await.is_ok());
 }
+
+#[tokio::test]
+async fn reads_that_wait_for_the_bucket_leave_the_memory_of_other_reads() {
+    let most = u64::from(MAX_RESPONSE_BYTES);
+    for method in [Method::Read, Method::Fetch] {
+        let budgets = Budgets::new(MAX_RESPONSE_BYTES);
+        let mut tiered = budgets.permit(method);
+        tiered.acquire(most).await.unwrap();
+        tiered.acquire_for_tier(most).await.unwrap();
+        budgets.permit(method).acquire(most).await.unwrap();
+        assert!(is_waiting(budgets.permit(method).acquire_for_tier(1)).await);
+    }
+}
