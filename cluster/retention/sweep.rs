@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::{StreamExt as _, stream};
 use tokio::time::timeout;
-use weir_protocol::{Consistency, Incarnation, Offset, Read, ReadFrom, StreamName, Streams as _};
+use weir_protocol::{Consistency, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, StreamName, Streams as _};
 use weir_storage::retention::{Command, Limits, Sweep};
 
 use crate::background::{Duty, Supervisor};
@@ -78,7 +78,11 @@ async fn by_size(streams: &ClusterStreams, name: &StreamName, may_use_bucket: bo
             consistency: Consistency::Eventual,
             renews: false,
         };
-        let result = streams.read(name, read).await.ok()?;
+        let result = match streams.read(name, read).await {
+            // Lost data counts as one message, so that retention gets past it.
+            Err(ReadError::Fault(Fault::Damaged { resume, .. })) => return resume.map(|next| next.position()),
+            result => result.ok()?,
+        };
         (result.incarnation == incarnation && !result.is_empty()).then(|| result.next_offset.position())
     };
     // Messages can only be read forwards, so first find any boundary shortly before the target.

@@ -291,3 +291,25 @@ fn a_stalled_request_is_repeated() {
         "only a read on a busy machine may have timed out"
     );
 }
+
+#[test]
+fn retention_trims_lost_data_away() {
+    let s3 = S3::start();
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let cluster = Cluster::start_with_variables(&flags, s3.variables());
+    let url = stream(&cluster, 0, "log");
+    create(&url, &content("old", 3_000_000));
+    wait_until_tiered(&cluster);
+    ["one", "two", "six"].iter().for_each(|message| append(&url, message));
+    wait_until_tiered(&cluster);
+    change_objects(&s3, "<old>", |_, _| None);
+    assert_eq!(lost(&cluster), ["log"]);
+    let policy = client().post(format!("{}/v1/policies", cluster.admin_urls()[0]));
+    let policy = policy.header("content-type", "application/json");
+    let policy = policy.body(json!({"prefix": "log", "retain_bytes": 6}).to_string());
+    assert_eq!(policy.send().unwrap().status(), 200);
+    eventually("the stream is trimmed", || {
+        read_from(&url, "-1") == ("twosix".to_owned(), None)
+    });
+    wait_until_healthy(&cluster);
+}
