@@ -34,7 +34,7 @@ pub struct LostStream {
     pub ranges: Vec<LostRange>,
     /// Whether it is deleted, and only kept for its forks.
     pub deleted: bool,
-    /// Up to eight of its forks, which may have inherited lost data.
+    /// Up to eight of the forks that have inherited lost data.
     pub forks: Vec<String>,
 }
 
@@ -95,7 +95,7 @@ impl LostStream {
         let forks = match (self.forks.as_slice(), self.deleted) {
             ([], _) => String::new(),
             (forks, true) => format!(", which is kept for the forks {forks:?}"),
-            (forks, false) => format!(", which the forks {forks:?} may have inherited"),
+            (forks, false) => format!(", which the forks {forks:?} have inherited"),
         };
         format!(
             "the bucket has lost the data {}{forks}",

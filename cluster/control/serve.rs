@@ -232,6 +232,14 @@ impl Dispatcher {
                 (None, _) => (Status::Unavailable, NOTHING),
                 (_, Err(_)) => (Status::Malformed, NOTHING),
             },
+            Method::CompareBucket => match (self.member.get(), pb::CompareBucket::decode(frame.body)) {
+                (Some(parts), Ok(request)) => match parts.manager.context().tier.compare_bucket(request).await {
+                    Some(reply) => (Status::Done, reply.encode_to_vec().into()),
+                    None => (Status::Unavailable, NOTHING),
+                },
+                (None, _) => (Status::Unavailable, NOTHING),
+                (_, Err(_)) => (Status::Malformed, NOTHING),
+            },
             Method::Copy => self.group_request(method, frame, permit).await,
             Method::Snapshot if frame.group != 0 => self.group_request(method, frame, permit).await,
             Method::Vote | Method::PreVote | Method::CurrentVote | Method::TransferLeader | Method::Snapshot => {

@@ -57,6 +57,8 @@ pub(crate) enum Method {
     CurrentVote = 24,
     /// Find a message boundary without the cold tier. Needs cluster version 6.
     LocalBoundary = 35,
+    /// Ask whether a node uses the same server for its bucket. Needs cluster version 6.
+    CompareBucket = 36,
     /// List one level of a group's streams. This and the next method need cluster version 5.
     ListLevel = 26,
     /// Get the names of a stream's forks.
@@ -93,6 +95,7 @@ impl Method {
             23 => Self::Usage,
             24 => Self::CurrentVote,
             35 => Self::LocalBoundary,
+            36 => Self::CompareBucket,
             26 => Self::ListLevel,
             27 => Self::ForkNames,
             30 => Self::Rejoin,

@@ -9,6 +9,9 @@ use crate::admin::{LOSS_ADVICE, LostStream};
 use crate::group::Group;
 use crate::tier::{self, GroupTier};
 
+/// Programs that do not know this cluster version scrub only their stores.
+const BUCKET_SCRUB_VERSION: u32 = 6;
+
 impl Repairs {
     /// Whether it is this node's turn for a group: the groups take turns among those of their replicas that respond. A choice
     /// by leadership could miss a group whose leader changes while the nodes begin.
@@ -17,8 +20,14 @@ impl Repairs {
         let routing = context.routing.now();
         let replicas = routing.replicas(group.id());
         let turns = replicas.iter().cycle().skip(group.id() as usize).take(replicas.len());
-        let mut nodes = turns.map(|(_, node)| *node);
-        nodes.find(|node| *node == context.node || !context.peers.reachability().is_silent(*node)) == Some(context.node)
+        let surveyed = self.survey.latest();
+        let is_able = |node: &u64| {
+            let is_older = surveyed
+                .get(node)
+                .is_some_and(|node| node.versions.newest < BUCKET_SCRUB_VERSION);
+            *node == context.node || !(is_older || context.peers.reachability().is_silent(*node))
+        };
+        turns.map(|(_, node)| *node).find(is_able) == Some(context.node)
     }
 
     /// Scrubs a group's objects, and adds the result to the progress.

@@ -19,8 +19,14 @@ use crate::blocking::by_size;
 /// The time limit of one request with its retries. A whole object needs 140 KiB/s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a missing or damaged object is reported after it was last needed, until cluster version 6 can record it.
+/// How often something is read again before it counts as missing or damaged.
+pub(super) const CONFIRMATIONS: usize = 2;
+
+/// How long an object that cannot be read is reported after it was last needed, unless its loss is recorded.
 const DAMAGE_REPORTED: Duration = Duration::from_secs(600);
+
+/// A UUID.
+const NONCE_BYTES: u64 = 16;
 
 /// How many keys S3 lists per request.
 const KEYS_PER_PAGE: u64 = 1000;
@@ -36,8 +42,8 @@ pub(crate) struct Client {
     health: Mutex<Health>,
     /// Signalled when a request fails.
     pub(super) failed: Notify,
-    /// When the last check that has passed began. Held during a check, as all use one key.
-    checked_at: tokio::sync::Mutex<Option<Instant>>,
+    /// Held during a check, as all use one key.
+    checking: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
@@ -57,7 +63,7 @@ impl Client {
             cluster,
             health: Mutex::default(),
             failed: Notify::new(),
-            checked_at: tokio::sync::Mutex::default(),
+            checking: tokio::sync::Mutex::default(),
         }
     }
 
@@ -83,10 +89,8 @@ impl Client {
     pub(super) fn problem(&self) -> Option<String> {
         let health = self.health.lock();
         let damage = health.damage.as_ref().filter(|(.., at)| at.elapsed() < DAMAGE_REPORTED);
-        health
-            .outage
-            .clone()
-            .or_else(|| damage.map(|(_, text, _)| text.clone()))
+        let texts = health.outage.iter().chain(damage.map(|(_, text, _)| text));
+        texts.cloned().reduce(|outage, damage| format!("{outage}; {damage}"))
     }
 
     /// Whether a request has failed since the last check, other than for one object.
@@ -115,10 +119,10 @@ impl Client {
         self.failed.notify_one();
     }
 
-    /// Reports an object that is missing or damaged, and returns the text.
-    pub(super) fn note_damage(&self, group: u64, id: ObjectId) -> String {
+    /// Reports an object that cannot be read although the bucket works, and returns the text.
+    pub(super) fn note_damage(&self, group: u64, id: ObjectId, what: &str) -> String {
         let key = self.key(group, id);
-        let text = format!("{}/{key} is missing or damaged", self.url());
+        let text = format!("{}/{key} {what}", self.url());
         let mut health = self.health.lock();
         if health.damage.as_ref().is_none_or(|(known, ..)| *known != key) {
             tracing::error!(cause = text, "an object of the cold tier cannot be read");
@@ -217,6 +221,37 @@ impl Client {
         Ok(index.and_then(|index| tier::read_index(id, &index)))
     }
 
+    /// Reads an object of unknown size, without verifying it. `None` if it is missing, or too large to be one of Weir's.
+    pub(super) async fn get_unknown(&self, group: u64, id: ObjectId) -> Result<Option<Bytes>, BucketError> {
+        let key = self.key(group, id);
+        for _ in 0..=CONFIRMATIONS {
+            self.health.lock().traffic.gets += 1;
+            let size = async {
+                match self.bucket()?.size(&key).await {
+                    Err(BucketError::Missing | BucketError::Truncated | BucketError::Invalid(_)) => Ok(None),
+                    result => result.map(Some),
+                }
+            };
+            let size = self.request("read from", size).await?;
+            if let Some(size) = size.filter(|size| *size <= 2 * tier::OBJECT_BYTES)
+                && let Some(data) = self.get_key(&key, 0..size).await?
+            {
+                return Ok(Some(data));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether this process has seen any object of the cluster, after looking for these if it has not.
+    pub(super) async fn has_objects(&self, group: u64, samples: &[ObjectId]) -> Result<bool, BucketError> {
+        for id in samples {
+            if !self.has_found_object() && self.get_key(&self.key(group, *id), 0..1).await?.is_some() {
+                self.note_found_object();
+            }
+        }
+        Ok(self.has_found_object())
+    }
+
     /// Reads extents of one object, given in its order, with one request. A block that is missing or damaged is `None`.
     pub(super) async fn get_blocks(&self, group: u64, extents: &[Extent]) -> Result<Vec<Option<Block>>, BucketError> {
         let mut blocks = Vec::with_capacity(extents.len());
@@ -257,38 +292,54 @@ impl Client {
 
     /// Tries each kind of request that the tier needs.
     pub(super) async fn check(&self, node: u64) -> Result<(), BucketError> {
-        let mut checked_at = self.checked_at.lock().await;
-        let key = self.write_and_read(node, &mut checked_at).await?;
+        let _checking = self.checking.lock().await;
+        self.put_nonce(node).await?;
         self.list(0)?.next().await?;
-        self.delete_key(&key).await?;
+        self.delete_key(&self.nonce_key(node)).await?;
         if self.health.lock().outage.take().is_some() {
             tracing::info!("the cold tier's bucket can be used again");
         }
         Ok(())
     }
 
-    /// Fails unless the bucket returns what is stored in it now. Only then is it an object's fault that it cannot be read.
-    pub(super) async fn check_reads(&self, node: u64) -> Result<(), BucketError> {
-        let now = Instant::now();
-        let mut checked_at = self.checked_at.lock().await;
-        if checked_at.is_none_or(|began| began < now) {
-            let key = self.write_and_read(node, &mut checked_at).await?;
-            // A failure is reported, and says nothing about reads.
-            let _ = self.delete_key(&key).await;
-        }
-        Ok(())
+    /// Stores a new nonce of this node, and runs `work` while it is there. Fails unless the bucket returns it. Only then is it
+    /// an object's fault that it cannot be read.
+    pub(super) async fn with_nonce<F: Future>(
+        &self,
+        node: u64,
+        work: impl FnOnce(Bytes) -> F,
+    ) -> Result<F::Output, BucketError> {
+        let _checking = self.checking.lock().await;
+        let nonce = self.put_nonce(node).await?;
+        let output = work(nonce).await;
+        // A failure is reported, and says nothing about reads.
+        let _ = self.delete_key(&self.nonce_key(node)).await;
+        Ok(output)
     }
 
-    /// Returns the object's key. It lies in the folder of the meta group, which has no others.
-    async fn write_and_read(&self, node: u64, checked_at: &mut Option<Instant>) -> Result<String, BucketError> {
-        let (id, data) = (ObjectId { epoch: 0, random: node }, Bytes::from_static(b"weir"));
-        let (key, began) = (self.key(0, id), Instant::now());
-        self.put_key(&key, data.clone()).await?;
-        if self.get_key(&key, 0..data.len() as u64).await? != Some(data) {
-            return Err(self.note_wrong_copy());
+    /// Whether the bucket has this nonce of a node.
+    pub(super) async fn has_nonce(&self, node: u64, nonce: &Bytes) -> Result<bool, BucketError> {
+        for _ in 0..=CONFIRMATIONS {
+            if self.get_key(&self.nonce_key(node), 0..NONCE_BYTES).await?.as_ref() == Some(nonce) {
+                return Ok(true);
+            }
         }
-        *checked_at = Some(began);
-        Ok(key)
+        Ok(false)
+    }
+
+    /// It lies in the folder of the meta group, which has no other objects.
+    fn nonce_key(&self, node: u64) -> String {
+        self.key(0, ObjectId { epoch: 0, random: node })
+    }
+
+    async fn put_nonce(&self, node: u64) -> Result<Bytes, BucketError> {
+        let (key, nonce) = (
+            self.nonce_key(node),
+            Bytes::copy_from_slice(uuid::Uuid::new_v4().as_bytes()),
+        );
+        self.put_key(&key, nonce.clone()).await?;
+        let copy = self.get_key(&key, 0..NONCE_BYTES).await?;
+        copy.filter(|copy| *copy == nonce).ok_or_else(|| self.note_wrong_copy())
     }
 
     /// Reports that an object which was just stored cannot be read back.

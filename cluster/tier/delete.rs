@@ -13,7 +13,7 @@ use weir_protocol::Fault;
 use weir_storage::tier::{self, Command, ObjectId, Update};
 
 use super::group::{PER_COMMAND, states};
-use super::{GroupTier, TierError};
+use super::{GroupTier, TierError, losses};
 use crate::group::Group;
 
 const CONCURRENT_DELETES: usize = 8;
@@ -102,15 +102,23 @@ impl GroupTier {
     }
 
     /// Deletes the unknown objects of other lineages, after taking from them what the group has lost, and lets the leader
-    /// delete inherited objects when they die. Returns how many it has deleted.
+    /// delete inherited objects when they die. Returns how many it has deleted. Fails if anything stays lost.
     pub(crate) async fn prune(&self) -> Result<u64, TierError> {
-        self.update(|update| update.unshare = true).await?;
+        self.require_server().await?;
         // An object that appears after this listing is not deleted, and so cannot have been missed by the check.
         let listed = self.list().await?;
         self.check().await?;
         let lineage = self.states().await?.0.lineage();
         let mut unknown = self.unknown_among(listed).await?;
         unknown.retain(|id| id.lineage() != lineage);
+        if !unknown.is_empty() && losses(&self.group).await?.bytes > 0 {
+            return Err(TierError::Damaged(
+                "data is lost, and the unknown objects may have its last copy: repair, delete or trim what \
+                 `weir cluster tier lost` lists first"
+                    .to_owned(),
+            ));
+        }
+        self.update(|update| update.unshare = true).await?;
         let deleted = unknown.len() as u64;
         self.delete_all(unknown).await?;
         self.compare().await?;

@@ -6,20 +6,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::{BoxFuture, FutureExt as _, Shared, try_join_all};
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use futures_util::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
+use weir_bucket::BucketError;
 use weir_protocol::Fault;
 use weir_storage::tier::{self, Extent, Object, ObjectId, TIERED};
 
+use super::client::CONFIRMATIONS;
 use super::group::PER_COMMAND;
 use super::salvage::Catalog;
 use super::{GroupTier, TierError};
 
 /// How many objects are examined with one check of the bucket.
 const BATCH_OBJECTS: usize = 32;
-
-/// How often an object is read again after that check, before its damage is believed.
-pub(super) const CONFIRMATIONS: usize = 2;
 
 /// How many examinations reads may have running on a node.
 const MAX_EXAMINATIONS: usize = 16;
@@ -39,6 +38,10 @@ struct Suspect {
     is_damaged: bool,
     /// The extents that none of those reads had intact.
     unreadable: Vec<Extent>,
+    /// Why the bucket has refused a read of it, if no other was intact. That proves no loss.
+    refusal: Option<BucketError>,
+    /// Whether it has responded to any read.
+    was_read: bool,
 }
 
 impl Suspect {
@@ -74,7 +77,7 @@ impl GroupTier {
             Ok((lost, unexplained, tier::bucket_state(store)?.location))
         });
         let (lost, unexplained, location) = split.await?;
-        if !location.is_empty() && location != self.tier.client.url() {
+        if (!location.is_empty() && location != self.tier.client.url()) || self.tier.wrong_server().is_some() {
             return Err(TIERED.into());
         }
         let objects: BTreeSet<ObjectId> = unexplained.iter().map(|extent| extent.object).collect();
@@ -100,21 +103,64 @@ impl GroupTier {
 
     /// Reads objects, and corrects the record of their extents. Blocks that unknown objects have are put back instead of being
     /// recorded as lost. Afterwards the local replica has the result.
+    ///
+    /// # Errors
+    /// [`TierError::Damaged`], after all others, for an object that cannot be read and cannot be recorded as lost.
     pub(super) async fn examine(&self, objects: Vec<ObjectId>) -> Result<(), TierError> {
-        let mut catalog = Catalog::default();
+        let (mut catalog, mut unreadable) = (Catalog::default(), None);
         for batch in objects.chunks(BATCH_OBJECTS) {
             let mut suspects = self.suspects(batch.to_vec()).await?;
             self.require_location().await?;
-            suspects = self.inspect_all(suspects, |_| true).await?;
-            if suspects.iter().any(Suspect::is_news) {
-                self.tier.client.check_reads(self.group.context().node).await?;
+            suspects = self.inspect_all(suspects, |_| true).await;
+            let news = suspects.iter().filter(|suspect| suspect.is_news());
+            let news = Vec::from_iter(news.map(|suspect| suspect.object.id));
+            if !news.is_empty() {
+                self.tier.confirm_server(self.group.context(), self.id(), &news).await?;
                 for _ in 0..CONFIRMATIONS {
-                    suspects = self.inspect_all(suspects, Suspect::is_news).await?;
+                    suspects = self.inspect_all(suspects, Suspect::is_news).await;
                 }
             }
-            self.record(&suspects, &mut catalog).await?;
+            let is_recordable = |suspect: &Suspect| suspect.refusal.is_none() && self.has_bucket_state();
+            let (recordable, others): (Vec<_>, Vec<_>) = suspects.into_iter().partition(is_recordable);
+            self.record(&recordable, &mut catalog).await?;
+            unreadable = self.report(others).await?.or(unreadable);
         }
-        Ok(self.group.read_after_barrier(|_| Ok(())).await?)
+        self.group.read_after_barrier(|_| Ok(())).await?;
+        unreadable.map_or(Ok(()), |text| Err(TierError::Damaged(text)))
+    }
+
+    /// Reports one of the objects that cannot be read, on this node only, and returns the text.
+    async fn report(&self, mut suspects: Vec<Suspect>) -> Result<Option<String>, TierError> {
+        suspects.retain(Suspect::is_news);
+        if suspects.is_empty() {
+            return Ok(None);
+        }
+        // A bucket that refuses only some reads of an object is failing, so the next examination decides.
+        if let Some(error) = suspects
+            .iter()
+            .find_map(|suspect| suspect.refusal.clone().filter(|_| suspect.was_read))
+        {
+            return Err(error.into());
+        }
+        // An object that was deleted since it was looked up is no damage.
+        let needed = self
+            .suspects(suspects.iter().map(|suspect| suspect.object.id).collect())
+            .await?;
+        suspects.retain(|suspect| needed.iter().any(|needed| needed.object.id == suspect.object.id));
+        let Some(Suspect { object, refusal, .. }) = suspects.pop() else {
+            return Ok(None);
+        };
+        if refusal.is_some() {
+            // The whole bucket may have failed since it was checked.
+            self.tier
+                .client
+                .with_nonce(self.group.context().node, |_| async {})
+                .await?;
+        }
+        let what = refusal.map_or("is missing or damaged".to_owned(), |error| {
+            format!("cannot be read: {error}")
+        });
+        Ok(Some(self.tier.client.note_damage(self.id(), object.id, &what)))
     }
 
     /// Those of the objects that the current index needs.
@@ -134,6 +180,8 @@ impl GroupTier {
                     extents: extents.collect::<Result<_, weir_storage::StorageError>>()?,
                     is_damaged: true,
                     unreadable,
+                    refusal: None,
+                    was_read: false,
                 });
             }
             Ok(suspects)
@@ -141,24 +189,25 @@ impl GroupTier {
         suspects.await
     }
 
-    async fn inspect_all(
-        &self,
-        suspects: Vec<Suspect>,
-        is_due: fn(&Suspect) -> bool,
-    ) -> Result<Vec<Suspect>, TierError> {
-        let inspect = |suspect: Suspect| async move {
+    async fn inspect_all(&self, suspects: Vec<Suspect>, is_due: fn(&Suspect) -> bool) -> Vec<Suspect> {
+        let inspect = |mut suspect: Suspect| async move {
             if is_due(&suspect) {
-                self.inspect(suspect).await
-            } else {
-                Ok(suspect)
+                let refusal = self.inspect(&mut suspect).await.err();
+                suspect.was_read |= refusal.is_none();
+                // Damage counts only if every read has shown it.
+                suspect.refusal = refusal.or(suspect.refusal).filter(|_| suspect.is_damaged);
             }
+            suspect
         };
-        let inspected = stream::iter(suspects).map(inspect);
-        inspected.buffered(super::CONCURRENT_OBJECTS).try_collect().await
+        stream::iter(suspects)
+            .map(inspect)
+            .buffered(super::CONCURRENT_OBJECTS)
+            .collect()
+            .await
     }
 
     /// Reads an object once more. What is intact in any read is not lost.
-    async fn inspect(&self, mut suspect: Suspect) -> Result<Suspect, TierError> {
+    async fn inspect(&self, suspect: &mut Suspect) -> Result<(), BucketError> {
         let (client, _memory) = (&self.tier.client, self.tier.memory.acquire().await);
         if client.get(self.id(), suspect.object).await?.is_some() {
             (suspect.is_damaged, suspect.unreadable) = (false, Vec::new());
@@ -166,18 +215,12 @@ impl GroupTier {
             let mut blocks = client.get_blocks(self.id(), &suspect.unreadable).await?.into_iter();
             suspect.unreadable.retain(|_| blocks.next().flatten().is_none());
         }
-        Ok(suspect)
+        Ok(())
     }
 
     async fn record(&self, suspects: &[Suspect], catalog: &mut Catalog) -> Result<(), TierError> {
         let news = suspects.iter().filter(|suspect| suspect.is_news());
         let damaged: Vec<ObjectId> = news.map(|suspect| suspect.object.id).collect();
-        if !self.has_bucket_state() {
-            // An object that was deleted since it was looked up is no damage.
-            let needed = self.suspects(damaged).await?.pop();
-            let report = |suspect: Suspect| self.tier.client.note_damage(self.id(), suspect.object.id);
-            return needed.map(report).map_or(Ok(()), |text| Err(TierError::Damaged(text)));
-        }
         let misrecorded = |as_lost| Vec::from_iter(suspects.iter().flat_map(|suspect| suspect.misrecorded(as_lost)));
         let (lost, found) = (misrecorded(false), misrecorded(true));
         // The log ignores the loss of the extents that this moves.

@@ -13,9 +13,14 @@ use weir_proto::control as pb;
 use weir_storage::tier::{self, BucketState};
 
 use super::group::states;
+use super::server::SAMPLES;
 use super::{GroupTier, Tier, TierError};
 use crate::control::{Survey, in_use};
 use crate::group::Group;
+
+/// All nodes may have the same wrong endpoint, which looks like a bucket that has lost everything.
+pub(super) const NO_OBJECTS: &str =
+    "this node has found none of the cluster's objects, so uploads wait: check AWS_ENDPOINT_URL";
 
 /// The way to the other nodes' reports.
 pub(crate) struct Cluster {
@@ -97,7 +102,7 @@ impl Tier {
     }
 
     /// As [`Self::reports`], after asking the nodes.
-    async fn current_reports(&self) -> (BTreeMap<u64, pb::TierReport>, usize) {
+    pub(super) async fn current_reports(&self) -> (BTreeMap<u64, pb::TierReport>, usize) {
         if let Some(Cluster { survey, states }) = self.cluster.get() {
             let state = Arc::clone(&states.borrow());
             survey.round(in_use(&state)).await;
@@ -120,7 +125,8 @@ impl Tier {
             .other_replicas()
             .into_iter()
             .filter_map(|(_, node)| reports.get(&node));
-        !is_right(&self.client.url()) && others.any(|report| is_right(&report.url))
+        (!is_right(&self.client.url()) || self.wrong_server().is_some())
+            && others.any(|report| is_right(&report.url) && report.problem.is_empty())
     }
 }
 
@@ -136,12 +142,12 @@ impl GroupTier {
         } else {
             self.accept_location().await
         };
-        let mut rejected = self.tier.rejected.lock();
         match &result {
-            Ok(()) => drop(rejected.remove(&id)),
+            Ok(()) => drop(self.tier.rejected.lock().remove(&id)),
             Err(TierError::Location(reason)) => {
-                if rejected.insert(id, reason.clone()).is_none() {
-                    tracing::error!(group = id, cause = reason, "this node's tier_url is not accepted");
+                if self.tier.rejected.lock().insert(id, reason.clone()).is_none() {
+                    // Not an error: it passes while the groups of a copied bucket find their objects.
+                    tracing::warn!(group = id, cause = reason, "this node's tier_url is not accepted");
                 }
             }
             Err(_) => {}
@@ -156,17 +162,20 @@ impl GroupTier {
         if state.objects == 0 || location == url {
             return Ok(());
         }
-        let is_majority = self.tier.majority_url().await.as_ref() == Some(&url);
+        let (reports, nodes) = self.tier.current_reports().await;
+        let is_majority = majority(&reports, nodes).as_ref() == Some(&url);
         if !location.is_empty() && !is_majority {
             return Err(TierError::Location(wrong_url(&url, &location)));
         }
         let listed = self.list().await?;
         let found = live.iter().filter(|id| listed.contains(id)).count();
-        // One object shows where a group of version 5 has stored them. Moving to another bucket takes all of them.
+        let has_known = listed.len() > self.unknown_among(listed).await?.len();
+        let has_others = matches!(Location::of(&reports, nodes), Location::Recorded(urls) if urls.contains(&url));
         let is_there = if location.is_empty() {
-            found > 0 || (live.is_empty() && is_majority)
+            // A group of version 5 may have lost some of its objects.
+            (found > 0 && found == live.len()) || (is_majority && (found > 0 || live.is_empty()))
         } else {
-            found > 0 && found == live.len()
+            found == live.len() && (has_known || has_others)
         };
         if !is_there {
             let advice = if location.is_empty() {
@@ -197,9 +206,13 @@ impl GroupTier {
                 return Err(TierError::Location(location.to_string()));
             }
         } else if state.payload_bytes > 0 && !self.tier.client.has_found_object() && !is_urgent {
-            // The URL does not name the server, so it is the same with a wrong AWS_ENDPOINT_URL.
-            let cause = "this node has not found any of the cluster's objects";
-            return Err(TierError::Location(cause.to_owned()));
+            let samples = self
+                .group
+                .read_store(|store| tier::live_objects(store, SAMPLES))
+                .await?;
+            if !self.tier.client.has_objects(self.id(), &samples).await? {
+                return Err(TierError::Location(NO_OBJECTS.to_owned()));
+            }
         }
         Ok(())
     }

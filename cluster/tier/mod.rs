@@ -8,6 +8,7 @@
 //! | `monitor` | this node's report: its disk, its groups' totals and losses, and a check of the bucket |
 //! | `group` | a group's tier, as any of its replicas can work on it |
 //! | `location` | which bucket is the right one |
+//! | `server` | whether this node's bucket is on the same server as the others' |
 //! | `lead` | what a group's leader does, and when |
 //! | `upload` | packs old payload into objects, and repacks them |
 //! | `delete` | deletes dead objects and orphans; a forced new cluster's, when an operator says so |
@@ -22,7 +23,8 @@
 //! - Only what the log has made unreachable for good is deleted, so a deposed leader's deletes are safe as well. Objects from
 //!   before a forced new cluster wait for an operator, as the old cluster may live on.
 //! - A read gets verified bytes or fails.
-//! - Data counts as lost only if the current index needs it, the bucket works, and no unknown object has it.
+//! - Data counts as lost only if the current index needs it, the bucket works and is the other nodes' too, and no unknown
+//!   object has it.
 //! - Keys begin with the cluster's id, so clusters can share a bucket.
 
 mod cache;
@@ -36,6 +38,7 @@ mod monitor;
 mod recall;
 mod salvage;
 mod scrub;
+mod server;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,6 +61,7 @@ pub(crate) use self::lead::spawn;
 pub(crate) use self::location::{Cluster, Location};
 pub(crate) use self::monitor::{losses, lost_to_pb};
 use self::scrub::Pace;
+use self::server::Server;
 
 /// Bounds of the default grace period.
 const MIN_GRACE: Duration = Duration::from_secs(10);
@@ -101,10 +105,11 @@ pub(crate) struct Tier {
     seen: Mutex<pb::TierReport>,
     /// Set when the background work starts.
     cluster: OnceLock<Cluster>,
-    /// By group: why this node's bucket was not accepted as the one that has its objects.
+    /// By group: why this node does not take its bucket for the one that has the group's objects.
     rejected: Mutex<BTreeMap<u64, String>>,
     /// The groups whose objects this node has found in its bucket, until cluster version 6 can record that.
     accepted: Mutex<BTreeSet<u64>>,
+    server: Mutex<Server>,
     examinations: Examinations,
     /// How often a leader scrubs its group's objects. Zero: only on request.
     pub(crate) scrub_interval: Mutex<Duration>,
@@ -130,6 +135,7 @@ impl Tier {
             cluster: OnceLock::new(),
             rejected: Mutex::default(),
             accepted: Mutex::default(),
+            server: Mutex::default(),
             examinations: Examinations::default(),
             scrub_interval: Mutex::new(crate::RepairOptions::default().scrub_interval),
             pace: Pace::default(),
@@ -141,7 +147,9 @@ impl Tier {
         let mut report = self.seen.lock().clone();
         (report.url, report.traffic) = (self.client.url(), Some(self.client.traffic()));
         // A wrong URL explains whatever else fails.
-        let rejected = self.rejected.lock().values().next().cloned();
+        let rejected = self
+            .wrong_server()
+            .or_else(|| self.rejected.lock().values().next().cloned());
         let misplaced = rejected.or_else(|| Some(report.problem.clone()).filter(|problem| !problem.is_empty()));
         report.problem = misplaced.or_else(|| self.client.problem()).unwrap_or_default();
         (self.options.is_some() || !report.problem.is_empty()).then_some(report)

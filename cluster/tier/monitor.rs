@@ -9,13 +9,13 @@ use weir_proto::control::{self as pb, tier_report::Disk};
 use weir_storage::tier::LostStream;
 use weir_storage::{Storage, StorageError};
 
-use super::Tier;
 use super::group::states;
-use super::location::wrong_url;
+use super::location::{NO_OBJECTS, wrong_url};
+use super::{Tier, TierError};
 use crate::blocking::blocking;
 use crate::control::ReplicaManager;
 use crate::disk_space::{DiskSpace, Room};
-use crate::group::Group;
+use crate::group::{Group, NodeContext};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 
 /// How often a node without a bucket looks whether it needs one.
@@ -38,7 +38,7 @@ pub(super) async fn check_bucket(manager: Arc<ReplicaManager>) {
     let client = &context.tier.client;
     loop {
         let mut pause = HOUSEKEEPING_INTERVAL;
-        while client.check(context.node).await.is_err() {
+        while check(context).await.is_err() {
             sleep(pause).await;
             pause = MAX_CHECK_PAUSE.min(pause * 2);
         }
@@ -46,6 +46,15 @@ pub(super) async fn check_bucket(manager: Arc<ReplicaManager>) {
         // A failure that passes at once stays visible for a moment.
         sleep(5 * HOUSEKEEPING_INTERVAL).await;
     }
+}
+
+async fn check(context: &NodeContext) -> Result<(), TierError> {
+    context.tier.client.check(context.node).await?;
+    if context.tier.wrong_server().is_some() {
+        // It may be the others that are corrected.
+        context.tier.confirm_server(context, 0, &[]).await?;
+    }
+    Ok(())
 }
 
 /// Refreshes the report, so that nobody who asks for it waits for a disk.
@@ -101,6 +110,12 @@ pub(super) async fn watch_node(manager: Arc<ReplicaManager>) {
                     .any(|group| group.group == id && is_elsewhere(group))
             };
             tier.rejected.lock().retain(|id, _| rejects(*id));
+            let is_all_lost = |group: &pb::GroupTier| {
+                group.leads && (group.losses.as_ref()).is_some_and(|losses| losses.bytes >= group.payload_bytes)
+            };
+            if report.problem.is_empty() && !tier.client.has_found_object() && report.groups.iter().any(is_all_lost) {
+                report.problem = NO_OBJECTS.to_owned();
+            }
             let mut seen = tier.seen.lock();
             if !report.problem.is_empty() && seen.problem.is_empty() {
                 // Not an error: it happens to the last node while a tier is turned on, and other replicas serve its reads.

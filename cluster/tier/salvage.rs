@@ -2,18 +2,20 @@
 //! that this one was forced from may have repacked the blocks.
 
 use bytes::Bytes;
+use weir_protocol::Fault;
 use weir_storage::tier::{self, Extent, OBJECT_BYTES, ObjectId, Salvage};
 
 use super::cache::spans;
-use super::examine::CONFIRMATIONS;
+use super::client::CONFIRMATIONS;
 use super::{GroupTier, TierError};
+use crate::blocking::blocking;
 
 /// How many lost extents are searched for at a time.
 const WANTED_EXTENTS: usize = 4096;
 
-/// The extents in a group's unknown objects, once they were needed.
+/// A group's unknown objects, once they were needed: the extents in their indexes, and those without a usable one.
 #[derive(Default)]
-pub(super) struct Catalog(Option<Vec<Extent>>);
+pub(super) struct Catalog(Option<(Vec<Extent>, Vec<ObjectId>)>);
 
 impl GroupTier {
     /// Moves those of the `wanted` extents whose bytes are in unknown objects.
@@ -21,7 +23,7 @@ impl GroupTier {
         if wanted.is_empty() {
             return Ok(());
         }
-        let known = match &mut catalog.0 {
+        let (known, unindexed) = match &mut catalog.0 {
             Some(known) => known,
             none => none.insert(self.read_catalog().await?),
         };
@@ -36,6 +38,20 @@ impl GroupTier {
                     block.map(|block| salvage.offer_block(extent, block)).is_none()
                 });
             }
+            self.store_found(&mut salvage, OBJECT_BYTES).await?;
+        }
+        for id in unindexed.iter().copied() {
+            let memory = self.tier.memory.acquire().await;
+            if !salvage.is_complete()
+                && let Some(data) = self.tier.client.get_unknown(self.id(), id).await?
+            {
+                let searched = blocking(move || {
+                    salvage.offer_unindexed(&data);
+                    salvage
+                });
+                salvage = searched.await.map_err(|error| Fault::Storage(error.to_string()))?;
+            }
+            drop(memory);
             self.store_found(&mut salvage, OBJECT_BYTES).await?;
         }
         self.store_found(&mut salvage, 1).await
@@ -84,11 +100,14 @@ impl GroupTier {
         Ok(())
     }
 
-    async fn read_catalog(&self) -> Result<Vec<Extent>, TierError> {
-        let mut extents = Vec::new();
+    async fn read_catalog(&self) -> Result<(Vec<Extent>, Vec<ObjectId>), TierError> {
+        let (mut extents, mut unindexed) = (Vec::new(), Vec::new());
         for id in self.unknown_among(self.list().await?).await? {
-            extents.extend(self.tier.client.get_index(self.id(), id).await?.unwrap_or_default());
+            match self.tier.client.get_index(self.id(), id).await? {
+                Some(index) => extents.extend(index),
+                None => unindexed.push(id),
+            }
         }
-        Ok(extents)
+        Ok((extents, unindexed))
     }
 }

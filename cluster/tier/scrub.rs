@@ -45,6 +45,11 @@ impl Pace {
     }
 }
 
+/// Whether a scrub can go on after a step. An object that cannot be read is reported, and must not hide the others.
+fn is_past(step: &Result<(), TierError>) -> bool {
+    matches!(step, Ok(()) | Err(TierError::Damaged(_)))
+}
+
 /// The objects that have lost extents.
 fn objects_with_losses(store: &dyn Storage) -> Result<BTreeSet<ObjectId>, StorageError> {
     let (mut objects, mut after) = (BTreeSet::new(), (0, 0));
@@ -92,9 +97,9 @@ impl GroupTier {
             self.tier.client.note_found_object();
         }
         live.retain(|id| listed.contains(id) == with_losses.contains(id));
-        self.examine(live).await?;
-        if !self.has_bucket_state() {
-            return Ok(());
+        let examined = self.examine(live).await;
+        if !self.has_bucket_state() || !is_past(&examined) {
+            return examined;
         }
         let (state, bucket) = self.states().await?;
         let inherited = BTreeSet::from_iter(listed.into_iter().filter(|id| id.lineage() != state.lineage()));
@@ -104,7 +109,7 @@ impl GroupTier {
             self.update(|update| (update.unshare, update.unknown_objects) = (unshare, Some(unknown)))
                 .await?;
         }
-        Ok(())
+        examined
     }
 
     /// As [`Self::compare`], and searches the unknown objects for what was recorded as lost earlier.
@@ -114,23 +119,24 @@ impl GroupTier {
         Ok(self.group.read_after_barrier(|_| Ok(())).await?)
     }
 
-    /// Compares, and verifies all objects. `on_object` gets the size of each.
+    /// Compares, and verifies all objects. `on_object` gets the size of each. An object that cannot be read fails it at the end.
     pub(crate) async fn scrub(&self, mut on_object: impl FnMut(u64) + Send) -> Result<(), TierError> {
-        self.check().await?;
-        let mut next = Some(ObjectId::default());
-        while let Some(first) = next {
-            next = self.verify(first, REQUESTED_BYTES_PER_SECOND, &mut on_object).await?;
+        let (mut result, mut next) = (self.check().await, Some(ObjectId::default()));
+        while let Some(first) = next.filter(|_| is_past(&result)) {
+            let verified;
+            (next, verified) = self.verify(first, REQUESTED_BYTES_PER_SECOND, &mut on_object).await?;
+            result = verified.and(result);
         }
-        Ok(())
+        result
     }
 
-    /// Verifies some objects from `first` on, and returns the next one.
+    /// Verifies some objects from `first` on. Returns the next one, and the result of examining those that are not intact.
     async fn verify(
         &self,
         first: ObjectId,
         bytes_per_second: u64,
         on_object: &mut (impl FnMut(u64) + Send),
-    ) -> Result<Option<ObjectId>, TierError> {
+    ) -> Result<(Option<ObjectId>, Result<(), TierError>), TierError> {
         let page = self
             .group
             .read_store(move |store| tier::live_objects_from(store, first, STEP_OBJECTS + 1));
@@ -140,15 +146,28 @@ impl GroupTier {
         for object in objects {
             self.tier.pace.wait(object.bytes, bytes_per_second).await;
             let _memory = self.tier.memory.acquire().await;
-            match self.tier.client.get(self.id(), object).await? {
-                Some(_) => on_object(object.bytes),
-                None => suspects.push(object.id),
+            match self.tier.client.get(self.id(), object).await {
+                Ok(Some(_)) => on_object(object.bytes),
+                Ok(None) => suspects.push(object.id),
+                Err(_) => {
+                    // The bucket may refuse only this object, as one that a lifecycle rule has archived.
+                    self.tier
+                        .client
+                        .with_nonce(self.group.context().node, |_| async {})
+                        .await?;
+                    suspects.push(object.id);
+                }
             }
         }
-        if !suspects.is_empty() {
-            self.examine(suspects).await?;
+        let examined = if suspects.is_empty() {
+            Ok(())
+        } else {
+            self.examine(suspects).await
+        };
+        match examined {
+            Err(error) if !matches!(error, TierError::Damaged(_)) => Err(error),
+            examined => Ok((next.map(|object| object.id), examined)),
         }
-        Ok(next.map(|object| object.id))
     }
 
     /// Scrubs periodically while this node leads the group. The progress is in the log, so a new leader continues.
@@ -193,10 +212,14 @@ impl GroupTier {
             Some(at) => began >= at && bucket.lost_bytes > 0,
         };
         if is_due || is_in_doubt {
-            match self.compare().await {
-                // Before version 6, this is how damage is reported. Another attempt would find the same.
-                Ok(()) | Err(TierError::Damaged(_)) => {}
-                Err(error) => return Err(error),
+            let may_find = bucket.lost_bytes > 0 && bucket.unknown_objects > 0;
+            let compared = if may_find {
+                self.check().await
+            } else {
+                self.compare().await
+            };
+            if !is_past(&compared) {
+                return compared.map(|()| false);
             }
         }
         if is_due || is_in_doubt || recheck_at.is_none() {
@@ -209,7 +232,7 @@ impl GroupTier {
             return Ok(false);
         };
         self.require_location().await?;
-        let next = self.verify(first, PERIODIC_BYTES_PER_SECOND, &mut |_| {}).await?;
+        let (next, _) = self.verify(first, PERIODIC_BYTES_PER_SECOND, &mut |_| {}).await?;
         self.update(|update| (update.verify_from, update.end_scrub) = (next, next.is_none()))
             .await?;
         Ok(next.is_some())

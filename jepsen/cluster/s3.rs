@@ -39,7 +39,7 @@ pub(crate) enum Fault {
     Corrupts,
     /// Reads find no object.
     Empty,
-    /// Puts are stored, and get 500.
+    /// Puts are stored, and get 500, except those of the small objects with which nodes check the bucket.
     Unconfirmed,
     /// The second part of an upload is refused.
     RefusesParts,
@@ -55,6 +55,8 @@ pub(crate) struct Bucket {
     pub(crate) requests: u64,
     /// Each is a method and a part of the URI. The next such request never gets a response.
     pub(crate) stalls: Vec<String>,
+    /// The keys that reads are refused for.
+    pub(crate) archived: BTreeSet<String>,
     /// By key. They have no content if another server stores them.
     pub(crate) objects: BTreeMap<String, Bytes>,
     /// The parts of unfinished uploads, by key.
@@ -135,7 +137,9 @@ async fn serve(State(bucket): State<Arc<Mutex<Bucket>>>, request: Request) -> Re
         Err(_) => bucket.lock().unwrap().respond(&parts, &query, body),
     };
     match fault {
-        Fault::Unconfirmed if parts.method == Method::PUT => error(StatusCode::INTERNAL_SERVER_ERROR, "InternalError"),
+        Fault::Unconfirmed if parts.method == Method::PUT && !parts.uri.path().contains("/0/") => {
+            error(StatusCode::INTERNAL_SERVER_ERROR, "InternalError")
+        }
         Fault::Corrupts if reads && response.status().is_success() => {
             let (head, body) = response.into_parts();
             let mut data = to_bytes(body, usize::MAX).await.unwrap().to_vec();
@@ -173,6 +177,7 @@ impl Bucket {
         let (key, tag) = (key.to_owned(), [("etag", "\"1\"")]);
         match (parts.method.as_str(), query.contains_key("uploadId")) {
             ("GET", _) if key.is_empty() => self.list(query).into_response(),
+            ("GET", _) if self.archived.contains(&key) => error(StatusCode::FORBIDDEN, "InvalidObjectState"),
             ("GET", _) => match self.objects.get(&key) {
                 Some(object) => (tag, get(object, header("range"))).into_response(),
                 None => error(StatusCode::NOT_FOUND, "NoSuchKey"),

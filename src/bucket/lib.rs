@@ -44,6 +44,13 @@ pub trait Bucket: Send + Sync + 'static {
     /// Reads a range that lies within an object.
     async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, BucketError>;
 
+    /// An object's size.
+    async fn size(&self, _key: &str) -> Result<u64, BucketError> {
+        Err(BucketError::Invalid(
+            "this bucket does not tell the size of an object".to_owned(),
+        ))
+    }
+
     /// Deletes an object, if it exists.
     async fn delete(&self, key: &str) -> Result<(), BucketError>;
 

@@ -203,6 +203,16 @@ impl Bucket for S3 {
             .ok_or(BucketError::Truncated)
     }
 
+    async fn size(&self, key: &str) -> Result<u64, BucketError> {
+        let path = &self.url.key(key)?;
+        // The response to a HEAD could not say why it fails.
+        let first_byte = || GetOptions::new().with_range(Some(0..1));
+        let size = self.send(Duration::ZERO, |store, _| async move {
+            Ok(store.get_opts(path, first_byte()).await?.meta.size)
+        });
+        size.await
+    }
+
     async fn delete(&self, key: &str) -> Result<(), BucketError> {
         let path = &self.url.key(key)?;
         match self

@@ -151,6 +151,15 @@ fn a_forced_new_cluster_finds_its_streams_and_deletes_nothing_of_the_old_one() {
         });
     }
     wait_for_warning(&cluster, 0, "`weir cluster tier prune` deletes them");
+    assert!(!fs::read_to_string(cluster.log_path(0)).unwrap().contains("is lost"));
+    // While data is lost, the unknown objects may be its last copy.
+    let (key, object) = (s3.bucket().objects.clone().into_iter())
+        .find(|(_, object)| object.len() > 3_000_000)
+        .unwrap();
+    s3.bucket().objects.remove(&key);
+    let said = command(&cluster, 0, &["tier", "prune", "--yes"]).unwrap_err();
+    assert!(said.contains("last copy"), "{said}");
+    s3.bucket().objects.insert(key, object);
     // It deletes its own objects, after a grace period that also lets the first sweep pass.
     ["large", "s0", "s1", "s2"]
         .iter()
@@ -159,7 +168,6 @@ fn a_forced_new_cluster_finds_its_streams_and_deletes_nothing_of_the_old_one() {
         tier(&cluster, "objects") == 0 && objects(&s3, "tier").is_subset(&inherited)
     });
     assert_eq!(objects(&s3, "tier"), inherited);
-    assert!(!fs::read_to_string(cluster.log_path(0)).unwrap().contains("is lost"));
 
     assert!(command(&cluster, 0, &["tier", "prune"]).unwrap_err().contains("--yes"));
     assert_eq!(objects(&s3, "tier"), inherited);
@@ -169,4 +177,35 @@ fn a_forced_new_cluster_finds_its_streams_and_deletes_nothing_of_the_old_one() {
     eventually("the warning is gone", || {
         status(&cluster, 0)["tier_warnings"] == serde_json::json!([])
     });
+}
+
+#[test]
+fn a_node_with_another_server_records_no_loss_and_uploads_nothing() {
+    declare(Injected::Fault);
+    let (s3, other) = (S3::start(), S3::start());
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
+    let has_no_objects = || other.bucket().objects.keys().all(|key| key.contains("/0/"));
+    cluster.variables = other.variables();
+    lead_with(&mut cluster, 2, &[]);
+    create(&stream(&cluster, 0, "old"), &content("old", 100_000));
+    wait_for_warning(&cluster, 0, "give it the same AWS_ENDPOINT_URL");
+    assert!(has_no_objects());
+    cluster.variables = s3.variables();
+    lead_with(&mut cluster, 0, &[]);
+    wait_until_tiered(&cluster);
+
+    // The node that has the objects is right, even against two.
+    cluster.variables = other.variables();
+    lead_with(&mut cluster, 1, &[]);
+    create(&stream(&cluster, 0, "new"), "new");
+    for node in 0..NODES {
+        eventually("another replica serves it", || {
+            let (data, error) = read_from(&stream(&cluster, node, "old"), "-1");
+            assert!(!error.unwrap_or_default().contains("data-damaged"));
+            data == content("old", 100_000)
+        });
+    }
+    assert_eq!(metric(&cluster, 1, "weir_tier_problem"), 1);
+    assert!(tier(&cluster, "lost_bytes") == 0 && has_no_objects());
 }

@@ -313,3 +313,29 @@ fn retention_trims_lost_data_away() {
     });
     wait_until_healthy(&cluster);
 }
+
+#[test]
+fn an_object_that_the_bucket_refuses_hides_no_damage_in_others() {
+    let s3 = S3::start();
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let cluster = Cluster::start_with_variables(&flags, s3.variables());
+    for name in ["a", "b"] {
+        create(&stream(&cluster, 0, name), &content(name, 3_000_000));
+        wait_until_tiered(&cluster);
+    }
+    // A scrub reads them in this order.
+    let objects = s3.bucket().objects.clone().into_iter();
+    let [(first, _), (second, object)] = Vec::from_iter(objects.filter(|(key, _)| key.contains("/1/")))
+        .try_into()
+        .unwrap();
+    s3.bucket()
+        .objects
+        .insert(second, flip(object.to_vec(), 1000).unwrap().into());
+    s3.bucket().archived.insert(first.clone());
+    let said = command(&cluster, 0, &["scrub"]).unwrap_err();
+    assert!(
+        said.contains(&format!("{first} cannot be read: InvalidObjectState")),
+        "{said}"
+    );
+    assert_eq!(lost(&cluster).len(), 1);
+}

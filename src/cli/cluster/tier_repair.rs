@@ -13,7 +13,7 @@ use super::api::{self, Group, Status};
 use super::backup::folder;
 use super::sources::Sources;
 use super::table::table;
-use crate::client::{Client, ClientError, report, say};
+use crate::client::{Client, ClientError, report};
 use crate::confirm::confirm;
 
 /// What a comparison of the bucket with the index has left unresolved.
@@ -213,12 +213,6 @@ pub(super) async fn prune(client: &Client, yes: bool, json: bool) -> Result<(), 
     if !yes {
         let check = replicas.check(&groups).await?;
         replicas.0.progress = crate::progress::Progress::new();
-        if check.lost_bytes > 0 {
-            say(format_args!(
-                "weir: {} are lost, and Weir could not find them in these objects",
-                check.losses()
-            ));
-        }
         confirm(&format!(
             "Delete {} objects that this cluster does not know? If the cluster that it was forced from still runs, or a copy of \
              it, that one loses its data.",

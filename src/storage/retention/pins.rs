@@ -15,6 +15,7 @@ use crate::error::StorageError;
 use crate::limits::EXAMINED_PINS;
 use crate::overlay::Overlay;
 use crate::record::StreamRecord;
+use crate::reference::ForkKey;
 use crate::rows::Rows;
 use crate::tier;
 
@@ -79,6 +80,24 @@ pub(crate) fn unpin(
     }
     overlay.put_entry(Key::Pin { source, from, fork }.encode(), None);
     Ok(())
+}
+
+/// The positions of a source that one of its forks has inherited. `None` for a fork of an earlier version, which has no pin.
+pub(crate) fn inherited(view: &impl Rows, source: u64, fork: &ForkKey) -> Result<Option<Range<u64>>, StorageError> {
+    let fork = match fork {
+        ForkKey::Local(name) => view.stream(name)?.map(|record| ForkId::Local(record.id)),
+        ForkKey::Remote(reference) => Some(ForkId::Remote(reference.fork_id)),
+    };
+    let Some(fork) = fork else { return Ok(None) };
+    let read = |key: Key| {
+        let (from, until) = entry::only(key.encode());
+        view.entries(&from, &until, 1)
+    };
+    let from: u64 = entry::decode_all(&read(Key::PinStart { source, fork })?)?
+        .pop()
+        .unwrap_or(0);
+    let pin: Option<Pin> = entry::decode_all(&read(Key::Pin { source, from, fork })?)?.pop();
+    Ok(pin.map(|pin| pin.from..pin.until))
 }
 
 /// Frees the stream's trimmed bytes that no fork needs.

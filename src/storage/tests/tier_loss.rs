@@ -178,6 +178,7 @@ fn a_reader_of_lost_extents_learns_the_next_intact_message() {
         }),
     ));
     tiered.apply(Op::Append(name("fork"), text("own")));
+    tiered.apply(Op::Create(name("intact-fork"), fork("a", Some(0), 0)));
 
     // A record alone fails no read.
     tiered.update(|update| update.lost = extents.clone());
@@ -282,6 +283,37 @@ fn lost_blocks_are_rebuilt_from_rows_and_objects_that_are_cut_differently() {
         if has_it {
             let all = tiered.read(&name("a"), ReadFrom::Start, ALL).unwrap();
             assert!(texts(&all) == Vec::from_iter((0..16).map(numbered)));
+        }
+    }
+}
+
+#[test]
+fn blocks_are_found_in_an_object_without_a_usable_index() {
+    // Equal sizes, so that only the checksums tell them apart.
+    let names = Vec::from_iter((100..400).map(|number| format!("s{number}")));
+    // The second is the count of entries, and the third in an entry.
+    for (rules, flipped) in [(5, None), (6, Some(9)), (6, Some(30))] {
+        let mut tiered = with_messages(version(rules), 1);
+        for stream in &names {
+            tiered.apply(Op::Create(name(stream), text_stream().with(message(stream))));
+        }
+        tiered.offload();
+        let mut object = tiered.bucket.values().next().unwrap().to_vec();
+        if let Some(byte) = flipped {
+            object[byte] ^= 1;
+        }
+        let mut salvage = Salvage::new(tiered.extents());
+        salvage.offer_object(tier::ObjectId::default(), &object.clone().into());
+        assert_eq!(salvage.found_bytes(), 0);
+        salvage.offer_unindexed(&object.into());
+        assert!(salvage.is_complete(), "version {rules}, {flipped:?}");
+        tiered.put_back(&mut salvage);
+        assert_eq!(tiered.extents()[0].object.random, 2);
+        for stream in &names {
+            assert_eq!(
+                texts(&tiered.read(&name(stream), ReadFrom::Start, ALL).unwrap()),
+                [stream.as_str()]
+            );
         }
     }
 }

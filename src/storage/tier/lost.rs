@@ -12,7 +12,7 @@ use crate::entry;
 use crate::error::StorageError;
 use crate::record::{State, StreamRecord};
 use crate::reference::ForkKey;
-use crate::retention::ranges;
+use crate::retention::{pins, ranges};
 use crate::rows::Rows;
 
 /// How many records one page of a scan reads, and how many extents it reads at a time.
@@ -31,7 +31,7 @@ pub struct LostStream {
     pub ranges: Vec<Range<u64>>,
     /// Whether it is deleted, and only kept for its forks.
     pub is_deleted: bool,
-    /// Some of its forks. They may have inherited lost bytes.
+    /// Some of the forks that have inherited lost bytes, or may have, if they are from before version 5.
     pub forks: Vec<StreamName>,
 }
 
@@ -140,14 +140,20 @@ fn describe(view: &impl Rows, name: StreamName, record: &StreamRecord) -> Result
     if ranges.is_empty() {
         return Ok(None);
     }
-    let mut forks = Vec::new();
+    let (mut candidates, mut forks) = (Vec::new(), Vec::new());
     view.forks(record.id, &mut |fork| {
-        forks.push(match fork {
-            ForkKey::Local(name) => name,
-            ForkKey::Remote(reference) => reference.fork,
-        });
-        continue_if(forks.len() < NAMED_FORKS)
+        candidates.push(fork);
+        continue_if(candidates.len() < PAGE_ENTRIES)
     })?;
+    let has_lost_bytes = |pin: Range<u64>| ranges.iter().any(|lost| lost.start < pin.end && pin.start < lost.end);
+    for fork in candidates {
+        if forks.len() < NAMED_FORKS && pins::inherited(view, record.id, &fork)?.is_none_or(has_lost_bytes) {
+            forks.push(match fork {
+                ForkKey::Local(name) => name,
+                ForkKey::Remote(reference) => reference.fork,
+            });
+        }
+    }
     Ok(Some(LostStream {
         name,
         ranges,

@@ -12,7 +12,8 @@
 
 use bytes::{Buf as _, BufMut as _};
 
-use super::{Extent, ObjectId};
+use super::{Extent, OBJECT_EXTENTS, ObjectId};
+use crate::limits::MAX_ROW_BYTES;
 
 pub(super) const MAGIC: &[u8] = b"weirtier\x01";
 const INDEXED_MAGIC: &[u8] = b"weirtier\x02";
@@ -75,4 +76,20 @@ pub fn read_index(object: ObjectId, data: &[u8]) -> Option<Vec<Extent>> {
     };
     let entries = index[HEADER_BYTES as usize..].chunks_exact(ENTRY_BYTES as usize);
     entries.map(decode).collect()
+}
+
+/// Where the rows of an object begin, and the last one ends. Needs no intact header.
+pub(super) fn row_starts(data: &[u8]) -> Vec<usize> {
+    let rows_from = |first: usize| {
+        let next = |at: &usize| {
+            let length = data.get(*at..)?.try_get_u32_le().ok()? as usize;
+            Some(at + 4 + length).filter(|end| (1..=MAX_ROW_BYTES).contains(&length) && *end <= data.len())
+        };
+        Vec::from_iter(std::iter::successors(Some(first), next))
+    };
+    let declared = index_bytes(data).map_or(MAGIC.len(), |bytes| bytes as usize);
+    let possible = (0..=OBJECT_EXTENTS).map(|count| indexed_bytes(count) as usize);
+    let mut whole = [declared, MAGIC.len()].into_iter().chain(possible).map(rows_from);
+    let is_whole = |starts: &Vec<usize>| starts.len() > 1 && starts.last() == Some(&data.len());
+    whole.find(is_whole).unwrap_or_else(|| rows_from(declared))
 }

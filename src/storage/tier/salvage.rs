@@ -1,16 +1,20 @@
 //! Rebuilds lost blocks from whatever else has their bytes: other objects, and the rows in a backup. A block counts only if it
 //! has the lost extent's checksum, so no source needs to be trusted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
 
 use super::block::Builder;
+use super::object::row_starts;
 use super::{Block, Extent, Indexed, ObjectId, Pack, read_index};
 use crate::error::StorageError;
 use crate::redb::{visit_exported_entries, visit_exported_rows};
 use crate::row::{Row, RowRef};
+
+/// How many checksums are tried in an object without an index. Each may match by chance, with a probability of 2^-32.
+const MAX_TRIALS: usize = 1 << 14;
 
 /// A search for the blocks of some extents.
 #[derive(Debug, Default)]
@@ -67,6 +71,33 @@ impl Salvage {
                 && let Some(block) = Block::extract(&extent, data, 0)
             {
                 self.offer_block(&extent, block);
+            }
+        }
+    }
+
+    /// Searches an object without a usable index for wanted blocks, by their sizes and checksums.
+    pub fn offer_unindexed(&mut self, data: &Bytes) {
+        let mut by_size: BTreeMap<u64, VecDeque<Extent>> = BTreeMap::new();
+        for (extent, _) in self.wanted.values() {
+            by_size.entry(extent.bytes).or_default().push_back(*extent);
+        }
+        let (starts, mut trials) = (row_starts(data), 0..MAX_TRIALS);
+        for (number, start) in starts.iter().enumerate() {
+            for end in &starts[number + 1..] {
+                let Some(candidates) = by_size.get_mut(&((end - start) as u64)) else {
+                    continue;
+                };
+                let mut tried = candidates.iter().zip(&mut trials).enumerate();
+                let found =
+                    tried.find_map(|(at, (extent, _))| Some((at, Block::decode(extent, data.slice(*start..*end))?)));
+                if let Some((at, block)) = found {
+                    // Blocks are mostly in the order of their extents, so the next search begins behind this one.
+                    candidates.rotate_left(at);
+                    if let Some(extent) = candidates.pop_front() {
+                        self.offer_block(&extent, block);
+                    }
+                    break;
+                }
             }
         }
     }
