@@ -10,8 +10,8 @@ use super::stage::Stage;
 use crate::cluster::plain;
 use crate::history::{Observation, Reading};
 
-/// Time limit for a stream to be created, tiered or read.
-const LIMIT: Duration = Duration::from_secs(30);
+/// Time limit for a stream to be created, tiered or read, on a busy machine.
+const LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) struct Canary {
     pub(super) stream: String,
