@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use weir_cluster::{Node, NodeOptions, OpenError, Versions};
 
+use crate::alarms::Alarms;
 use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, three, until, until_led};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -121,6 +122,7 @@ async fn another_clusters_disk_is_refused() {
 }
 
 fn damage(file: std::path::PathBuf) -> Vec<u8> {
+    Alarms::of_this_test().expect_damage();
     let mut bytes = std::fs::read(&file).unwrap();
     bytes[20] ^= 1;
     std::fs::write(file, &bytes).unwrap();
@@ -159,6 +161,8 @@ async fn a_damaged_founder_without_nodes_or_join_finds_those_that_joined_it_from
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_is_refused_where_the_node_is_needed_or_the_cluster_is_older() {
+    // One declaration for all clusters, as the tasks of one end while the next begins.
+    let _alarms = Alarms::of_this_test();
     let newest = Versions::KNOWN.newest;
     for (count, replication_factor, newest) in [(1, 3, newest), (2, 3, newest), (3, 1, newest), (3, 3, 5)] {
         let (mut places, addresses) = places(count).await;
