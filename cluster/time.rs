@@ -15,7 +15,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -51,8 +51,6 @@ pub(crate) struct ClusterTime {
     started: Instant,
     /// The steady clock minus the time since `started`, in milliseconds.
     steady: AtomicI64,
-    /// The latest time of the steady clock in any group's log.
-    logged: AtomicU64,
     /// The wall clock minus the time since `started`, in milliseconds. If it is unknown, this machine's clock is used.
     wall: AtomicI64,
     standing: watch::Sender<Standing>,
@@ -73,7 +71,6 @@ impl ClusterTime {
             own,
             started: Instant::now(),
             steady: AtomicI64::new(UNKNOWN),
-            logged: AtomicU64::new(0),
             wall: AtomicI64::new(UNKNOWN),
             standing: watch::Sender::new(Standing::Guessed),
             error_ms: AtomicI64::new(0),
@@ -102,19 +99,6 @@ impl ClusterTime {
         }
         self.hear_steady(self.wall());
         self.known_steady().unwrap_or_default()
-    }
-
-    /// Like [`Self::hear_steady`], for a time that comes from a log and so survives a restart.
-    pub(crate) fn hear_logged(&self, steady: Timestamp) {
-        self.hear_steady(steady);
-        self.logged.fetch_max(steady.as_millis(), Ordering::Relaxed);
-    }
-
-    /// How far the steady clock would fall back if all nodes restarted now.
-    pub(crate) fn unlogged(&self) -> Duration {
-        let logged = self.logged.load(Ordering::Relaxed);
-        let steady = self.known_steady().unwrap_or_default();
-        Duration::from_millis(steady.as_millis().saturating_sub(logged))
     }
 
     /// Moves the steady clock forward to `steady`, if it is behind.
@@ -291,6 +275,8 @@ impl Clock for ClusterTime {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::AtomicU64;
+
     use super::*;
 
     #[derive(Default)]

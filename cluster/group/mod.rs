@@ -305,7 +305,7 @@ impl Group {
                 time: Arc::clone(&self.context.time),
             });
             if let Some(last) = local.machine.last_stamp() {
-                self.context.time.hear_logged(last.at);
+                self.context.time.hear_steady(last.at);
             }
             // Starts the clock.
             local.now(&self.context.time);

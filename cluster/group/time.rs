@@ -41,7 +41,7 @@ impl LocalReplica {
                 (time.moment(steady.at), steady.is_binding)
             }
             Some(last) => {
-                time.hear_logged(last.at);
+                time.hear_steady(last.at);
                 (time.now(), true)
             }
         };
@@ -206,11 +206,6 @@ impl Group {
             let leader = Leader { term, node: replica };
             local.clock.hear(leader, steady, asked_ms, time.monotonic_ms());
         }
-    }
-
-    /// Whether the group's rules use a steady clock.
-    pub(crate) fn has_steady_clock(&self) -> bool {
-        self.local().is_some_and(|local| local.machine.last_stamp().is_some())
     }
 
     /// Writes the steady clock's time to the log. After a restart, the clock resumes from there.

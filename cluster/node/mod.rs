@@ -43,7 +43,7 @@ use crate::admin::Admin;
 use crate::blocking::blocking;
 use crate::control::{MetaGroupState, ReplicaManager};
 use crate::epoch::EpochStreams;
-use crate::limits::{HOUSEKEEPING_INTERVAL, LEADER_PAUSE};
+use crate::limits::LEADER_PAUSE;
 use crate::probe::Probe;
 use crate::raft::Replica;
 use crate::repair::RepairOptions;
@@ -166,11 +166,6 @@ impl Node {
         let _ = tokio::join!(flushed, transfer_leadership());
         self.manager.end().await;
         let groups = self.manager.groups();
-        if self.time.unlogged() >= HOUSEKEEPING_INTERVAL
-            && let Some(group) = groups.iter().find(|group| group.leads() && group.has_steady_clock())
-        {
-            group.log_steady().await;
-        }
         futures_util::future::join_all(groups.iter().map(|group| group.close())).await;
         // The balancer may have transferred other groups' leadership to this node meanwhile.
         let _ = transfer_leadership().await;
