@@ -21,6 +21,7 @@ use crate::{
     replica_log::ReplicaLog,
     segment,
     types::{ReplicaKey, ReplicaState, SpaceStatus, Stats},
+    watermark::Watermark,
     writer::{Plan, Step, Writer},
 };
 use parking_lot::Mutex;
@@ -98,7 +99,7 @@ impl Journal {
     }
 
     /// Like [`Journal::open`], but without threads: the stepper does all the work. Submissions that would block are
-    /// refused as busy.
+    /// refused as busy. It keeps no watermark, which is the state after the worst power loss.
     ///
     /// # Errors
     /// As [`Journal::open`].
@@ -176,10 +177,18 @@ fn open(
     disk.create_dir(dir).map_err(OpenError::io("create", dir))?;
     let loaded = recover::load(dir, &options, disk.as_ref())?;
     let context = Arc::new(Context::new(options, dir.to_path_buf(), disk, blocking));
+    if blocking && loaded.is_none() {
+        Watermark::remove(dir, context.disk.as_ref())?;
+    }
     let (loaded, fresh) = match loaded {
         Some(loaded) => (loaded, false),
         None => (make_new(&context)?, true),
     };
+    let watermark = blocking.then(|| Watermark::open(dir, &context.options.identity, context.disk.as_ref()));
+    let watermark = watermark.flatten();
+    if let Some(watermark) = &watermark {
+        watermark.check(&loaded)?;
+    }
     let recovered = Recovered {
         fresh,
         replicas: loaded
@@ -191,7 +200,7 @@ fn open(
         frames: loaded.frames,
         segments: loaded.segments.len() as u64,
     };
-    let stepper = adopt(&context, loaded);
+    let stepper = adopt(&context, loaded, watermark);
     Ok((
         Journal {
             context,
@@ -223,7 +232,7 @@ fn make_new(context: &Context) -> Result<Loaded, OpenError> {
 }
 
 /// Makes the writer and the preparer continue from the recovered state.
-fn adopt(context: &Arc<Context>, loaded: Loaded) -> Stepper {
+fn adopt(context: &Arc<Context>, loaded: Loaded, watermark: Option<Watermark>) -> Stepper {
     let next_number = loaded.next_number();
     context
         .queue()
@@ -251,6 +260,7 @@ fn adopt(context: &Arc<Context>, loaded: Loaded) -> Stepper {
         goes_through: true,
         synced: 0,
         seen_frame: 0,
+        watermark,
     };
     let preparer = Preparer {
         context: context.clone(),

@@ -12,6 +12,7 @@
 //! | `budget` | the size of new segments; which entries are over the budget |
 //! | `prepare` | creating and recycling segments ahead of need |
 //! | `recover/` | opening existing files: scan, checks, replay |
+//! | `watermark` | the number of the last synced frame, by which recovery notices a lost end |
 //! | `replica_log` | one replica in memory: as submitted, and as synced |
 //! | `index`, `cache` | where entries stand on disk; the budget of those in memory |
 //! | `queue`, `context` | the writer's queue; state that all threads share |
@@ -52,6 +53,7 @@ mod segment;
 mod segment_gc;
 mod submit;
 mod types;
+mod watermark;
 mod writer;
 
 pub use disk::{Disk, DiskFile, RealDisk};

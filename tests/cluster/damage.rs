@@ -74,7 +74,7 @@ const fn damage(file: &'static str, how: How, must: Must) -> Damage {
     Damage { file, how, must }
 }
 
-const DAMAGES: [Damage; 35] = [
+const DAMAGES: [Damage; 37] = [
     damage("identity.json", How::Missing, Must::Refuse),
     damage("identity.json", How::Empty, Must::Refuse),
     damage("identity.json", How::Halved, Must::Refuse),
@@ -95,6 +95,8 @@ const DAMAGES: [Damage; 35] = [
     damage("journal/0000000001.seg", How::FlippedAnywhere, Must::Refuse),
     damage("journal/0000000001.seg", How::Old, Must::Refuse),
     damage("journal/0000000002.seg", How::Missing, Must::Serve),
+    damage("journal/watermark", How::Missing, Must::Serve),
+    damage("journal/watermark", How::Flipped(5), Must::Serve),
     damage("meta", How::Missing, Must::Serve),
     damage("meta/1.state", How::Missing, Must::Serve),
     damage("meta/1.state", How::Empty, Must::Refuse),

@@ -14,7 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use weir_journal::{Disk, DiskFile, Journal, LogId, Options, RealDisk, SubmitError};
+use weir_journal::{Disk, DiskFile, Journal, LogId, OpenError, Options, RealDisk, SubmitError};
 
 use crate::{
     model::Model,
@@ -130,6 +130,39 @@ fn closing_completes_what_was_submitted() {
     let refused = journal.append(key(1), vec![entry(500, "x")], ignore());
     assert!(matches!(refused, Err(SubmitError::Failed(failure)) if failure.is_close()));
     assert!(journal.read(key(1), 0..1, 1).is_err());
+}
+
+#[test]
+fn an_end_that_was_synced_is_not_taken_for_a_torn_write() {
+    let (dir, killed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (journal, _) = open_threads(dir.path(), options(), RealDisk);
+    for (index, payload) in [(0, "<first>"), (1, "<second>"), (2, "<third>")] {
+        let (done, response) = channel();
+        journal.append(key(1), vec![entry(index, payload)], done).unwrap();
+        response.recv_timeout(WAIT).unwrap().unwrap();
+    }
+    // The files as a killed process leaves them: without the empty frame of a clean close.
+    let names = ["watermark", "0000000001.seg"];
+    let [watermark, intact] = names.map(|name| std::fs::read(dir.path().join(name)).unwrap());
+    let find = |text: &[u8]| intact.windows(text.len()).position(|part| part == text).unwrap();
+    let (mut flipped, mut zeroed) = (intact.clone(), intact.clone());
+    flipped[find(b"<third>")] ^= 1;
+    zeroed[find(b"<second>")..].fill(0);
+    let entries = |segment: &[u8], watermark: &[u8]| {
+        RealDisk.remove_dir(killed.path()).unwrap();
+        RealDisk.create_dir(killed.path()).unwrap();
+        std::fs::write(killed.path().join(names[0]), watermark).unwrap();
+        std::fs::write(killed.path().join(names[1]), segment).unwrap();
+        Journal::open(killed.path(), options(), Arc::new(RealDisk)).map(|(journal, _)| all(&journal, 1).len())
+    };
+    assert_eq!(entries(&intact, &watermark).unwrap(), 3);
+    for (segment, left) in [(&flipped, 2), (&zeroed, 1)] {
+        let error = entries(segment, &watermark).unwrap_err();
+        assert!(matches!(error, OpenError::Damaged(_)), "{error}");
+        assert_eq!(entries(segment, &[]).unwrap(), left);
+    }
+    // A damaged watermark raises no alarm.
+    assert_eq!(entries(&intact, &[0xff; 12]).unwrap(), 3);
 }
 
 /// The real disk, with switches for failing syncs, slow syncs, and a full disk.

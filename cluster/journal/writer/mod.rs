@@ -24,6 +24,7 @@ use crate::{
     replica_log::{ReplicaLog, record_bytes},
     segment::Segment,
     types::{Callback, LogId},
+    watermark::Watermark,
 };
 
 use fill::{Built, Placed};
@@ -73,6 +74,7 @@ pub(crate) struct Writer {
     pub(crate) synced: u64,
     /// Value of `next_frame` at the last call of `tidy`, to tell whether the writer has been idle since.
     pub(crate) seen_frame: u64,
+    pub(crate) watermark: Option<Watermark>,
 }
 
 /// The journal's own records, to be written with the next frame.

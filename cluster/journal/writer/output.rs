@@ -35,6 +35,9 @@ impl Writer {
         if self.write_frame().map_err(|error| self.write_error(&error))? == Written::PageCache {
             self.sync()?;
         }
+        if let Some(watermark) = &self.watermark {
+            watermark.set(self.next_frame);
+        }
         self.advance(began);
         Ok(())
     }
