@@ -46,6 +46,11 @@ fn is_right(has_objects: bool, replies: &[pb::CompareBucketReply]) -> bool {
     side(true, 1) > side(false, 0)
 }
 
+/// Whether enough of a cluster's `nodes` have replied. Silence must not confirm a server, least of all one that was found wrong.
+fn can_decide(known: &Server, has_objects: bool, replies: usize, nodes: usize) -> bool {
+    2 * (replies + 1) > nodes || (has_objects && !matches!(known, Server::Wrong(_)))
+}
+
 impl Tier {
     /// Responds to another node's comparison. `None` if this one cannot tell.
     pub(crate) async fn compare_bucket(&self, request: pb::CompareBucket) -> Option<pb::CompareBucketReply> {
@@ -74,8 +79,8 @@ impl Tier {
     ) -> Result<(), TierError> {
         let (url, samples) = (self.client.url(), &samples[..SAMPLES.min(samples.len())]);
         let can_ask = RulesVersion::new(context.versions.running()).is_ok_and(RulesVersion::has_bucket_state);
-        let mut others = if can_ask {
-            self.current_reports().await.0
+        let (mut others, nodes) = if can_ask {
+            self.current_reports().await
         } else {
             Default::default()
         };
@@ -102,10 +107,10 @@ impl Tier {
         let dissent = Vec::from_iter(dissent.map(|(node, _)| node.to_string())).join(", ");
         let replies = Vec::from_iter(replies.into_iter().flatten());
         let has_objects = self.client.has_objects(group, samples).await?;
-        if replies.is_empty() && !others.is_empty() && !has_objects {
-            return Err(Fault::Unavailable("no other node can compare its bucket with this one's").into());
-        }
         let mut server = self.server.lock();
+        if !can_decide(&server, has_objects, replies.len(), nodes) {
+            return Err(Fault::Unavailable("too few other nodes can compare their bucket with this one's").into());
+        }
         if is_right(has_objects, &replies) {
             // Nodes that could not be asked yet may still differ.
             *server = if can_ask { Server::Confirmed } else { Server::Unknown };
@@ -153,6 +158,17 @@ async fn ask(context: &NodeContext, node: u64, body: Bytes) -> Option<pb::Compar
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn silence_confirms_only_a_server_that_has_the_objects_and_was_not_found_wrong() {
+        let wrong = Server::Wrong(String::new());
+        assert!(can_decide(&Server::Unknown, false, 0, 1));
+        assert!(can_decide(&Server::Unknown, true, 0, 3));
+        assert!(can_decide(&wrong, false, 1, 3));
+        assert!(!can_decide(&Server::Unknown, false, 0, 3));
+        assert!(!can_decide(&Server::Unknown, false, 1, 4));
+        assert!(!can_decide(&wrong, true, 0, 3));
+    }
 
     #[test]
     fn the_side_with_the_objects_wins_and_otherwise_the_larger_one() {
