@@ -18,6 +18,7 @@ use super::data_directory::DataDirectory;
 use super::options::OpenError;
 use crate::control::{Commands, Member, MetaGroupState, ReplicaManager, read, write_atomically};
 use crate::raft::become_only_member;
+use crate::repair::OldFiles;
 
 const FILE: &str = "forced-new-cluster";
 const BEGUN: &[u8] = b"begun\n";
@@ -63,6 +64,10 @@ pub(super) async fn begin(
     member: &Member,
     machine: &MetaGroupState,
 ) -> Result<(), OpenError> {
+    OldFiles::keep_all(&data_dir.dir).map_err(|source| OpenError::DataDir {
+        path: data_dir.dir.clone(),
+        source,
+    })?;
     write_atomically(&*data_dir.disk, &data_dir.dir, FILE, BEGUN).map_err(|source| failed(data_dir, source))?;
     let key = ReplicaKey {
         group: 0,

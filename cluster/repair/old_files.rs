@@ -47,6 +47,18 @@ impl OldFiles {
         uuids.map(|uuid| Self::of(data_dir, uuid)).collect()
     }
 
+    /// Renames the files of all former nodes so that they are never deleted. A forced new cluster removes those nodes without a
+    /// rebuild, so the files may be the last copy of a group.
+    pub(crate) fn keep_all(data_dir: &Path) -> io::Result<()> {
+        for files in Self::all(data_dir) {
+            let path = files.path.with_extension("kept");
+            fs::rename(&files.path, &path)?;
+            File::open(data_dir.join(DIR))?.sync_all()?;
+            tracing::warn!(path = %path.display(), "a damaged node's files stay: they may have what the new cluster lacks");
+        }
+        Ok(())
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }

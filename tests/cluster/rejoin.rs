@@ -247,6 +247,33 @@ fn a_return_continues_wherever_it_was_interrupted() {
 }
 
 #[test]
+fn a_forced_new_cluster_keeps_the_files_of_a_former_node() {
+    let mut cluster = filled(Cluster::start(&FLAGS));
+    cluster.stop(0);
+    Place::in_identity(&cluster, 0).flip();
+    cluster.start_all();
+    assert_returns(&cluster, 0, 1);
+    cluster.stop_all();
+    // As if the rebuild had not been verified yet.
+    let log = log(&cluster, 0);
+    let uuid = log
+        .split("/damaged/")
+        .nth(1)
+        .unwrap()
+        .split_whitespace()
+        .next()
+        .unwrap();
+    let damaged = cluster.data_dir(0).join("damaged");
+    fs::create_dir_all(damaged.join(uuid)).unwrap();
+    fs::write(damaged.join(uuid).join("store"), "the last copy").unwrap();
+
+    declare(Injected::Fault);
+    assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
+    assert!(has_logged(&cluster, 0, &["files stay", uuid]));
+    assert_eq!(files_in(&damaged), [damaged.join(format!("{uuid}.kept/store"))]);
+}
+
+#[test]
 fn without_room_for_both_copies_the_old_files_go_first() {
     let disk = match Disk::mount(1 << 30) {
         Ok(disk) => disk,
