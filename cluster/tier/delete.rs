@@ -41,6 +41,7 @@ impl GroupTier {
             if self.group.read_store(dead).await?.0.is_empty() {
                 return Ok(());
             }
+            self.require_server().await?;
             // After a restart, the store may be from before the new lineage.
             let (forget, state, bucket) = self.group.read_after_barrier(dead).await?;
             let is_own = |id: &&ObjectId| !bucket.is_shared || id.lineage() == state.lineage();

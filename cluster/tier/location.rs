@@ -101,6 +101,11 @@ impl Tier {
         (others.chain(own).collect(), in_use(&states.borrow()).count())
     }
 
+    pub(super) fn nodes_in_use(&self) -> Vec<u64> {
+        let state = self.cluster.get().map(|cluster| Arc::clone(&cluster.states.borrow()));
+        state.map_or_else(Vec::new, |state| in_use(&state).map(|(node, _)| node).collect())
+    }
+
     /// As [`Self::reports`], after asking the nodes.
     pub(super) async fn current_reports(&self) -> (BTreeMap<u64, pb::TierReport>, usize) {
         if let Some(Cluster { survey, states }) = self.cluster.get() {

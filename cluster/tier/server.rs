@@ -29,8 +29,8 @@ pub(super) enum Server {
     #[default]
     Unknown,
     Confirmed,
-    /// With the text for operators.
-    Wrong(String),
+    /// With the nodes that could not read the nonce.
+    Wrong(Vec<u64>),
 }
 
 /// Whether a node's server is the right one, by the `replies` of the others. The side that has the cluster's objects wins, and
@@ -46,9 +46,22 @@ fn is_right(has_objects: bool, replies: &[pb::CompareBucketReply]) -> bool {
     side(true, 1) > side(false, 0)
 }
 
-/// Whether enough of a cluster's `nodes` have replied. Silence must not confirm a server, least of all one that was found wrong.
-fn can_decide(known: &Server, has_objects: bool, replies: usize, nodes: usize) -> bool {
-    2 * (replies + 1) > nodes || (has_objects && !matches!(known, Server::Wrong(_)))
+/// Whether the nodes that have `replied` suffice. Silence must not confirm a server, least of all one that was found wrong: a
+/// node on the same wrong server would agree. `silent` has the other nodes that may have this `tier_url`.
+fn can_decide(known: &Server, has_objects: bool, replied: &[u64], silent: &[u64]) -> bool {
+    let is_majority = replied.len() + 1 > silent.len();
+    match known {
+        Server::Wrong(dissenters) => {
+            let has_dissenter = |nodes: &[u64]| nodes.iter().any(|node| dissenters.contains(node));
+            is_majority && (has_dissenter(replied) || !has_dissenter(silent))
+        }
+        Server::Unknown | Server::Confirmed => is_majority || has_objects,
+    }
+}
+
+fn describe(dissenters: &[u64]) -> String {
+    let nodes = Vec::from_iter(dissenters.iter().map(u64::to_string)).join(", ");
+    format!("this node's bucket is not on the same server as that of node {nodes}: give it the same AWS_ENDPOINT_URL")
 }
 
 impl Tier {
@@ -79,13 +92,17 @@ impl Tier {
     ) -> Result<(), TierError> {
         let (url, samples) = (self.client.url(), &samples[..SAMPLES.min(samples.len())]);
         let can_ask = RulesVersion::new(context.versions.running()).is_ok_and(RulesVersion::has_bucket_state);
-        let (mut others, nodes) = if can_ask {
-            self.current_reports().await
-        } else {
-            Default::default()
-        };
-        others.retain(|node, report| *node != context.node && report.url == url);
-        let others = Vec::from_iter(others.into_keys());
+        let (mut others, mut silent) = (Vec::new(), Vec::new());
+        if can_ask {
+            let (reports, _) = self.current_reports().await;
+            for node in self.nodes_in_use().into_iter().filter(|node| *node != context.node) {
+                match reports.get(&node) {
+                    Some(report) if report.url == url => others.push(node),
+                    Some(_) => {}
+                    None => silent.push(node),
+                }
+            }
+        }
         let ask_all = |nonce: Bytes| {
             let request = pb::CompareBucket {
                 url,
@@ -100,15 +117,20 @@ impl Tier {
             ))
         };
         let replies = self.client.with_nonce(context.node, ask_all).await?;
-        let dissent = others
-            .iter()
-            .zip(&replies)
-            .filter(|(_, reply)| reply.is_some_and(|reply| !reply.has_nonce));
-        let dissent = Vec::from_iter(dissent.map(|(node, _)| node.to_string())).join(", ");
+        let (mut replied, mut dissenters) = (Vec::new(), Vec::new());
+        for (node, reply) in others.into_iter().zip(&replies) {
+            match reply {
+                Some(reply) => {
+                    replied.push(node);
+                    dissenters.extend((!reply.has_nonce).then_some(node));
+                }
+                None => silent.push(node),
+            }
+        }
         let replies = Vec::from_iter(replies.into_iter().flatten());
         let has_objects = self.client.has_objects(group, samples).await?;
         let mut server = self.server.lock();
-        if !can_decide(&server, has_objects, replies.len(), nodes) {
+        if !can_decide(&server, has_objects, &replied, &silent) {
             return Err(Fault::Unavailable("too few other nodes can compare their bucket with this one's").into());
         }
         if is_right(has_objects, &replies) {
@@ -116,11 +138,9 @@ impl Tier {
             *server = if can_ask { Server::Confirmed } else { Server::Unknown };
             return Ok(());
         }
-        let text = format!(
-            "this node's bucket is not on the same server as that of node {dissent}: give it the same AWS_ENDPOINT_URL"
-        );
+        let text = describe(&dissenters);
         if !matches!(
-            std::mem::replace(&mut *server, Server::Wrong(text.clone())),
+            std::mem::replace(&mut *server, Server::Wrong(dissenters)),
             Server::Wrong(_)
         ) {
             tracing::error!(cause = text, "this node cannot use the cold tier");
@@ -132,7 +152,7 @@ impl Tier {
     /// Why this node's server is the wrong one, if it is.
     pub(super) fn wrong_server(&self) -> Option<String> {
         match &*self.server.lock() {
-            Server::Wrong(text) => Some(text.clone()),
+            Server::Wrong(dissenters) => Some(describe(dissenters)),
             Server::Unknown | Server::Confirmed => None,
         }
     }
@@ -161,13 +181,16 @@ mod tests {
 
     #[test]
     fn silence_confirms_only_a_server_that_has_the_objects_and_was_not_found_wrong() {
-        let wrong = Server::Wrong(String::new());
-        assert!(can_decide(&Server::Unknown, false, 0, 1));
-        assert!(can_decide(&Server::Unknown, true, 0, 3));
-        assert!(can_decide(&wrong, false, 1, 3));
-        assert!(!can_decide(&Server::Unknown, false, 0, 3));
-        assert!(!can_decide(&Server::Unknown, false, 1, 4));
-        assert!(!can_decide(&wrong, true, 0, 3));
+        assert!(can_decide(&Server::Unknown, false, &[], &[]));
+        assert!(can_decide(&Server::Unknown, true, &[], &[2, 3]));
+        assert!(!can_decide(&Server::Unknown, false, &[], &[2, 3]));
+        assert!(!can_decide(&Server::Unknown, false, &[2], &[3, 4]));
+        let wrong = Server::Wrong(vec![3]);
+        assert!(!can_decide(&wrong, true, &[], &[2, 3]));
+        assert!(!can_decide(&wrong, false, &[2], &[3]));
+        assert!(can_decide(&wrong, false, &[3], &[2]));
+        // The dissenter has left the cluster.
+        assert!(can_decide(&wrong, false, &[2], &[4]));
     }
 
     #[test]
