@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use prost::Message as _;
-use weir_meta::{MetaCommand, MetaState, NewNode, NodeId, NodeUuid};
+use weir_meta::{MetaCommand, MetaState, NewNode, NodeId, NodeState, NodeUuid};
 use weir_mutant::Mutant;
 use weir_proto::control::{self as pb, rejoin_reply::Verdict};
 
@@ -92,9 +92,15 @@ async fn decide(
     let register = MetaCommand::RegisterNode(successor);
     let outcome = parts.commands.run_here(&register).await.map_err(failed)?;
     tracing::info!(node = %old, "a node with damaged files returns as a new node");
-    parts
-        .joined(&outcome.detail)
-        .ok_or_else(|| failed(CommandError::NoLeader))
+    let reply = parts.joined(&outcome.detail);
+    let reply = reply.ok_or_else(|| failed(CommandError::NoLeader))?;
+    if state.node(old).is_some_and(|info| info.state == NodeState::Draining) {
+        let drain = MetaCommand::SetDraining(NodeId(reply.node));
+        if let Err(error) = parts.commands.run_here(&drain).await {
+            tracing::warn!(node = reply.node, %error, "a decommissioned node has returned as an active one");
+        }
+    }
+    Ok(reply)
 }
 
 /// The checks that need only the state. Returns the damaged node, if the state has it.
