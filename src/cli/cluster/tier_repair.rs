@@ -121,7 +121,8 @@ impl Check {
 
 pub(super) async fn lost(client: &Client, json: bool) -> Result<(), ClientError> {
     let (mut replicas, groups) = Replicas::of(client).await?;
-    replicas.check(&groups).await?;
+    // What is recorded can be listed without the bucket.
+    let checked = replicas.check(&groups).await;
     let (mut values, mut rows) = (Vec::new(), Vec::new());
     for group in &groups {
         let mut after: Option<String> = None;
@@ -150,12 +151,16 @@ pub(super) async fn lost(client: &Client, json: bool) -> Result<(), ClientError>
     }
     drop(replicas);
     rows.sort();
+    if rows.is_empty() && checked.is_err() {
+        return checked.map(drop);
+    }
     let text = if rows.is_empty() {
         "no data is known to be lost; `weir cluster scrub` also verifies the checksums".to_owned()
     } else {
         table(["STREAM", "FROM", "UNTIL", "FORKS"], &rows)
     };
-    report(json, &json!({ "streams": values }), &text)
+    report(json, &json!({ "streams": values }), &text)?;
+    checked.map(drop)
 }
 
 pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(), ClientError> {
