@@ -255,3 +255,21 @@ fn a_row_that_no_replica_has_intact_causes_no_endless_uploads() {
     std::thread::sleep(std::time::Duration::from_secs(5));
     assert!(uploads() <= 2, "{:?}", s3.keys("tier"));
 }
+
+#[test]
+fn a_scrub_finds_a_store_that_was_deleted_and_writes_it_again() {
+    for replicas in ["3", "1"] {
+        let (mut cluster, data) = stopped_cluster(&["--replication-factor", replicas]);
+        cluster.start_all();
+        let has_store =
+            |node: &usize| fs::read_dir(cluster.data_dir(*node).join("groups")).is_ok_and(|dir| dir.count() > 0);
+        let path = store(&cluster, (0..NODES).find(has_store).unwrap());
+        cluster.declare(Injected::Damage);
+        fs::remove_file(&path).unwrap();
+        let output = command(&cluster, 0, &["scrub"]).unwrap();
+        assert!(output.contains("1 repaired") && path.exists(), "{output}");
+        cluster.kill_all();
+        cluster.start_all();
+        assert_holds(&stream(&cluster, 0, PATH), &data);
+    }
+}

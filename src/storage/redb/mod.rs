@@ -82,7 +82,7 @@ use self::store::{Snapshot, Store};
 use self::tables::{ENTRIES, FORMAT_KEY, META, decode_format, encode_format};
 use crate::command::{Applied, Batch};
 use crate::contract::{Export, Import, Inherited, PendingCheckpoint, Storage};
-use crate::damage::{Damage, RowRange, ScrubCursor, Scrubbed};
+use crate::damage::{Damage, Phase, RowRange, ScrubCursor, Scrubbed};
 use crate::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 use crate::entry::{Entry, KeyRange};
 use crate::error::StorageError;
@@ -526,7 +526,16 @@ impl Storage for RedbStorage {
     }
 
     fn scrub(&self, cursor: &mut ScrubCursor, max_bytes: u64) -> Result<Scrubbed, StorageError> {
-        scrub::scrub(&self.store.open(), cursor, max_bytes)
+        let file = self.store.open();
+        let begins = matches!(cursor.0, Phase::Start);
+        let mut step = scrub::scrub(&file, cursor, max_bytes)?;
+        // A deleted file stays readable until it is closed.
+        if begins && !self.files.exists(&self.options.path)? {
+            let damage = Damage::new("the file was deleted while it was open".to_owned());
+            file.control.record_damage(damage.clone());
+            step.damage.push(damage);
+        }
+        Ok(step)
     }
 
     fn export_rows(&self, range: &RowRange) -> Result<Option<Bytes>, StorageError> {
