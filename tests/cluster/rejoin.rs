@@ -274,6 +274,18 @@ fn a_forced_new_cluster_keeps_the_files_of_a_former_node() {
 }
 
 #[test]
+fn a_decommissioned_node_stays_so_when_it_returns() {
+    let mut cluster = filled(Cluster::start(&[&FLAGS[..], &["--replication-factor", "2"]].concat()));
+    command(&cluster, 0, &["decommission", "3"]).unwrap();
+    cluster.stop(2);
+    Place::in_identity(&cluster, 2).flip();
+    cluster.start_all();
+    eventually("the successor is draining", || {
+        node_states(&cluster, 0) == ["active", "active", "removed", "draining"]
+    });
+}
+
+#[test]
 fn without_room_for_both_copies_the_old_files_go_first() {
     let disk = match Disk::mount(1 << 30) {
         Ok(disk) => disk,
