@@ -10,6 +10,7 @@ use crate::tier;
 /// An operation of any version. Rules that do not know it refuse it with [`weir_protocol::Unmet::Unsupported`].
 #[derive(Debug, Clone)]
 #[non_exhaustive]
+#[expect(clippy::large_enum_variant, reason = "nearly all operations are basic ones")]
 pub enum ExtendedOp {
     /// One of versions 1 to 5.
     Basic(Op),
