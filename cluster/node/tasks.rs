@@ -218,6 +218,7 @@ pub(super) async fn watch_failures(
         }
         match meta.checkpoint(true).await {
             Ok(()) => checkpointed_at = Some(applied),
+            Err(_) if meta.is_closed() => return,
             Err(error) => {
                 tracing::error!(%error, "a checkpoint of the meta group failed");
                 failed.send_replace(Some(error.to_string()));

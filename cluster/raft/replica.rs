@@ -526,11 +526,17 @@ impl Replica {
         }
     }
 
-    /// Why this replica has stopped, if it has.
+    /// Why this replica has stopped, unless it runs or was closed.
     pub(crate) fn failure(&self) -> Option<String> {
         let metrics = self.raft.metrics();
         let state = &metrics.borrow_watched().running_state;
-        state.as_ref().err().map(ToString::to_string)
+        let failure = state.as_ref().err().map(ToString::to_string);
+        failure.filter(|_| !self.is_closed())
+    }
+
+    /// Whether [`Self::close`] has begun.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.gate.is_closed()
     }
 
     /// Makes a checkpoint of the applied entries, if one is due or there are many, and then purges the log that is no
