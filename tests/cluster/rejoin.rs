@@ -256,13 +256,7 @@ fn a_forced_new_cluster_keeps_the_files_of_a_former_node() {
     cluster.stop_all();
     // As if the rebuild had not been verified yet.
     let log = log(&cluster, 0);
-    let uuid = log
-        .split("/damaged/")
-        .nth(1)
-        .unwrap()
-        .split_whitespace()
-        .next()
-        .unwrap();
+    let uuid = &log.split("/damaged/").nth(1).unwrap()[..36];
     let damaged = cluster.data_dir(0).join("damaged");
     fs::create_dir_all(damaged.join(uuid)).unwrap();
     fs::write(damaged.join(uuid).join("store"), "the last copy").unwrap();
@@ -277,6 +271,7 @@ fn a_forced_new_cluster_keeps_the_files_of_a_former_node() {
 fn a_decommissioned_node_stays_so_when_it_returns() {
     let mut cluster = filled(Cluster::start(&[&FLAGS[..], &["--replication-factor", "2"]].concat()));
     command(&cluster, 0, &["decommission", "3"]).unwrap();
+    cluster.wait_until_settled();
     cluster.stop(2);
     Place::in_identity(&cluster, 2).flip();
     cluster.start_all();
