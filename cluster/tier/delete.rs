@@ -13,6 +13,7 @@ use weir_protocol::Fault;
 use weir_storage::tier::{self, Command, ObjectId, Update};
 
 use super::group::{PER_COMMAND, states};
+use super::server::SAMPLES;
 use super::{GroupTier, TierError, losses};
 use crate::group::Group;
 
@@ -41,11 +42,15 @@ impl GroupTier {
             if self.group.read_store(dead).await?.0.is_empty() {
                 return Ok(());
             }
-            self.require_server().await?;
             // After a restart, the store may be from before the new lineage.
             let (forget, state, bucket) = self.group.read_after_barrier(dead).await?;
             let is_own = |id: &&ObjectId| !bucket.is_shared || id.lineage() == state.lineage();
             let own: Vec<ObjectId> = forget.iter().filter(is_own).copied().collect();
+            // A bucket that is over its quota takes no nonce. The objects themselves show that the server is the right one.
+            let samples = &own[..SAMPLES.min(own.len())];
+            if self.tier.wrong_server().is_some() || !self.tier.client.has_objects(self.id(), samples).await? {
+                self.require_server().await?;
+            }
             let kept = (forget.len() - own.len()) as u64;
             self.delete_all(own).await?;
             let command = Command {

@@ -34,13 +34,14 @@ pub(super) enum Server {
 }
 
 /// Whether a node's server is the right one, by the `replies` of the others. The side that has the cluster's objects wins, and
-/// otherwise the larger one.
-fn is_right(has_objects: bool, replies: &[pb::CompareBucketReply]) -> bool {
+/// otherwise the larger one. Size does not count against a node that has won before and `still_differs`: after a restart, it may
+/// not have looked for the objects yet.
+fn is_right(has_objects: bool, replies: &[pb::CompareBucketReply], still_differs: bool) -> bool {
     let side = |has_nonce: bool, own: usize| {
         let nodes = || replies.iter().filter(|reply| reply.has_nonce == has_nonce);
         (
             (own > 0 && has_objects) || nodes().any(|reply| reply.has_objects),
-            own + nodes().count(),
+            if still_differs { 0 } else { own + nodes().count() },
         )
     };
     side(true, 1) > side(false, 0)
@@ -133,7 +134,9 @@ impl Tier {
         if !can_decide(&server, has_objects, &replied, &silent) {
             return Err(Fault::Unavailable("too few other nodes can compare their bucket with this one's").into());
         }
-        if is_right(has_objects, &replies) {
+        let still_differs =
+            matches!(&*server, Server::Wrong(known) if known.iter().any(|node| dissenters.contains(node)));
+        if is_right(has_objects, &replies, still_differs) {
             // Nodes that could not be asked yet may still differ.
             *server = if can_ask { Server::Confirmed } else { Server::Unknown };
             return Ok(());
@@ -196,11 +199,13 @@ mod tests {
     #[test]
     fn the_side_with_the_objects_wins_and_otherwise_the_larger_one() {
         let reply = |has_nonce, has_objects| pb::CompareBucketReply { has_nonce, has_objects };
-        assert!(is_right(false, &[]));
-        assert!(is_right(false, &[reply(true, false), reply(false, false)]));
-        assert!(!is_right(false, &[reply(false, false)]));
-        assert!(is_right(true, &[reply(false, false), reply(false, false)]));
-        assert!(!is_right(false, &[reply(true, false), reply(false, true)]));
-        assert!(!is_right(true, &[reply(false, true), reply(false, false)]));
+        assert!(is_right(false, &[], false));
+        assert!(!is_right(false, &[reply(true, false), reply(false, false)], true));
+        assert!(is_right(true, &[reply(false, false)], true));
+        assert!(is_right(false, &[reply(true, false), reply(false, false)], false));
+        assert!(!is_right(false, &[reply(false, false)], false));
+        assert!(is_right(true, &[reply(false, false), reply(false, false)], false));
+        assert!(!is_right(false, &[reply(true, false), reply(false, true)], false));
+        assert!(!is_right(true, &[reply(false, true), reply(false, false)], false));
     }
 }
