@@ -94,7 +94,9 @@ async fn decide(
     tracing::info!(node = %old, "a node with damaged files returns as a new node");
     let reply = parts.joined(&outcome.detail);
     let reply = reply.ok_or_else(|| failed(CommandError::NoLeader))?;
-    if state.node(old).is_some_and(|info| info.state == NodeState::Draining) {
+    // A node that still has replicas may be the only one that can take them.
+    let is_empty = !state.groups().iter().any(|(_, group)| group.touches(old));
+    if is_empty && state.node(old).is_some_and(|info| info.state == NodeState::Draining) {
         let drain = MetaCommand::SetDraining(NodeId(reply.node));
         if let Err(error) = parts.commands.run_here(&drain).await {
             tracing::warn!(node = reply.node, %error, "a decommissioned node has returned as an active one");
