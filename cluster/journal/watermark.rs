@@ -67,7 +67,7 @@ impl Watermark {
             Some(synced) if synced >= loaded.next_frame => Err(Damage {
                 path: loaded.tail.path.clone(),
                 offset: loaded.offset,
-                expected: format!("frames up to {synced}, which were synced"),
+                expected: format!("frames up to {synced}, which the file {FILE} records as synced"),
                 found: format!("no intact frame {}", loaded.next_frame),
             }),
             _ => Ok(()),

@@ -200,7 +200,8 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
     let text = if restored + left.lost_bytes == 0 {
         "no data is known to be lost; `weir cluster scrub` also verifies the checksums".to_owned()
     } else {
-        format!("put {} back from {place}", ByteSize(restored))
+        let restored = ByteSize(restored);
+        format!("put {restored} back from {place}; `weir cluster scrub` also verifies the other objects' checksums")
     };
     let value = json!({ "restored_bytes": restored, "lost_bytes": left.lost_bytes, "lost_streams": left.lost_streams });
     report(json, &value, &text)?;
@@ -219,8 +220,8 @@ pub(super) async fn prune(client: &Client, yes: bool, json: bool) -> Result<(), 
         let check = replicas.check(&groups).await?;
         replicas.0.progress = crate::progress::Progress::new();
         confirm(&format!(
-            "Delete {} objects that this cluster does not know? If the cluster that it was forced from still runs, or a copy of \
-             it, that one loses its data.",
+            "Delete {} objects that this cluster does not know? If another cluster with the same id still runs, such as the \
+             other side of a forced new cluster, that one loses its data.",
             check.unknown_objects
         ))?;
     }
