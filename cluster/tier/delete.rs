@@ -48,7 +48,8 @@ impl GroupTier {
             let own: Vec<ObjectId> = forget.iter().filter(is_own).copied().collect();
             // A bucket that is over its quota takes no nonce. The objects themselves show that the server is the right one.
             let samples = &own[..SAMPLES.min(own.len())];
-            if self.tier.wrong_server().is_some() || !self.tier.client.has_objects(self.id(), samples).await? {
+            let has_objects = self.tier.client.has_objects(self.id(), samples).await;
+            if self.tier.wrong_server().is_some() || !has_objects.unwrap_or(false) {
                 self.require_server().await?;
             }
             let kept = (forget.len() - own.len()) as u64;

@@ -34,8 +34,8 @@ pub(super) enum Server {
 }
 
 /// Whether a node's server is the right one, by the `replies` of the others. The side that has the cluster's objects wins, and
-/// otherwise the larger one. Size does not count against a node that has won before and `still_differs`: after a restart, it may
-/// not have looked for the objects yet.
+/// otherwise the larger one. Size does not help a node that was found wrong and `still_differs` from another: after a restart,
+/// that one may not have looked for the objects yet.
 fn is_right(has_objects: bool, replies: &[pb::CompareBucketReply], still_differs: bool) -> bool {
     let side = |has_nonce: bool, own: usize| {
         let nodes = || replies.iter().filter(|reply| reply.has_nonce == has_nonce);
@@ -53,8 +53,7 @@ fn can_decide(known: &Server, has_objects: bool, replied: &[u64], silent: &[u64]
     let is_majority = replied.len() + 1 > silent.len();
     match known {
         Server::Wrong(dissenters) => {
-            let has_dissenter = |nodes: &[u64]| nodes.iter().any(|node| dissenters.contains(node));
-            is_majority && (has_dissenter(replied) || !has_dissenter(silent))
+            is_majority && (silent.is_empty() || replied.iter().any(|node| dissenters.contains(node)))
         }
         Server::Unknown | Server::Confirmed => is_majority || has_objects,
     }
@@ -134,8 +133,8 @@ impl Tier {
         if !can_decide(&server, has_objects, &replied, &silent) {
             return Err(Fault::Unavailable("too few other nodes can compare their bucket with this one's").into());
         }
-        let still_differs =
-            matches!(&*server, Server::Wrong(known) if known.iter().any(|node| dissenters.contains(node)));
+        // A node that has returned after damage has a new id, so any dissenter counts.
+        let still_differs = matches!(*server, Server::Wrong(_)) && !dissenters.is_empty();
         if is_right(has_objects, &replies, still_differs) {
             // Nodes that could not be asked yet may still differ.
             *server = if can_ask { Server::Confirmed } else { Server::Unknown };
@@ -192,8 +191,9 @@ mod tests {
         assert!(!can_decide(&wrong, true, &[], &[2, 3]));
         assert!(!can_decide(&wrong, false, &[2], &[3]));
         assert!(can_decide(&wrong, false, &[3], &[2]));
-        // The dissenter has left the cluster.
-        assert!(can_decide(&wrong, false, &[2], &[4]));
+        // The dissenter has left the cluster, or is back under another id.
+        assert!(can_decide(&wrong, false, &[2], &[]));
+        assert!(!can_decide(&wrong, false, &[2], &[4]));
     }
 
     #[test]
