@@ -271,7 +271,9 @@ fn a_forced_new_cluster_keeps_the_files_of_a_former_node() {
 fn a_decommissioned_node_stays_so_when_it_returns() {
     let mut cluster = filled(Cluster::start(&[&FLAGS[..], &["--replication-factor", "2"]].concat()));
     command(&cluster, 0, &["decommission", "3"]).unwrap();
-    cluster.wait_until_settled();
+    eventually("the node is drained", || {
+        command(&cluster, 0, &["nodes"]).is_ok_and(|nodes| nodes.contains("may be removed"))
+    });
     cluster.stop(2);
     Place::in_identity(&cluster, 2).flip();
     cluster.start_all();
