@@ -303,14 +303,23 @@ fn without_room_for_both_copies_the_old_files_go_first() {
 #[test]
 fn a_scrub_finds_and_repairs_damage_in_a_running_node() {
     let mut cluster = filled(Cluster::start(&FLAGS));
-    let kinds = [Place::in_journal, Place::in_identity, Place::in_meta_state];
+    // A checkpoint may replace the meta state, and the damage with it, before the scrub reads it.
+    eventually("the scrub meets the damaged meta state", || {
+        let place = Place::in_meta_state(&cluster, 2);
+        place.flip();
+        let output = command(&cluster, 0, &["scrub"]).unwrap();
+        let is_found = has_logged(&cluster, 2, &["is damaged", place.name()]);
+        assert_eq!(output.contains("1 repaired"), is_found, "{output}");
+        is_found
+    });
+    let kinds = [Place::in_journal, Place::in_identity];
     // The second kind stays damaged for as long as this is in the way of its new file.
     let obstacle = cluster.data_dir(2).join("identity.json.new");
     fs::create_dir(&obstacle).unwrap();
     let places = kinds.map(|kind| kind(&cluster, 2));
     places.iter().for_each(Place::flip);
     let failure = command(&cluster, 0, &["scrub"]).unwrap_err();
-    assert!(failure.contains("2 repaired, 1 damaged"), "{failure}");
+    assert!(failure.contains("1 repaired, 1 damaged"), "{failure}");
     for place in &places {
         assert!(
             has_logged(&cluster, 2, &["is damaged", place.name()]),
