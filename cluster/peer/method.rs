@@ -57,7 +57,7 @@ pub(crate) enum Method {
     CurrentVote = 24,
     /// Find a message boundary without the cold tier. Needs cluster version 6.
     LocalBoundary = 35,
-    /// Ask whether a node uses the same server for its bucket. Needs cluster version 6.
+    /// Ask what a node's bucket has. Needs cluster version 6.
     CompareBucket = 36,
     /// List one level of a group's streams. This and the next method need cluster version 5.
     ListLevel = 26,

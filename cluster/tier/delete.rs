@@ -13,7 +13,6 @@ use weir_protocol::Fault;
 use weir_storage::tier::{self, Command, ObjectId, Update};
 
 use super::group::{PER_COMMAND, states};
-use super::server::SAMPLES;
 use super::{GroupTier, TierError, losses};
 use crate::group::Group;
 
@@ -46,12 +45,7 @@ impl GroupTier {
             let (forget, state, bucket) = self.group.read_after_barrier(dead).await?;
             let is_own = |id: &&ObjectId| !bucket.is_shared || id.lineage() == state.lineage();
             let own: Vec<ObjectId> = forget.iter().filter(is_own).copied().collect();
-            // A bucket that is over its quota takes no nonce. The objects themselves show that the server is the right one.
-            let samples = &own[..SAMPLES.min(own.len())];
-            let has_objects = self.tier.client.has_objects(self.id(), samples).await;
-            if self.tier.wrong_server().is_some() || !has_objects.unwrap_or(false) {
-                self.require_server().await?;
-            }
+            self.allow_delete(&own).await?;
             let kept = (forget.len() - own.len()) as u64;
             self.delete_all(own).await?;
             let command = Command {
@@ -63,6 +57,22 @@ impl GroupTier {
                 self.update(|update| update.unknown_objects = Some(bucket.unknown_objects + kept))
                     .await?;
             }
+        }
+    }
+
+    /// Fails if the objects may be on another server, where nobody would delete them once the index has forgotten them. Writes
+    /// nothing, as the bucket may be over its quota.
+    async fn allow_delete(&self, objects: &[ObjectId]) -> Result<(), TierError> {
+        let client = &self.tier.client;
+        let has_objects = client.has_found_object() || client.list(self.id())?.next().await?.is_some();
+        if has_objects && !self.tier.has_wrong_server() {
+            return Ok(());
+        }
+        let objects = Vec::from_iter(objects.iter().map(|id| (self.id(), *id)));
+        if self.compare_server(&objects).await?.silent.is_empty() {
+            Ok(())
+        } else {
+            Err(Fault::Unavailable("a node that does not respond may have the objects").into())
         }
     }
 
@@ -111,7 +121,7 @@ impl GroupTier {
     /// Deletes the unknown objects of other lineages, after taking from them what the group has lost, and lets the leader
     /// delete inherited objects when they die. Returns how many it has deleted. Fails if anything stays lost.
     pub(crate) async fn prune(&self) -> Result<u64, TierError> {
-        self.require_server().await?;
+        self.tier.confirm_server(self.group.context()).await?;
         // An object that appears after this listing is not deleted, and so cannot have been missed by the check.
         let listed = self.list().await?;
         self.check().await?;

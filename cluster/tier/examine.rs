@@ -15,6 +15,7 @@ use weir_storage::tier::{self, Extent, Object, ObjectId, TIERED};
 use super::client::CONFIRMATIONS;
 use super::group::PER_COMMAND;
 use super::salvage::Catalog;
+use super::server::{Comparison, join};
 use super::{GroupTier, TierError};
 
 /// How many objects are examined with one check of the bucket.
@@ -77,7 +78,7 @@ impl GroupTier {
             Ok((lost, unexplained, tier::bucket_state(store)?.location))
         });
         let (lost, unexplained, location) = split.await?;
-        if (!location.is_empty() && location != self.tier.client.url()) || self.tier.wrong_server().is_some() {
+        if (!location.is_empty() && location != self.tier.client.url()) || self.tier.has_wrong_server() {
             return Err(TIERED.into());
         }
         let objects: BTreeSet<ObjectId> = unexplained.iter().map(|extent| extent.object).collect();
@@ -112,25 +113,32 @@ impl GroupTier {
             let mut suspects = self.suspects(batch.to_vec()).await?;
             self.require_location().await?;
             suspects = self.inspect_all(suspects, |_| true).await;
-            let news = suspects.iter().filter(|suspect| suspect.is_news());
-            let news = Vec::from_iter(news.map(|suspect| suspect.object.id));
-            if !news.is_empty() {
-                self.tier.confirm_server(self.group.context(), self.id(), &news).await?;
+            let mut comparison = Comparison::default();
+            if suspects.iter().any(Suspect::is_news) {
+                let node = self.group.context().node;
+                self.tier.client.with_nonce(node, |_| async {}).await?;
+                let news = (suspects.iter()).filter(|suspect| suspect.is_news() && suspect.refusal.is_none());
+                let news = Vec::from_iter(news.map(|suspect| (self.id(), suspect.object.id)));
+                comparison = self.compare_server(&news).await?;
                 for _ in 0..CONFIRMATIONS {
                     suspects = self.inspect_all(suspects, Suspect::is_news).await;
                 }
             }
-            let is_recordable = |suspect: &Suspect| suspect.refusal.is_none() && self.has_bucket_state();
+            let is_recordable = |suspect: &Suspect| {
+                let is_missing = comparison.missing.contains(&(self.id(), suspect.object.id));
+                suspect.refusal.is_none() && self.has_bucket_state() && (!is_missing || comparison.silent.is_empty())
+            };
             let (recordable, others): (Vec<_>, Vec<_>) = suspects.into_iter().partition(is_recordable);
             self.record(&recordable, &mut catalog).await?;
-            unreadable = self.report(others).await?.or(unreadable);
+            unreadable = self.report(others, &comparison.silent).await?.or(unreadable);
         }
         self.group.read_after_barrier(|_| Ok(())).await?;
         unreadable.map_or(Ok(()), |text| Err(TierError::Damaged(text)))
     }
 
-    /// Reports one of the objects that cannot be read, on this node only, and returns the text.
-    async fn report(&self, mut suspects: Vec<Suspect>) -> Result<Option<String>, TierError> {
+    /// Reports one of the objects that cannot be read, on this node only, and returns the text. The `silent` nodes have not
+    /// looked for them.
+    async fn report(&self, mut suspects: Vec<Suspect>, silent: &[u64]) -> Result<Option<String>, TierError> {
         suspects.retain(Suspect::is_news);
         if suspects.is_empty() {
             return Ok(None);
@@ -157,9 +165,14 @@ impl GroupTier {
                 .with_nonce(self.group.context().node, |_| async {})
                 .await?;
         }
-        let what = refusal.map_or("is missing or damaged".to_owned(), |error| {
-            format!("cannot be read: {error}")
-        });
+        let what = match refusal {
+            Some(error) => format!("cannot be read: {error}"),
+            None if silent.is_empty() => "is missing or damaged".to_owned(),
+            None => format!(
+                "is missing, and counts as lost once node {} has looked for it",
+                join(silent)
+            ),
+        };
         Ok(Some(self.tier.client.note_damage(self.id(), object.id, &what)))
     }
 
@@ -232,6 +245,7 @@ impl GroupTier {
             self.update(|update| update.found = found.to_vec()).await?;
         }
         if !damaged.is_empty() {
+            (damaged.iter()).for_each(|id| self.tier.client.forget_damage(self.id(), *id));
             self.update(|update| update.damaged = damaged).await?;
         }
         Ok(())

@@ -9,7 +9,6 @@ use weir_protocol::Fault;
 use weir_storage::tier::{self, BucketState, Command, Object, ObjectId, Pack, State, Update};
 use weir_storage::{Storage, StorageError};
 
-use super::server::{SAMPLES, Server};
 use super::{Tier, TierError, TierOptions};
 use crate::blocking::blocking;
 use crate::group::Group;
@@ -80,23 +79,11 @@ impl GroupTier {
         Ok(())
     }
 
-    /// Fails unless this node's server is known to be the right one, or proves to be.
-    pub(super) async fn require_server(&self) -> Result<(), TierError> {
-        if *self.tier.server.lock() == Server::Confirmed || !self.has_bucket_state() {
-            return Ok(());
-        }
-        let samples = self
-            .group
-            .read_store(|store| tier::live_objects(store, SAMPLES))
-            .await?;
-        self.tier
-            .confirm_server(self.group.context(), self.id(), &samples)
-            .await
-    }
-
     /// Begins an object with room for about `payload_bytes`.
     pub(super) async fn new_pack(&self, payload_bytes: u64) -> Result<Pack, TierError> {
-        self.require_server().await?;
+        if self.has_bucket_state() {
+            self.tier.confirm_server(self.group.context()).await?;
+        }
         let id = ObjectId {
             epoch: self.states().await?.0.epoch,
             // A UUID has fixed bits in both halves.

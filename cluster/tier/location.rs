@@ -10,10 +10,10 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use weir_meta::MetaState;
 use weir_proto::control as pb;
-use weir_storage::tier::{self, BucketState};
+use weir_storage::tier::{self, BucketState, ObjectId};
 
 use super::group::states;
-use super::server::SAMPLES;
+use super::server::Named;
 use super::{GroupTier, Tier, TierError};
 use crate::control::{Survey, in_use};
 use crate::group::Group;
@@ -41,10 +41,7 @@ pub(crate) enum Location {
 impl Location {
     /// `nodes` is how many there are, with those that have no report.
     pub(crate) fn of(reports: &BTreeMap<u64, pb::TierReport>, nodes: usize) -> Self {
-        let mut groups: Vec<_> = reports.values().flat_map(|report| &report.groups).collect();
-        groups.sort_by_key(|group| (group.group, std::cmp::Reverse(group.applied)));
-        groups.dedup_by_key(|group| group.group);
-        let recorded = groups.iter().map(|group| group.location.clone());
+        let recorded = latest(reports).into_iter().map(|group| group.location.clone());
         let recorded: BTreeSet<String> = recorded.filter(|url| !url.is_empty()).collect();
         if recorded.is_empty() {
             majority(reports, nodes).map_or(Self::Undecided, Self::Majority)
@@ -82,6 +79,14 @@ impl fmt::Display for Location {
     }
 }
 
+/// For each group, the report of the replica that is furthest ahead.
+fn latest(reports: &BTreeMap<u64, pb::TierReport>) -> Vec<&pb::GroupTier> {
+    let mut groups: Vec<_> = reports.values().flat_map(|report| &report.groups).collect();
+    groups.sort_by_key(|group| (group.group, std::cmp::Reverse(group.applied)));
+    groups.dedup_by_key(|group| group.group);
+    groups
+}
+
 fn majority(reports: &BTreeMap<u64, pb::TierReport>, nodes: usize) -> Option<String> {
     let urls = || reports.values().map(|report| &report.url).filter(|url| !url.is_empty());
     urls()
@@ -115,6 +120,14 @@ impl Tier {
         self.reports()
     }
 
+    /// One object of each group that needs any at this node's URL.
+    pub(super) async fn samples(&self) -> Vec<Named> {
+        let (reports, url) = (self.current_reports().await.0, self.client.url());
+        let groups = latest(&reports).into_iter();
+        let groups = groups.filter(|group| group.location.is_empty() || group.location == url);
+        Vec::from_iter(groups.filter_map(|group| Some((group.group, ObjectId::parse(&group.sample)?))))
+    }
+
     /// The URL that most nodes have now.
     pub(crate) async fn majority_url(&self) -> Option<String> {
         let (reports, nodes) = self.current_reports().await;
@@ -130,7 +143,7 @@ impl Tier {
             .other_replicas()
             .into_iter()
             .filter_map(|(_, node)| reports.get(&node));
-        (!is_right(&self.client.url()) || self.wrong_server().is_some())
+        (!is_right(&self.client.url()) || self.has_wrong_server())
             && others.any(|report| is_right(&report.url) && report.problem.is_empty())
     }
 }
@@ -210,12 +223,11 @@ impl GroupTier {
             if !location.allows(&self.tier.client.url()) {
                 return Err(TierError::Location(location.to_string()));
             }
-        } else if state.payload_bytes > 0 && !self.tier.client.has_found_object() && !is_urgent {
-            let samples = self
-                .group
-                .read_store(|store| tier::live_objects(store, SAMPLES))
-                .await?;
-            if !self.tier.client.has_objects(self.id(), &samples).await? {
+        }
+        if !self.tier.client.has_found_object() && !is_urgent {
+            let samples = self.tier.samples().await;
+            self.compare_server(&samples).await?;
+            if !samples.is_empty() && !self.tier.client.has_found_object() {
                 return Err(TierError::Location(NO_OBJECTS.to_owned()));
             }
         }

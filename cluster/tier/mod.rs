@@ -8,7 +8,7 @@
 //! | `monitor` | this node's report: its disk, its groups' totals and losses, and a check of the bucket |
 //! | `group` | a group's tier, as any of its replicas can work on it |
 //! | `location` | which bucket is the right one |
-//! | `server` | whether this node's bucket is on the same server as the others' |
+//! | `server` | whether this node's bucket is on the server that has the cluster's objects |
 //! | `lead` | what a group's leader does, and when |
 //! | `upload` | packs old payload into objects, and repacks them |
 //! | `delete` | deletes dead objects and orphans; a forced new cluster's, when an operator says so |
@@ -23,7 +23,7 @@
 //! - Only what the log has made unreachable for good is deleted, so a deposed leader's deletes are safe as well. Objects from
 //!   before a forced new cluster wait for an operator, as the old cluster may live on.
 //! - A read gets verified bytes or fails.
-//! - Data counts as lost only if the current index needs it, the bucket works and is the other nodes' too, and no unknown
+//! - Data counts as lost only if the current index needs it, the bucket works, no other node finds its object, and no unknown
 //!   object has it.
 //! - Keys begin with the cluster's id, so clusters can share a bucket.
 
@@ -147,9 +147,8 @@ impl Tier {
         let mut report = self.seen.lock().clone();
         (report.url, report.traffic) = (self.client.url(), Some(self.client.traffic()));
         // A wrong URL explains whatever else fails.
-        let rejected = self
-            .wrong_server()
-            .or_else(|| self.rejected.lock().values().next().cloned());
+        let server = self.server.lock().problem();
+        let rejected = server.or_else(|| self.rejected.lock().values().next().cloned());
         let misplaced = rejected.or_else(|| Some(report.problem.clone()).filter(|problem| !problem.is_empty()));
         report.problem = misplaced.or_else(|| self.client.problem()).unwrap_or_default();
         (self.options.is_some() || !report.problem.is_empty()).then_some(report)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use weir_proto::control::{self as pb, tier_report::Disk};
-use weir_storage::tier::LostStream;
+use weir_storage::tier::{self, LostStream};
 use weir_storage::{Storage, StorageError};
 
 use super::group::states;
@@ -50,9 +50,9 @@ pub(super) async fn check_bucket(manager: Arc<ReplicaManager>) {
 
 async fn check(context: &NodeContext) -> Result<(), TierError> {
     context.tier.client.check(context.node).await?;
-    if context.tier.wrong_server().is_some() {
+    if context.tier.server.lock().problem().is_some() {
         // It may be the others that are corrected.
-        context.tier.confirm_server(context, 0, &[]).await?;
+        context.tier.confirm_server(context).await?;
     }
     Ok(())
 }
@@ -83,7 +83,9 @@ pub(super) async fn watch_node(manager: Arc<ReplicaManager>) {
                 if is_current && state.objects > 0 && is_elsewhere {
                     report.problem = wrong_url(&url, &bucket.location);
                 }
+                let sample = tier::live_objects(&*store, 1).unwrap_or_default().pop();
                 report.groups.push(pb::GroupTier {
+                    sample: sample.map(|id| id.to_string()).unwrap_or_default(),
                     recalls: state.recalls,
                     local_bytes: usage.live_bytes,
                     payload_bytes: state.payload_bytes,
@@ -164,7 +166,7 @@ pub(crate) async fn losses(group: &Group) -> Result<pb::Losses, weir_protocol::F
     let (mut losses, mut after) = (pb::Losses::default(), None);
     loop {
         let scan = move |store: &dyn Storage| -> Result<_, StorageError> {
-            let has_losses = weir_storage::tier::bucket_state(store)?.lost_bytes > 0;
+            let has_losses = tier::bucket_state(store)?.lost_bytes > 0;
             if has_losses {
                 store.scan_lost(after.as_ref())
             } else {

@@ -25,7 +25,8 @@ const STEP_OBJECTS: usize = 32;
 /// The longest pause before a leader sees that a scrub is due, or retries.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
-/// While data is lost, a leader looks this often whether it is back, but for at most a twentieth of the time.
+/// While data is lost or cannot be read, a leader looks this often whether it is back, but for at most a twentieth of the
+/// time.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 const PAUSES_PER_CHECK: u32 = 19;
 
@@ -209,7 +210,7 @@ impl GroupTier {
         let is_due = is_periodic && Duration::from_millis(since_ms) >= interval;
         let is_in_doubt = match *recheck_at {
             None => state.objects > 0 || bucket.is_shared || bucket.unknown_objects > 0,
-            Some(at) => began >= at && bucket.lost_bytes > 0,
+            Some(at) => began >= at && (bucket.lost_bytes > 0 || self.tier.client.has_damage()),
         };
         if is_due || is_in_doubt {
             let may_find = bucket.lost_bytes > 0 && bucket.unknown_objects > 0;

@@ -1,163 +1,223 @@
-//! Whether this node's bucket is on the same server as the other nodes'.
+//! Whether this node's bucket is on the server that has the cluster's objects.
 //!
 //! `tier_url` does not name the server. With a wrong `AWS_ENDPOINT_URL`, a node may have a working bucket of the right name, in
-//! which every object seems lost, and its uploads would be. So before its first upload, and before it records a loss, a node
-//! stores a nonce and has the others read it. Endpoints are not compared, as several may lead to one server.
+//! which every object seems lost, and its uploads would be. Endpoints are not compared, as several may lead to one server.
+//!
+//! The objects decide instead: their names are random, and in the replicated state. A node's server is wrong if any other node
+//! finds an object that it lacks, however many share that server. Before the first object there is nothing to find, so uploads
+//! also need most nodes to read a nonce.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
+use weir_bucket::BucketError;
 use weir_proto::control as pb;
 use weir_protocol::Fault;
-use weir_storage::RulesVersion;
 use weir_storage::tier::ObjectId;
 
-use super::{Tier, TierError};
+use super::{GroupTier, Tier, TierError};
 use crate::group::NodeContext;
 use crate::peer::{Address, Method, TrafficClass};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How many objects a comparison looks for.
-pub(super) const SAMPLES: usize = 3;
+/// How many objects a comparison looks for at most, and how many at once.
+const MAX_OBJECTS: usize = 64;
+const CONCURRENT_LOOKUPS: usize = 16;
+
+/// An object with its group.
+pub(super) type Named = (u64, ObjectId);
 
 /// What this process knows about its server.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) enum Server {
     #[default]
     Unknown,
+    /// Uploads may go there.
     Confirmed,
-    /// With the nodes that could not read the nonce.
-    Wrong(Vec<u64>),
+    /// These nodes cannot read what this one stores, and too few can.
+    Apart(Vec<u64>),
+    /// That node has found that object, which this one lacks.
+    Wrong(u64, Named),
 }
 
-/// Whether a node's server is the right one, by the `replies` of the others. The side that has the cluster's objects wins, and
-/// otherwise the larger one. Size does not help a node that was found wrong and `still_differs` from another: after a restart,
-/// that one may not have looked for the objects yet.
-fn is_right(has_objects: bool, replies: &[pb::CompareBucketReply], still_differs: bool) -> bool {
-    let side = |has_nonce: bool, own: usize| {
-        let nodes = || replies.iter().filter(|reply| reply.has_nonce == has_nonce);
-        (
-            (own > 0 && has_objects) || nodes().any(|reply| reply.has_objects),
-            if still_differs { 0 } else { own + nodes().count() },
-        )
-    };
-    side(true, 1) > side(false, 0)
-}
-
-/// Whether the nodes that have `replied` suffice. Silence must not confirm a server, least of all one that was found wrong: a
-/// node on the same wrong server would agree. `silent` has the other nodes that may have this `tier_url`.
-fn can_decide(known: &Server, has_objects: bool, replied: &[u64], silent: &[u64]) -> bool {
-    let is_majority = replied.len() + 1 > silent.len();
-    match known {
-        Server::Wrong(dissenters) => {
-            is_majority && (silent.is_empty() || replied.iter().any(|node| dissenters.contains(node)))
+impl Server {
+    pub(super) fn problem(&self) -> Option<String> {
+        match self {
+            Self::Unknown | Self::Confirmed => None,
+            Self::Apart(nodes) => Some(format!(
+                "node {} cannot read what this node stores: all nodes need the same AWS_ENDPOINT_URL",
+                join(nodes)
+            )),
+            Self::Wrong(node, _) => Some(format!(
+                "node {node} finds objects of the cluster that this node's bucket lacks: give it the same AWS_ENDPOINT_URL"
+            )),
         }
-        Server::Unknown | Server::Confirmed => is_majority || has_objects,
     }
 }
 
-fn describe(dissenters: &[u64]) -> String {
-    let nodes = Vec::from_iter(dissenters.iter().map(u64::to_string)).join(", ");
-    format!("this node's bucket is not on the same server as that of node {nodes}: give it the same AWS_ENDPOINT_URL")
+pub(super) fn join(nodes: &[u64]) -> String {
+    Vec::from_iter(nodes.iter().map(u64::to_string)).join(", ")
+}
+
+/// The result of a comparison in which no other node has found a missing object. It leaves out nodes with another `tier_url`.
+#[derive(Debug, Default)]
+pub(super) struct Comparison {
+    /// The objects that this node's bucket lacks.
+    pub(super) missing: Vec<Named>,
+    /// The nodes that could not tell. Any of them may have the missing objects.
+    pub(super) silent: Vec<u64>,
+    /// How many nodes have read the nonce, and which could not.
+    readers: usize,
+    strangers: Vec<u64>,
+}
+
+impl Comparison {
+    /// What it says about uploads. Silence confirms no server that lacks objects and has shown none.
+    fn verdict(self, has_found_object: bool) -> Server {
+        let is_majority = self.readers + 1 > self.strangers.len() + self.silent.len();
+        if is_majority && (has_found_object || self.missing.is_empty() || self.silent.is_empty()) {
+            Server::Confirmed
+        } else if is_majority || self.strangers.is_empty() {
+            Server::Unknown
+        } else {
+            Server::Apart(self.strangers)
+        }
+    }
+}
+
+impl GroupTier {
+    /// Has the other nodes look for those of the first `objects` that this one lacks. Asks nobody before cluster version 6.
+    ///
+    /// # Errors
+    /// [`TierError::Location`] if one of them finds such an object.
+    pub(super) async fn compare_server(&self, objects: &[Named]) -> Result<Comparison, TierError> {
+        if self.has_bucket_state() {
+            self.tier
+                .compare_server(self.group.context(), objects, Bytes::new())
+                .await
+        } else {
+            Ok(self.tier.compare_alone(objects).await?)
+        }
+    }
 }
 
 impl Tier {
     /// Responds to another node's comparison. `None` if this one cannot tell.
     pub(crate) async fn compare_bucket(&self, request: pb::CompareBucket) -> Option<pb::CompareBucketReply> {
-        if request.url != self.client.url() || self.client.is_down() {
-            return None;
+        if request.url != self.client.url() {
+            return Some(pb::CompareBucketReply::default());
         }
-        let samples = Vec::from_iter(
-            request
-                .samples
-                .iter()
-                .filter_map(|id| ObjectId::parse(id))
-                .take(SAMPLES),
-        );
+        let objects = Vec::from_iter(request.missing.iter().filter_map(parse).take(MAX_OBJECTS));
+        let missing = self.compare_alone(&objects).await.ok()?.missing;
         Some(pb::CompareBucketReply {
-            has_nonce: self.client.has_nonce(request.node, &request.nonce).await.ok()?,
-            has_objects: self.client.has_objects(request.group, &samples).await.ok()?,
+            has_url: true,
+            has_nonce: !request.nonce.is_empty() && self.client.has_nonce(request.node, &request.nonce).await.ok()?,
+            found: objects.into_iter().find(|object| !missing.contains(object)).map(to_pb),
         })
     }
 
-    /// Fails unless the bucket returns what is stored in it now, and is on the right server. The group needs the `samples`.
-    pub(super) async fn confirm_server(
+    async fn compare_alone(&self, objects: &[Named]) -> Result<Comparison, BucketError> {
+        let look = |(group, id): Named| async move {
+            Ok::<_, BucketError>((!self.client.has_object(group, id).await?).then_some((group, id)))
+        };
+        let looked = stream::iter(objects[..MAX_OBJECTS.min(objects.len())].to_vec()).map(look);
+        let looked: Vec<_> = looked.buffered(CONCURRENT_LOOKUPS).try_collect().await?;
+        Ok(Comparison {
+            missing: looked.into_iter().flatten().collect(),
+            ..Comparison::default()
+        })
+    }
+
+    /// As [`GroupTier::compare_server`], and has the others read a `nonce` unless that is empty.
+    async fn compare_server(
         &self,
         context: &NodeContext,
-        group: u64,
-        samples: &[ObjectId],
-    ) -> Result<(), TierError> {
-        let (url, samples) = (self.client.url(), &samples[..SAMPLES.min(samples.len())]);
-        let can_ask = RulesVersion::new(context.versions.running()).is_ok_and(RulesVersion::has_bucket_state);
-        let (mut others, mut silent) = (Vec::new(), Vec::new());
-        if can_ask {
-            let (reports, _) = self.current_reports().await;
-            for node in self.nodes_in_use().into_iter().filter(|node| *node != context.node) {
-                match reports.get(&node) {
-                    Some(report) if report.url == url => others.push(node),
-                    Some(_) => {}
-                    None => silent.push(node),
-                }
-            }
+        objects: &[Named],
+        nonce: Bytes,
+    ) -> Result<Comparison, TierError> {
+        let mut comparison = self.compare_alone(objects).await?;
+        if comparison.missing.is_empty() && nonce.is_empty() {
+            return Ok(comparison);
         }
-        let ask_all = |nonce: Bytes| {
-            let request = pb::CompareBucket {
-                url,
-                node: context.node,
-                nonce,
-                group,
-                samples: samples.iter().map(ToString::to_string).collect(),
-            };
-            let body = Bytes::from(request.encode_to_vec());
-            join_all(Vec::from_iter(
-                others.iter().map(|node| ask(context, *node, body.clone())),
-            ))
+        let request = pb::CompareBucket {
+            url: self.client.url(),
+            node: context.node,
+            nonce,
+            missing: comparison.missing.iter().copied().map(to_pb).collect(),
         };
-        let replies = self.client.with_nonce(context.node, ask_all).await?;
-        let (mut replied, mut dissenters) = (Vec::new(), Vec::new());
-        for (node, reply) in others.into_iter().zip(&replies) {
+        let (body, mut others) = (Bytes::from(request.encode_to_vec()), self.nodes_in_use());
+        others.retain(|node| *node != context.node);
+        let calls = Vec::from_iter(others.iter().map(|node| ask(context, *node, body.clone())));
+        for (node, reply) in others.into_iter().zip(join_all(calls).await) {
+            // The object may have been put back just now.
+            if let Some(object) = reply.as_ref().and_then(|reply| parse(reply.found.as_ref()?))
+                && !self.client.has_object(object.0, object.1).await?
+            {
+                self.set_server(Server::Wrong(node, object))?;
+            }
             match reply {
-                Some(reply) => {
-                    replied.push(node);
-                    dissenters.extend((!reply.has_nonce).then_some(node));
-                }
-                None => silent.push(node),
+                None => comparison.silent.push(node),
+                Some(reply) if reply.has_nonce => comparison.readers += 1,
+                Some(reply) => comparison.strangers.extend(reply.has_url.then_some(node)),
             }
         }
-        let replies = Vec::from_iter(replies.into_iter().flatten());
-        let has_objects = self.client.has_objects(group, samples).await?;
-        let mut server = self.server.lock();
-        if !can_decide(&server, has_objects, &replied, &silent) {
+        Ok(comparison)
+    }
+
+    /// Fails unless uploads may go to this node's server. Needs cluster version 6.
+    pub(super) async fn confirm_server(&self, context: &NodeContext) -> Result<(), TierError> {
+        let doubted = match *self.server.lock() {
+            Server::Confirmed => return Ok(()),
+            Server::Wrong(_, object) => Some(object),
+            Server::Unknown | Server::Apart(_) => None,
+        };
+        let objects = Vec::from_iter(doubted.into_iter().chain(self.samples().await));
+        let compare = |nonce| self.compare_server(context, &objects, nonce);
+        let comparison = self.client.with_nonce(context.node, compare).await??;
+        // A stale copy of the bucket has some objects, and the node that has the others may be down.
+        let is_in_doubt =
+            doubted.is_some_and(|object| comparison.missing.contains(&object)) && !comparison.silent.is_empty();
+        let server = comparison.verdict(self.client.has_found_object());
+        if !is_in_doubt {
+            self.set_server(server.clone())?;
+        }
+        if is_in_doubt || server == Server::Unknown {
             return Err(Fault::Unavailable("too few other nodes can compare their bucket with this one's").into());
         }
-        // A node that has returned after damage has a new id, so any dissenter counts.
-        let still_differs = matches!(*server, Server::Wrong(_)) && !dissenters.is_empty();
-        if is_right(has_objects, &replies, still_differs) {
-            // Nodes that could not be asked yet may still differ.
-            *server = if can_ask { Server::Confirmed } else { Server::Unknown };
-            return Ok(());
-        }
-        let text = describe(&dissenters);
-        if !matches!(
-            std::mem::replace(&mut *server, Server::Wrong(dissenters)),
-            Server::Wrong(_)
-        ) {
+        Ok(())
+    }
+
+    /// Fails if the server has a problem.
+    fn set_server(&self, server: Server) -> Result<(), TierError> {
+        let problem = server.problem();
+        let before = std::mem::replace(&mut *self.server.lock(), server);
+        let Some(text) = problem else { return Ok(()) };
+        if before.problem().is_none() {
             tracing::error!(cause = text, "this node cannot use the cold tier");
             self.client.failed.notify_one();
         }
         Err(TierError::Location(text))
     }
 
-    /// Why this node's server is the wrong one, if it is.
-    pub(super) fn wrong_server(&self) -> Option<String> {
-        match &*self.server.lock() {
-            Server::Wrong(dissenters) => Some(describe(dissenters)),
-            Server::Unknown | Server::Confirmed => None,
-        }
+    /// Whether another node has shown that this one's server lacks objects.
+    pub(super) fn has_wrong_server(&self) -> bool {
+        matches!(*self.server.lock(), Server::Wrong(..))
     }
+}
+
+fn to_pb((group, id): Named) -> pb::ObjectName {
+    pb::ObjectName {
+        group,
+        id: id.to_string(),
+    }
+}
+
+fn parse(name: &pb::ObjectName) -> Option<Named> {
+    Some((name.group, ObjectId::parse(&name.id)?))
 }
 
 async fn ask(context: &NodeContext, node: u64, body: Bytes) -> Option<pb::CompareBucketReply> {
@@ -181,31 +241,28 @@ async fn ask(context: &NodeContext, node: u64, body: Bytes) -> Option<pb::Compar
 mod tests {
     use super::*;
 
-    #[test]
-    fn silence_confirms_only_a_server_that_has_the_objects_and_was_not_found_wrong() {
-        assert!(can_decide(&Server::Unknown, false, &[], &[]));
-        assert!(can_decide(&Server::Unknown, true, &[], &[2, 3]));
-        assert!(!can_decide(&Server::Unknown, false, &[], &[2, 3]));
-        assert!(!can_decide(&Server::Unknown, false, &[2], &[3, 4]));
-        let wrong = Server::Wrong(vec![3]);
-        assert!(!can_decide(&wrong, true, &[], &[2, 3]));
-        assert!(!can_decide(&wrong, false, &[2], &[3]));
-        assert!(can_decide(&wrong, false, &[3], &[2]));
-        // The dissenter has left the cluster, or is back under another id.
-        assert!(can_decide(&wrong, false, &[2], &[]));
-        assert!(!can_decide(&wrong, false, &[2], &[4]));
+    fn comparison(lacks_object: bool, readers: usize, strangers: &[u64], silent: &[u64]) -> Comparison {
+        Comparison {
+            missing: Vec::from_iter(lacks_object.then_some((1, ObjectId::default()))),
+            silent: silent.to_vec(),
+            readers,
+            strangers: strangers.to_vec(),
+        }
     }
 
     #[test]
-    fn the_side_with_the_objects_wins_and_otherwise_the_larger_one() {
-        let reply = |has_nonce, has_objects| pb::CompareBucketReply { has_nonce, has_objects };
-        assert!(is_right(false, &[], false));
-        assert!(!is_right(false, &[reply(true, false), reply(false, false)], true));
-        assert!(is_right(true, &[reply(false, false)], true));
-        assert!(is_right(false, &[reply(true, false), reply(false, false)], false));
-        assert!(!is_right(false, &[reply(false, false)], false));
-        assert!(is_right(true, &[reply(false, false), reply(false, false)], false));
-        assert!(!is_right(false, &[reply(true, false), reply(false, true)], false));
-        assert!(!is_right(true, &[reply(false, true), reply(false, false)], false));
+    fn uploads_need_most_nodes_to_read_the_nonce() {
+        assert_eq!(comparison(false, 0, &[], &[]).verdict(false), Server::Confirmed);
+        assert_eq!(comparison(false, 1, &[3], &[]).verdict(false), Server::Confirmed);
+        assert_eq!(comparison(false, 1, &[], &[3]).verdict(false), Server::Confirmed);
+        assert_eq!(comparison(false, 0, &[], &[2, 3]).verdict(true), Server::Unknown);
+        assert_eq!(comparison(false, 0, &[2], &[3]).verdict(true), Server::Apart(vec![2]));
+    }
+
+    #[test]
+    fn a_server_that_has_shown_no_object_needs_every_node_to_lack_them() {
+        assert_eq!(comparison(true, 1, &[], &[3]).verdict(false), Server::Unknown);
+        assert_eq!(comparison(true, 1, &[], &[3]).verdict(true), Server::Confirmed);
+        assert_eq!(comparison(true, 2, &[], &[]).verdict(false), Server::Confirmed);
     }
 }

@@ -43,6 +43,8 @@ pub(crate) enum Fault {
     Unconfirmed,
     /// The second part of an upload is refused.
     RefusesParts,
+    /// Puts are refused.
+    OverQuota,
     /// Deletes are refused.
     KeepsObjects,
     /// All requests get 404, as from an ingress that does not know the host.
@@ -114,6 +116,7 @@ async fn serve(State(bucket): State<Arc<Mutex<Bucket>>>, request: Request) -> Re
         Fault::Down => return error(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable"),
         Fault::NotFound => return (StatusCode::NOT_FOUND, "no route").into_response(),
         Fault::Empty if reads => return error(StatusCode::NOT_FOUND, "NoSuchKey"),
+        Fault::OverQuota if parts.method == Method::PUT => return error(StatusCode::FORBIDDEN, "QuotaExceeded"),
         Fault::KeepsObjects if parts.method == Method::DELETE => return error(StatusCode::FORBIDDEN, "AccessDenied"),
         Fault::RefusesParts if query.get("partNumber").is_some_and(|number| number == "2") => {
             return error(StatusCode::FORBIDDEN, "AccessDenied");

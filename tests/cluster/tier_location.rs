@@ -59,7 +59,8 @@ fn a_node_with_another_url_uploads_nothing_and_names_the_right_one() {
     ] {
         lead_with(&mut cluster, 2, flags);
         wait_for_warning(&cluster, 0, &format!("{advice} {right}"));
-        assert_eq!(metric(&cluster, 2, "weir_tier_problem"), 1);
+        // The status compares the URLs itself, and may be a moment ahead of the node's own report.
+        eventually("the node reports it", || metric(&cluster, 2, "weir_tier_problem") == 1);
         create(&stream(&cluster, 2, "new"), "new");
         // Another replica serves what this node cannot read.
         assert_holds(&stream(&cluster, 2, "old"), &data);
@@ -189,7 +190,7 @@ fn a_node_with_another_server_records_no_loss_and_uploads_nothing() {
     cluster.variables = other.variables();
     lead_with(&mut cluster, 2, &[]);
     create(&stream(&cluster, 0, "old"), &content("old", 100_000));
-    wait_for_warning(&cluster, 0, "give it the same AWS_ENDPOINT_URL");
+    wait_for_warning(&cluster, 0, "all nodes need the same AWS_ENDPOINT_URL");
     assert!(has_no_objects());
     cluster.variables = s3.variables();
     lead_with(&mut cluster, 0, &[]);
@@ -208,4 +209,62 @@ fn a_node_with_another_server_records_no_loss_and_uploads_nothing() {
     }
     assert_eq!(metric(&cluster, 1, "weir_tier_problem"), 1);
     assert!(tier(&cluster, "lost_bytes") == 0 && has_no_objects());
+
+    // Nor do the two decide while it is down, also after they have forgotten what they knew.
+    cluster.stop_all();
+    (1..NODES).for_each(|node| assert_eq!(cluster.start_with(node, &[]), None));
+    declare(Injected::Damage);
+    wait_for_warning(&cluster, 1, "counts as lost once node");
+    let error = read_from(&stream(&cluster, 1, "old"), "-1").1.unwrap();
+    assert!(error.contains("unavailable"), "{error}");
+    assert!(has_no_objects());
+    cluster.variables = s3.variables();
+    assert_eq!(cluster.start_with(0, &[]), None);
+    wait_for_warning(&cluster, 0, "give it the same AWS_ENDPOINT_URL");
+    assert!(tier(&cluster, "lost_bytes") == 0 && has_no_objects());
+}
+
+#[test]
+fn nodes_with_a_stale_copy_of_the_bucket_record_no_loss() {
+    declare(Injected::Fault);
+    let (s3, copy) = (S3::start(), S3::start());
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
+    create(&stream(&cluster, 0, "old"), &content("old", 3_000_000));
+    wait_until_tiered(&cluster);
+    copy.bucket().objects = s3.bucket().objects.clone();
+    create(&stream(&cluster, 0, "new"), &content("new", 100_000));
+    wait_until_tiered(&cluster);
+
+    cluster.variables = copy.variables();
+    lead_with(&mut cluster, 1, &[]);
+    lead_with(&mut cluster, 2, &[]);
+    wait_for_warning(&cluster, 0, "give it the same AWS_ENDPOINT_URL");
+    eventually("another replica serves it", || {
+        let (data, error) = read_from(&stream(&cluster, 2, "new"), "-1");
+        assert!(!error.unwrap_or_default().contains("data-damaged"));
+        data == content("new", 100_000)
+    });
+    assert_eq!(tier(&cluster, "lost_bytes"), 0);
+}
+
+#[test]
+fn a_bucket_over_its_quota_is_emptied_after_a_leader_died_among_the_deletes() {
+    declare(Injected::Fault);
+    let s3 = S3::start();
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
+    let names = ["a", "b", "c", "d", "e"];
+    for name in names {
+        create(&stream(&cluster, 0, name), &content(name, 2_500_000));
+        wait_until_tiered(&cluster);
+    }
+    names.iter().for_each(|name| delete(&stream(&cluster, 0, name)));
+    // The leader has deleted all objects but one, and the index still has them.
+    cluster.kill(cluster.leader_of(1));
+    let last = objects(&s3, "tier").pop_last().unwrap();
+    s3.bucket().objects.retain(|key, _| key.ends_with(&last));
+    s3.bucket().fault = Fault::OverQuota;
+    assert_eq!(objects(&s3, "tier").len(), 1);
+    eventually("the bucket is empty", || objects(&s3, "tier").is_empty());
 }
