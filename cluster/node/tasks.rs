@@ -121,6 +121,7 @@ impl Tasks {
         let cluster = tier::Cluster {
             survey: Arc::clone(&self.survey),
             states: self.machine.states(),
+            manager: Arc::downgrade(&self.manager),
         };
         tier::spawn(router, &self.manager, cluster, supervisor);
         fork::spawn(&self.streams.forks, supervisor);

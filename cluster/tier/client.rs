@@ -131,18 +131,6 @@ impl Client {
         text
     }
 
-    /// Whether an object that cannot be read is reported.
-    pub(super) fn has_damage(&self) -> bool {
-        let health = self.health.lock();
-        (health.damage.as_ref()).is_some_and(|(.., at)| at.elapsed() < DAMAGE_REPORTED)
-    }
-
-    /// Ends the report of an object whose loss is recorded.
-    pub(super) fn forget_damage(&self, group: u64, id: ObjectId) {
-        let key = self.key(group, id);
-        self.health.lock().damage.take_if(|(known, ..)| *known == key);
-    }
-
     fn note_verified(&self, key: &str, is_intact: bool) {
         let mut health = self.health.lock();
         health.has_found_object |= is_intact;
@@ -256,18 +244,8 @@ impl Client {
 
     /// Whether the bucket has an object of the index, intact or not.
     pub(super) async fn has_object(&self, group: u64, id: ObjectId) -> Result<bool, BucketError> {
-        let read = self.get_range(&self.key(group, id), 0..1).await;
-        let is_there = match read {
-            Ok(read) => !matches!(read, Err(BucketError::Missing)),
-            // A listing also shows an object that the bucket refuses to return.
-            Err(error) => {
-                let (mut listing, mut is_listed) = (self.list(group)?, false);
-                while !is_listed && let Some(listed) = listing.next().await? {
-                    is_listed = listed == id;
-                }
-                is_listed.then_some(true).ok_or(error)?
-            }
-        };
+        let read = self.get_range(&self.key(group, id), 0..1).await?;
+        let is_there = !matches!(read, Err(BucketError::Missing));
         self.health.lock().has_found_object |= is_there;
         Ok(is_there)
     }

@@ -45,7 +45,7 @@ impl GroupTier {
             let (forget, state, bucket) = self.group.read_after_barrier(dead).await?;
             let is_own = |id: &&ObjectId| !bucket.is_shared || id.lineage() == state.lineage();
             let own: Vec<ObjectId> = forget.iter().filter(is_own).copied().collect();
-            self.allow_delete(&own).await?;
+            self.allow_delete().await?;
             let kept = (forget.len() - own.len()) as u64;
             self.delete_all(own).await?;
             let command = Command {
@@ -61,19 +61,26 @@ impl GroupTier {
     }
 
     /// Fails if the objects may be on another server, where nobody would delete them once the index has forgotten them. Writes
-    /// nothing, as the bucket may be over its quota.
-    async fn allow_delete(&self, objects: &[ObjectId]) -> Result<(), TierError> {
-        let client = &self.tier.client;
-        let has_objects = client.has_found_object() || client.list(self.id())?.next().await?.is_some();
-        if has_objects && !self.tier.has_wrong_server() {
+    /// nothing while the group's folder has any, as the bucket may be over its quota.
+    ///
+    /// Also fails while a live object is missing without a record of that: its blocks may have come from those to be deleted.
+    async fn allow_delete(&self) -> Result<(), TierError> {
+        let (client, examinations) = (&self.tier.client, &self.tier.examinations);
+        if !self.has_bucket_state() {
             return Ok(());
         }
-        let objects = Vec::from_iter(objects.iter().map(|id| (self.id(), *id)));
-        if self.compare_server(&objects).await?.silent.is_empty() {
-            Ok(())
-        } else {
-            Err(Fault::Unavailable("a node that does not respond may have the objects").into())
+        let has_objects = client.has_found_object() || client.list(self.id())?.next().await?.is_some();
+        if !has_objects || self.tier.has_wrong_server() {
+            self.tier.confirm_server(self.group.context()).await?;
         }
+        if !self.tier.compared.lock().contains(&self.id()) {
+            self.examine(self.unlisted().await?).await?;
+            self.tier.compared.lock().insert(self.id());
+        }
+        if examinations.pending().iter().any(|(group, _)| *group == self.id()) {
+            return Err(Fault::Unavailable("an object is missing").into());
+        }
+        Ok(())
     }
 
     async fn delete_all(&self, objects: Vec<ObjectId>) -> Result<(), TierError> {
@@ -83,7 +90,7 @@ impl GroupTier {
 
     /// Deletes orphans. A fence decides in log order which uploads can still be published, so no clock is trusted.
     pub(super) async fn sweep(&self) -> Result<(), TierError> {
-        let mut has_fenced = false;
+        let (mut has_fenced, mut is_allowed) = (false, false);
         for id in self.unknown_among(self.list().await?).await? {
             let mut fate = self.fate(id).await?;
             if fate == Fate::Undecided && !std::mem::replace(&mut has_fenced, true) {
@@ -95,6 +102,12 @@ impl GroupTier {
                 fate = self.fate(id).await?;
             }
             if fate == Fate::Orphan {
+                // It may be an old one that was put back, with the last copy of something.
+                if !std::mem::replace(&mut is_allowed, true) && self.has_bucket_state() {
+                    self.tier.compared.lock().remove(&self.id());
+                    self.allow_delete().await?;
+                    self.salvage_lost().await?;
+                }
                 tracing::info!(group = self.id(), object = %id, "deleting an object that was never published");
                 self.tier.client.delete(self.id(), id).await?;
             }

@@ -15,7 +15,7 @@ use weir_storage::tier::{self, Extent, Object, ObjectId, TIERED};
 use super::client::CONFIRMATIONS;
 use super::group::PER_COMMAND;
 use super::salvage::Catalog;
-use super::server::{Comparison, join};
+use super::server::join;
 use super::{GroupTier, TierError};
 
 /// How many objects are examined with one check of the bucket.
@@ -26,9 +26,28 @@ const MAX_EXAMINATIONS: usize = 16;
 
 type Examination = Shared<BoxFuture<'static, Result<(), TierError>>>;
 
-/// The examinations that reads have started, by group and object.
 #[derive(Default)]
-pub(super) struct Examinations(Mutex<BTreeMap<(u64, ObjectId), Examination>>);
+pub(super) struct Examinations {
+    /// Those that reads have started, by group and object.
+    running: Mutex<BTreeMap<(u64, ObjectId), Examination>>,
+    /// By group: some objects whose loss waits for other nodes, and a description.
+    pending: Mutex<BTreeMap<u64, (Vec<ObjectId>, String)>>,
+}
+
+impl Examinations {
+    pub(super) fn problem(&self) -> Option<String> {
+        self.pending.lock().values().next().map(|(_, text)| text.clone())
+    }
+
+    pub(super) fn pending(&self) -> Vec<(u64, Vec<ObjectId>)> {
+        Vec::from_iter((self.pending.lock().iter()).map(|(group, (objects, _))| (*group, objects.clone())))
+    }
+
+    /// Ends the report of these objects, unless others have taken their place.
+    pub(super) fn settle(&self, group: u64, objects: &[ObjectId]) {
+        (self.pending.lock()).retain(|id, (pending, _)| *id != group || pending != objects);
+    }
+}
 
 /// A live object, and what is wrong with it.
 struct Suspect {
@@ -89,14 +108,14 @@ impl GroupTier {
 
     /// Examines an object in a task that outlasts the caller, unless that is running already. `None` if too many are.
     pub(crate) fn start_examination(&self, id: ObjectId) -> Option<Examination> {
-        let mut running = self.tier.examinations.0.lock();
+        let mut running = self.tier.examinations.running.lock();
         let key = (self.id(), id);
         if !running.contains_key(&key) && running.len() < MAX_EXAMINATIONS {
             let this = self.clone();
             let task = tokio::spawn(async move { this.examine(vec![id]).await });
             let examination = task.map(|ended| ended.unwrap_or(Err(TIERED.into()))).boxed().shared();
             let (ended, tier) = (examination.clone(), std::sync::Arc::clone(&self.tier));
-            tokio::spawn(ended.map(move |_| drop(tier.examinations.0.lock().remove(&key))));
+            tokio::spawn(ended.map(move |_| drop(tier.examinations.running.lock().remove(&key))));
             running.insert(key, examination);
         }
         running.get(&key).cloned()
@@ -113,32 +132,43 @@ impl GroupTier {
             let mut suspects = self.suspects(batch.to_vec()).await?;
             self.require_location().await?;
             suspects = self.inspect_all(suspects, |_| true).await;
-            let mut comparison = Comparison::default();
+            let mut doubters = Vec::new();
             if suspects.iter().any(Suspect::is_news) {
-                let node = self.group.context().node;
-                self.tier.client.with_nonce(node, |_| async {}).await?;
-                let news = (suspects.iter()).filter(|suspect| suspect.is_news() && suspect.refusal.is_none());
-                let news = Vec::from_iter(news.map(|suspect| (self.id(), suspect.object.id)));
-                comparison = self.compare_server(&news).await?;
+                doubters = self.doubters(&suspects).await?;
                 for _ in 0..CONFIRMATIONS {
                     suspects = self.inspect_all(suspects, Suspect::is_news).await;
                 }
             }
             let is_recordable = |suspect: &Suspect| {
-                let is_missing = comparison.missing.contains(&(self.id(), suspect.object.id));
-                suspect.refusal.is_none() && self.has_bucket_state() && (!is_missing || comparison.silent.is_empty())
+                suspect.refusal.is_none() && self.has_bucket_state() && (doubters.is_empty() || !suspect.is_news())
             };
             let (recordable, others): (Vec<_>, Vec<_>) = suspects.into_iter().partition(is_recordable);
             self.record(&recordable, &mut catalog).await?;
-            unreadable = self.report(others, &comparison.silent).await?.or(unreadable);
+            unreadable = self.report(others, &doubters).await?.or(unreadable);
         }
         self.group.read_after_barrier(|_| Ok(())).await?;
         unreadable.map_or(Ok(()), |text| Err(TierError::Damaged(text)))
     }
 
-    /// Reports one of the objects that cannot be read, on this node only, and returns the text. The `silent` nodes have not
-    /// looked for them.
-    async fn report(&self, mut suspects: Vec<Suspect>, silent: &[u64]) -> Result<Option<String>, TierError> {
+    /// Checks the bucket, and returns the nodes that are not known to have the same. They may have the suspects intact.
+    async fn doubters(&self, suspects: &[Suspect]) -> Result<Vec<u64>, TierError> {
+        let context = self.group.context();
+        if !self.has_bucket_state() {
+            return Ok(self
+                .tier
+                .client
+                .with_nonce(context.node, |_| async { Vec::new() })
+                .await?);
+        }
+        let comparison = self.tier.compare_server(context).await?;
+        let news = (suspects.iter()).filter(|suspect| suspect.is_news() && suspect.refusal.is_none());
+        let news = Vec::from_iter(news.map(|suspect| (self.id(), suspect.object.id)));
+        self.tier.look_elsewhere(context, &comparison, &news).await?;
+        Ok(comparison.doubters())
+    }
+
+    /// Reports one of the objects that cannot be read, on this node only, and returns the text.
+    async fn report(&self, mut suspects: Vec<Suspect>, doubters: &[u64]) -> Result<Option<String>, TierError> {
         suspects.retain(Suspect::is_news);
         if suspects.is_empty() {
             return Ok(None);
@@ -155,6 +185,24 @@ impl GroupTier {
             .suspects(suspects.iter().map(|suspect| suspect.object.id).collect())
             .await?;
         suspects.retain(|suspect| needed.iter().any(|needed| needed.object.id == suspect.object.id));
+        let pending = suspects
+            .iter()
+            .filter(|suspect| suspect.refusal.is_none() && !doubters.is_empty());
+        let pending = Vec::from_iter(pending.map(|suspect| suspect.object.id));
+        if let Some(first) = pending.first() {
+            let client = &self.tier.client;
+            let text = format!(
+                "{}/{} is missing or damaged, and counts as lost once node {} is up with the same bucket, or removed",
+                client.url(),
+                client.key(self.id(), *first),
+                join(doubters)
+            );
+            let mut all = self.tier.examinations.pending.lock();
+            if all.insert(self.id(), (pending, text.clone())).is_none() {
+                tracing::error!(cause = text, "an object of the cold tier cannot be read");
+            }
+            return Ok(Some(text));
+        }
         let Some(Suspect { object, refusal, .. }) = suspects.pop() else {
             return Ok(None);
         };
@@ -165,14 +213,9 @@ impl GroupTier {
                 .with_nonce(self.group.context().node, |_| async {})
                 .await?;
         }
-        let what = match refusal {
-            Some(error) => format!("cannot be read: {error}"),
-            None if silent.is_empty() => "is missing or damaged".to_owned(),
-            None => format!(
-                "is missing, and counts as lost once node {} has looked for it",
-                join(silent)
-            ),
-        };
+        let what = refusal.map_or("is missing or damaged".to_owned(), |error| {
+            format!("cannot be read: {error}")
+        });
         Ok(Some(self.tier.client.note_damage(self.id(), object.id, &what)))
     }
 
@@ -245,7 +288,6 @@ impl GroupTier {
             self.update(|update| update.found = found.to_vec()).await?;
         }
         if !damaged.is_empty() {
-            (damaged.iter()).for_each(|id| self.tier.client.forget_damage(self.id(), *id));
             self.update(|update| update.damaged = damaged).await?;
         }
         Ok(())

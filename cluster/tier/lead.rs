@@ -42,6 +42,7 @@ pub(crate) fn spawn(router: &Router, manager: &Arc<ReplicaManager>, cluster: Clu
         return;
     }
     supervisor.spawn("tier-check", Arc::clone(manager), monitor::check_bucket);
+    supervisor.spawn("tier-pending", Arc::clone(manager), monitor::examine_pending);
     let with_rules = |group: Arc<Group>| GroupTier::of(group).filter(|tier| tier.group.rules().has_retention());
     router.spawn_for_leaders(supervisor, Duty::every(HOUSEKEEPING_INTERVAL, "tier"), move |group| {
         Some(Leader::new(with_rules(group)?).run())

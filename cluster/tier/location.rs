@@ -5,27 +5,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use tokio::sync::watch;
 use weir_meta::MetaState;
 use weir_proto::control as pb;
-use weir_storage::tier::{self, BucketState, ObjectId};
+use weir_storage::tier::{self, BucketState};
 
 use super::group::states;
 use super::server::Named;
 use super::{GroupTier, Tier, TierError};
-use crate::control::{Survey, in_use};
+use crate::control::{ReplicaManager, Survey, in_use};
 use crate::group::Group;
 
 /// All nodes may have the same wrong endpoint, which looks like a bucket that has lost everything.
 pub(super) const NO_OBJECTS: &str =
-    "this node has found none of the cluster's objects, so uploads wait: check AWS_ENDPOINT_URL";
+    "this node has found none of the cluster's objects, so uploads wait: check AWS_ENDPOINT_URL before you repair";
 
-/// The way to the other nodes' reports.
+/// The way to the other nodes' reports, and to this node's groups.
 pub(crate) struct Cluster {
     pub(crate) survey: Arc<Survey>,
     pub(crate) states: watch::Receiver<Arc<MetaState>>,
+    pub(crate) manager: Weak<ReplicaManager>,
 }
 
 /// The right value of `tier_url`, by the nodes' reports.
@@ -41,7 +42,10 @@ pub(crate) enum Location {
 impl Location {
     /// `nodes` is how many there are, with those that have no report.
     pub(crate) fn of(reports: &BTreeMap<u64, pb::TierReport>, nodes: usize) -> Self {
-        let recorded = latest(reports).into_iter().map(|group| group.location.clone());
+        let mut groups: Vec<_> = reports.values().flat_map(|report| &report.groups).collect();
+        groups.sort_by_key(|group| (group.group, std::cmp::Reverse(group.applied)));
+        groups.dedup_by_key(|group| group.group);
+        let recorded = groups.iter().map(|group| group.location.clone());
         let recorded: BTreeSet<String> = recorded.filter(|url| !url.is_empty()).collect();
         if recorded.is_empty() {
             majority(reports, nodes).map_or(Self::Undecided, Self::Majority)
@@ -79,14 +83,6 @@ impl fmt::Display for Location {
     }
 }
 
-/// For each group, the report of the replica that is furthest ahead.
-fn latest(reports: &BTreeMap<u64, pb::TierReport>) -> Vec<&pb::GroupTier> {
-    let mut groups: Vec<_> = reports.values().flat_map(|report| &report.groups).collect();
-    groups.sort_by_key(|group| (group.group, std::cmp::Reverse(group.applied)));
-    groups.dedup_by_key(|group| group.group);
-    groups
-}
-
 fn majority(reports: &BTreeMap<u64, pb::TierReport>, nodes: usize) -> Option<String> {
     let urls = || reports.values().map(|report| &report.url).filter(|url| !url.is_empty());
     urls()
@@ -97,7 +93,7 @@ fn majority(reports: &BTreeMap<u64, pb::TierReport>, nodes: usize) -> Option<Str
 impl Tier {
     /// The latest reports of all nodes that have one, and how many nodes there are.
     pub(crate) fn reports(&self) -> (BTreeMap<u64, pb::TierReport>, usize) {
-        let Some(Cluster { survey, states }) = self.cluster.get() else {
+        let Some(Cluster { survey, states, .. }) = self.cluster.get() else {
             return (BTreeMap::new(), 0);
         };
         let others = survey.latest().into_iter();
@@ -113,19 +109,42 @@ impl Tier {
 
     /// As [`Self::reports`], after asking the nodes.
     pub(super) async fn current_reports(&self) -> (BTreeMap<u64, pb::TierReport>, usize) {
-        if let Some(Cluster { survey, states }) = self.cluster.get() {
+        if let Some(Cluster { survey, states, .. }) = self.cluster.get() {
             let state = Arc::clone(&states.borrow());
             survey.round(in_use(&state)).await;
         }
         self.reports()
     }
 
-    /// One object of each group that needs any at this node's URL.
-    pub(super) async fn samples(&self) -> Vec<Named> {
-        let (reports, url) = (self.current_reports().await.0, self.client.url());
-        let groups = latest(&reports).into_iter();
-        let groups = groups.filter(|group| group.location.is_empty() || group.location == url);
-        Vec::from_iter(groups.filter_map(|group| Some((group.group, ObjectId::parse(&group.sample)?))))
+    /// The groups that have a replica on this node.
+    fn hosted(&self) -> Vec<GroupTier> {
+        let manager = self.cluster.get().and_then(|cluster| cluster.manager.upgrade());
+        let groups = manager.into_iter().flat_map(|manager| manager.groups());
+        groups
+            .filter(|group| group.local().is_some())
+            .filter_map(GroupTier::of)
+            .collect()
+    }
+
+    /// The objects that this node's replicas need and its bucket lacks, but for those with a recorded loss.
+    pub(super) async fn missing_objects(&self) -> Result<Vec<Named>, TierError> {
+        let mut missing = Vec::new();
+        for group in self.hosted() {
+            missing.extend(group.unlisted().await?.into_iter().map(|id| (group.id(), id)));
+        }
+        Ok(missing)
+    }
+
+    /// Whether this node's replicas need objects, and its bucket has none of them.
+    async fn lacks_all_objects(&self) -> Result<bool, TierError> {
+        let mut needs_any = false;
+        for group in self.hosted() {
+            if !self.client.has_found_object() && group.states().await?.0.payload_bytes > 0 {
+                group.unlisted().await?;
+                needs_any = true;
+            }
+        }
+        Ok(needs_any && !self.client.has_found_object())
     }
 
     /// The URL that most nodes have now.
@@ -143,8 +162,9 @@ impl Tier {
             .other_replicas()
             .into_iter()
             .filter_map(|(_, node)| reports.get(&node));
-        (!is_right(&self.client.url()) || self.has_wrong_server())
-            && others.any(|report| is_right(&report.url) && report.problem.is_empty())
+        let serves = |report: &pb::TierReport| report.problem.is_empty() || report.stops_only_uploads;
+        (!is_right(&self.client.url()) || self.has_wrong_server() || self.examinations.problem().is_some())
+            && others.any(|report| is_right(&report.url) && serves(report))
     }
 }
 
@@ -224,12 +244,12 @@ impl GroupTier {
                 return Err(TierError::Location(location.to_string()));
             }
         }
-        if !self.tier.client.has_found_object() && !is_urgent {
-            let samples = self.tier.samples().await;
-            self.compare_server(&samples).await?;
-            if !samples.is_empty() && !self.tier.client.has_found_object() {
-                return Err(TierError::Location(NO_OBJECTS.to_owned()));
+        if !is_urgent && self.tier.lacks_all_objects().await? {
+            // This tells whether another node has them.
+            if self.has_bucket_state() {
+                self.tier.confirm_server(self.group.context()).await?;
             }
+            return Err(TierError::Location(NO_OBJECTS.to_owned()));
         }
         Ok(())
     }

@@ -23,8 +23,8 @@
 //! - Only what the log has made unreachable for good is deleted, so a deposed leader's deletes are safe as well. Objects from
 //!   before a forced new cluster wait for an operator, as the old cluster may live on.
 //! - A read gets verified bytes or fails.
-//! - Data counts as lost only if the current index needs it, the bucket works, no other node finds its object, and no unknown
-//!   object has it.
+//! - Data counts as lost only if the current index needs it, the bucket works and is that of every other node, and no
+//!   unknown or dead object has it.
 //! - Keys begin with the cluster's id, so clusters can share a bucket.
 
 mod cache;
@@ -110,6 +110,8 @@ pub(crate) struct Tier {
     /// The groups whose objects this node has found in its bucket, until cluster version 6 can record that.
     accepted: Mutex<BTreeSet<u64>>,
     server: Mutex<Server>,
+    /// The groups whose live objects this process has looked for before it deleted any.
+    compared: Mutex<BTreeSet<u64>>,
     examinations: Examinations,
     /// How often a leader scrubs its group's objects. Zero: only on request.
     pub(crate) scrub_interval: Mutex<Duration>,
@@ -136,6 +138,7 @@ impl Tier {
             rejected: Mutex::default(),
             accepted: Mutex::default(),
             server: Mutex::default(),
+            compared: Mutex::default(),
             examinations: Examinations::default(),
             scrub_interval: Mutex::new(crate::RepairOptions::default().scrub_interval),
             pace: Pace::default(),
@@ -147,10 +150,15 @@ impl Tier {
         let mut report = self.seen.lock().clone();
         (report.url, report.traffic) = (self.client.url(), Some(self.client.traffic()));
         // A wrong URL explains whatever else fails.
-        let server = self.server.lock().problem();
-        let rejected = server.or_else(|| self.rejected.lock().values().next().cloned());
+        let server = self.server.lock().clone();
+        let wrong = server.problem().filter(|_| matches!(server, Server::Wrong(_)));
+        let rejected = wrong.or_else(|| self.rejected.lock().values().next().cloned());
         let misplaced = rejected.or_else(|| Some(report.problem.clone()).filter(|problem| !problem.is_empty()));
-        report.problem = misplaced.or_else(|| self.client.problem()).unwrap_or_default();
+        let unreadable = misplaced
+            .or_else(|| self.client.problem())
+            .or_else(|| self.examinations.problem());
+        report.stops_only_uploads = unreadable.is_none();
+        report.problem = unreadable.or_else(|| server.problem()).unwrap_or_default();
         (self.options.is_some() || !report.problem.is_empty()).then_some(report)
     }
 }

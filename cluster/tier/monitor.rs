@@ -11,7 +11,7 @@ use weir_storage::{Storage, StorageError};
 
 use super::group::states;
 use super::location::{NO_OBJECTS, wrong_url};
-use super::{Tier, TierError};
+use super::{GroupTier, Tier, TierError};
 use crate::blocking::blocking;
 use crate::control::ReplicaManager;
 use crate::disk_space::{DiskSpace, Room};
@@ -31,6 +31,8 @@ const PAUSES_PER_SCAN: u32 = 19;
 
 /// The longest pause between two checks of a bucket that fails.
 const MAX_CHECK_PAUSE: Duration = Duration::from_secs(30);
+
+const PENDING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Checks the bucket at the start, and after a failure until it works again. A healthy node sends nothing.
 pub(super) async fn check_bucket(manager: Arc<ReplicaManager>) {
@@ -55,6 +57,28 @@ async fn check(context: &NodeContext) -> Result<(), TierError> {
         context.tier.confirm_server(context).await?;
     }
     Ok(())
+}
+
+/// Examines again the objects whose loss waits for other nodes.
+pub(super) async fn examine_pending(manager: Arc<ReplicaManager>) {
+    let examinations = &manager.context().tier.examinations;
+    loop {
+        sleep(PENDING_INTERVAL).await;
+        for (group, objects) in examinations.pending() {
+            let is_settled = match manager
+                .group(group)
+                .filter(|group| group.local().is_some())
+                .and_then(GroupTier::of)
+            {
+                // Only some of the objects are remembered.
+                Some(tier) => tier.examine(objects.clone()).await.is_ok() && tier.compare().await.is_ok(),
+                None => true,
+            };
+            if is_settled {
+                examinations.settle(group, &objects);
+            }
+        }
+    }
 }
 
 /// Refreshes the report, so that nobody who asks for it waits for a disk.
@@ -83,9 +107,7 @@ pub(super) async fn watch_node(manager: Arc<ReplicaManager>) {
                 if is_current && state.objects > 0 && is_elsewhere {
                     report.problem = wrong_url(&url, &bucket.location);
                 }
-                let sample = tier::live_objects(&*store, 1).unwrap_or_default().pop();
                 report.groups.push(pb::GroupTier {
-                    sample: sample.map(|id| id.to_string()).unwrap_or_default(),
                     recalls: state.recalls,
                     local_bytes: usage.live_bytes,
                     payload_bytes: state.payload_bytes,

@@ -1,5 +1,5 @@
-//! Puts lost blocks back, in new objects. They come from a backup, or from objects that the index does not know: the cluster
-//! that this one was forced from may have repacked the blocks.
+//! Puts lost blocks back, in new objects. They come from a backup, from the dead objects that they were moved from, or from
+//! objects that the index does not know: the cluster that this one was forced from may have repacked the blocks.
 
 use bytes::Bytes;
 use weir_protocol::Fault;
@@ -13,12 +13,12 @@ use crate::blocking::blocking;
 /// How many lost extents are searched for at a time.
 const WANTED_EXTENTS: usize = 4096;
 
-/// A group's unknown objects, once they were needed: the extents in their indexes, and those without a usable one.
+/// A group's unknown and dead objects, once they were needed: the extents in their indexes, and those without a usable one.
 #[derive(Default)]
 pub(super) struct Catalog(Option<(Vec<Extent>, Vec<ObjectId>)>);
 
 impl GroupTier {
-    /// Moves those of the `wanted` extents whose bytes are in unknown objects.
+    /// Moves those of the `wanted` extents whose bytes are in unknown or dead objects.
     pub(super) async fn salvage(&self, wanted: &[Extent], catalog: &mut Catalog) -> Result<(), TierError> {
         if wanted.is_empty() {
             return Ok(());
@@ -102,7 +102,10 @@ impl GroupTier {
 
     async fn read_catalog(&self) -> Result<(Vec<Extent>, Vec<ObjectId>), TierError> {
         let (mut extents, mut unindexed) = (Vec::new(), Vec::new());
-        for id in self.unknown_among(self.list().await?).await? {
+        let mut objects = self.unknown_among(self.list().await?).await?;
+        let dead = |store: &dyn weir_storage::Storage| tier::dead_objects(store, u64::MAX, usize::MAX);
+        objects.extend(self.group.read_store(dead).await?);
+        for id in objects {
             match self.tier.client.get_index(self.id(), id).await? {
                 Some(index) => extents.extend(index),
                 None => unindexed.push(id),

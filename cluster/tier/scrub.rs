@@ -25,8 +25,7 @@ const STEP_OBJECTS: usize = 32;
 /// The longest pause before a leader sees that a scrub is due, or retries.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
-/// While data is lost or cannot be read, a leader looks this often whether it is back, but for at most a twentieth of the
-/// time.
+/// While data is lost, a leader looks this often whether it is back, but for at most a twentieth of the time.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 const PAUSES_PER_CHECK: u32 = 19;
 
@@ -85,18 +84,35 @@ impl GroupTier {
         unknown.await
     }
 
+    /// The live objects, those that have lost extents, and a listing.
+    async fn list_beside_index(&self) -> Result<(Vec<ObjectId>, BTreeSet<ObjectId>, BTreeSet<ObjectId>), TierError> {
+        // These come first: an object that is published during the listing may be missing from it.
+        let needed = |store: &dyn Storage| Ok((tier::live_objects(store, usize::MAX)?, objects_with_losses(store)?));
+        let (live, with_losses) = self.group.read_store(needed).await?;
+        let listed = self.list().await?;
+        if live.iter().any(|id| listed.contains(id)) {
+            self.tier.client.note_found_object();
+        }
+        Ok((live, with_losses, listed))
+    }
+
+    /// The live objects that a listing lacks, but for those with a recorded loss. By the local replica, as a group without a
+    /// majority must not stop the uploads of others.
+    pub(super) async fn unlisted(&self) -> Result<Vec<ObjectId>, TierError> {
+        if self.states().await?.0.payload_bytes == 0 {
+            return Ok(Vec::new());
+        }
+        let (mut live, with_losses, listed) = self.list_beside_index().await?;
+        live.retain(|id| !listed.contains(id) && !with_losses.contains(id));
+        Ok(live)
+    }
+
     /// Compares one listing with the index, and examines the objects on which they disagree.
     pub(super) async fn compare(&self) -> Result<(), TierError> {
         self.group.read_after_barrier(|_| Ok(())).await?;
         self.collect().await?;
         self.require_location().await?;
-        // These come first: an object that is published during the listing may be missing from it.
-        let needed = |store: &dyn Storage| Ok((tier::live_objects(store, usize::MAX)?, objects_with_losses(store)?));
-        let (mut live, with_losses) = self.group.read_store(needed).await?;
-        let listed = self.list().await?;
-        if live.iter().any(|id| listed.contains(id)) {
-            self.tier.client.note_found_object();
-        }
+        let (mut live, with_losses, listed) = self.list_beside_index().await?;
         live.retain(|id| listed.contains(id) == with_losses.contains(id));
         let examined = self.examine(live).await;
         if !self.has_bucket_state() || !is_past(&examined) {
@@ -127,6 +143,12 @@ impl GroupTier {
             let verified;
             (next, verified) = self.verify(first, REQUESTED_BYTES_PER_SECOND, &mut on_object).await?;
             result = verified.and(result);
+        }
+        if result.is_ok() && self.has_bucket_state() {
+            self.tier
+                .compare_server(self.group.context())
+                .await?
+                .require_one_server()?;
         }
         result
     }
@@ -210,7 +232,7 @@ impl GroupTier {
         let is_due = is_periodic && Duration::from_millis(since_ms) >= interval;
         let is_in_doubt = match *recheck_at {
             None => state.objects > 0 || bucket.is_shared || bucket.unknown_objects > 0,
-            Some(at) => began >= at && (bucket.lost_bytes > 0 || self.tier.client.has_damage()),
+            Some(at) => began >= at && bucket.lost_bytes > 0,
         };
         if is_due || is_in_doubt {
             let may_find = bucket.lost_bytes > 0 && bucket.unknown_objects > 0;

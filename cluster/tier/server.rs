@@ -1,32 +1,34 @@
 //! Whether this node's bucket is on the server that has the cluster's objects.
 //!
-//! `tier_url` does not name the server. With a wrong `AWS_ENDPOINT_URL`, a node may have a working bucket of the right name, in
-//! which every object seems lost, and its uploads would be. Endpoints are not compared, as several may lead to one server.
+//! `tier_url` does not name the server. With a wrong `AWS_ENDPOINT_URL`, a node may have a working bucket of the right name that
+//! is empty or a stale copy. Endpoints are not compared, as several may lead to one server. A node stores a nonce instead, and has
+//! the others read it.
 //!
-//! The objects decide instead: their names are random, and in the replicated state. A node's server is wrong if any other node
-//! finds an object that it lacks, however many share that server. Before the first object there is nothing to find, so uploads
-//! also need most nodes to read a nonce.
+//! - A loss is recorded only if every node has read a new nonce.
+//! - Uploads need the same once. Or else most nodes must read it, the bucket must have every object that this node's replicas
+//!   need, and the nodes on another server must have stopped their uploads.
+//! - If another node finds an object that this one lacks, this one's server is the wrong one, however many nodes share it.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 use weir_bucket::BucketError;
 use weir_proto::control as pb;
 use weir_protocol::Fault;
 use weir_storage::tier::ObjectId;
 
-use super::{GroupTier, Tier, TierError};
+use super::{Tier, TierError};
 use crate::group::NodeContext;
 use crate::peer::{Address, Method, TrafficClass};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How many objects a comparison looks for at most, and how many at once.
-const MAX_OBJECTS: usize = 64;
-const CONCURRENT_LOOKUPS: usize = 16;
+/// How many missing objects the other nodes look for.
+const MAX_OBJECTS: usize = 8;
+
+const UNDECIDED: Fault = Fault::Unavailable("too few other nodes can compare their bucket with this one's");
 
 /// An object with its group.
 pub(super) type Named = (u64, ObjectId);
@@ -38,10 +40,10 @@ pub(super) enum Server {
     Unknown,
     /// Uploads may go there.
     Confirmed,
-    /// These nodes cannot read what this one stores, and too few can.
+    /// These nodes cannot read what this one stores, and nothing shows that they are the wrong ones.
     Apart(Vec<u64>),
-    /// That node has found that object, which this one lacks.
-    Wrong(u64, Named),
+    /// That node has found an object which this one lacks.
+    Wrong(u64),
 }
 
 impl Server {
@@ -52,7 +54,7 @@ impl Server {
                 "node {} cannot read what this node stores: all nodes need the same AWS_ENDPOINT_URL",
                 join(nodes)
             )),
-            Self::Wrong(node, _) => Some(format!(
+            Self::Wrong(node) => Some(format!(
                 "node {node} finds objects of the cluster that this node's bucket lacks: give it the same AWS_ENDPOINT_URL"
             )),
         }
@@ -63,132 +65,136 @@ pub(super) fn join(nodes: &[u64]) -> String {
     Vec::from_iter(nodes.iter().map(u64::to_string)).join(", ")
 }
 
-/// The result of a comparison in which no other node has found a missing object. It leaves out nodes with another `tier_url`.
+/// What the other nodes have made of a nonce.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
-    /// The objects that this node's bucket lacks.
-    pub(super) missing: Vec<Named>,
-    /// The nodes that could not tell. Any of them may have the missing objects.
-    pub(super) silent: Vec<u64>,
-    /// How many nodes have read the nonce, and which could not.
     readers: usize,
+    /// The nodes that have this `tier_url`, and could not read it.
     strangers: Vec<u64>,
+    /// The nodes that could not tell.
+    silent: Vec<u64>,
+    /// The nodes with another `tier_url`, or none. They upload nothing.
+    elsewhere: Vec<u64>,
 }
 
 impl Comparison {
-    /// What it says about uploads. Silence confirms no server that lacks objects and has shown none.
-    fn verdict(self, has_found_object: bool) -> Server {
-        let is_majority = self.readers + 1 > self.strangers.len() + self.silent.len();
-        if is_majority && (has_found_object || self.missing.is_empty() || self.silent.is_empty()) {
-            Server::Confirmed
-        } else if is_majority || self.strangers.is_empty() {
-            Server::Unknown
-        } else {
-            Server::Apart(self.strangers)
-        }
+    /// The nodes that have not read it.
+    pub(super) fn doubters(&self) -> Vec<u64> {
+        [&self.strangers[..], &self.silent, &self.elsewhere].concat()
     }
-}
 
-impl GroupTier {
-    /// Has the other nodes look for those of the first `objects` that this one lacks. Asks nobody before cluster version 6.
-    ///
-    /// # Errors
-    /// [`TierError::Location`] if one of them finds such an object.
-    pub(super) async fn compare_server(&self, objects: &[Named]) -> Result<Comparison, TierError> {
-        if self.has_bucket_state() {
-            self.tier
-                .compare_server(self.group.context(), objects, Bytes::new())
-                .await
-        } else {
-            Ok(self.tier.compare_alone(objects).await?)
-        }
+    pub(super) fn require_one_server(self) -> Result<(), TierError> {
+        let problem = (!self.strangers.is_empty()).then_some(Server::Apart(self.strangers));
+        (problem.and_then(|server| server.problem())).map_or(Ok(()), |text| Err(TierError::Location(text)))
+    }
+
+    fn is_majority(&self) -> bool {
+        self.readers + 1 > self.strangers.len() + self.silent.len()
     }
 }
 
 impl Tier {
     /// Responds to another node's comparison. `None` if this one cannot tell.
     pub(crate) async fn compare_bucket(&self, request: pb::CompareBucket) -> Option<pb::CompareBucketReply> {
-        if request.url != self.client.url() {
-            return Some(pb::CompareBucketReply::default());
-        }
-        let objects = Vec::from_iter(request.missing.iter().filter_map(parse).take(MAX_OBJECTS));
-        let missing = self.compare_alone(&objects).await.ok()?.missing;
-        Some(pb::CompareBucketReply {
-            has_url: true,
-            has_nonce: !request.nonce.is_empty() && self.client.has_nonce(request.node, &request.nonce).await.ok()?,
-            found: objects.into_iter().find(|object| !missing.contains(object)).map(to_pb),
-        })
-    }
-
-    async fn compare_alone(&self, objects: &[Named]) -> Result<Comparison, BucketError> {
-        let look = |(group, id): Named| async move {
-            Ok::<_, BucketError>((!self.client.has_object(group, id).await?).then_some((group, id)))
+        let mut reply = pb::CompareBucketReply {
+            has_url: request.url == self.client.url(),
+            ..pb::CompareBucketReply::default()
         };
-        let looked = stream::iter(objects[..MAX_OBJECTS.min(objects.len())].to_vec()).map(look);
-        let looked: Vec<_> = looked.buffered(CONCURRENT_LOOKUPS).try_collect().await?;
-        Ok(Comparison {
-            missing: looked.into_iter().flatten().collect(),
-            ..Comparison::default()
-        })
-    }
-
-    /// As [`GroupTier::compare_server`], and has the others read a `nonce` unless that is empty.
-    async fn compare_server(
-        &self,
-        context: &NodeContext,
-        objects: &[Named],
-        nonce: Bytes,
-    ) -> Result<Comparison, TierError> {
-        let mut comparison = self.compare_alone(objects).await?;
-        if comparison.missing.is_empty() && nonce.is_empty() {
-            return Ok(comparison);
-        }
-        let request = pb::CompareBucket {
-            url: self.client.url(),
-            node: context.node,
-            nonce,
-            missing: comparison.missing.iter().copied().map(to_pb).collect(),
-        };
-        let (body, mut others) = (Bytes::from(request.encode_to_vec()), self.nodes_in_use());
-        others.retain(|node| *node != context.node);
-        let calls = Vec::from_iter(others.iter().map(|node| ask(context, *node, body.clone())));
-        for (node, reply) in others.into_iter().zip(join_all(calls).await) {
-            // The object may have been put back just now.
-            if let Some(object) = reply.as_ref().and_then(|reply| parse(reply.found.as_ref()?))
-                && !self.client.has_object(object.0, object.1).await?
-            {
-                self.set_server(Server::Wrong(node, object))?;
+        if reply.has_url && request.takes_over {
+            let mut server = self.server.lock();
+            if *server == Server::Confirmed {
+                *server = Server::Unknown;
             }
+        }
+        if reply.has_url && !request.nonce.is_empty() {
+            reply.has_nonce = self.client.has_nonce(request.node, &request.nonce).await.ok()?;
+        }
+        if reply.has_url {
+            let objects = Vec::from_iter(request.missing.iter().filter_map(parse).take(MAX_OBJECTS));
+            reply.found = self.first_present(&objects).await.ok()?.map(to_pb);
+        }
+        Some(reply)
+    }
+
+    async fn first_present(&self, objects: &[Named]) -> Result<Option<Named>, BucketError> {
+        for (group, id) in objects {
+            if self.client.has_object(*group, *id).await? {
+                return Ok(Some((*group, *id)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Fails unless the bucket returns what is stored in it now, and has the other nodes read that. Needs cluster version 6.
+    pub(super) async fn compare_server(&self, context: &NodeContext) -> Result<Comparison, TierError> {
+        let mut others = self.nodes_in_use();
+        others.retain(|node| *node != context.node);
+        let ask_all = |nonce| self.ask_all(context, &others, |request| request.nonce = nonce);
+        let mut comparison = Comparison::default();
+        for (node, reply) in self.client.with_nonce(context.node, ask_all).await? {
             match reply {
                 None => comparison.silent.push(node),
                 Some(reply) if reply.has_nonce => comparison.readers += 1,
-                Some(reply) => comparison.strangers.extend(reply.has_url.then_some(node)),
+                Some(reply) if reply.has_url => comparison.strangers.push(node),
+                Some(_) => comparison.elsewhere.push(node),
             }
         }
         Ok(comparison)
     }
 
-    /// Fails unless uploads may go to this node's server. Needs cluster version 6.
-    pub(super) async fn confirm_server(&self, context: &NodeContext) -> Result<(), TierError> {
-        let doubted = match *self.server.lock() {
-            Server::Confirmed => return Ok(()),
-            Server::Wrong(_, object) => Some(object),
-            Server::Unknown | Server::Apart(_) => None,
-        };
-        let objects = Vec::from_iter(doubted.into_iter().chain(self.samples().await));
-        let compare = |nonce| self.compare_server(context, &objects, nonce);
-        let comparison = self.client.with_nonce(context.node, compare).await??;
-        // A stale copy of the bucket has some objects, and the node that has the others may be down.
-        let is_in_doubt =
-            doubted.is_some_and(|object| comparison.missing.contains(&object)) && !comparison.silent.is_empty();
-        let server = comparison.verdict(self.client.has_found_object());
-        if !is_in_doubt {
-            self.set_server(server.clone())?;
-        }
-        if is_in_doubt || server == Server::Unknown {
-            return Err(Fault::Unavailable("too few other nodes can compare their bucket with this one's").into());
+    /// Fails if a node on another server has one of the first of these objects, and this node's bucket lacks it.
+    pub(super) async fn look_elsewhere(
+        &self,
+        context: &NodeContext,
+        comparison: &Comparison,
+        objects: &[Named],
+    ) -> Result<(), TierError> {
+        let missing = objects.iter().take(MAX_OBJECTS).copied().map(to_pb).collect();
+        let replies = self.ask_all(context, &comparison.strangers, |request| request.missing = missing);
+        for (node, reply) in replies.await {
+            if let Some((group, id)) = reply.and_then(|reply| parse(&reply.found?))
+                && !self.client.has_object(group, id).await?
+            {
+                return self.set_server(Server::Wrong(node));
+            }
         }
         Ok(())
+    }
+
+    /// Fails unless uploads may go to this node's server. Needs cluster version 6.
+    pub(super) async fn confirm_server(&self, context: &NodeContext) -> Result<(), TierError> {
+        if *self.server.lock() == Server::Confirmed {
+            return Ok(());
+        }
+        let comparison = self.compare_server(context).await?;
+        if comparison.strangers.is_empty() && comparison.silent.is_empty() {
+            return self.set_server(Server::Confirmed);
+        }
+        let mut missing = self.missing_objects().await?;
+        let mut may_upload = missing.is_empty() && comparison.is_majority();
+        if may_upload && !comparison.strangers.is_empty() {
+            let replies = self.ask_all(context, &comparison.strangers, |request| request.takes_over = true);
+            may_upload = replies.await.iter().all(|(_, reply)| reply.is_some());
+            // They may have published one more meanwhile.
+            missing = self.missing_objects().await?;
+        }
+        if may_upload && missing.is_empty() {
+            return self.set_server(Server::Confirmed);
+        }
+        if !missing.is_empty() {
+            self.look_elsewhere(context, &comparison, &missing).await?;
+        }
+        // The node that has shown this one wrong may be down.
+        let stays_wrong = self.has_wrong_server() && !missing.is_empty();
+        if !stays_wrong {
+            let strangers = comparison.strangers;
+            self.set_server(if strangers.is_empty() {
+                Server::Unknown
+            } else {
+                Server::Apart(strangers)
+            })?;
+        }
+        Err(UNDECIDED.into())
     }
 
     /// Fails if the server has a problem.
@@ -205,7 +211,24 @@ impl Tier {
 
     /// Whether another node has shown that this one's server lacks objects.
     pub(super) fn has_wrong_server(&self) -> bool {
-        matches!(*self.server.lock(), Server::Wrong(..))
+        matches!(*self.server.lock(), Server::Wrong(_))
+    }
+
+    async fn ask_all(
+        &self,
+        context: &NodeContext,
+        nodes: &[u64],
+        fill: impl FnOnce(&mut pb::CompareBucket),
+    ) -> Vec<(u64, Option<pb::CompareBucketReply>)> {
+        let mut request = pb::CompareBucket {
+            url: self.client.url(),
+            node: context.node,
+            ..pb::CompareBucket::default()
+        };
+        fill(&mut request);
+        let body = Bytes::from(request.encode_to_vec());
+        let calls = Vec::from_iter(nodes.iter().map(|node| ask(context, *node, body.clone())));
+        nodes.iter().copied().zip(join_all(calls).await).collect()
     }
 }
 
@@ -235,34 +258,4 @@ async fn ask(context: &NodeContext, node: u64, body: Bytes) -> Option<pb::Compar
         CALL_TIMEOUT,
     );
     pb::CompareBucketReply::decode(call.await.ok()?).ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn comparison(lacks_object: bool, readers: usize, strangers: &[u64], silent: &[u64]) -> Comparison {
-        Comparison {
-            missing: Vec::from_iter(lacks_object.then_some((1, ObjectId::default()))),
-            silent: silent.to_vec(),
-            readers,
-            strangers: strangers.to_vec(),
-        }
-    }
-
-    #[test]
-    fn uploads_need_most_nodes_to_read_the_nonce() {
-        assert_eq!(comparison(false, 0, &[], &[]).verdict(false), Server::Confirmed);
-        assert_eq!(comparison(false, 1, &[3], &[]).verdict(false), Server::Confirmed);
-        assert_eq!(comparison(false, 1, &[], &[3]).verdict(false), Server::Confirmed);
-        assert_eq!(comparison(false, 0, &[], &[2, 3]).verdict(true), Server::Unknown);
-        assert_eq!(comparison(false, 0, &[2], &[3]).verdict(true), Server::Apart(vec![2]));
-    }
-
-    #[test]
-    fn a_server_that_has_shown_no_object_needs_every_node_to_lack_them() {
-        assert_eq!(comparison(true, 1, &[], &[3]).verdict(false), Server::Unknown);
-        assert_eq!(comparison(true, 1, &[], &[3]).verdict(true), Server::Confirmed);
-        assert_eq!(comparison(true, 2, &[], &[]).verdict(false), Server::Confirmed);
-    }
 }

@@ -245,6 +245,24 @@ fn nodes_with_a_stale_copy_of_the_bucket_record_no_loss() {
         assert!(!error.unwrap_or_default().contains("data-damaged"));
         data == content("new", 100_000)
     });
+
+    // Without the node that has all objects, they still upload nothing.
+    let copied = objects(&copy, "tier");
+    cluster.stop_all();
+    (1..NODES).for_each(|node| assert_eq!(cluster.start_with(node, &[]), None));
+    declare(Injected::Damage);
+    wait_for_warning(&cluster, 1, "counts as lost once node");
+    create(&stream(&cluster, 1, "later"), &content("later", 100_000));
+    sleep(Duration::from_secs(4));
+    assert!(objects(&copy, "tier").is_subset(&copied));
+
+    // Nor does a server that has lost its way count as having looked.
+    s3.bucket().fault = Fault::NotFound;
+    cluster.variables = s3.variables();
+    assert_eq!(cluster.start_with(0, &[]), None);
+    let error = read_from(&stream(&cluster, 1, "new"), "-1").1.unwrap();
+    assert!(error.contains("unavailable"), "{error}");
+    assert!(command(&cluster, 1, &["tier", "lost"]).is_err());
     assert_eq!(tier(&cluster, "lost_bytes"), 0);
 }
 

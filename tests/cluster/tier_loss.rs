@@ -339,3 +339,36 @@ fn an_object_that_the_bucket_refuses_hides_no_damage_in_others() {
     );
     assert_eq!(lost(&cluster).len(), 1);
 }
+
+#[test]
+fn the_sources_of_a_merge_stay_and_repair_it_while_it_is_missing() {
+    declare(Injected::Damage);
+    let s3 = S3::start();
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
+    cluster.wait_until_settled();
+    cluster.stop(2);
+    for name in ["a", "b"] {
+        create(&stream(&cluster, 0, name), &content(name, 50_000));
+        wait_until_tiered(&cluster);
+    }
+    change_objects(&s3, "<b>", |_, _| None);
+    eventually("the loss waits for the node", || {
+        let error = read_from(&stream(&cluster, cluster.leader_of(1), "a"), "-1").1;
+        error.is_some()
+            && status(&cluster, 0)["tier_warnings"]
+                .to_string()
+                .contains("counts as lost once")
+    });
+    // The grace period passes.
+    sleep(Duration::from_secs(11));
+    assert_eq!(s3.keys("tier").iter().filter(|key| key.contains("/1/")).count(), 1);
+    cluster.start_all();
+    eventually("only the other stream is lost", || {
+        read_from(&stream(&cluster, 0, "a"), "-1").1.is_none() && tier(&cluster, "lost_streams") == 1
+    });
+    assert_holds(&stream(&cluster, 0, "a"), &content("a", 50_000));
+    assert_eq!(lost(&cluster), ["b"]);
+    delete(&stream(&cluster, 0, "b"));
+    wait_until_healthy(&cluster);
+}
