@@ -4,19 +4,23 @@
 //! to objects that the survivor never heard of. So it begins a new lineage of object ids, and deletes no object of another one
 //! until an operator prunes them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use weir_mutant::Mutant;
 use weir_protocol::Fault;
-use weir_storage::tier::{self, Command, ObjectId, Update};
+use weir_storage::tier::{self, BucketState, Command, ObjectId, Update};
 
 use super::group::{PER_COMMAND, states};
+use super::salvage::Catalog;
 use super::{GroupTier, TierError, losses};
 use crate::group::Group;
 
 const CONCURRENT_DELETES: usize = 8;
+
+const IN_DOUBT: Fault = Fault::Unavailable("an object may have the last copy of one that cannot be read");
 
 /// Begins the lineage of a forced new cluster in all groups. `epoch` is the cluster's new one.
 pub(crate) async fn begin_lineage(groups: Vec<Arc<Group>>, epoch: u64) -> Result<(), Fault> {
@@ -42,10 +46,15 @@ impl GroupTier {
                 return Ok(());
             }
             // After a restart, the store may be from before the new lineage.
-            let (forget, state, bucket) = self.group.read_after_barrier(dead).await?;
+            let (mut forget, state, bucket) = self.group.read_after_barrier(dead).await?;
+            self.allow_delete().await?;
+            let last_copies = self.last_copies(&forget, &bucket).await?;
+            forget.retain(|id| !last_copies.contains(id));
+            if forget.is_empty() && !last_copies.is_empty() {
+                return Err(IN_DOUBT.into());
+            }
             let is_own = |id: &&ObjectId| !bucket.is_shared || id.lineage() == state.lineage();
             let own: Vec<ObjectId> = forget.iter().filter(is_own).copied().collect();
-            self.allow_delete().await?;
             let kept = (forget.len() - own.len()) as u64;
             self.delete_all(own).await?;
             let command = Command {
@@ -62,25 +71,41 @@ impl GroupTier {
 
     /// Fails if the objects may be on another server, where nobody would delete them once the index has forgotten them. Writes
     /// nothing while the group's folder has any, as the bucket may be over its quota.
-    ///
-    /// Also fails while a live object is missing without a record of that: its blocks may have come from those to be deleted.
     async fn allow_delete(&self) -> Result<(), TierError> {
-        let (client, examinations) = (&self.tier.client, &self.tier.examinations);
-        if !self.has_bucket_state() {
-            return Ok(());
-        }
+        let client = &self.tier.client;
         let has_objects = client.has_found_object() || client.list(self.id())?.next().await?.is_some();
-        if !has_objects || self.tier.has_wrong_server() {
+        if self.has_bucket_state() && (!has_objects || self.tier.has_wrong_server()) {
             self.tier.confirm_server(self.group.context()).await?;
         }
-        if !self.tier.compared.lock().contains(&self.id()) {
-            self.examine(self.unlisted().await?).await?;
-            self.tier.compared.lock().insert(self.id());
-        }
-        if examinations.pending().iter().any(|(group, _)| *group == self.id()) {
-            return Err(Fault::Unavailable("an object is missing").into());
-        }
         Ok(())
+    }
+
+    /// Those of the `dead` objects from which a block has moved to one that may be missing or damaged. Blocks that are recorded
+    /// as lost are taken from them now.
+    async fn last_copies(&self, dead: &[ObjectId], bucket: &BucketState) -> Result<Vec<ObjectId>, TierError> {
+        let mut doubted = BTreeSet::from_iter(bucket.suspects.iter().copied());
+        if self.has_bucket_state() && !self.tier.compared.lock().contains(&self.id()) {
+            let missing = self.unlisted().await?;
+            self.tier
+                .compared
+                .lock()
+                .extend(missing.is_empty().then_some(self.id()));
+            doubted.extend(missing);
+        }
+        if bucket.lost_bytes > 0 {
+            self.salvage_lost(Catalog::of(dead.to_vec())).await?;
+        }
+        let dead = if doubted.is_empty() { Vec::new() } else { dead.to_vec() };
+        let last_copies = self.group.read_store(move |store| {
+            let mut last_copies = Vec::new();
+            for id in dead {
+                let is_needed =
+                    (tier::published_with(store, id)?.iter()).any(|extent| doubted.contains(&extent.object));
+                last_copies.extend(is_needed.then_some(id));
+            }
+            Ok(last_copies)
+        });
+        Ok(last_copies.await?)
     }
 
     async fn delete_all(&self, objects: Vec<ObjectId>) -> Result<(), TierError> {
@@ -104,9 +129,11 @@ impl GroupTier {
             if fate == Fate::Orphan {
                 // It may be an old one that was put back, with the last copy of something.
                 if !std::mem::replace(&mut is_allowed, true) && self.has_bucket_state() {
-                    self.tier.compared.lock().remove(&self.id());
                     self.allow_delete().await?;
-                    self.salvage_lost().await?;
+                    if !self.unlisted().await?.is_empty() || !self.states().await?.1.suspects.is_empty() {
+                        return Err(IN_DOUBT.into());
+                    }
+                    self.salvage_lost(Catalog::default()).await?;
                 }
                 tracing::info!(group = self.id(), object = %id, "deleting an object that was never published");
                 self.tier.client.delete(self.id(), id).await?;
@@ -141,7 +168,8 @@ impl GroupTier {
         let lineage = self.states().await?.0.lineage();
         let mut unknown = self.unknown_among(listed).await?;
         unknown.retain(|id| id.lineage() != lineage);
-        if !unknown.is_empty() && losses(&self.group).await?.bytes > 0 {
+        self.verify_overlapped(unknown.clone()).await?;
+        if losses(&self.group).await?.bytes > 0 {
             return Err(TierError::Damaged(
                 "data is lost, and the unknown objects may have its last copy: repair, delete or trim what \
                  `weir cluster tier lost` lists first"

@@ -30,13 +30,23 @@ type Examination = Shared<BoxFuture<'static, Result<(), TierError>>>;
 pub(super) struct Examinations {
     /// Those that reads have started, by group and object.
     running: Mutex<BTreeMap<(u64, ObjectId), Examination>>,
-    /// By group: some objects whose loss waits for other nodes, and a description.
+    /// By group: some objects whose loss waits for other nodes, and a description. Both are empty until they are examined.
     pending: Mutex<BTreeMap<u64, (Vec<ObjectId>, String)>>,
 }
 
 impl Examinations {
     pub(super) fn problem(&self) -> Option<String> {
-        self.pending.lock().values().next().map(|(_, text)| text.clone())
+        let pending = self.pending.lock();
+        pending
+            .values()
+            .map(|(_, text)| text)
+            .find(|text| !text.is_empty())
+            .cloned()
+    }
+
+    /// Has a group's objects compared with its index soon.
+    pub(super) fn request(&self, group: u64) {
+        self.pending.lock().entry(group).or_default();
     }
 
     pub(super) fn pending(&self) -> Vec<(u64, Vec<ObjectId>)> {
@@ -144,10 +154,32 @@ impl GroupTier {
             };
             let (recordable, others): (Vec<_>, Vec<_>) = suspects.into_iter().partition(is_recordable);
             self.record(&recordable, &mut catalog).await?;
+            self.record_doubts(batch, &others).await?;
             unreadable = self.report(others, &doubters).await?.or(unreadable);
         }
         self.group.read_after_barrier(|_| Ok(())).await?;
         unreadable.map_or(Ok(()), |text| Err(TierError::Damaged(text)))
+    }
+
+    /// Tells all nodes which objects of a batch wait for a verdict, so that none deletes the objects that they came from.
+    async fn record_doubts(&self, batch: &[ObjectId], unrecorded: &[Suspect]) -> Result<(), Fault> {
+        let known = self.states().await?.1.suspects;
+        let doubted = unrecorded
+            .iter()
+            .filter(|suspect| suspect.is_news() && suspect.refusal.is_none());
+        let mut suspected = Vec::from_iter(doubted.map(|suspect| suspect.object.id));
+        let cleared = Vec::from_iter(
+            batch
+                .iter()
+                .copied()
+                .filter(|id| known.contains(id) && !suspected.contains(id)),
+        );
+        suspected.retain(|id| !known.contains(id));
+        if self.has_bucket_state() && !(cleared.is_empty() && suspected.is_empty()) {
+            self.update(|update| (update.cleared, update.suspected) = (cleared, suspected))
+                .await?;
+        }
+        Ok(())
     }
 
     /// Checks the bucket, and returns the nodes that are not known to have the same. They may have the suspects intact.
@@ -198,7 +230,7 @@ impl GroupTier {
                 join(doubters)
             );
             let mut all = self.tier.examinations.pending.lock();
-            if all.insert(self.id(), (pending, text.clone())).is_none() {
+            if (all.insert(self.id(), (pending, text.clone()))).is_none_or(|(_, text)| text.is_empty()) {
                 tracing::error!(cause = text, "an object of the cold tier cannot be read");
             }
             return Ok(Some(text));

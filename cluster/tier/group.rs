@@ -9,7 +9,6 @@ use weir_protocol::Fault;
 use weir_storage::tier::{self, BucketState, Command, Object, ObjectId, Pack, State, Update};
 use weir_storage::{Storage, StorageError};
 
-use super::server::Server;
 use super::{Tier, TierError, TierOptions};
 use crate::blocking::blocking;
 use crate::group::Group;
@@ -117,10 +116,8 @@ impl GroupTier {
         };
         weir_mutant::instead(Mutant::DropBeforePublishing, stored.await, || Ok(()))?;
         if self.has_bucket_state() {
-            // Nodes on another server may have taken over meanwhile. Then this object must not be the only one here.
-            if *self.tier.server.lock() != Server::Confirmed {
-                return Err(Fault::Unavailable("the server is in doubt").into());
-            }
+            // Nodes on another server may have taken over meanwhile.
+            self.tier.confirm_server(self.group.context()).await?;
             self.update(|update| update.publish = Some(publish)).await?;
         } else {
             let command = Command {

@@ -75,6 +75,8 @@ pub(super) struct Scanned {
 
 impl Leader {
     fn new(tier: GroupTier) -> Self {
+        // Nodes on another server may have taken over while this one was paused or cut off.
+        tier.tier.doubt_server();
         let now = Instant::now();
         Self {
             age: tier.options.after,

@@ -1,5 +1,7 @@
-//! Puts lost blocks back, in new objects. They come from a backup, from the dead objects that they were moved from, or from
+//! Puts lost blocks back, in new objects. They come from a backup, from the objects that they were moved from, or from
 //! objects that the index does not know: the cluster that this one was forced from may have repacked the blocks.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use weir_protocol::Fault;
@@ -13,20 +15,35 @@ use crate::blocking::blocking;
 /// How many lost extents are searched for at a time.
 const WANTED_EXTENTS: usize = 4096;
 
-/// A group's unknown and dead objects, once they were needed: the extents in their indexes, and those without a usable one.
+/// Where lost blocks may be, once that was needed.
 #[derive(Default)]
-pub(super) struct Catalog(Option<(Vec<Extent>, Vec<ObjectId>)>);
+pub(super) struct Catalog {
+    unknown: Option<Indexes>,
+    /// The known objects that have blocks to which no extent refers.
+    former: Option<Vec<ObjectId>>,
+}
+
+/// The extents in the indexes of some objects, and the objects without a usable one.
+#[derive(Clone, Default)]
+struct Indexes(Vec<Extent>, Vec<ObjectId>);
+
+impl Catalog {
+    /// Has only these known objects.
+    pub(super) fn of(former: Vec<ObjectId>) -> Self {
+        Self {
+            unknown: Some(Indexes::default()),
+            former: Some(former),
+        }
+    }
+}
 
 impl GroupTier {
-    /// Moves those of the `wanted` extents whose bytes are in unknown or dead objects.
+    /// Moves those of the `wanted` extents whose bytes are in other objects.
     pub(super) async fn salvage(&self, wanted: &[Extent], catalog: &mut Catalog) -> Result<(), TierError> {
         if wanted.is_empty() {
             return Ok(());
         }
-        let (known, unindexed) = match &mut catalog.0 {
-            Some(known) => known,
-            none => none.insert(self.read_catalog().await?),
-        };
+        let Indexes(known, unindexed) = self.sources(wanted, catalog).await?;
         let mut salvage = Salvage::new(wanted.iter().copied());
         let useful: Vec<Extent> = known.iter().filter(|extent| salvage.wants(extent)).copied().collect();
         for mut span in spans(useful) {
@@ -57,9 +74,9 @@ impl GroupTier {
         self.store_found(&mut salvage, 1).await
     }
 
-    /// Searches the unknown objects for all extents that are recorded as lost.
-    pub(super) async fn salvage_lost(&self) -> Result<(), TierError> {
-        let (mut catalog, mut after) = (Catalog::default(), (0, 0));
+    /// Searches for all extents that are recorded as lost.
+    pub(super) async fn salvage_lost(&self, mut catalog: Catalog) -> Result<(), TierError> {
+        let mut after = (0, 0);
         loop {
             let page = move |store: &dyn weir_storage::Storage| tier::lost_extents(store, after, WANTED_EXTENTS);
             let lost = self.group.read_after_barrier(page).await?;
@@ -100,17 +117,57 @@ impl GroupTier {
         Ok(())
     }
 
-    async fn read_catalog(&self) -> Result<(Vec<Extent>, Vec<ObjectId>), TierError> {
-        let (mut extents, mut unindexed) = (Vec::new(), Vec::new());
-        let mut objects = self.unknown_among(self.list().await?).await?;
-        let dead = |store: &dyn weir_storage::Storage| tier::dead_objects(store, u64::MAX, usize::MAX);
-        objects.extend(self.group.read_store(dead).await?);
+    /// Examines the live objects that have bytes of which these `unknown` ones have a copy.
+    pub(super) async fn verify_overlapped(&self, unknown: Vec<ObjectId>) -> Result<(), TierError> {
+        let Indexes(copies, _) = self.read_indexes(unknown, Indexes::default()).await?;
+        let overlapped = self.group.read_store(move |store| {
+            let mut objects = BTreeSet::new();
+            for Extent {
+                stream_id, start, end, ..
+            } in copies
+            {
+                let extents = tier::last_extents(store, stream_id, start..end, (WANTED_EXTENTS, end - start))?;
+                objects.extend(extents.iter().map(|extent| extent.object));
+            }
+            Ok(objects)
+        });
+        self.examine(overlapped.await?.into_iter().collect()).await
+    }
+
+    /// The unknown objects, and the known ones from which any of the `wanted` extents has moved.
+    async fn sources(&self, wanted: &[Extent], catalog: &mut Catalog) -> Result<Indexes, TierError> {
+        if catalog.unknown.is_none() {
+            let unknown = self.unknown_among(self.list().await?).await?;
+            catalog.unknown = Some(self.read_indexes(unknown, Indexes::default()).await?);
+        }
+        if catalog.former.is_none() {
+            catalog.former = Some(self.group.read_store(tier::objects_with_dead_blocks).await?);
+        }
+        let places = BTreeMap::from_iter(
+            wanted
+                .iter()
+                .map(|extent| ((extent.stream_id, extent.end), extent.object)),
+        );
+        let former = catalog.former.clone().unwrap_or_default();
+        let holders = self.group.read_store(move |store| {
+            let mut holders = Vec::new();
+            for id in former {
+                let has_moved = |key: &(u64, u64)| places.get(key).is_some_and(|place| *place != id);
+                holders.extend(tier::contents(store, id)?.iter().any(has_moved).then_some(id));
+            }
+            Ok(holders)
+        });
+        let unknown = catalog.unknown.clone().unwrap_or_default();
+        self.read_indexes(holders.await?, unknown).await
+    }
+
+    async fn read_indexes(&self, objects: Vec<ObjectId>, mut indexes: Indexes) -> Result<Indexes, TierError> {
         for id in objects {
             match self.tier.client.get_index(self.id(), id).await? {
-                Some(index) => extents.extend(index),
-                None => unindexed.push(id),
+                Some(index) => indexes.0.extend(index),
+                None => indexes.1.push(id),
             }
         }
-        Ok((extents, unindexed))
+        Ok(indexes)
     }
 }

@@ -9,6 +9,7 @@ use weir_protocol::Fault;
 use weir_storage::tier::{self, ObjectId};
 use weir_storage::{Storage, StorageError};
 
+use super::salvage::Catalog;
 use super::{GroupTier, TierError};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 
@@ -104,17 +105,21 @@ impl GroupTier {
         }
         let (mut live, with_losses, listed) = self.list_beside_index().await?;
         live.retain(|id| !listed.contains(id) && !with_losses.contains(id));
+        if !live.is_empty() {
+            self.tier.examinations.request(self.id());
+        }
         Ok(live)
     }
 
-    /// Compares one listing with the index, and examines the objects on which they disagree.
+    /// Compares one listing with the index, and examines the objects on which they disagree, and the suspects.
     pub(super) async fn compare(&self) -> Result<(), TierError> {
         self.group.read_after_barrier(|_| Ok(())).await?;
         self.collect().await?;
         self.require_location().await?;
         let (mut live, with_losses, listed) = self.list_beside_index().await?;
         live.retain(|id| listed.contains(id) == with_losses.contains(id));
-        let examined = self.examine(live).await;
+        let doubted = BTreeSet::from_iter(live.into_iter().chain(self.states().await?.1.suspects));
+        let examined = self.examine(doubted.into_iter().collect()).await;
         if !self.has_bucket_state() || !is_past(&examined) {
             return examined;
         }
@@ -129,10 +134,10 @@ impl GroupTier {
         examined
     }
 
-    /// As [`Self::compare`], and searches the unknown objects for what was recorded as lost earlier.
+    /// As [`Self::compare`], and searches other objects for what was recorded as lost earlier.
     pub(crate) async fn check(&self) -> Result<(), TierError> {
         self.compare().await?;
-        self.salvage_lost().await?;
+        self.salvage_lost(Catalog::default()).await?;
         Ok(self.group.read_after_barrier(|_| Ok(())).await?)
     }
 
@@ -144,11 +149,12 @@ impl GroupTier {
             (next, verified) = self.verify(first, REQUESTED_BYTES_PER_SECOND, &mut on_object).await?;
             result = verified.and(result);
         }
-        if result.is_ok() && self.has_bucket_state() {
-            self.tier
-                .compare_server(self.group.context())
-                .await?
-                .require_one_server()?;
+        // A bucket that refuses the nonce is reported, and is no less intact.
+        if result.is_ok()
+            && self.has_bucket_state()
+            && let Ok(comparison) = self.tier.compare_server(self.group.context()).await
+        {
+            comparison.require_one_server()?;
         }
         result
     }
@@ -232,7 +238,7 @@ impl GroupTier {
         let is_due = is_periodic && Duration::from_millis(since_ms) >= interval;
         let is_in_doubt = match *recheck_at {
             None => state.objects > 0 || bucket.is_shared || bucket.unknown_objects > 0,
-            Some(at) => began >= at && bucket.lost_bytes > 0,
+            Some(at) => began >= at && (bucket.lost_bytes > 0 || !bucket.suspects.is_empty()),
         };
         if is_due || is_in_doubt {
             let may_find = bucket.lost_bytes > 0 && bucket.unknown_objects > 0;

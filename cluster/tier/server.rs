@@ -101,10 +101,7 @@ impl Tier {
             ..pb::CompareBucketReply::default()
         };
         if reply.has_url && request.takes_over {
-            let mut server = self.server.lock();
-            if *server == Server::Confirmed {
-                *server = Server::Unknown;
-            }
+            self.doubt_server();
         }
         if reply.has_url && !request.nonce.is_empty() {
             reply.has_nonce = self.client.has_nonce(request.node, &request.nonce).await.ok()?;
@@ -195,6 +192,14 @@ impl Tier {
             })?;
         }
         Err(UNDECIDED.into())
+    }
+
+    /// Has the next upload compare the servers again.
+    pub(super) fn doubt_server(&self) {
+        let mut server = self.server.lock();
+        if *server == Server::Confirmed {
+            *server = Server::Unknown;
+        }
     }
 
     /// Fails if the server has a problem.

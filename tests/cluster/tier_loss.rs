@@ -341,7 +341,7 @@ fn an_object_that_the_bucket_refuses_hides_no_damage_in_others() {
 }
 
 #[test]
-fn the_sources_of_a_merge_stay_and_repair_it_while_it_is_missing() {
+fn the_sources_of_a_merge_stay_and_repair_it_while_it_is_damaged() {
     declare(Injected::Damage);
     let s3 = S3::start();
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
@@ -352,17 +352,19 @@ fn the_sources_of_a_merge_stay_and_repair_it_while_it_is_missing() {
         create(&stream(&cluster, 0, name), &content(name, 50_000));
         wait_until_tiered(&cluster);
     }
-    change_objects(&s3, "<b>", |_, _| None);
+    // Only a follower finds out, and the object stays in listings.
+    change_objects(&s3, "<b>", |object, _| Some(vec![0; object.len()]));
     eventually("the loss waits for the node", || {
-        let error = read_from(&stream(&cluster, cluster.leader_of(1), "a"), "-1").1;
+        let error = read_from(&stream(&cluster, 1 - cluster.leader_of(1), "a"), "-1").1;
         error.is_some()
             && status(&cluster, 0)["tier_warnings"]
                 .to_string()
                 .contains("counts as lost once")
     });
+    assert!(command(&cluster, 0, &["tier", "lost"]).is_err());
     // The grace period passes.
     sleep(Duration::from_secs(11));
-    assert_eq!(s3.keys("tier").iter().filter(|key| key.contains("/1/")).count(), 1);
+    assert_eq!(s3.keys("tier").iter().filter(|key| key.contains("/1/")).count(), 2);
     cluster.start_all();
     eventually("only the other stream is lost", || {
         read_from(&stream(&cluster, 0, "a"), "-1").1.is_none() && tier(&cluster, "lost_streams") == 1

@@ -8,6 +8,9 @@ use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::rows::Rows;
 
+/// Every command of the tier reads them.
+const MAX_SUSPECTS: usize = 256;
+
 /// What a group knows about its bucket.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 #[non_exhaustive]
@@ -30,12 +33,16 @@ pub struct BucketState {
     /// The object at which the verification of checksums continues. `None` after the last.
     #[prost(message, optional, tag = "6")]
     pub verify_from: Option<ObjectId>,
+    /// Some objects that a node cannot read, and could not record as lost.
+    #[prost(message, repeated, tag = "8")]
+    pub suspects: Vec<ObjectId>,
 }
 
 impl BucketState {
     /// A group without objects may use any bucket.
     pub(super) fn forget_location(&mut self) {
         (self.location, self.scrubbed_at, self.verify_from) = (String::new(), 0, None);
+        self.suspects.clear();
     }
 }
 
@@ -79,6 +86,12 @@ pub struct Update {
     /// Clears it.
     #[prost(bool, tag = "12")]
     pub end_scrub: bool,
+    /// Removed from [`BucketState::suspects`].
+    #[prost(message, repeated, tag = "14")]
+    pub cleared: Vec<ObjectId>,
+    /// Added to them, while there is room.
+    #[prost(message, repeated, tag = "15")]
+    pub suspected: Vec<ObjectId>,
 }
 
 pub(crate) fn update(overlay: &mut Overlay<'_, impl Rows>, update: Update, at: Moment) -> Result<(), StorageError> {
@@ -105,6 +118,9 @@ pub(crate) fn update(overlay: &mut Overlay<'_, impl Rows>, update: Update, at: M
         update.damaged.into_iter().try_for_each(|id| index.set_damaged(id))?;
         let bucket = &mut index.bucket;
         bucket.unknown_objects = update.unknown_objects.unwrap_or(bucket.unknown_objects);
+        (bucket.suspects).retain(|id| !update.cleared.contains(id) && !update.suspected.contains(id));
+        bucket.suspects.extend(update.suspected);
+        bucket.suspects.truncate(MAX_SUSPECTS);
         if update.begin_scrub {
             bucket.scrubbed_at = index.now;
             bucket.verify_from.get_or_insert_default();

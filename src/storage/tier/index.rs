@@ -6,6 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use prost::Message;
 
+use super::object::{MAGIC, indexed_bytes};
 use super::{Index, Key};
 use crate::contract::Storage;
 use crate::entry::{self, KeyRange};
@@ -123,7 +124,7 @@ impl Object {
     /// Whether most of it is dead.
     #[must_use]
     pub fn is_sparse(&self) -> bool {
-        self.live_bytes * 2 < self.bytes.saturating_sub(super::object::MAGIC.len() as u64)
+        self.live_bytes * 2 < self.bytes.saturating_sub(MAGIC.len() as u64)
     }
 }
 
@@ -328,11 +329,46 @@ pub fn repack_queue(storage: &dyn Storage, limit: usize) -> Result<Vec<Object>, 
 /// # Errors
 /// [`StorageError`].
 pub fn extents_in(storage: &dyn Storage, id: ObjectId) -> Result<Vec<Extent>, StorageError> {
-    let Contents { stream_ids, ends } = get(storage, Key::Contents(id))?.unwrap_or_default();
-    let mut extents = Vec::new();
-    for (stream_id, end) in stream_ids.into_iter().zip(ends) {
-        let extent: Option<Extent> = get(storage, Key::Extent { stream_id, end })?;
-        extents.extend(extent.filter(|extent| extent.object == id));
-    }
+    let mut extents = published_with(storage, id)?;
+    extents.retain(|extent| extent.object == id);
     Ok(extents)
+}
+
+/// The current extents of the blocks that an object was published with. Those that have moved refer to other objects.
+///
+/// # Errors
+/// If the store cannot be read.
+pub fn published_with(storage: &dyn Storage, id: ObjectId) -> Result<Vec<Extent>, StorageError> {
+    let current = |(stream_id, end)| get(storage, Key::Extent { stream_id, end }).transpose();
+    contents(storage, id)?.into_iter().filter_map(current).collect()
+}
+
+/// The stream ids and ends of the blocks that an object was published with.
+///
+/// # Errors
+/// If the store cannot be read.
+pub fn contents(storage: &dyn Storage, id: ObjectId) -> Result<Vec<(u64, u64)>, StorageError> {
+    let Contents { stream_ids, ends } = get(storage, Key::Contents(id))?.unwrap_or_default();
+    Ok(stream_ids.into_iter().zip(ends).collect())
+}
+
+/// The objects that have blocks to which no extent refers, with those that have no others.
+///
+/// # Errors
+/// If the store cannot be read.
+pub fn objects_with_dead_blocks(storage: &dyn Storage) -> Result<Vec<ObjectId>, StorageError> {
+    let (mut found, (mut from, until)) = (Vec::new(), Key::objects());
+    loop {
+        let page = storage.entries(&from, &until, PAGE_OBJECTS)?;
+        let Some((last, _)) = page.last() else { return Ok(found) };
+        from = entry::successor(last);
+        for (_, value) in &page {
+            let (object, condition): (Object, Condition) = (entry::decode(value)?, entry::decode(value)?);
+            let header_bytes = match condition.entry_bytes {
+                0 => MAGIC.len() as u64,
+                _ => indexed_bytes(0),
+            };
+            found.extend((object.live_bytes + header_bytes < object.bytes).then_some(object.id));
+        }
+    }
 }

@@ -47,8 +47,8 @@ pub use self::collect::{dead_objects, has_dead_ranges};
 pub(crate) use self::collect::{freed, removed};
 pub(crate) use self::index::Indexed;
 pub use self::index::{
-    Extent, Object, ObjectId, State, extents_in, live_objects, live_objects_from, object, repack_queue, rewrite_queue,
-    state,
+    Extent, Object, ObjectId, State, contents, extents_in, live_objects, live_objects_from, object,
+    objects_with_dead_blocks, published_with, repack_queue, rewrite_queue, state,
 };
 pub(crate) use self::key::Key;
 pub use self::lost::{LostPage, LostStream, is_lost, lost_extents};
