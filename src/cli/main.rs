@@ -6,6 +6,7 @@
 //! | `arguments` | cleaning up the arguments before they are parsed |
 //! | `help`, `examples.txt` | help pages, `weir completions` and `weir man` |
 //! | `confirm` | the question before data is dropped |
+//! | `format` | sizes, counts and tables |
 //! | `progress` | progress of long commands |
 //! | `dev/` | `weir dev`: one node, or several as child processes |
 //! | `serve` | `weir serve` |
@@ -32,6 +33,7 @@ mod client;
 mod cluster;
 mod confirm;
 mod dev;
+mod format;
 mod grants;
 mod help;
 mod policy;

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use weir_server::config;
 
 use crate::client::{Client, ClientError, RetentionArgs, report, say};
-use crate::cluster::{AdminArgs, api, table};
+use crate::cluster::{AdminArgs, api};
 use crate::confirm::confirm;
-use crate::usage::{size, streams};
+use crate::format::{count, size, table};
 
 /// `weir policy ...`.
 #[derive(Debug, Args)]
@@ -163,7 +163,7 @@ impl Preview {
         let Self { used, drops } = self;
         let dropped = match drops.bytes {
             0 => "nothing".to_owned(),
-            bytes => format!("{} from {}", size(bytes), streams(drops.streams)),
+            bytes => format!("{} from {}", size(bytes), count(drops.streams, "stream")),
         };
         let reaches = |limit: &str, amount: u64| policy[limit].as_u64().is_some_and(|limit| amount >= limit);
         let quota = if reaches("max_bytes", used.bytes.saturating_sub(drops.bytes)) {
@@ -176,7 +176,7 @@ impl Preview {
         format!(
             "{} in {}; this change drops {dropped} now.{quota}",
             size(used.bytes),
-            streams(used.streams)
+            count(used.streams, "stream")
         )
     }
 }

@@ -10,7 +10,8 @@ use weir_auth::{Grant, MAX_EXPIRY, link};
 use weir_server::config;
 
 use crate::client::{Client, ClientError, DEFAULT_URL, Named, existing_stream, report, say};
-use crate::cluster::{AdminArgs, api, columns};
+use crate::cluster::{AdminArgs, api};
+use crate::format::table;
 use crate::grants;
 
 /// `weir token ...`.
@@ -140,7 +141,7 @@ impl TokensArgs {
     async fn list(&self, client: &Client) -> Result<(), ClientError> {
         let (value, tokens): (_, Tokens) = api::get(client, "/v1/tokens").await?;
         let rows: Vec<[String; 3]> = tokens.tokens.iter().map(row).collect();
-        report(self.json, &value, &columns(["NAME", "EXPIRES", "ALLOWS"], &rows))
+        report(self.json, &value, &table(["NAME", "EXPIRES", "ALLOWS"], &rows))
     }
 
     fn link(&self, args: &LinkArgs) -> Result<(), ClientError> {

@@ -1,11 +1,11 @@
 //! `weir usage`.
 
-use bytesize::ByteSize;
 use clap::Args;
 use serde::Deserialize;
 
 use crate::client::{ClientError, report};
-use crate::cluster::{AdminArgs, api, table};
+use crate::cluster::{AdminArgs, api};
+use crate::format::{count, size, table};
 
 /// `weir usage`.
 #[derive(Debug, Args)]
@@ -50,16 +50,6 @@ struct Stream {
     bytes_per_minute: u64,
 }
 
-/// Formats a size in decimal units.
-pub(crate) fn size(bytes: u64) -> String {
-    ByteSize(bytes).display().si().to_string()
-}
-
-/// Formats a number of streams.
-pub(crate) fn streams(count: u64) -> String {
-    format!("{count} stream{}", if count == 1 { "" } else { "s" })
-}
-
 impl UsageArgs {
     /// Runs the command.
     ///
@@ -81,7 +71,7 @@ fn describe(usage: &Usage) -> String {
         "{}: {} in {}{}",
         total.prefix,
         size(total.bytes),
-        streams(total.streams),
+        count(total.streams, "stream"),
         tiered.unwrap_or_default()
     )];
     if !usage.prefixes.is_empty() {

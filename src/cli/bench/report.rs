@@ -8,6 +8,7 @@ use super::error::BenchError;
 use super::options::Options;
 use super::tally::Tally;
 use super::threads::Measured;
+use crate::format::size;
 
 /// The workload, besides the shared options.
 #[derive(Debug)]
@@ -95,10 +96,10 @@ fn text(options: &Options, work: &Work, measured: &Measured) -> String {
             settings.join(", ")
         ),
         format!(
-            "throughput  {:.0} {}/s, {:.2} MiB/s ({} in {:.2} s)",
+            "throughput  {:.0} {}/s, {}/s ({} in {:.2} s)",
             per_second(tally.operations(), measured),
             work.operations,
-            per_second(tally.bytes, measured) / f64::from(1 << 20),
+            size(per_second(tally.bytes, measured) as u64),
             tally.operations(),
             measured.seconds
         ),

@@ -20,6 +20,7 @@ use crate::client::json_input::Arrays;
 use crate::client::split::{Piece, Pieces, Split, SplitError};
 use crate::client::stream_name::{self, Named};
 use crate::client::{output, retry};
+use crate::format::size;
 
 /// Append an argument, a file or standard input.
 ///
@@ -222,7 +223,10 @@ impl Upload<'_> {
             "closed": closed,
         });
         let closing = if *closed { ", closed" } else { "" };
-        let text = format!("{name}: {appended_bytes} bytes appended, next offset {next_offset}{closing}");
+        let text = format!(
+            "{name}: {} appended, next offset {next_offset}{closing}",
+            size(*appended_bytes)
+        );
         output::report(self.args.json, &value, &text)
     }
 }
@@ -239,7 +243,9 @@ fn progress_bar(args: &AppendArgs, length: Option<u64>) -> ProgressBar {
         Some(length) if length > u64::from(args.append_bytes) && io::stderr().is_terminal() => ProgressBar::new(length),
         _ => ProgressBar::hidden(),
     };
-    match ProgressStyle::with_template("{bar:30} {bytes}/{total_bytes} {bytes_per_sec}, {eta} left") {
+    match ProgressStyle::with_template(
+        "{bar:30} {decimal_bytes}/{decimal_total_bytes} {decimal_bytes_per_sec}, {eta} left",
+    ) {
         Ok(style) => bar.with_style(style),
         Err(_) => bar,
     }

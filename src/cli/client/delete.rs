@@ -13,7 +13,7 @@ use crate::client::http::Client;
 use crate::client::stream_name::{self, Named};
 use crate::client::{list, output, retry};
 use crate::confirm::confirm;
-use crate::usage::streams;
+use crate::format::count;
 
 /// How many names the question shows from each end of the list.
 const SHOWN_NAMES: usize = 5;
@@ -59,7 +59,7 @@ pub(crate) async fn run(client: &Client, args: &DeleteArgs) -> Result<(), Client
 fn ask(client: &Client, names: &[StreamName]) -> Result<(), ClientError> {
     output::say(format!(
         "This deletes {} on {}:",
-        streams(names.len() as u64),
+        count(names.len() as u64, "stream"),
         client.url()
     ));
     for (index, name) in names.iter().enumerate() {
@@ -96,7 +96,7 @@ async fn delete_all(client: &Client, names: &[StreamName], json: bool) -> Result
             }
         }
     }
-    let summary = format!("{left} of {} may still exist", streams(names.len() as u64));
+    let summary = format!("{left} of {} may still exist", count(names.len() as u64, "stream"));
     failure.map_or(Ok(()), |exit| Err(ClientError::Incomplete { summary, exit }))
 }
 

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::client::{Client, ClientError, report};
 
 use super::api::{self, Group};
-use super::table::table;
+use crate::format::table;
 
 /// How often replicas are asked that have not applied the same entries.
 const ATTEMPTS: usize = 20;

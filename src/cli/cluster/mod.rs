@@ -34,7 +34,6 @@ use clap::{Args, Subcommand};
 use crate::client::ClientError;
 
 pub(crate) use admin_url::{AdminArgs, DEFAULT as DEFAULT_ADMIN_URL};
-pub(crate) use table::{table, table as columns};
 
 use backup::BackupArgs;
 use orders::{MoveArgs, NodeArgs, ReplaceArgs, TransferArgs, WaitNodeArgs};

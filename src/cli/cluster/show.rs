@@ -9,9 +9,9 @@ use serde_json::json;
 use crate::client::{Client, ClientError, report};
 
 use super::api::{self, Group, Node, Status};
-use super::table::table;
 use super::tier::Tier;
 use super::wait;
+use crate::format::{count, table};
 
 /// The cluster at a glance.
 #[derive(Debug, Args)]
@@ -90,7 +90,11 @@ fn pending(status: &Status, wanted: usize) -> Option<String> {
         match (status.moves, without, unsettled(status)) {
             (0, 0, None) => "not settled yet: moves or votes in the meta group are about to change".to_owned(),
             (0, 0, Some(reason)) => format!("not settled yet: {reason}"),
-            (moves, _, _) => format!("not settled yet: {moves} moves under way, {without} groups without a leader"),
+            (moves, _, _) => format!(
+                "not settled yet: {} under way, {} without a leader",
+                count(moves as u64, "move"),
+                count(without as u64, "group")
+            ),
         }
     })
 }

@@ -6,7 +6,7 @@ use weir_server::text;
 
 use super::api::{self, Link, Subscription, shown};
 use crate::client::{Client, ClientError, report};
-use crate::cluster::table;
+use crate::format::{count, size, table};
 
 pub(super) async fn run(client: &Client, id: &str, json: bool) -> Result<(), ClientError> {
     let (value, subscription) = api::get(client, id).await?;
@@ -26,10 +26,10 @@ fn described(subscription: &Subscription) -> String {
     });
     let pending = subscription.streams.iter().filter(|stream| stream.pending_bytes > 0);
     let behind = format!(
-        "{} B in {} of {} streams",
-        subscription.pending_bytes(),
+        "{} in {} of {}",
+        size(subscription.pending_bytes()),
         pending.count(),
-        subscription.streams.len()
+        count(subscription.streams.len() as u64, "stream")
     );
     let left_out = "some that match the pattern: there are too many";
     let lease = Duration::from_millis(subscription.lease_ttl_ms);
@@ -79,6 +79,6 @@ fn row(link: &Link) -> [String; 5] {
         link.link_type.clone(),
         link.acked_offset.clone(),
         link.tail_offset.clone().unwrap_or_default(),
-        format!("{} B", link.pending_bytes),
+        size(link.pending_bytes),
     ]
 }

@@ -36,8 +36,8 @@ use crate::client::error::ClientError;
 use crate::client::http::Client;
 use crate::client::output;
 use crate::client::stream_name::{self, Named};
+use crate::format::{count, size};
 use crate::progress::Progress;
-use crate::usage::{size, streams};
 use error::CopyError;
 use source::{Source, SourceArgs};
 use transfer::{State, Transfer};
@@ -161,7 +161,7 @@ impl Context<'_> {
             self.progress.borrow_mut().show_if_changed(format!(
                 "{} of {}, {} copied, {} compared",
                 self.streams_done.get(),
-                streams(self.streams.get()),
+                count(self.streams.get(), "stream"),
                 size(self.copied_bytes.get()),
                 size(self.compared_bytes.get())
             ));
@@ -198,7 +198,7 @@ fn report(transfers: &Transfers, json: bool) -> Result<(), ClientError> {
             format!(
                 "{} of {} could not be copied",
                 failures.len(),
-                streams(transfers.len() as u64)
+                count(transfers.len() as u64, "stream")
             ),
             *exit,
         ),

@@ -51,7 +51,7 @@ fn its_first_commands_do_what_it_says() {
         "event: data\n",
         "{\"n\":1}",
         "event: control\n",
-        "hello: 7 bytes appended",
+        "hello: 7 B appended",
         "{\"n\":1}\n{\"n\":2}\n",
         "2 messages  open    application/json          hello\n",
     ] {

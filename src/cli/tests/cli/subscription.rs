@@ -88,7 +88,7 @@ fn an_operator_sees_what_a_subscription_does() {
     let shown = run(&server, &["show", id]).ok();
     for line in [
         "wake          1, caused by a b, held by me",
-        "behind        10 B in 1 of 1 streams",
+        "behind        10 B in 1 of 1 stream",
     ] {
         assert!(shown.lines().any(|own| own == line), "{line} in\n{shown}");
     }

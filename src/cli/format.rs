@@ -1,0 +1,76 @@
+//! How every command writes sizes, counts and tables.
+
+use bytesize::ByteSize;
+
+/// A size in decimal units, as the console shows it.
+pub(crate) fn size(bytes: u64) -> String {
+    ByteSize(bytes).display().si().to_string()
+}
+
+/// A number with its noun, whose plural must end in a plain `s`.
+pub(crate) fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Left-aligned columns under a heading, each as wide as its longest cell.
+pub(crate) fn table<const N: usize>(heading: [&str; N], rows: &[[String; N]]) -> String {
+    Table::new(heading).lines(rows).join("\n")
+}
+
+/// A table whose rows arrive in pages. A later page may widen a column.
+pub(crate) struct Table<'a, const N: usize> {
+    /// `None` once it is written.
+    heading: Option<[&'a str; N]>,
+    widths: [usize; N],
+}
+
+impl<'a, const N: usize> Table<'a, N> {
+    pub(crate) fn new(heading: [&'a str; N]) -> Self {
+        Self {
+            heading: Some(heading),
+            widths: heading.map(str::len),
+        }
+    }
+
+    /// The lines of the next page. The first page begins with the heading.
+    pub(crate) fn lines(&mut self, rows: &[[String; N]]) -> Vec<String> {
+        for row in rows {
+            for (width, cell) in self.widths.iter_mut().zip(row) {
+                *width = cell.chars().count().max(*width);
+            }
+        }
+        let widths = self.widths;
+        let line = |cells: [&str; N]| {
+            let padded = cells.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}"));
+            padded.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+        };
+        let rows = rows.iter().map(|row| row.each_ref().map(String::as_str));
+        let heading = self.heading.take().map(line);
+        heading.into_iter().chain(rows.map(line)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_are_as_wide_as_they_must_be() {
+        let rows = [["1", "", "long enough"], ["200", "b", ""]].map(|row| row.map(str::to_owned));
+        let expected = "ID   B  THE LAST\n1       long enough\n200  b";
+        assert_eq!(table(["ID", "B", "THE LAST"], &rows), expected);
+    }
+
+    #[test]
+    fn later_pages_keep_the_columns_and_have_no_heading() {
+        let mut table = Table::new(["A", "B"]);
+        assert_eq!(table.lines(&[["long".into(), "1".into()]]), ["A     B", "long  1"]);
+        assert_eq!(table.lines(&[["x".into(), "2".into()]]), ["x     2"]);
+    }
+
+    #[test]
+    fn sizes_are_decimal_and_one_is_singular() {
+        assert_eq!([999, 1_500_000].map(size), ["999 B", "1.5 MB"]);
+        assert_eq!([0, 1].map(|number| count(number, "node")), ["0 nodes", "1 node"]);
+    }
+}
