@@ -252,6 +252,16 @@ impl Answer {
         }
     }
 
+    #[cfg(test)]
+    pub(super) fn with_headers<'a>(headers: impl Iterator<Item = (&'static str, &'a str)>) -> Self {
+        let parse = |(name, value): (&str, &str)| (name.parse().unwrap(), value.parse().unwrap());
+        Self {
+            status: StatusCode::OK,
+            headers: headers.map(parse).collect(),
+            body: Bytes::new(),
+        }
+    }
+
     /// A header's value.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
@@ -273,6 +283,11 @@ impl Answer {
             .ok_or(ClientError::NoStreamServer("Stream-Next-Offset"))
     }
 
+    /// The stream's incarnation, which only Weir reports.
+    pub(crate) fn incarnation(&self) -> Option<&str> {
+        self.header(headers::STREAM_INCARNATION)
+    }
+
     /// Whether the stream is closed.
     pub(crate) fn closed(&self) -> bool {
         self.says(headers::STREAM_CLOSED)
@@ -286,6 +301,14 @@ impl Answer {
     /// The stream's content type.
     pub(crate) fn content_type(&self) -> Option<String> {
         self.header(CONTENT_TYPE.as_str()).map(str::to_ascii_lowercase)
+    }
+}
+
+/// Makes a request fail with 412 if the stream was re-created or restored, so that old offsets mean nothing.
+pub(crate) fn in_incarnation(request: RequestBuilder, incarnation: Option<&str>) -> RequestBuilder {
+    match incarnation {
+        Some(incarnation) => request.header(headers::STREAM_INCARNATION, incarnation),
+        None => request,
     }
 }
 

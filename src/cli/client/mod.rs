@@ -45,7 +45,7 @@ use crate::trust::TrustArgs;
 
 pub(crate) use create::RetentionArgs;
 pub(crate) use error::ClientError;
-pub(crate) use http::{Client, server_address};
+pub(crate) use http::{Client, in_incarnation, server_address};
 pub(crate) use list::{Listing, each_page};
 pub(crate) use output::{page as print_page, report, say};
 pub(crate) use pages::Pages;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use weir_protocol::{StreamName, headers};
 
 use crate::client::error::ClientError;
-use crate::client::http::{Answer, Client};
+use crate::client::http::{Answer, Client, in_incarnation};
 use crate::client::retry;
 
 /// Reads from an offset to the tail.
@@ -16,6 +16,8 @@ pub(crate) struct Pages<'a> {
     pub(crate) offset: String,
     /// Whether the stream is closed and was read completely.
     pub(crate) closed: bool,
+    /// The incarnation that all pages must have; by default that of the first.
+    incarnation: Option<String>,
     /// Skips all but so many messages.
     tail: Option<usize>,
     begun: bool,
@@ -37,6 +39,7 @@ impl<'a> Pages<'a> {
             name,
             offset: offset.to_owned(),
             closed: false,
+            incarnation: None,
             tail: None,
             begun: false,
             done: false,
@@ -51,6 +54,14 @@ impl<'a> Pages<'a> {
         }
     }
 
+    /// Reads only this incarnation, if the server has reported one.
+    pub(crate) fn of(self, incarnation: Option<&str>) -> Self {
+        Self {
+            incarnation: incarnation.map(ToOwned::to_owned),
+            ..self
+        }
+    }
+
     /// The next page; `None` at the tail. A page that broke off is requested again, and never returned in part.
     ///
     /// # Errors
@@ -59,7 +70,10 @@ impl<'a> Pages<'a> {
         if self.done {
             return Ok(None);
         }
-        let request = || self.client.read(self.name, &self.offset, self.tail);
+        let request = || {
+            let read = self.client.read(self.name, &self.offset, self.tail);
+            in_incarnation(read, self.incarnation.as_deref())
+        };
         let response = match self.begun {
             true => retry::send(self.client, retry::READ_PATIENCE, request).await?,
             false => retry::begin(self.client, request).await?,
@@ -75,6 +89,9 @@ impl<'a> Pages<'a> {
     fn advance(&mut self, response: &Answer) -> Result<(), ClientError> {
         self.offset = response.next_offset()?;
         self.closed = response.closed();
+        if self.incarnation.is_none() {
+            self.incarnation = response.incarnation().map(ToOwned::to_owned);
+        }
         // A server may send nothing without saying that this is the tail. It must not be asked for ever.
         self.done = self.closed || response.says(headers::STREAM_UP_TO_DATE) || response.body.is_empty();
         Ok(())

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use weir_protocol::{Offset, StreamName, headers};
 
 use crate::client::error::ClientError;
-use crate::client::http::{Answer, Client};
+use crate::client::http::{Answer, Client, in_incarnation, is_text};
 use crate::client::pages::Pages;
 use crate::client::stream_name::{self, Named};
 use crate::client::{output, retry};
@@ -23,7 +23,7 @@ pub(crate) struct TailArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing)]
     pub(super) name: Named,
-    /// Go on until the stream is closed, across restarts of the server
+    /// Go on until the stream is closed, across restarts of the server; fails if it is re-created or restored
     #[arg(short, long)]
     follow: bool,
     /// How many lines, also as -5; with a + in front, all from this one on, the first being +1
@@ -62,127 +62,137 @@ const LARGEST_WINDOW: u64 = 64 * 1024 * 1024;
 struct Place {
     offset: String,
     closed: bool,
-    is_json: bool,
+}
+
+impl From<Pages<'_>> for Place {
+    fn from(pages: Pages<'_>) -> Self {
+        Self {
+            offset: pages.offset,
+            closed: pages.closed,
+        }
+    }
 }
 
 pub(crate) async fn run(client: &Client, args: &TailArgs) -> Result<(), ClientError> {
     let head = retry::begin(client, || client.stream(Method::HEAD, &args.name)).await?;
-    let is_json = head.is_json();
-    let is_text = head
-        .content_type()
-        .is_some_and(|kind| crate::client::http::is_text(&kind));
+    let tail = Tail {
+        client,
+        name: &args.name,
+        incarnation: head.incarnation(),
+        is_json: head.is_json(),
+    };
+    let is_text = head.content_type().is_some_and(|kind| is_text(&kind));
     let place = match (&args.offset, args.lines) {
-        (Some(offset), _) if offset != "now" => from(client, &args.name, offset, is_json, 0).await?,
-        (None, Lines::Without(count)) => from(client, &args.name, "-1", is_json, count).await?,
-        (None, Lines::Last(count @ 1..)) if is_json => last_messages(client, &args.name, count).await?,
-        (None, Lines::Last(count @ 1..)) => {
-            last_lines(client, &args.name, count, &head.next_offset()?, is_text).await?
-        }
+        (Some(offset), _) if offset != "now" => tail.from(offset, 0).await?,
+        (None, Lines::Without(count)) => tail.from("-1", count).await?,
+        (None, Lines::Last(count @ 1..)) if tail.is_json => tail.last_messages(count).await?,
+        (None, Lines::Last(count @ 1..)) => tail.last_lines(count, &head.next_offset()?, is_text).await?,
         // Not the server's `now`: if that response got lost, so would all messages appended meanwhile.
         _ => Place {
             offset: head.next_offset()?,
             closed: false,
-            is_json,
         },
     };
     if args.follow && !place.closed {
-        Follower::new(client, &args.name, place).run().await?;
+        Follower::new(tail, place).run().await?;
     }
     Ok(())
 }
 
-/// Prints everything from `offset` on, except for the first `without` lines.
-async fn from(
-    client: &Client,
-    name: &StreamName,
-    offset: &str,
+/// The stream as the command's first request found it. No later request reads another incarnation.
+#[derive(Clone, Copy)]
+struct Tail<'a> {
+    client: &'a Client,
+    name: &'a StreamName,
+    incarnation: Option<&'a str>,
     is_json: bool,
-    mut without: usize,
-) -> Result<Place, ClientError> {
-    let mut pages = Pages::new(client, name, offset);
-    while let Some(page) = pages.next().await? {
-        if without == 0 {
-            output::page(is_json, &page.body)?;
-            continue;
-        }
-        let lines = if is_json {
-            output::json_lines(&page.body)?.concat()
-        } else {
-            page.body.to_vec()
-        };
-        let breaks = lines.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
-        let passed: Vec<usize> = breaks.map(|(at, _)| at + 1).take(without).collect();
-        without -= passed.len();
-        if without == 0 {
-            output::page(false, &lines[passed.last().copied().unwrap_or_default()..])?;
-        }
-    }
-    Ok(Place {
-        offset: pages.offset,
-        closed: pages.closed,
-        is_json,
-    })
 }
 
-/// Prints the last `count` messages. A server that ignores `tail` sends more.
-async fn last_messages(client: &Client, name: &StreamName, count: usize) -> Result<Place, ClientError> {
-    let mut pages = Pages::last(client, name, count);
-    let mut last = VecDeque::new();
-    while let Some(page) = pages.next().await? {
-        last.extend(output::json_lines(&page.body)?);
-        last.drain(..last.len().saturating_sub(count));
+impl<'a> Tail<'a> {
+    fn pages(&self, offset: &str) -> Pages<'a> {
+        Pages::new(self.client, self.name, offset).of(self.incarnation)
     }
-    output::page(false, &last.make_contiguous().concat())?;
-    Ok(Place {
-        offset: pages.offset,
-        closed: pages.closed,
-        is_json: true,
-    })
-}
 
-/// Prints the last `count` lines, reading back from the tail in growing steps. A stream of another type may still contain
-/// text. If it does not, a message on stderr says so.
-async fn last_lines(
-    client: &Client,
-    name: &StreamName,
-    count: usize,
-    tail: &str,
-    is_text: bool,
-) -> Result<Place, ClientError> {
-    let mut window = FIRST_WINDOW;
-    loop {
-        let mut start = start_of_window(tail, window);
-        let mut pages = Pages::new(client, name, &start);
-        let first = match pages.next().await {
-            // The window reaches into what is trimmed.
-            Err(error) if error.status() == Some(StatusCode::GONE) => {
-                start = "-1".to_owned();
-                pages = Pages::new(client, name, &start);
-                None
-            }
-            first => first?,
-        };
-        let mut text = first.map_or_else(Vec::new, |page| page.body.into());
+    /// Prints the body of a response.
+    fn print_page(&self, body: &[u8]) -> Result<(), ClientError> {
+        output::page(self.is_json, body)
+    }
+
+    /// Prints text, or JSON messages that are lines already.
+    fn print_lines(&self, lines: &[u8]) -> Result<(), ClientError> {
+        output::page(false, lines)
+    }
+
+    /// Prints everything from `offset` on, except for the first `without` lines.
+    async fn from(&self, offset: &str, mut without: usize) -> Result<Place, ClientError> {
+        let mut pages = self.pages(offset);
         while let Some(page) = pages.next().await? {
-            text.extend_from_slice(&page.body);
-        }
-        let begin = begin_of_last_lines(&text, count);
-        let is_binary = !is_text && !looks_like_text(&text);
-        if is_binary || begin > 0 || start == "-1" || window >= LARGEST_WINDOW {
-            if is_binary {
-                output::say(format!(
-                    "weir: '{name}' is no text and has no last lines; --offset -1 prints all of it"
-                ));
-            } else {
-                output::page(false, &text[begin..])?;
+            if without == 0 {
+                self.print_page(&page.body)?;
+                continue;
             }
-            return Ok(Place {
-                offset: pages.offset,
-                closed: pages.closed,
-                is_json: false,
-            });
+            let lines = if self.is_json {
+                output::json_lines(&page.body)?.concat()
+            } else {
+                page.body.to_vec()
+            };
+            let breaks = lines.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
+            let passed: Vec<usize> = breaks.map(|(at, _)| at + 1).take(without).collect();
+            without -= passed.len();
+            if without == 0 {
+                self.print_lines(&lines[passed.last().copied().unwrap_or_default()..])?;
+            }
         }
-        window *= 4;
+        Ok(pages.into())
+    }
+
+    /// Prints the last `count` messages. A server that ignores `tail` sends more.
+    async fn last_messages(&self, count: usize) -> Result<Place, ClientError> {
+        let mut pages = Pages::last(self.client, self.name, count).of(self.incarnation);
+        let mut last = VecDeque::new();
+        while let Some(page) = pages.next().await? {
+            last.extend(output::json_lines(&page.body)?);
+            last.drain(..last.len().saturating_sub(count));
+        }
+        self.print_lines(&last.make_contiguous().concat())?;
+        Ok(pages.into())
+    }
+
+    /// Prints the last `count` lines, reading back from the tail in growing steps. A stream of another type may still
+    /// contain text. If it does not, a message on stderr says so.
+    async fn last_lines(&self, count: usize, tail: &str, is_text: bool) -> Result<Place, ClientError> {
+        let mut window = FIRST_WINDOW;
+        loop {
+            let mut start = start_of_window(tail, window);
+            let mut pages = self.pages(&start);
+            let first = match pages.next().await {
+                // The window reaches into what is trimmed.
+                Err(error) if error.status() == Some(StatusCode::GONE) => {
+                    start = "-1".to_owned();
+                    pages = self.pages(&start);
+                    None
+                }
+                first => first?,
+            };
+            let mut text = first.map_or_else(Vec::new, |page| page.body.into());
+            while let Some(page) = pages.next().await? {
+                text.extend_from_slice(&page.body);
+            }
+            let begin = begin_of_last_lines(&text, count);
+            let is_binary = !is_text && !looks_like_text(&text);
+            if is_binary || begin > 0 || start == "-1" || window >= LARGEST_WINDOW {
+                if is_binary {
+                    output::say(format!(
+                        "weir: '{}' is no text and has no last lines; --offset -1 prints all of it",
+                        self.name
+                    ));
+                } else {
+                    self.print_lines(&text[begin..])?;
+                }
+                return Ok(pages.into());
+            }
+            window *= 4;
+        }
     }
 }
 
@@ -214,8 +224,7 @@ fn begin_of_last_lines(text: &[u8], count: usize) -> usize {
 
 /// Prints new messages until the stream is closed.
 struct Follower<'a> {
-    client: &'a Client,
-    name: &'a StreamName,
+    tail: Tail<'a>,
     place: Place,
     cursor: Option<String>,
     /// The backoff while the server is unreachable.
@@ -223,10 +232,9 @@ struct Follower<'a> {
 }
 
 impl<'a> Follower<'a> {
-    fn new(client: &'a Client, name: &'a StreamName, place: Place) -> Self {
+    fn new(tail: Tail<'a>, place: Place) -> Self {
         Self {
-            client,
-            name,
+            tail,
             place,
             cursor: None,
             outage: None,
@@ -235,10 +243,14 @@ impl<'a> Follower<'a> {
 
     async fn run(mut self) -> Result<(), ClientError> {
         while !self.place.closed {
-            let request = self
-                .client
-                .long_poll(self.name, &self.place.offset, self.cursor.as_deref());
-            match self.client.send(request).await {
+            let Tail {
+                client,
+                name,
+                incarnation,
+                ..
+            } = self.tail;
+            let request = client.long_poll(name, &self.place.offset, self.cursor.as_deref());
+            match client.send(in_incarnation(request, incarnation)).await {
                 Ok(response) => self.take(&response)?,
                 Err(error) if error.is_transient() => self.wait(&error).await,
                 Err(error) => return Err(error),
@@ -254,7 +266,7 @@ impl<'a> Follower<'a> {
         }
         let next_offset = response.next_offset()?;
         if response.status != StatusCode::NO_CONTENT {
-            output::page(self.place.is_json, &response.body)?;
+            self.tail.print_page(&response.body)?;
         }
         self.place.offset = next_offset;
         self.place.closed = response.closed();

@@ -10,7 +10,7 @@ use weir_server::exit::Exit;
 
 use super::api;
 use super::claim::{self, Held, WorkerArgs};
-use crate::client::{Client, ClientError, Pages, delays, print_page, say};
+use crate::client::{Client, ClientError, Pages, delays, in_incarnation, print_page, say};
 
 /// Work on every wake until Ctrl-C: print what is new in the streams, and acknowledge it.
 ///
@@ -54,6 +54,7 @@ pub(super) async fn run(client: &Client, args: &TailArgs) -> Result<(), ClientEr
 /// The wake stream, from some offset on.
 struct Wakes {
     name: StreamName,
+    incarnation: Option<String>,
     offset: String,
     cursor: Option<String>,
 }
@@ -64,6 +65,7 @@ impl Wakes {
         let head = client.send(client.stream(Method::HEAD, &name)).await?;
         Ok(Self {
             name,
+            incarnation: head.incarnation().map(ToOwned::to_owned),
             offset: head.next_offset()?,
             cursor: None,
         })
@@ -73,9 +75,9 @@ impl Wakes {
     async fn next(&mut self, client: &Client, id: &str) -> Result<(), ClientError> {
         loop {
             let request = client.long_poll(&self.name, &self.offset, self.cursor.as_deref());
-            let response = match client.send(request).await {
-                // The events that were trimmed may have announced a wake.
-                Err(error) if error.status() == Some(StatusCode::GONE) => {
+            let response = match client.send(in_incarnation(request, self.incarnation.as_deref())).await {
+                // Events that were trimmed, or those of a new wake stream, may have announced a wake.
+                Err(error) if matches!(error.status(), Some(StatusCode::GONE | StatusCode::PRECONDITION_FAILED)) => {
                     *self = Self::new(client, self.name.clone()).await?;
                     return Ok(());
                 }
@@ -169,8 +171,11 @@ impl Worker<'_> {
                 let page = match pages.next().await {
                     Ok(Some(page)) => page,
                     Ok(None) => break,
-                    // It was deleted, or trimmed: then the next wake begins with what remains.
-                    Err(error) if matches!(error.exit(), Exit::NotFound) => {
+                    // It was deleted, re-created or trimmed: then the next wake begins with what remains.
+                    Err(error)
+                        if error.exit() == Exit::NotFound
+                            || error.status() == Some(StatusCode::PRECONDITION_FAILED) =>
+                    {
                         say(format!("weir: {error}"));
                         break;
                     }

@@ -20,6 +20,11 @@ pub(super) enum CopyError {
     Raced,
     #[error("the target differs from the source {0}; delete the target, or copy to another name")]
     Differs(String),
+    /// One side changed after the stream was copied.
+    #[error("{0}; the same command resumes the copy")]
+    Outdated(&'static str),
+    #[error("the source and the target are the same stream")]
+    Same,
     #[error("the target must be Weir with cluster version 5 or later: only that can rule out duplicates")]
     Unsupported,
     #[error("the signal handlers cannot be installed: {0}")]
@@ -55,7 +60,8 @@ impl CopyError {
     pub(super) fn exit(&self) -> Exit {
         match self {
             Self::Source(cause) | Self::Target(cause) => cause.exit(),
-            Self::Raced | Self::Differs(_) => Exit::Conflict,
+            Self::Raced | Self::Differs(_) | Self::Outdated(_) => Exit::Conflict,
+            Self::Same => Exit::Usage,
             Self::Unsupported => Exit::Refused,
             Self::Signals(_) => Exit::Failed,
         }

@@ -5,6 +5,7 @@
 //! | `source` | the source server, and which of its streams are copied |
 //! | `transfer` | brings one target stream up to date |
 //! | `target` | compares with a target stream, and appends to it |
+//! | `proof` | the last comparison of both streams |
 //! | `page` | splits a response into messages while it arrives |
 //! | `error` | why a stream was not copied |
 //!
@@ -14,6 +15,7 @@
 
 mod error;
 mod page;
+mod proof;
 mod source;
 mod target;
 mod transfer;
@@ -40,7 +42,7 @@ use crate::format::{count, size};
 use crate::progress::Progress;
 use error::CopyError;
 use source::{Source, SourceArgs};
-use transfer::{State, Transfer};
+use transfer::{Pass, State, Transfer};
 
 /// The pause between passes. Polling needs no connection per stream, and HEAD does not renew the source's TTL.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,7 +53,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// Copies the messages, the content type, the TTL or expiry time, and the closed state. Offsets change.
 ///
 /// After an interruption, run the same command again: it compares what the target has with the source, and appends only
-/// the rest. It never changes a target that differs from its source.
+/// the rest. It never changes a target that differs from its source. At its end it compares the incarnation, the range and
+/// the end of every source and target.
 #[derive(Debug, Args)]
 pub(crate) struct CopyArgs {
     #[command(flatten)]
@@ -107,27 +110,40 @@ pub(crate) async fn run(target: &Client, args: &CopyArgs) -> Result<(), ClientEr
         if args.follow {
             context.follow(&mut transfers).await?;
         }
-        context.pass(&mut transfers).await
+        context.pass(&mut transfers, Pass::Full).await?;
+        context.pass(&mut transfers, Pass::Proof).await
     };
     let outcome = tokio::select! {
         outcome = copy => outcome,
         never = context.show_progress() => match never {},
     };
     drop(context);
-    outcome?;
+    if let Err(error) = outcome {
+        let abort = error.to_string();
+        // The error matters more than a closed stdout.
+        let _ = transfers
+            .values()
+            .try_for_each(|transfer| transfer.report(args.json, Some(&abort)));
+        return Err(error.into());
+    }
     report(&transfers, args.json)
 }
 
 impl Context<'_> {
-    /// Brings every stream up to the tail that its source has now. Fails only if no other stream would fare better.
-    async fn pass(&self, transfers: &mut Transfers) -> Result<(), CopyError> {
-        for (name, url) in self.source.streams().await? {
-            transfers
-                .entry(name.clone())
-                .or_insert_with(|| Transfer::new(url, name));
+    /// Visits every stream. Fails only if no other stream would fare better.
+    async fn pass(&self, transfers: &mut Transfers, pass: Pass) -> Result<(), CopyError> {
+        // Only a cut-over must have the streams that were created during its last pass.
+        if pass != Pass::Proof || self.args.follow {
+            let streams = self.source.streams().await?;
+            self.source.refuse_loop(&streams, self.target).await?;
+            for (name, url) in streams {
+                transfers
+                    .entry(name.clone())
+                    .or_insert_with(|| Transfer::new(url, name));
+            }
         }
         self.streams.set(transfers.len() as u64);
-        let runs = stream::iter(transfers.values_mut()).map(|transfer| transfer.run(self));
+        let runs = stream::iter(transfers.values_mut()).map(|transfer| transfer.run(self, pass));
         let mut runs = runs.buffer_unordered(self.args.jobs.into());
         while let Some(outcome) = runs.next().await {
             outcome?;
@@ -138,7 +154,7 @@ impl Context<'_> {
     /// Repeats passes until a signal arrives or no source can grow.
     async fn follow(&self, transfers: &mut Transfers) -> Result<(), CopyError> {
         let mut stop = stop_signal()?;
-        self.pass(transfers).await?;
+        self.pass(transfers, Pass::Poll).await?;
         if stop.try_recv().is_ok() {
             return Ok(());
         }
@@ -147,7 +163,7 @@ impl Context<'_> {
             if timeout(POLL_INTERVAL, &mut stop).await.is_ok() {
                 break;
             }
-            match self.pass(transfers).await {
+            match self.pass(transfers, Pass::Poll).await {
                 Err(error) if error.is_transient() => self.note(&format!("{error}; still following")),
                 outcome => outcome?,
             }
@@ -187,7 +203,7 @@ fn stop_signal() -> Result<oneshot::Receiver<()>, CopyError> {
 }
 
 fn report(transfers: &Transfers, json: bool) -> Result<(), ClientError> {
-    let printed = transfers.values().try_for_each(|transfer| transfer.report(json));
+    let printed = transfers.values().try_for_each(|transfer| transfer.report(json, None));
     let failure = |transfer: &Transfer| match transfer.state {
         State::Failed(exit) => Some(exit),
         _ => None,

@@ -1,10 +1,12 @@
 //! The source server, and which of its streams are copied.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use reqwest::Url;
+use reqwest::header::CACHE_CONTROL;
+use reqwest::{Method, RequestBuilder, Url};
 use weir_http::STREAM_ROOT;
 use weir_protocol::StreamName;
 use weir_protocol::name::NameError;
@@ -13,7 +15,7 @@ use weir_server::text;
 
 use super::error::CopyError;
 use crate::client::error::ClientError;
-use crate::client::http::{Client, server_address};
+use crate::client::http::{Answer, Client, server_address};
 use crate::client::{list, token};
 use crate::trust::TrustArgs;
 
@@ -77,6 +79,8 @@ pub(super) struct Source<'a> {
     root: Url,
     below: Option<&'a StreamName>,
     selection: Selection<'a>,
+    /// Whether the copies would be listed as sources, if both addresses led to one cluster. Cleared once they do not.
+    may_list_copies: Cell<bool>,
 }
 
 impl<'a> Source<'a> {
@@ -101,16 +105,7 @@ impl<'a> Source<'a> {
         let token = args.source_token_file.as_deref().map(token::read).transpose()?;
         let client = Client::at(server, &trust, token)?;
         let selection = match (&args.prefix, &args.names) {
-            (Some(prefix), _) => {
-                if client.url() == target.url()
-                    && name.is_none_or(|name| format!("{name}/{prefix}").starts_with(prefix))
-                {
-                    return Err(ClientError::Argument(
-                        "the copies would be among the streams to copy".to_owned(),
-                    ));
-                }
-                Selection::Prefix(prefix)
-            }
+            (Some(prefix), _) => Selection::Prefix(prefix),
             (_, Some(path)) if path == Path::new("-") => {
                 Selection::Fixed(read_names(Path::new("/dev/stdin"), &root, name)?)
             }
@@ -128,7 +123,13 @@ impl<'a> Source<'a> {
                 Selection::Fixed([(name, root.clone())].into())
             }
         };
+        let selects_copies = |prefix: &str| name.is_none_or(|name| format!("{name}/{prefix}").starts_with(prefix));
+        let may_list_copies = args.prefix.as_deref().is_some_and(selects_copies);
+        if may_list_copies && client.url() == target.url() {
+            return Err(copies_its_copies());
+        }
         Ok(Self {
+            may_list_copies: Cell::new(may_list_copies),
             client,
             root,
             below: name,
@@ -144,6 +145,41 @@ impl<'a> Source<'a> {
     /// Whether the server itself names the streams, so that a missing one is no typo.
     pub(super) fn is_listed(&self) -> bool {
         matches!(self.selection, Selection::Prefix(_))
+    }
+
+    /// A request to the source, which is often behind a CDN.
+    pub(super) fn request(&self, method: Method, url: Url) -> RequestBuilder {
+        self.client.request(method, url).header(CACHE_CONTROL, "no-cache")
+    }
+
+    /// Refuses a target that is the source's cluster under another address: there, a stream has the same incarnation on
+    /// both. If the target's login may not look at the sources, the first copy that is listed tells.
+    pub(super) async fn refuse_loop(&self, streams: &Streams, target: &Client) -> Result<(), CopyError> {
+        if !self.may_list_copies.get() {
+            return Ok(());
+        }
+        let sources = || {
+            streams
+                .values()
+                .filter_map(|url| Some((name_in(url.path()).ok()?, url)))
+        };
+        let copy = sources().find(|(name, _)| streams.contains_key(name));
+        for (name, url) in sources().take(1).chain(copy) {
+            let there = self.client.send(self.request(Method::HEAD, url.clone())).await;
+            let here = target.send(target.stream(Method::HEAD, &name)).await;
+            let is_same = match (there, here) {
+                (Ok(there), Ok(here)) => is_same_incarnation(&there, &here),
+                (Ok(_), Err(error)) if error.exit() == Exit::NotFound => false,
+                // Copying the stream reports a lasting error.
+                _ => continue,
+            };
+            if is_same {
+                return Err(CopyError::Source(copies_its_copies()));
+            }
+            self.may_list_copies.set(false);
+            break;
+        }
+        Ok(())
     }
 
     pub(super) async fn streams(&self) -> Result<Streams, CopyError> {
@@ -168,6 +204,14 @@ impl<'a> Source<'a> {
         };
         names.iter().map(locate).collect()
     }
+}
+
+fn copies_its_copies() -> ClientError {
+    ClientError::Argument("the copies would be among the streams to copy, as the target is the same cluster".to_owned())
+}
+
+fn is_same_incarnation(one: &Answer, other: &Answer) -> bool {
+    one.incarnation().is_some() && one.incarnation() == other.incarnation()
 }
 
 fn read_names(path: &Path, root: &Url, below: Option<&StreamName>) -> Result<Streams, ClientError> {
@@ -215,7 +259,7 @@ fn locate(entry: &str, root: &Url, below: Option<&StreamName>) -> Result<(Stream
 }
 
 /// What follows the usual stream root, or else the whole path.
-fn name_in(path: &str) -> Result<StreamName, NameError> {
+pub(super) fn name_in(path: &str) -> Result<StreamName, NameError> {
     match path.split_once(&format!("{STREAM_ROOT}/")) {
         Some((_, name)) => StreamName::from_url_path(name),
         None if path == STREAM_ROOT => Err(NameError::Empty),

@@ -34,6 +34,11 @@ pub(super) struct Target<'a> {
     stored: Bytes,
     /// The body of the next append.
     batch: Vec<u8>,
+    batch_messages: usize,
+    /// The `Producer-Id` that the first append to an empty stream must have: see [`Target::align`].
+    mark: Option<String>,
+    /// Whether a policy or the stream's own limits trim it. Known after [`Target::seek`].
+    has_retention: bool,
 }
 
 impl<'a> Target<'a> {
@@ -65,9 +70,7 @@ impl<'a> Target<'a> {
             response => response,
         };
         let response = response.map_err(CopyError::Target)?;
-        let incarnation = response
-            .header(headers::STREAM_INCARNATION)
-            .ok_or(CopyError::Unsupported)?;
+        let incarnation = response.incarnation().ok_or(CopyError::Unsupported)?;
         Ok(Self {
             context,
             name,
@@ -87,22 +90,54 @@ impl<'a> Target<'a> {
             page: None,
             stored: Bytes::new(),
             batch: Vec::new(),
+            batch_messages: 0,
+            mark: None,
+            has_retention: false,
         })
     }
 
-    /// Continues at an earlier tail. Returns whether some of what follows it is trimmed.
-    pub(super) async fn seek(&mut self, offset: Offset) -> Result<bool, CopyError> {
+    /// Continues at an earlier tail.
+    pub(super) async fn seek(&mut self, offset: Offset) -> Result<(), CopyError> {
         if offset < self.tail {
             let head = self
                 .send(|| self.context.target.stream(Method::HEAD, self.name))
                 .await?;
-            self.earliest = offset_in(&head, headers::STREAM_EARLIEST_OFFSET)
-                .unwrap_or_default()
-                .min(self.tail);
+            self.earliest = earliest(&head).min(self.tail);
+            self.has_retention = has_retention(&head);
         }
         self.position = offset.position();
         self.read_from = offset.max(self.earliest);
-        Ok(offset < self.earliest)
+        Ok(())
+    }
+
+    /// Makes sure that the stream begins where the source does, which is at `origin` if that is trimmed.
+    ///
+    /// Equal bytes do not prove it for a trimmed source, as messages may repeat. So the first append names the origin in its
+    /// `Producer-Id`, which the stream remembers. A closed copy needs no such proof: it ends where its source does.
+    pub(super) async fn align(&mut self, origin: Option<&str>) -> Result<(), CopyError> {
+        let mark = origin.map(|origin| format!("weir-copy-from-{origin}"));
+        if self.tail == Offset::ZERO {
+            self.mark = mark;
+            return Ok(());
+        }
+        if self.earliest == self.tail && !self.has_retention {
+            return Err(all_trimmed());
+        }
+        let Some(mark) = mark.filter(|_| !self.is_closed) else {
+            return Ok(());
+        };
+        // A duplicate if the stream knows the mark, and refused otherwise, as the stream is not empty.
+        let probe = || {
+            let request = self.context.target.stream(Method::POST, self.name);
+            let request = request.header(headers::STREAM_EXPECTED_OFFSET, "-1");
+            marked(request, &mark).header(CONTENT_TYPE, self.content_type).body("0")
+        };
+        match self.send(probe).await {
+            Err(CopyError::Raced) => Err(CopyError::Differs(
+                "by an unknown distance, as the source was trimmed after the copy began".to_owned(),
+            )),
+            response => response.map(drop),
+        }
     }
 
     /// Whether the stream has more than the source has shown so far.
@@ -134,6 +169,7 @@ impl<'a> Target<'a> {
             self.position += 1;
         }
         self.batch.extend_from_slice(&message);
+        self.batch_messages += 1;
         self.position += message.len() as u64;
         Ok(())
     }
@@ -200,12 +236,25 @@ impl<'a> Target<'a> {
             return Ok(());
         }
         let bytes = self.batch.len() as u64;
-        if self.framing == Framing::Json {
-            self.batch.push(b']');
+        let body = body(
+            self.framing,
+            std::mem::take(&mut self.batch),
+            std::mem::take(&mut self.batch_messages),
+        );
+        let mark = self.mark.take();
+        let append = || {
+            let request = self.write().header(CONTENT_TYPE, self.content_type).body(body.clone());
+            match &mark {
+                Some(mark) => marked(request, mark),
+                None => request,
+            }
+        };
+        let response = self.send(append).await?;
+        // A duplicate, perhaps of another copy's append with other messages.
+        if mark.is_some() && response.status == StatusCode::NO_CONTENT {
+            return Err(CopyError::Raced);
         }
-        let body = Bytes::from(std::mem::take(&mut self.batch));
-        let append = || self.write().header(CONTENT_TYPE, self.content_type).body(body.clone());
-        self.tail = next_offset(&self.send(append).await?)?;
+        self.tail = next_offset(&response)?;
         self.copied_bytes += bytes;
         self.context.copied_bytes.update(|total| total + bytes);
         Ok(())
@@ -231,6 +280,39 @@ impl<'a> Target<'a> {
     }
 }
 
+/// Completes a batch. A single JSON message goes without brackets, as it may have the size of the largest body.
+fn body(framing: Framing, mut batch: Vec<u8>, messages: usize) -> Bytes {
+    match framing {
+        Framing::Json if messages == 1 && !batch.starts_with(b"[[") => Bytes::from(batch).slice(1..),
+        Framing::Json => {
+            batch.push(b']');
+            batch.into()
+        }
+        Framing::Bytes(_) => batch.into(),
+    }
+}
+
+fn marked(request: RequestBuilder, mark: &str) -> RequestBuilder {
+    let request = request.header(headers::PRODUCER_ID, mark);
+    request
+        .header(headers::PRODUCER_EPOCH, 0)
+        .header(headers::PRODUCER_SEQ, 0)
+}
+
+/// Nothing is left that would show the target to be a copy.
+pub(super) fn all_trimmed() -> CopyError {
+    CopyError::Differs("as all its messages were trimmed".to_owned())
+}
+
+pub(super) fn has_retention(head: &Answer) -> bool {
+    let limits = [headers::WEIR_RETAIN_BYTES, headers::WEIR_RETAIN_SECONDS];
+    limits.iter().any(|limit| head.header(limit).is_some())
+}
+
+pub(super) fn earliest(head: &Answer) -> Offset {
+    offset_in(head, headers::STREAM_EARLIEST_OFFSET).unwrap_or_default()
+}
+
 fn failed(error: ClientError) -> CopyError {
     match error.status() {
         Some(StatusCode::CONFLICT | StatusCode::GONE | StatusCode::PRECONDITION_FAILED) => CopyError::Raced,
@@ -242,7 +324,7 @@ fn offset_in(response: &Answer, header: &str) -> Option<Offset> {
     Offset::parse(response.header(header)?).ok()
 }
 
-fn next_offset(response: &Answer) -> Result<Offset, CopyError> {
+pub(super) fn next_offset(response: &Answer) -> Result<Offset, CopyError> {
     offset_in(response, headers::STREAM_NEXT_OFFSET).ok_or(CopyError::Unsupported)
 }
 

@@ -1,7 +1,6 @@
 //! Brings one target stream up to date with its source.
 
-use reqwest::header::CACHE_CONTROL;
-use reqwest::{Method, RequestBuilder, Url};
+use reqwest::{Method, Url};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use weir_protocol::{Offset, StreamName, headers};
@@ -10,10 +9,13 @@ use weir_server::exit::Exit;
 use super::Context;
 use super::error::CopyError;
 use super::page::Page;
+use super::proof::{self, Checkpoint};
+use super::source::name_in;
 use super::target::Target;
 use crate::client::error::ClientError;
-use crate::client::http::Answer;
+use crate::client::http::{Answer, in_incarnation};
 use crate::client::{output, retry};
+use crate::format::size;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
@@ -26,12 +28,15 @@ pub(super) enum State {
     Failed(Exit),
 }
 
-/// Offsets up to which source and target are known to be equal.
-struct Checkpoint {
-    source: String,
-    source_incarnation: Option<String>,
-    target: Offset,
-    target_incarnation: String,
+/// What a pass does with each stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pass {
+    /// Copies what is new, and leaves the target of an unchanged source alone.
+    Poll,
+    /// Looks at every target, too.
+    Full,
+    /// Changes nothing, and checks that what was copied is still the whole source.
+    Proof,
 }
 
 pub(super) struct Transfer {
@@ -42,6 +47,10 @@ pub(super) struct Transfer {
     /// The furthest position of any attempt. Retries go on while it grows.
     reached: u64,
     copied_bytes: u64,
+    /// How much of the source the target has lost to trims.
+    trimmed_bytes: u64,
+    /// Why the state is [`State::Failed`].
+    error: Option<String>,
 }
 
 impl Transfer {
@@ -53,19 +62,22 @@ impl Transfer {
             checkpoint: None,
             reached: 0,
             copied_bytes: 0,
+            trimmed_bytes: 0,
+            error: None,
         }
     }
 
     /// Makes one pass. A failure of this stream alone is reported and kept in `state`.
-    pub(super) async fn run(&mut self, context: &Context<'_>) -> Result<(), CopyError> {
+    pub(super) async fn run(&mut self, context: &Context<'_>, pass: Pass) -> Result<(), CopyError> {
         if matches!(self.state, State::Failed(_)) {
             return Ok(());
         }
-        let state = match self.retry(context).await {
+        let state = match self.retry(context, pass).await {
             Ok(state) => state,
             Err(error) if error.affects_all() => return Err(error),
             Err(error) => {
                 context.note(&format!("{}: {error}", self.name));
+                self.error = Some(error.to_string());
                 State::Failed(error.exit())
             }
         };
@@ -78,11 +90,15 @@ impl Transfer {
         Ok(())
     }
 
-    async fn retry(&mut self, context: &Context<'_>) -> Result<State, CopyError> {
+    async fn retry(&mut self, context: &Context<'_>, pass: Pass) -> Result<State, CopyError> {
         let (mut since, mut delays) = (Instant::now(), retry::delays());
         loop {
             let reached = self.reached;
-            let error = match self.attempt(context).await {
+            let outcome = match pass {
+                Pass::Poll | Pass::Full => self.attempt(context, pass).await,
+                Pass::Proof => self.prove(context).await,
+            };
+            let error = match outcome {
                 Err(error) if error.is_transient() => error,
                 outcome => return outcome,
             };
@@ -102,36 +118,80 @@ impl Transfer {
         }
     }
 
-    async fn attempt(&mut self, context: &Context<'_>) -> Result<State, CopyError> {
+    /// The source's metadata; `None` if it has existed and is gone.
+    async fn head(&self, context: &Context<'_>) -> Result<Option<Answer>, CopyError> {
         let has_existed = self.state != State::New || context.source.is_listed();
-        let head = match context
-            .source
-            .client
-            .send(request(context, Method::HEAD, self.url.clone()))
+        let request = context.source.request(Method::HEAD, self.url.clone());
+        match context.source.client.send(request).await {
+            Err(error) if has_existed && error.exit() == Exit::NotFound => Ok(None),
+            head => head.map(Some).map_err(CopyError::Source),
+        }
+    }
+
+    async fn prove(&mut self, context: &Context<'_>) -> Result<State, CopyError> {
+        let source = self.head(context).await?;
+        let Some(checkpoint) = &self.checkpoint else {
+            return match source {
+                Some(_) => Err(CopyError::Outdated("the source was created after the last pass")),
+                None => Ok(State::Gone),
+            };
+        };
+        let target = match context
+            .target
+            .send(context.target.stream(Method::HEAD, &self.name))
             .await
         {
-            Err(error) if has_existed && error.exit() == Exit::NotFound => {
-                self.checkpoint = None;
-                return Ok(State::Gone);
+            Err(error) if error.exit() == Exit::NotFound => return Err(proof::TARGET_REPLACED),
+            head => head.map_err(CopyError::Target)?,
+        };
+        let gaps = checkpoint.compare(self.state == State::Closed, source.as_ref(), &target)?;
+        if gaps.source_has_grown {
+            // A cut-over needs the source's end, while a single pass promises only what there was at its start.
+            if context.args.follow {
+                return Err(CopyError::Outdated(
+                    "the source was written to after the last pass; stop its writers",
+                ));
             }
-            head => head.map_err(CopyError::Source)?,
+            context.note(&format!(
+                "{}: the source is still being written to, and is copied up to {}",
+                self.name, checkpoint.source
+            ));
+        }
+        self.trimmed_bytes = gaps.trimmed_bytes;
+        if gaps.trimmed_bytes > 0 {
+            context.note(&format!(
+                "{}: the target is trimmed, and lacks the first {} of the source",
+                self.name,
+                size(gaps.trimmed_bytes)
+            ));
+        }
+        Ok(self.state)
+    }
+
+    async fn attempt(&mut self, context: &Context<'_>, pass: Pass) -> Result<State, CopyError> {
+        let Some(head) = self.head(context).await? else {
+            self.checkpoint = None;
+            return Ok(State::Gone);
         };
         let tail = head.next_offset().map_err(CopyError::Source)?;
         let state = if head.closed() { State::Closed } else { State::Open };
         // A source that was re-created is compared from its beginning. Offsets sort as text on every server.
-        let incarnation = head.header(headers::STREAM_INCARNATION);
+        let incarnation = head.incarnation();
         self.checkpoint
             .take_if(|at| at.source_incarnation.as_deref() != incarnation || at.source > tail);
         let is_unchanged = state == self.state && self.checkpoint.as_ref().is_some_and(|at| at.source == tail);
         // A target with a TTL is renewed for as long as its source lives.
-        if is_unchanged && head.header(headers::STREAM_TTL).is_none() {
+        if pass == Pass::Poll && is_unchanged && head.header(headers::STREAM_TTL).is_none() {
             return Ok(state);
         }
         let name = self.name.clone();
         let mut target = Target::open(context, &name, &head).await?;
+        if incarnation == Some(&target.incarnation) && name_in(self.url.path()).is_ok_and(|source| source == name) {
+            return Err(CopyError::Same);
+        }
         self.checkpoint
-            .take_if(|at| at.target_incarnation != target.incarnation);
-        if is_unchanged && self.checkpoint.is_some() {
+            .take_if(|at| at.target_incarnation != target.incarnation || at.target > target.tail);
+        if is_unchanged && self.checkpoint.as_ref().is_some_and(|at| at.target == target.tail) {
             return Ok(state);
         }
         let copied = self.copy(context, &head, &tail, &mut target).await;
@@ -152,18 +212,25 @@ impl Transfer {
         tail: &str,
         target: &mut Target<'_>,
     ) -> Result<(), CopyError> {
-        let incarnation = head.header(headers::STREAM_INCARNATION);
-        let mut offset = self.seek(head, target).await?;
+        let incarnation = head.incarnation();
+        let (mut offset, position) = match &self.checkpoint {
+            Some(checkpoint) => (checkpoint.source.clone(), checkpoint.target),
+            None => ("-1".to_owned(), Offset::ZERO),
+        };
+        target.seek(position).await?;
+        let mut is_aligned = position > Offset::ZERO;
         loop {
             let mut url = self.url.clone();
             url.query_pairs_mut().append_pair("offset", &offset);
-            let mut read = request(context, Method::GET, url);
-            if let Some(incarnation) = incarnation {
-                read = read.header(headers::STREAM_INCARNATION, incarnation);
-            }
+            let read = in_incarnation(context.source.request(Method::GET, url), incarnation);
             let mut page = Page::open(&context.source.client, read, target.framing)
                 .await
                 .map_err(CopyError::Source)?;
+            if !std::mem::replace(&mut is_aligned, true) {
+                // Not the HEAD's offset: retention may have moved it since.
+                let origin = page.head.header(headers::STREAM_EARLIEST_OFFSET);
+                target.align(origin).await?;
+            }
             let next = page.head.next_offset().map_err(CopyError::Source)?;
             let has_advanced = next != offset;
             while has_advanced && let Some(message) = page.next().await.map_err(CopyError::Source)? {
@@ -194,46 +261,22 @@ impl Transfer {
         }
     }
 
-    /// Moves the target to the checkpoint. Returns the source's offset there.
-    async fn seek(&self, head: &Answer, target: &mut Target<'_>) -> Result<String, CopyError> {
-        if let Some(checkpoint) = &self.checkpoint {
-            target.seek(checkpoint.target).await?;
-            return Ok(checkpoint.source.clone());
+    /// Prints the result of a stream that was copied. JSON also has those that failed, or that `abort` left unproven.
+    pub(super) fn report(&self, json: bool, abort: Option<&str>) -> Result<(), ClientError> {
+        let (name, bytes, closed) = (self.name.as_str(), self.copied_bytes, self.state == State::Closed);
+        if let Some(error) = self.error.as_deref().or(abort) {
+            let value = json!({ "stream": name, "copied_bytes": bytes, "error": error });
+            return if json { output::report(true, &value, "") } else { Ok(()) };
         }
-        let is_trimmed = target.seek(Offset::ZERO).await?;
-        if is_trimmed && head.header(headers::STREAM_EARLIEST_OFFSET).is_some() {
-            return Err(CopyError::Differs(
-                "by an unknown distance, as both are trimmed".to_owned(),
-            ));
-        }
-        Ok("-1".to_owned())
-    }
-
-    /// Prints the result, if the stream was copied.
-    pub(super) fn report(&self, json: bool) -> Result<(), ClientError> {
-        let (State::Open | State::Closed, Some(Checkpoint { source, target, .. })) = (self.state, &self.checkpoint)
-        else {
+        let Some(Checkpoint { source, target, .. }) = &self.checkpoint else {
             return Ok(());
         };
-        let (name, bytes, closed) = (self.name.as_str(), self.copied_bytes, self.state == State::Closed);
         let value = json!({
             "stream": name, "copied_bytes": bytes, "source_offset": source, "next_offset": target.to_string(),
-            "closed": closed,
+            "closed": closed, "trimmed_bytes": self.trimmed_bytes,
         });
         let closing = if closed { ", closed" } else { "" };
-        output::report(
-            json,
-            &value,
-            &format!("{name}: {bytes} bytes copied, next offset {target}{closing}"),
-        )
+        let text = format!("{name}: {} copied, next offset {target}{closing}", size(bytes));
+        output::report(json, &value, &text)
     }
-}
-
-/// A request to the source, which is often behind a CDN.
-fn request(context: &Context<'_>, method: Method, url: Url) -> RequestBuilder {
-    context
-        .source
-        .client
-        .request(method, url)
-        .header(CACHE_CONTROL, "no-cache")
 }

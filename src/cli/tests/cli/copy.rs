@@ -1,5 +1,6 @@
 //! `weir stream copy`.
 
+use std::fmt::Display;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::process::Command;
@@ -61,7 +62,7 @@ fn messages_and_metadata_arrive_with_separate_logins() {
     assert_eq!(
         copy(&["--source-token-file", token])
             .ok()
-            .matches(": 0 bytes copied")
+            .matches(": 0 B copied")
             .count(),
         3
     );
@@ -139,7 +140,7 @@ fn a_target_that_differs_stays_as_it_is_and_other_streams_are_copied() {
     ] {
         assert!(done.err.contains(part), "{part}: {}", done.err);
     }
-    assert!(done.out.starts_with("state: 2 bytes copied"), "{}", done.out);
+    assert!(done.out.starts_with("state: 2 B copied"), "{}", done.out);
     assert_eq!(
         ["other", "longer", "text"].map(|name| target.text(name)),
         ["[1,7]", "[1,2]", "abX"]
@@ -163,13 +164,108 @@ fn a_trimmed_target_resumes_and_a_gap_in_the_source_is_refused() {
         copy().ok();
         server.stream(&["trim", &to, "--before", &first]).ok();
         server.stream(&["append", name, "3\n"]).ok();
-        copy().ok();
+        let done = copy();
+        assert!(done.err.contains("trimmed, and lacks the first 2 B"), "{}", done.err);
+        done.ok();
         server.stream(&["append", name, "4\n"]).ok();
         server.stream(&["trim", name, "--before", "now"]).ok();
         server.stream(&["append", name, "5\n"]).ok();
         copy().refused(5);
         assert_eq!(content(&server, &to), b"2\n3\n");
     }
+}
+
+#[test]
+fn a_copy_that_cannot_be_proven_fails() {
+    let home = tempfile::tempdir().unwrap();
+    let server = Server::start_with(home.path(), &["--storage=memory", "--max-body-bytes=100"]);
+    let copy = |name: &str| server.stream(&["copy", &url(&server, name), &format!("{name}-copy"), "--json"]);
+    let failure = |name: &str| {
+        let done = copy(name);
+        assert_eq!(done.code, 5, "{}", done.err);
+        let line: serde_json::Value = serde_json::from_str(&done.out).unwrap();
+        assert_eq!(line["stream"], format!("{name}-copy"));
+        line["error"].as_str().unwrap().to_owned()
+    };
+    let trim = |name: &str, before: &str| server.stream(&["trim", name, "--before", before]).ok();
+
+    // A target with other data was emptied by a trim.
+    server.send("PUT", "purged", &[], "[1,2,3]");
+    server.send("PUT", "purged-copy", &[], "[7]");
+    trim("purged-copy", "now");
+    assert!(failure("purged").contains("all its messages were trimmed"));
+    assert_eq!(server.text("purged-copy"), "[]");
+
+    // Equal messages hide that a source was trimmed between two runs.
+    server.send("PUT", "equal", &[], "[1]");
+    let first = tail(&server, "equal");
+    server.send("POST", "equal", &[], "[1]");
+    copy("equal").ok();
+    server.send("POST", "equal", &[], "[1]");
+    trim("equal", &first);
+    assert!(failure("equal").contains("the source was trimmed"));
+
+    // A copy of a trimmed source resumes, until the source is trimmed again.
+    server.send("DELETE", "equal-copy", &[], "");
+    copy("equal").ok();
+    let third = tail(&server, "equal");
+    server.send("POST", "equal", &[], "[1]");
+    assert_eq!(copy("equal").json()["copied_bytes"], 2);
+    server.send("POST", "equal", &[], "[1,1]");
+    trim("equal", &third);
+    assert!(failure("equal").contains("the source was trimmed"));
+    assert_eq!(server.text("equal-copy"), "[1,1,1]");
+
+    // One cluster under two addresses.
+    let alias = server.url.replace("127.0.0.1", "localhost");
+    let refused = server.stream(&["copy", &alias, "archive", "--prefix="]).refused(2);
+    assert!(refused.contains("the same cluster"), "{refused}");
+    assert_eq!(server.stream(&["list", "archive"]).ok(), "");
+    let refused = server.stream(&["copy", &format!("{alias}/v1/stream/equal")]).refused(2);
+    assert!(refused.contains("the same stream"), "{refused}");
+
+    // Messages of the largest size.
+    server.send("PUT", "large", &[], &format!("\"{}\"", "x".repeat(98)));
+    server.send("POST", "large", &[], &format!("[[\"{}\"]]", "x".repeat(94)));
+    let args = ["copy", &url(&server, "large"), "large-copy", "--append-bytes=100"];
+    server.stream(&args).ok();
+    assert_eq!(content(&server, "large-copy"), content(&server, "large"));
+}
+
+#[test]
+fn a_cut_over_looks_at_the_targets_of_quiet_streams() {
+    let server = Server::start();
+    for name in ["deleted", "purged", "replaced", "written"] {
+        server.send("PUT", &format!("a/{name}"), &[], "[1,2]");
+    }
+    let mut copy = Running::start(server.command(&["copy", &server.url, "b", "--prefix=a/", "--follow", "--json"]));
+    copy.until_it_says("following");
+    server.send("DELETE", "b/a/deleted", &[], "");
+    server.send("POST", "b/a/purged", &[("weir-trim-before", "now")], "");
+    server.send("DELETE", "b/a/replaced", &[], "");
+    server.send("PUT", "b/a/replaced", &[], "[1]");
+    server.send("POST", "b/a/written", &[], "[3]");
+    Done::of(Command::new("kill").args(["-INT", &copy.id()]).output().unwrap()).ok();
+    assert_eq!(copy.wait(), 5);
+    let failed: Vec<bool> = copy.out.iter().map(|line| line.contains("\"error\"")).collect();
+    assert_eq!(failed, [false, true, false, true]);
+    assert_eq!(
+        ["b/a/deleted", "b/a/replaced"].map(|name| server.text(name)),
+        ["[1,2]"; 2]
+    );
+}
+
+#[test]
+fn a_cut_over_fails_while_the_source_is_written_to() {
+    let target = Server::start();
+    // Each pass reads one message, and the next HEAD shows another one.
+    let pass = |number| [(format!("{number:04}"), ""), (format!("{number:04}"), "[1]")];
+    let (source, _requests) = scripted((0..1000).flat_map(pass));
+    let mut copy = Running::start(target.command(&["copy", &format!("{source}/a"), "--follow"]));
+    copy.until_it_says("following");
+    Done::of(Command::new("kill").args(["-INT", &copy.id()]).output().unwrap()).ok();
+    copy.until_it_says("stop its writers");
+    assert_eq!(copy.wait(), 5);
 }
 
 #[test]
@@ -195,7 +291,9 @@ fn following_survives_a_restart_and_ends_with_a_last_pass() {
 }
 
 /// A server that sends these offsets and bodies in turn, and reports the requests' heads. A `|` breaks a body off.
-fn scripted(responses: &'static [(&str, &str)]) -> (String, Receiver<String>) {
+fn scripted<O: Display>(
+    responses: impl IntoIterator<Item = (O, &'static str)> + Send + 'static,
+) -> (String, Receiver<String>) {
     let listener = TcpListener::bind(ANY).unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let (sender, requests) = channel();
@@ -220,7 +318,7 @@ fn scripted(responses: &'static [(&str, &str)]) -> (String, Receiver<String>) {
 #[test]
 fn another_server_may_break_off_and_page_differently() {
     let target = Server::start();
-    let (source, requests) = scripted(&[
+    let (source, requests) = scripted([
         ("z", ""),
         ("b+", "[1]"),
         ("z", "[2,3,4,5|5]"),
@@ -228,6 +326,7 @@ fn another_server_may_break_off_and_page_differently() {
         ("c", "[2]"),
         ("d", "[]"),
         ("z", "[3, 4, 55]"),
+        ("zz", ""),
     ]);
     let mut command = target.command(&[
         "copy",
@@ -241,6 +340,7 @@ fn another_server_may_break_off_and_page_differently() {
         "{}",
         done.err
     );
+    assert!(done.err.contains("still being written to"), "{}", done.err);
     assert_eq!(done.json()["source_offset"], "z");
     assert_eq!(target.text("logs/a"), "[1,2,3,4,55]");
     let requests: Vec<String> = requests.iter().collect();
@@ -251,7 +351,7 @@ fn another_server_may_break_off_and_page_differently() {
     assert!(!requests.concat().contains("of-the-target"));
 
     // As a target, such a server would ignore the preconditions.
-    let (other, _requests) = scripted(&[("0000000000000000_0000000000000000", "")]);
+    let (other, _requests) = scripted([("0000000000000000_0000000000000000", "")]);
     let refused = target
         .stream(&["copy", &url(&target, "logs/a"), &format!("{other}/v1/stream/a")])
         .refused(6);

@@ -1,11 +1,11 @@
 //! `weir stream tail`.
 
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 use std::process::Stdio;
 use std::thread;
 use std::time::Duration;
 
-use crate::support::{LONG, Running, Server, eventually};
+use crate::support::{Done, LONG, Running, Server, eventually};
 
 #[test]
 fn tail_shows_the_last_lines() {
@@ -36,6 +36,34 @@ fn following_ends_with_the_stream() {
     assert_eq!(tail.out.recv_timeout(LONG).unwrap(), "last");
     assert_eq!(tail.wait(), 0);
     assert!(tail.err.recv().is_err(), "it complained");
+}
+
+#[test]
+fn a_stream_that_is_created_again_is_not_joined_to_the_old_one() {
+    let home = tempfile::tempdir().unwrap();
+    let server = Server::start_with(home.path(), &["--storage=memory", "--max-read-bytes=100"]);
+    // More than a pipe holds, so that a command waits for its reader after the first page.
+    let message = format!("\"{}\"", "x".repeat(1_500_000));
+    let create = |messages| {
+        server.send("DELETE", "log", &[], "");
+        server.send(
+            "PUT",
+            "log",
+            &[],
+            &format!("[{}]", vec![message.as_str(); messages].join(",")),
+        );
+    };
+    for (args, messages) in [(&["read", "log"][..], 2), (&["tail", "log", "-f"], 1)] {
+        create(messages);
+        let mut command = server.command(args);
+        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        create(2);
+        server.stream(&["close", "log"]).ok();
+        let done = Done::of(child.wait_with_output().unwrap());
+        assert_eq!((done.code, done.out.lines().count()), (6, 1), "{}", done.err);
+        assert!(done.err.contains("re-created or restored"), "{}", done.err);
+    }
 }
 
 #[test]
