@@ -8,6 +8,7 @@
 //! | `retention` | the readable part of a trimmed stream, and its limits |
 //! | `name` | stream names: what a path may be |
 //! | `offset` | offsets and the `-1` / `now` sentinels (protocol section 8) |
+//! | `input` | streams, prefixes and offsets as people type them |
 //! | `content_type` | media types and how they compare (section 9) |
 //! | `payload` | the messages of one write, already framed for storage |
 //! | `lengths` | how long those are, packed |
@@ -34,6 +35,7 @@ pub mod cursor;
 pub mod error;
 pub mod etag;
 pub mod headers;
+pub mod input;
 pub mod json;
 pub mod lengths;
 pub mod lifetime;

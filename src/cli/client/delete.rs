@@ -1,7 +1,6 @@
 //! `weir stream delete`.
 
 use clap::Args;
-use clap::builder::NonEmptyStringValueParser;
 use futures_util::{StreamExt as _, stream};
 use reqwest::Method;
 use serde_json::json;
@@ -10,7 +9,7 @@ use weir_server::exit::Exit;
 
 use crate::client::error::ClientError;
 use crate::client::http::Client;
-use crate::client::stream_name::{self, Named};
+use crate::client::stream_name::{self, Named, Prefix};
 use crate::client::{list, output, retry};
 use crate::confirm::confirm;
 use crate::format::count;
@@ -29,9 +28,8 @@ pub(crate) struct DeleteArgs {
     #[arg(value_parser = stream_name::existing, required = true, conflicts_with = "prefix")]
     pub(super) name: Option<Named>,
     /// Delete what `weir stream list PREFIX` shows, after asking; chat includes chatter, and chat/ does not
-    // An unset shell variable must not select everything.
-    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
-    prefix: Option<String>,
+    #[arg(long, value_parser = some_streams)]
+    pub(super) prefix: Option<Prefix>,
     /// Do not ask
     #[arg(short, long)]
     yes: bool,
@@ -40,14 +38,24 @@ pub(crate) struct DeleteArgs {
     json: bool,
 }
 
+/// An unset shell variable must not select everything.
+fn some_streams(text: &str) -> Result<Prefix, String> {
+    let prefix = stream_name::prefix(text)?;
+    if prefix.value.is_empty() {
+        return Err("an empty prefix would select all streams".to_owned());
+    }
+    Ok(prefix)
+}
+
 pub(crate) async fn run(client: &Client, args: &DeleteArgs) -> Result<(), ClientError> {
     if let Some(name) = &args.name {
         client.send(client.stream(Method::DELETE, name)).await?;
         report(name, args.json)?;
     } else if let Some(prefix) = &args.prefix {
-        let names = list::names(client, prefix).await?;
+        let names = list::names(client, &prefix.value).await?;
         if names.is_empty() {
-            output::say(format!("weir: no stream's name begins with '{prefix}'"));
+            stream_name::refuse_mistake(prefix)?;
+            output::say(format!("weir: no stream's name begins with '{}'", prefix.value));
         } else if !args.yes {
             ask(client, &names)?;
         }

@@ -7,6 +7,7 @@ use weir_protocol::headers;
 use crate::client::create::{self, LifetimeArgs, RetentionArgs};
 use crate::client::error::ClientError;
 use crate::client::http::Client;
+use crate::client::offset;
 use crate::client::stream_name::{self, Named};
 
 /// Create a stream that begins with another one's messages.
@@ -37,7 +38,8 @@ pub(crate) async fn run(client: &Client, args: &ForkArgs) -> Result<(), ClientEr
     let source = format!("{}/{}", weir_http::STREAM_ROOT, args.source.to_url_path());
     let request = args.retention.apply(client.stream(Method::PUT, &args.name));
     let mut request = args.lifetime.apply(request).header(headers::STREAM_FORKED_FROM, source);
-    if let Some(offset) = args.offset.as_ref().filter(|offset| *offset != "now") {
+    if let Some(typed) = args.offset.as_ref().filter(|offset| *offset != "now") {
+        let offset = offset::resolve(client, &args.source, typed).await?;
         request = request.header(headers::STREAM_FORK_OFFSET, offset);
     }
     if let Some(sub_offset) = args.sub_offset {

@@ -9,6 +9,7 @@ use crate::client::error::ClientError;
 use crate::client::http::Client;
 use crate::client::stream_name::{self, Named};
 use crate::client::{list, output, retry};
+use crate::format::size;
 
 /// Show a stream's type, size, offsets, lifetime and retention, without renewing its TTL.
 #[derive(Debug, Args)]
@@ -49,11 +50,20 @@ pub(crate) async fn run(client: &Client, args: &InfoArgs) -> Result<(), ClientEr
         ("incarnation", text(headers::STREAM_INCARNATION)),
     ];
     fields.retain(|(_, value)| !value.is_null());
+    let [total, messages] = list::totals(&listed);
     let line = |(field, value): &(&str, Value)| {
-        let value = value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned);
-        format!("{:<17}{value}", field.replace('_', " "))
+        let (label, value) = match (*field, value) {
+            ("total_bytes", _) => ("size", total.clone()),
+            ("message_count", _) => ("messages", messages.clone()),
+            ("retain_bytes", _) => ("retain_size", size(value.as_u64().unwrap_or_default())),
+            (_, Value::String(text)) => (*field, text.clone()),
+            _ => (*field, value.to_string()),
+        };
+        format!("{:<17}{value}", label.replace('_', " "))
     };
     let lines: Vec<String> = fields.iter().map(line).collect();
+    // As in `weir stream list`.
+    fields.push(("name", json!(args.name.as_str())));
     output::report(args.json, &fields.into_iter().collect(), &lines.join("\n"))
 }
 

@@ -1,21 +1,24 @@
 //! `weir stream list`.
 
+use std::fmt::Display;
 use std::io::{self, Write as _};
 
 use clap::Args;
 use serde_json::Value;
-use weir_protocol::StreamName;
+use weir_protocol::{Offset, StreamName};
 
 use crate::client::error::ClientError;
 use crate::client::http::Client;
 use crate::client::retry;
+use crate::client::stream_name::{self, Prefix};
+use crate::format::{Table, size};
 
 /// List streams by name.
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
-    /// Only names that begin with this
-    #[arg(default_value = "")]
-    prefix: String,
+    /// Only names that begin with this; also as a path or URL
+    #[arg(default_value = "", value_parser = stream_name::prefix)]
+    pub(super) prefix: Prefix,
     /// At most this many; all when absent
     #[arg(long, value_name = "COUNT")]
     limit: Option<usize>,
@@ -43,8 +46,21 @@ pub(super) const STREAMS: Listing = Listing {
 };
 
 pub(crate) async fn run(client: &Client, args: &ListArgs) -> Result<(), ClientError> {
-    let print = |streams: &[Value]| print(streams, args.json);
-    each_page(client, &STREAMS, &args.prefix, args.limit, print).await
+    let mut table = Table::new(["SIZE", "MESSAGES", "STATE", "TYPE", "NAME"]);
+    let mut is_empty = args.limit != Some(0);
+    let print = |streams: &[Value]| {
+        is_empty = false;
+        if args.json {
+            print_lines(streams.iter().map(with_stream_field))
+        } else {
+            print_lines(table.lines(&streams.iter().map(row).collect::<Vec<_>>()))
+        }
+    };
+    each_page(client, &STREAMS, &args.prefix.value, args.limit, print).await?;
+    if is_empty {
+        stream_name::refuse_mistake(&args.prefix)?;
+    }
+    Ok(())
 }
 
 /// The names of all streams that begin with `prefix`.
@@ -59,7 +75,7 @@ pub(super) async fn names(client: &Client, prefix: &str) -> Result<Vec<StreamNam
     names.map_err(|_| ClientError::NoStreamServer("list of valid names"))
 }
 
-/// Has up to `limit` entries printed whose names begin with `prefix`, and all without a limit.
+/// Has up to `limit` entries printed whose names begin with `prefix`, and all without a limit. No page is empty.
 ///
 /// # Errors
 /// See [`ClientError`].
@@ -80,7 +96,9 @@ pub(crate) async fn each_page(
         let page: Option<Value> = serde_json::from_slice(&response.body).ok();
         let entries = page.as_ref().and_then(|page| page.get(listing.entries)?.as_array());
         let entries = entries.ok_or(ClientError::NoStreamServer("list"))?;
-        print(entries)?;
+        if !entries.is_empty() {
+            print(entries)?;
+        }
         left = left.saturating_sub(entries.len());
         after = entries.last().map(|entry| text(entry, listing.name).to_owned());
         let more = page.as_ref().is_some_and(|page| page["more"] == true);
@@ -91,26 +109,41 @@ pub(crate) async fn each_page(
     Ok(())
 }
 
-fn print(streams: &[Value], json: bool) -> io::Result<()> {
+/// Prints the lines of one page.
+///
+/// # Errors
+/// When stdout cannot be written to.
+pub(crate) fn print_lines(lines: impl IntoIterator<Item: Display>) -> io::Result<()> {
     let mut out = io::BufWriter::new(io::stdout().lock());
-    for stream in streams {
-        if json {
-            writeln!(out, "{stream}")?;
-        } else {
-            let number = |key| stream.get(key).and_then(Value::as_u64).unwrap_or_default();
-            let closed = stream.get("closed").and_then(Value::as_bool).unwrap_or_default();
-            writeln!(
-                out,
-                "{:>14} B {:>10} messages  {:<6}  {:<24}  {}",
-                number("total_bytes"),
-                number("message_count"),
-                if closed { "closed" } else { "open" },
-                text(stream, "content_type"),
-                text(stream, "name")
-            )?;
-        }
-    }
+    lines.into_iter().try_for_each(|line| writeln!(out, "{line}"))?;
     out.flush()
+}
+
+/// The server says `name`, and all other commands say `stream`.
+fn with_stream_field(entry: &Value) -> Value {
+    let mut entry = entry.clone();
+    if let Some(fields) = entry.as_object_mut() {
+        fields.insert("stream".to_owned(), fields.get("name").cloned().unwrap_or_default());
+    }
+    entry
+}
+
+fn row(stream: &Value) -> [String; 5] {
+    let [size, messages] = totals(stream);
+    let state = if stream["closed"] == true { "closed" } else { "open" };
+    let [content_type, name] = ["content_type", "name"].map(|key| text(stream, key).to_owned());
+    [size, messages, state.to_owned(), content_type, name]
+}
+
+/// The size and the number of messages. The server counts only a fork's own.
+pub(super) fn totals(stream: &Value) -> [String; 2] {
+    let number = |key| stream.get(key).and_then(Value::as_u64).unwrap_or_default();
+    let position = |key| Offset::parse(text(stream, key)).map_or(0, Offset::position);
+    let (bytes, base) = (number("total_bytes"), position("fork_offset"));
+    // A trim that has reached the fork's own bytes has left nothing of the others.
+    let inherits = base > 0 && base + bytes == position("next_offset");
+    let more = if inherits { " + inherited" } else { "" };
+    [size(bytes), number("message_count").to_string()].map(|own| own + more)
 }
 
 fn text<'a>(stream: &'a Value, key: &str) -> &'a str {

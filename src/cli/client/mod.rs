@@ -5,7 +5,8 @@
 //! | `http` | sending one request |
 //! | `token` | the token to log in with |
 //! | `problem` | messages for error responses |
-//! | `stream_name` | parsing a stream's name or URL |
+//! | `stream_name` | a stream or a prefix, by name or URL |
+//! | `offset` | offsets without their leading zeros |
 //! | `error` | errors and their exit codes |
 //! | `retry` | retries with backoff |
 //! | `output` | printing messages and reports |
@@ -27,6 +28,7 @@ mod info;
 mod input;
 mod json_input;
 mod list;
+mod offset;
 mod output;
 mod pages;
 mod problem;
@@ -46,7 +48,7 @@ use crate::trust::TrustArgs;
 pub(crate) use create::RetentionArgs;
 pub(crate) use error::ClientError;
 pub(crate) use http::{Client, in_incarnation, server_address};
-pub(crate) use list::{Listing, each_page};
+pub(crate) use list::{Listing, each_page, print_lines};
 pub(crate) use output::{page as print_page, report, say};
 pub(crate) use pages::Pages;
 pub(crate) use retry::delays;
@@ -126,9 +128,12 @@ impl Operation {
             Self::Fork(args) => vec![&args.source, &args.name],
             Self::Trim(args) => vec![&args.name],
             Self::Info(args) => vec![&args.name],
+            Self::Delete(delete::DeleteArgs {
+                prefix: Some(prefix), ..
+            }) => return Ok(prefix.server.as_deref()),
             Self::Delete(args) => args.name.iter().collect(),
             Self::Copy(args) => args.name.iter().collect(),
-            Self::List(_) => Vec::new(),
+            Self::List(args) => return Ok(args.prefix.server.as_deref()),
         };
         let servers: Vec<&str> = names.into_iter().filter_map(|name| name.server.as_deref()).collect();
         match servers[..] {

@@ -3,8 +3,10 @@
 use std::fmt::Display;
 use std::io::{self, Write};
 
-use serde_json::Value;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 use weir_server::text;
 
 use crate::client::error::ClientError;
@@ -59,6 +61,19 @@ pub(crate) fn page(is_json: bool, body: &[u8]) -> Result<(), ClientError> {
         out.write_all(body)?;
     }
     Ok(out.flush()?)
+}
+
+/// Prints a part of a stream that is not JSON as one object, with `text` if it is UTF-8 and `base64` otherwise.
+///
+/// # Errors
+/// When stdout cannot be written to.
+pub(crate) fn bytes_as_json(bytes: &[u8]) -> Result<(), ClientError> {
+    let value = match str::from_utf8(bytes) {
+        Ok("") => return Ok(()),
+        Ok(text) => json!({ "text": text }),
+        Err(_) => json!({ "base64": BASE64_STANDARD.encode(bytes) }),
+    };
+    report(true, &value, "")
 }
 
 #[cfg(test)]

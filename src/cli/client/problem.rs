@@ -5,10 +5,9 @@ use std::time::Duration;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
 use serde::Deserialize;
-use weir_protocol::{StreamName, headers};
+use weir_protocol::{StreamName, headers, input};
 
 use crate::client::error::ClientError;
-use crate::client::stream_name;
 
 /// The fields of an RFC 9457 document that are used in messages.
 #[derive(Default, Deserialize)]
@@ -94,7 +93,10 @@ pub(super) fn answered(status: StatusCode, headers: &HeaderMap, body: &[u8], ask
     let refused = asked.refused(&problem.kind).and_then(quoted);
     let is_missing = matches!(status, StatusCode::NOT_FOUND);
     let hint = match &asked.stream {
-        Some(name) if is_missing => stream_name::advice(name.as_str()).unwrap_or_default(),
+        Some(name) if is_missing => input::stream(name.as_str())
+            .ok()
+            .and_then(|name| name.advice)
+            .unwrap_or_default(),
         _ if problem.kind.ends_with(":invalid-offset") => "-1 is the beginning, now the end".to_owned(),
         _ if problem.kind.ends_with(":offset-trimmed") => "the offset -1 begins with what remains".to_owned(),
         _ if problem.kind.ends_with(":quota-exceeded") => "`weir policy list` shows the quotas".to_owned(),

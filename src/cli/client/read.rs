@@ -4,9 +4,9 @@ use clap::Args;
 
 use crate::client::error::ClientError;
 use crate::client::http::Client;
-use crate::client::output;
 use crate::client::pages::Pages;
 use crate::client::stream_name::{self, Named};
+use crate::client::{offset, output};
 
 /// Print what a stream holds now.
 ///
@@ -16,18 +16,26 @@ pub(crate) struct ReadArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing)]
     pub(super) name: Named,
-    /// Where to begin: an offset, or -1 for the beginning
+    /// Where to begin: an offset, also without its leading zeros, or -1 for the beginning
     #[arg(long, default_value = "-1", allow_hyphen_values = true)]
     offset: String,
     /// Say on stderr afterwards where to read on
     #[arg(long)]
     show_offset: bool,
+    /// Print JSON Lines: the messages of a JSON stream, or else objects with text or base64
+    #[arg(long)]
+    json: bool,
 }
 
 pub(crate) async fn run(client: &Client, args: &ReadArgs) -> Result<(), ClientError> {
-    let mut pages = Pages::new(client, &args.name, &args.offset);
+    let offset = offset::resolve(client, &args.name, &args.offset).await?;
+    let mut pages = Pages::new(client, &args.name, &offset);
     while let Some(page) = pages.next().await? {
-        output::page(page.is_json, &page.body)?;
+        if args.json && !page.is_json {
+            output::bytes_as_json(&page.body)?;
+        } else {
+            output::page(page.is_json, &page.body)?;
+        }
     }
     if args.show_offset {
         let closed = if pages.closed { " (closed)" } else { "" };

@@ -1,10 +1,13 @@
-//! Parses a stream's name, or a URL or path that contains it.
+//! Streams and prefixes on the command line, as [`weir_protocol::input`] parses them.
 
 use std::fmt;
 use std::ops::Deref;
 
 use reqwest::Url;
 use weir_protocol::StreamName;
+use weir_protocol::input::{self, Input, InputError};
+
+use crate::client::error::ClientError;
 
 /// A stream given on the command line.
 #[derive(Debug, Clone)]
@@ -28,118 +31,48 @@ impl fmt::Display for Named {
     }
 }
 
+/// The beginning of the names of streams.
+pub(super) type Prefix = Input<String>;
+
 /// Parses a stream that may exist already, whatever its name.
 pub(crate) fn existing(text: &str) -> Result<Named, String> {
-    if let Some((server, path)) = server_and_path(text)? {
-        let name = StreamName::from_url_path(&path).map_err(|error| error.to_string())?;
-        return Ok(Named { name, server });
-    }
-    let name = StreamName::new(text).map_err(|error| error.to_string())?;
-    Ok(Named { name, server: None })
+    let Input { value, server, .. } = checked(input::stream(text))?;
+    Ok(Named { name: value, server })
 }
 
 /// Parses a stream to create. Refuses names that look like a part of a URL, as nobody would find such a stream again.
 pub(super) fn new(text: &str) -> Result<Named, String> {
     let named = existing(text)?;
-    if named.server.is_none()
-        && !text.starts_with('/')
-        && let Some(advice) = advice(text)
-    {
-        return Err(advice);
+    match input::url_advice(text).filter(|_| named.as_str() == text) {
+        Some(advice) => Err(advice),
+        None => Ok(named),
     }
-    Ok(named)
 }
 
-/// What the user probably meant by such a name.
-pub(super) fn advice(name: &str) -> Option<String> {
-    if let Some(below) = name
-        .strip_prefix(&weir_http::STREAM_ROOT[1..])
-        .and_then(|rest| rest.strip_prefix('/'))
-    {
-        return Some(format!(
-            "a stream's name is what follows {}/: '{below}'",
-            weir_http::STREAM_ROOT
-        ));
-    }
-    if name.trim() != name {
-        return Some(format!("there are blanks around the name '{}'", name.trim()));
-    }
-    if let Some((before, query)) = name.split_once('?').filter(|(_, query)| query.contains('=')) {
-        return Some(format!("'{query}' belongs to a URL and not to the name '{before}'"));
-    }
-    let decoded = StreamName::from_url_path(name).ok()?;
-    (decoded.as_str() != name).then(|| format!("names are not percent-encoded here: '{decoded}'"))
+pub(super) fn prefix(text: &str) -> Result<Prefix, String> {
+    checked(input::prefix(text))
 }
 
-/// Splits a URL, or its path from the stream root on. Returns `None` for a plain name, which never begins with a slash.
-fn server_and_path(text: &str) -> Result<Option<(Option<String>, String)>, String> {
-    let root = format!("{}/", weir_http::STREAM_ROOT);
-    let with_scheme = has_host(text, &root).then(|| format!("http://{text}"));
-    let text = with_scheme.as_deref().unwrap_or(text);
-    let is_url = text.starts_with(&root) || text.contains("://");
-    if is_url && text.contains(['?', '#']) {
-        return Err("leave away what follows the stream's name in the URL".to_owned());
-    }
-    if let Some(path) = text.strip_prefix(&root) {
-        return Ok(Some((None, path.to_owned())));
-    }
-    if !is_url {
-        return Ok(None);
-    }
-    let url = Url::parse(text).map_err(|error| error.to_string())?;
-    let (above, path) = url
-        .path()
-        .split_once(&root)
-        .ok_or_else(|| format!("the URL has no {root} in it"))?;
-    let mut server = url.clone();
-    server.set_path(above);
-    Ok(Some((Some(server.to_string()), path.to_owned())))
+/// For a prefix that has matched nothing: fails if it looks like a mistake.
+pub(super) fn refuse_mistake(prefix: &Prefix) -> Result<(), ClientError> {
+    prefix.advice.as_ref().map_or(Ok(()), |advice| {
+        let text = format!("no stream's name begins with '{}'; {advice}", prefix.value);
+        Err(ClientError::Argument(text))
+    })
 }
 
-/// Whether a text is a URL without its scheme: a host, and further on the stream root.
-fn has_host(text: &str, root: &str) -> bool {
-    let before = text.split_once(root).map_or("", |(before, _)| before);
-    let authority = before.split('/').next().unwrap_or_default();
-    let (host, port) = authority.rsplit_once(':').unwrap_or((authority, ""));
-    !host.is_empty() && (host == "localhost" || host.contains('.') || port.parse::<u16>().is_ok())
+/// Normalises the server's address, so that two of them can be compared.
+fn checked<T>(input: Result<Input<T>, InputError>) -> Result<Input<T>, String> {
+    let mut input = input.map_err(|error| error.to_string())?;
+    if let Some(server) = &mut input.server {
+        *server = Url::parse(server).map_err(|error| error.to_string())?.into();
+    }
+    Ok(input)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_name_a_path_and_a_url_mean_the_same_stream() {
-        for (text, server) in [
-            ("a/b c", None),
-            ("/v1/stream/a/b%20c", None),
-            (
-                "http://127.0.0.1:4437/v1/stream/a/b%20c",
-                Some("http://127.0.0.1:4437/"),
-            ),
-            ("http://proxy/ds/v1/stream/a/b%20c", Some("http://proxy/ds")),
-            ("localhost:4437/v1/stream/a/b%20c", Some("http://localhost:4437/")),
-            ("[::1]:4437/v1/stream/a/b%20c", Some("http://[::1]:4437/")),
-            ("example.org/ds/v1/stream/a/b%20c", Some("http://example.org/ds")),
-        ] {
-            let named = new(text).unwrap();
-            assert_eq!((named.as_str(), named.server.as_deref()), ("a/b c", server), "{text}");
-        }
-        for text in [
-            "",
-            "a//b",
-            "/a",
-            "http://127.0.0.1:4437/a",
-            "/v1/stream/a?offset=-1",
-            "localhost:4437/v1/stream/a?offset=-1",
-        ] {
-            assert!(existing(text).is_err(), "{text}");
-        }
-        for name in ["notes/v1/stream/a", "10:30/log", "example.org/a"] {
-            let named = existing(name).unwrap();
-            assert_eq!((named.as_str(), named.server.as_deref()), (name, None));
-        }
-    }
 
     #[test]
     fn a_new_stream_has_no_part_of_a_url_for_its_name() {
@@ -154,8 +87,13 @@ mod tests {
             // A stream with this name may exist already.
             assert_eq!(existing(text).unwrap().as_str(), text);
         }
-        for text in ["100%", "why?", "a#b", "50% off"] {
+        for text in ["100%", "why?", "a#b", "50% off", "a/*"] {
             assert_eq!(new(text).unwrap().as_str(), text);
         }
+        let named = new("HTTP://Proxy:80/v1/stream/a%20b").unwrap();
+        assert_eq!(
+            (named.as_str(), named.server.as_deref()),
+            ("a b", Some("http://proxy/"))
+        );
     }
 }

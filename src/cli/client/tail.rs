@@ -13,7 +13,7 @@ use crate::client::error::ClientError;
 use crate::client::http::{Answer, Client, in_incarnation, is_text};
 use crate::client::pages::Pages;
 use crate::client::stream_name::{self, Named};
-use crate::client::{output, retry};
+use crate::client::{offset, output, retry};
 
 /// Print a stream's last lines, and with -f what follows.
 ///
@@ -32,6 +32,9 @@ pub(crate) struct TailArgs {
     /// Begin at this offset instead; -1 is the beginning
     #[arg(long, allow_hyphen_values = true, conflicts_with = "lines")]
     offset: Option<String>,
+    /// Print JSON Lines: the messages of a JSON stream, or else objects with text or base64
+    #[arg(long)]
+    json: bool,
 }
 
 /// The lines to print.
@@ -80,10 +83,11 @@ pub(crate) async fn run(client: &Client, args: &TailArgs) -> Result<(), ClientEr
         name: &args.name,
         incarnation: head.incarnation(),
         is_json: head.is_json(),
+        wraps_bytes: args.json && !head.is_json(),
     };
     let is_text = head.content_type().is_some_and(|kind| is_text(&kind));
     let place = match (&args.offset, args.lines) {
-        (Some(offset), _) if offset != "now" => tail.from(offset, 0).await?,
+        (Some(typed), _) if typed != "now" => tail.from(&offset::resolve(client, &args.name, typed).await?, 0).await?,
         (None, Lines::Without(count)) => tail.from("-1", count).await?,
         (None, Lines::Last(count @ 1..)) if tail.is_json => tail.last_messages(count).await?,
         (None, Lines::Last(count @ 1..)) => tail.last_lines(count, &head.next_offset()?, is_text).await?,
@@ -106,6 +110,8 @@ struct Tail<'a> {
     name: &'a StreamName,
     incarnation: Option<&'a str>,
     is_json: bool,
+    /// Whether `--json` is given for a stream of another type.
+    wraps_bytes: bool,
 }
 
 impl<'a> Tail<'a> {
@@ -115,12 +121,20 @@ impl<'a> Tail<'a> {
 
     /// Prints the body of a response.
     fn print_page(&self, body: &[u8]) -> Result<(), ClientError> {
-        output::page(self.is_json, body)
+        if self.is_json {
+            output::page(true, body)
+        } else {
+            self.print_lines(body)
+        }
     }
 
     /// Prints text, or JSON messages that are lines already.
     fn print_lines(&self, lines: &[u8]) -> Result<(), ClientError> {
-        output::page(false, lines)
+        if self.wraps_bytes {
+            output::bytes_as_json(lines)
+        } else {
+            output::page(false, lines)
+        }
     }
 
     /// Prints everything from `offset` on, except for the first `without` lines.

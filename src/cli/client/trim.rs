@@ -7,8 +7,8 @@ use weir_protocol::headers;
 
 use crate::client::error::ClientError;
 use crate::client::http::Client;
-use crate::client::output;
 use crate::client::stream_name::{self, Named};
+use crate::client::{offset, output};
 
 /// Drop a stream's messages before an offset. The others keep their offsets.
 #[derive(Debug, Args)]
@@ -25,11 +25,10 @@ pub(crate) struct TrimArgs {
 }
 
 pub(crate) async fn run(client: &Client, args: &TrimArgs) -> Result<(), ClientError> {
+    let before = offset::resolve(client, &args.name, &args.before).await?;
     // No retries: `now` would drop what was appended in between.
     let request = client.stream(Method::POST, &args.name);
-    let response = client
-        .send(request.header(headers::WEIR_TRIM_BEFORE, &args.before))
-        .await?;
+    let response = client.send(request.header(headers::WEIR_TRIM_BEFORE, before)).await?;
     let earliest = response.header(headers::STREAM_EARLIEST_OFFSET);
     let earliest = earliest.ok_or(ClientError::NoStreamServer("Stream-Earliest-Offset"))?;
     let value = json!({ "stream": args.name.as_str(), "earliest_offset": earliest });

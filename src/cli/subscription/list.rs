@@ -1,14 +1,13 @@
 //! `weir subscription list`.
 
-use std::io::{self, Write as _};
-
 use clap::Args;
 use serde::Deserialize as _;
 use serde_json::Value;
 use weir_server::text;
 
 use super::api::Subscription;
-use crate::client::{Client, ClientError, Listing, each_page};
+use crate::client::{Client, ClientError, Listing, each_page, print_lines};
+use crate::format::{Table, size};
 
 /// List subscriptions by id: what they do, and how far they are behind.
 #[derive(Debug, Args)]
@@ -33,22 +32,18 @@ const SUBSCRIPTIONS: Listing = Listing {
 };
 
 pub(super) async fn run(client: &Client, args: &ListArgs) -> Result<(), ClientError> {
-    let print = |subscriptions: &[Value]| print(subscriptions, args.json);
+    let mut table = Table::new(["CONDITION", "TYPE", "STREAMS", "BEHIND", "ID"]);
+    let print = |values: &[Value]| {
+        let subscriptions: Result<Vec<_>, _> = values.iter().map(Subscription::deserialize).collect();
+        match subscriptions {
+            Ok(all) if !args.json => print_lines(table.lines(&all.iter().map(row).collect::<Vec<_>>())),
+            _ => print_lines(values),
+        }
+    };
     each_page(client, &SUBSCRIPTIONS, &args.prefix, args.limit, print).await
 }
 
-fn print(subscriptions: &[Value], json: bool) -> io::Result<()> {
-    let mut out = io::BufWriter::new(io::stdout().lock());
-    for value in subscriptions {
-        match Subscription::deserialize(value) {
-            Ok(subscription) if !json => writeln!(out, "{}", line(&subscription))?,
-            _ => writeln!(out, "{value}")?,
-        }
-    }
-    out.flush()
-}
-
-fn line(subscription: &Subscription) -> String {
+fn row(subscription: &Subscription) -> [String; 5] {
     let answer = subscription.last_answer().map(|answer| format!("last answer {answer}"));
     let remark = subscription
         .suspended
@@ -56,14 +51,12 @@ fn line(subscription: &Subscription) -> String {
         .or_else(|| subscription.trouble())
         .or(answer);
     let remark = remark.map(|remark| format!(": {remark}"));
-    let line = format!(
-        "{:<9}  {:<9} {:>7} streams {:>14} B behind  {}{}",
-        subscription.condition(),
-        subscription.kind,
-        subscription.streams.len(),
-        subscription.pending_bytes(),
-        subscription.id,
-        remark.unwrap_or_default()
-    );
-    text::shown(&line).into_owned()
+    [
+        subscription.condition().to_owned(),
+        subscription.kind.clone(),
+        subscription.streams.len().to_string(),
+        size(subscription.pending_bytes()),
+        format!("{}{}", subscription.id, remark.unwrap_or_default()),
+    ]
+    .map(|cell| text::shown(&cell).into_owned())
 }

@@ -8,6 +8,7 @@ mod cursor;
 mod error;
 mod etag;
 mod headers;
+mod input;
 mod json;
 mod lengths;
 mod lifetime;

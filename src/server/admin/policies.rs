@@ -11,12 +11,13 @@ use axum::routing::{get, post};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weir_cluster::{Limits, Policy, PolicyState};
+use weir_protocol::input::Input;
 
 use super::Admin;
 use super::cluster::{node, response};
 use super::orders::parse;
 use super::problem::{Code, Problem};
-use super::usage::{self, DEFAULT_LIMIT, parse_prefix, render_prefix};
+use super::usage::{self, DEFAULT_LIMIT, parse_prefix, refuse_mistake, render_prefix};
 
 pub(super) fn routes() -> Router<Admin> {
     Router::new()
@@ -59,7 +60,7 @@ struct Set {
 }
 
 impl Set {
-    fn policy(&self) -> Result<Policy, Problem> {
+    fn policy(&self, prefix: &str) -> Result<Policy, Problem> {
         let invalid = |text| Err(Problem::new(Code::InvalidOrder, text));
         let limits = Limits {
             bytes: self.retain_bytes.map(u64::from),
@@ -67,14 +68,12 @@ impl Set {
         };
         let (is_limited, retains_all) = (limits != Limits::default(), self.retain_all == Some(true));
         let policy = Policy {
-            prefix: explicit_prefix(&self.prefix)?.to_owned(),
+            prefix: prefix.to_owned(),
             retention: (is_limited || retains_all).then_some(limits),
             max_bytes: self.max_bytes,
             max_streams: self.max_streams,
         };
-        if policy.prefix.contains('*') {
-            invalid("a prefix has no wildcards: it covers all streams below it")
-        } else if is_limited && retains_all {
+        if is_limited && retains_all {
             invalid("retain_all excludes retain_bytes and retain_seconds")
         } else if policy.retention.is_none() && !policy.has_quota() {
             invalid("give retain_bytes, retain_seconds, retain_all, max_bytes or max_streams")
@@ -85,19 +84,24 @@ impl Set {
 }
 
 /// An unset variable in a script must not select all streams.
-fn explicit_prefix(text: &str) -> Result<&str, Problem> {
-    if text.is_empty() {
+fn explicit_prefix(text: &str) -> Result<Input<String>, Problem> {
+    let prefix = parse_prefix(text)?;
+    if prefix.value.is_empty() && text != "/" {
         return Err(Problem::new(
             Code::InvalidOrder,
             "the prefix is empty; '/' covers all streams",
         ));
     }
-    parse_prefix(text)
+    Ok(prefix)
 }
 
 async fn set(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
     let request: Set = parse(&headers, body).await?;
-    let policy = request.policy()?;
+    let prefix = explicit_prefix(&request.prefix)?;
+    let policy = request.policy(&prefix.value)?;
+    if prefix.advice.is_some() && node(&admin)?.usage(&prefix.value, 1).await?.total.streams == 0 {
+        refuse_mistake(&prefix)?;
+    }
     if request.dry_run {
         return preview(&admin, &policy.prefix, Some(&policy)).await;
     }
@@ -118,7 +122,14 @@ struct Delete {
 
 async fn delete(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
     let request: Delete = parse(&headers, body).await?;
-    let prefix = explicit_prefix(&request.prefix)?;
+    // Earlier releases stored `/v1/stream/x` as `v1/stream/x`. Deleting that must not remove the policy of `x`.
+    let literal = request.prefix.trim_matches('/');
+    let policies = node(&admin)?.policies().await?;
+    let prefix = &if !literal.is_empty() && policies.iter().any(|state| state.policy.prefix == literal) {
+        literal.to_owned()
+    } else {
+        explicit_prefix(&request.prefix)?.value
+    };
     if request.dry_run {
         return preview(&admin, prefix, None).await;
     }

@@ -10,7 +10,7 @@ use axum::routing::get;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weir_cluster::{StreamUsage, Usage};
-use weir_protocol::StreamName;
+use weir_protocol::input::{self, Input};
 
 use super::Admin;
 use super::cluster::{node, response};
@@ -38,19 +38,33 @@ async fn usage(State(admin): State<Admin>, uri: Uri) -> Result<Response, Problem
     if !(1..=MAX_LIMIT).contains(&limit) {
         return Err(invalid(format!("limit must be from 1 to {MAX_LIMIT}")));
     }
-    let usage = node(&admin)?.usage(prefix, limit).await?;
-    Ok(response(StatusCode::OK, &render(prefix, &usage, limit)))
+    let usage = node(&admin)?.usage(&prefix.value, limit).await?;
+    if usage.total.streams == 0 {
+        refuse_mistake(&prefix)?;
+    }
+    Ok(response(StatusCode::OK, &render(&prefix.value, &usage, limit)))
 }
 
 /// A prefix as the cluster stores it: without a slash at either end.
-pub(super) fn parse_prefix(text: &str) -> Result<&str, Problem> {
-    let path = text.strip_prefix('/').unwrap_or(text);
-    if path.is_empty() {
-        return Ok(path);
+pub(super) fn parse_prefix(text: &str) -> Result<Input<String>, Problem> {
+    let invalid = |text| Problem::new(Code::InvalidOrder, format!("prefix: {text}"));
+    let prefix = input::path(text).map_err(|error| invalid(error.to_string()))?;
+    // The URL may be that of another cluster.
+    if prefix.server.is_some() {
+        return Err(invalid(format!(
+            "leave out the server: write '{}'",
+            render_prefix(&prefix.value)
+        )));
     }
-    let path = path.strip_suffix('/').unwrap_or(path);
-    StreamName::new(path).map_err(|error| Problem::new(Code::InvalidOrder, format!("prefix: {error}")))?;
-    Ok(path)
+    Ok(prefix)
+}
+
+/// For a prefix that covers no stream: fails if it looks like a mistake.
+pub(super) fn refuse_mistake(prefix: &Input<String>) -> Result<(), Problem> {
+    prefix.advice.as_ref().map_or(Ok(()), |advice| {
+        let text = format!("the prefix '{}' covers no stream; {advice}", prefix.value);
+        Err(Problem::new(Code::InvalidOrder, text))
+    })
 }
 
 pub(super) fn render_prefix(prefix: &str) -> &str {

@@ -16,6 +16,7 @@ use weir_server::text;
 use super::error::CopyError;
 use crate::client::error::ClientError;
 use crate::client::http::{Answer, Client, server_address};
+use crate::client::stream_name::{self, Prefix};
 use crate::client::{list, token};
 use crate::trust::TrustArgs;
 
@@ -30,8 +31,8 @@ pub(super) struct SourceArgs {
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     names: Option<PathBuf>,
     /// Copy the streams whose names begin with this, or all with ''; the source must be Weir
-    #[arg(long, conflicts_with = "names", help_heading = HEADING)]
-    prefix: Option<String>,
+    #[arg(long, conflicts_with = "names", value_parser = source_prefix, help_heading = HEADING)]
+    prefix: Option<Prefix>,
     /// A file with the source's bearer token; the source never gets the target's credentials
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     source_token_file: Option<PathBuf>,
@@ -44,6 +45,14 @@ pub(super) struct SourceArgs {
     /// The private key of that certificate, in PEM
     #[arg(long, value_name = "FILE", requires = "source_cert", help_heading = HEADING)]
     source_key: Option<String>,
+}
+
+fn source_prefix(text: &str) -> Result<Prefix, String> {
+    let prefix = stream_name::prefix(text)?;
+    if prefix.server.is_some() {
+        return Err(format!("the first argument names the server: write '{}'", prefix.value));
+    }
+    Ok(prefix)
 }
 
 fn source_url(text: &str) -> Result<Url, &'static str> {
@@ -70,7 +79,7 @@ enum Selection<'a> {
     Fixed(Streams),
     /// A regular file, which every pass reads again.
     File(&'a Path),
-    Prefix(&'a str),
+    Prefix(&'a Prefix),
 }
 
 pub(super) struct Source<'a> {
@@ -124,7 +133,7 @@ impl<'a> Source<'a> {
             }
         };
         let selects_copies = |prefix: &str| name.is_none_or(|name| format!("{name}/{prefix}").starts_with(prefix));
-        let may_list_copies = args.prefix.as_deref().is_some_and(selects_copies);
+        let may_list_copies = args.prefix.as_ref().is_some_and(|prefix| selects_copies(&prefix.value));
         if may_list_copies && client.url() == target.url() {
             return Err(copies_its_copies());
         }
@@ -191,13 +200,16 @@ impl<'a> Source<'a> {
         streams.map_err(CopyError::Source)
     }
 
-    async fn list(&self, prefix: &str) -> Result<Streams, ClientError> {
-        let names = list::names(&self.client, prefix)
+    async fn list(&self, prefix: &Prefix) -> Result<Streams, ClientError> {
+        let names = list::names(&self.client, &prefix.value)
             .await
             .map_err(|error| match error.exit() {
                 Exit::NotFound => error.and("only Weir lists its streams: use --names for other servers"),
                 _ => error,
             })?;
+        if names.is_empty() {
+            stream_name::refuse_mistake(prefix)?;
+        }
         let locate = |name: &StreamName| {
             let located = locate(name.as_str(), &self.root, self.below);
             located.map_err(|cause| ClientError::Argument(format!("{name}: {cause}")))

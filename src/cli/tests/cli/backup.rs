@@ -145,6 +145,7 @@ fn a_new_cluster_has_all_that_was_acknowledged_before_the_backup_began() {
     assert!(forks.lines().count() > 0);
     for name in forks
         .lines()
+        .skip(1)
         .filter_map(|line| line.split_whitespace().last())
         .chain(["kept"])
     {

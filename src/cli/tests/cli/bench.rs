@@ -202,7 +202,7 @@ fn streams_are_created() {
     briefly("create", &server, &["--connections", "4"]);
     let counted = ["--count", "20", "--size", "5", "--prefix", "made"];
     assert_eq!(report(bench("create", &[&server.url], &counted))["operations"], 20);
-    assert_eq!(server.stream(&["list", "made-"]).ok().lines().count(), 20);
+    assert_eq!(server.stream(&["list", "made-", "--json"]).ok().lines().count(), 20);
     assert_eq!(server.stream(&["read", "made-19"]).ok().len(), 5);
 }
 

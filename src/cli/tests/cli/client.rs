@@ -48,10 +48,17 @@ fn a_text_stream_goes_its_whole_way() {
     );
     let listed = server.stream(&["list"]).ok();
     let lines: Vec<&str> = listed.lines().collect();
-    assert_eq!(lines.len(), 2);
-    assert!(lines[0].contains("closed") && lines[0].ends_with("  a/b c"), "{listed}");
+    assert_eq!(
+        lines,
+        [
+            "SIZE              MESSAGES       STATE   TYPE        NAME",
+            "9 B               2              closed  text/plain  a/b c",
+            "11 B + inherited  1 + inherited  closed  text/plain  fork",
+        ]
+    );
     let listed = server.stream(&["list", "fo", "--json"]).ok();
     assert_eq!(json(&listed)["name"], "fork");
+    assert_eq!(json(&listed)["stream"], "fork");
 
     server.stream(&["delete", "fork"]).ok();
     assert_eq!(server.stream(&["list", "fork"]).ok(), "");
@@ -127,9 +134,9 @@ fn problems_are_told_in_words_and_in_exit_codes() {
             "error: A different stream has this name: ",
         ),
         (
-            &["read", "open", "--offset", "12"],
+            &["read", "open", "--offset", "12x"],
             6,
-            "error: stream 'open': The offset is not valid: '12'; ",
+            "error: stream 'open': The offset is not valid: '12x'; ",
         ),
         (
             &["create", "new", "--content-type", "nonsense"],
@@ -220,5 +227,7 @@ fn info_describes_a_stream() {
     assert_eq!(info.get("forked_from"), None);
     let text = server.stream(&["info", "ab"]).ok();
     assert!(text.contains("\nforked from      a\n"), "{text}");
+    assert!(text.contains("\nsize             0 B + inherited\n"), "{text}");
+    assert!(info["name"] == "a" && info["stream"] == "a", "{info}");
     server.stream(&["info", "b"]).refused(4);
 }

@@ -350,6 +350,13 @@ fn another_server_may_break_off_and_page_differently() {
     );
     assert!(!requests.concat().contains("of-the-target"));
 
+    // Its offsets may be plain numbers, which stay as they are.
+    let (other, requests) = scripted([("9", ""), ("9", "")]);
+    target
+        .stream(&["read", &format!("{other}/v1/stream/a"), "--offset", "8"])
+        .ok();
+    assert!(requests.iter().last().unwrap().contains("?offset=8 "));
+
     // As a target, such a server would ignore the preconditions.
     let (other, _requests) = scripted([("0000000000000000_0000000000000000", "")]);
     let refused = target

@@ -9,7 +9,7 @@ fn a_prefix_is_deleted_only_with_consent() {
         server.stream(&["create", name, "--data", "kept"]).ok();
     }
     server.stream(&["fork", "chat/1", "fork"]).ok();
-    let count = || server.stream(&["list"]).ok().lines().count();
+    let count = || server.stream(&["list", "--json"]).ok().lines().count();
 
     let piped = server.stream_with(b"y\n", &["delete", "--prefix", "chat/"]).refused(2);
     assert!(piped.contains("2 streams") && piped.contains("--yes"), "{piped}");

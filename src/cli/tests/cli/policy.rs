@@ -25,7 +25,7 @@ fn readers_begin_where_a_stream_was_trimmed() {
     let created = server.stream(&create).json();
     let offset = created["next_offset"].as_str().unwrap();
     server.stream(&["append", "log", "two\n"]).ok();
-    server.stream(&["trim", "log", "--before", "4"]).refused(6);
+    server.stream(&["trim", "log", "--before", "4B"]).refused(6);
     assert_eq!(
         server.stream(&["trim", "log", "--before", offset]).ok(),
         format!("log: begins at {offset}\n")

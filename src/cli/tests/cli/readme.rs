@@ -53,7 +53,7 @@ fn its_first_commands_do_what_it_says() {
         "event: control\n",
         "hello: 7 B appended",
         "{\"n\":1}\n{\"n\":2}\n",
-        "2 messages  open    application/json          hello\n",
+        "16 B  2         open   application/json  hello\n",
     ] {
         rest = rest
             .split_once(expected)

@@ -67,7 +67,7 @@ fn an_operator_sees_what_a_subscription_does() {
     );
     let listed = run(&server, &["list"]).ok();
     assert!(
-        listed.starts_with("idle ") && listed.ends_with(&format!(" 0 B behind  {id}\n")),
+        listed == format!("CONDITION  TYPE       STREAMS  BEHIND  ID\nidle       pull-wake  1        0 B     {id}\n"),
         "{listed}"
     );
     assert_eq!(run(&server, &["list", "x"]).ok(), "");
@@ -196,7 +196,7 @@ fn what_a_webhook_answered_is_seen_and_counted() {
     write(&server, "x", "news");
     eventually("the failure is listed", || {
         let listed = run(&server, &["list", "hook"]).ok();
-        listed.starts_with("failing ") && listed.contains("the receiver answered 418")
+        listed.contains("\nfailing ") && listed.contains("the receiver answered 418")
     });
     let shown = run(&server, &["show", "hook"]).ok();
     assert!(shown.contains(&format!("posted to {url}\n")) && shown.contains("  the receiver answered 418"));

@@ -180,7 +180,7 @@ fn streams_and_servers_may_be_given_as_they_are_passed_on() {
     for ttl in ["30M", "0", "0s"] {
         server.stream(&["create", "short", "--ttl", ttl]).refused(2);
     }
-    assert_eq!(server.stream(&["list"]).ok().lines().count(), 1);
+    assert_eq!(server.stream(&["list", "--json"]).ok().lines().count(), 1);
     let complaint = server.stream(&["read", "v1/stream/orders"]).refused(4);
     assert!(
         complaint.contains("a stream's name is what follows /v1/stream/: 'orders'"),
@@ -257,4 +257,53 @@ fn a_proxy_for_other_machines_does_not_hide_this_one() {
     // The `.invalid` domain never resolves, so the request must go to the proxy.
     let complaint = with_proxy(weir(&["stream", "--url", "http://weir.invalid", "list"])).refused(3);
     assert!(complaint.contains("efused"), "{complaint}");
+}
+
+#[test]
+fn prefixes_and_offsets_may_be_given_as_they_are_shown() {
+    let server = Server::start();
+    server.send("PUT", "chat/1", &[], "[1,2,3]");
+    server.send("PUT", "odd/*", &[], "");
+    let by_url = format!("{}/v1/stream/chat/", server.url);
+    assert!(
+        Done::of(weir(&["stream", "list", &by_url]).output().unwrap())
+            .ok()
+            .ends_with(" chat/1\n")
+    );
+    assert!(server.stream(&["list", "/v1/stream/chat/"]).ok().ends_with(" chat/1\n"));
+    assert!(server.stream(&["list", "odd/*"]).ok().ends_with(" odd/*\n"));
+    for prefix in ["chat/*", "/chat/", "v1/stream/chat/", "chat/{id}"] {
+        for command in [
+            &["list"][..],
+            &["delete", "--yes", "--prefix"],
+            &["copy", &server.url, "new", "--prefix"],
+        ] {
+            let refused = server.stream(&[command, &[prefix]].concat()).refused(2);
+            assert!(refused.contains("'chat/'"), "{refused}");
+        }
+    }
+    for everything in ["/", "/v1/stream/"] {
+        server.stream(&["delete", "--yes", "--prefix", everything]).refused(2);
+    }
+
+    for command in ["read", "tail"] {
+        assert_eq!(
+            server.stream(&[command, "chat/1", "--offset", "4", "--json"]).ok(),
+            "3\n"
+        );
+    }
+    server.stream(&["fork", "chat/1", "fork", "--offset", "2"]).ok();
+    server.stream(&["trim", "chat/1", "--before", "2"]).ok();
+    assert_eq!(["fork", "chat/1"].map(|name| server.text(name)), ["[1]", "[2,3]"]);
+
+    server.stream(&["create", "bytes", "--data", "a\n"]).ok();
+    assert_eq!(
+        server.stream(&["tail", "bytes", "--json"]).ok(),
+        "{\"text\":\"a\\n\"}\n"
+    );
+    server.stream_with(b"\xff", &["append", "bytes"]).ok();
+    assert_eq!(
+        server.stream(&["read", "bytes", "--json"]).ok(),
+        "{\"base64\":\"YQr/\"}\n"
+    );
 }
