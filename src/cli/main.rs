@@ -14,7 +14,7 @@
 //! | `grants` | grants that allow nothing because they are written like a pattern or a URL |
 //! | `trust` | TLS of the commands that connect to a server |
 //! | `token` | `weir token` |
-//! | `policy`, `usage` | `weir policy` and `weir usage` |
+//! | `policy/`, `usage` | `weir policy` and `weir usage` |
 //! | `client/` | `weir stream`, one file per operation |
 //! | `subscription/` | `weir subscription`, the same |
 //! | `bench/` | `weir bench`, a load generator with one file per workload |

@@ -13,7 +13,7 @@ use crate::app::{App, State};
 use crate::body::Incoming;
 use crate::budget::Reservation;
 use crate::problem::{Code, Problem};
-use crate::{admission, conditions, framing, request, response, trim};
+use crate::{admission, conditions, framing, request, response, retention, trim};
 
 pub(crate) async fn handle(State(app): State, request: Request) -> Response {
     let (parts, body) = request.into_parts();
@@ -64,6 +64,7 @@ async fn append_to(app: &App, name: &StreamName, parts: &Parts, body: &mut Incom
     let precondition = conditions::of_change(&parts.headers)?;
     let mut append = parse(&parts.headers)?;
     app.check_append(name)?;
+    retention::refuse_change(app, name, &parts.headers).await?;
     let received = admission::receive(app, body).await?;
     if received.0.is_empty() {
         if !append.close {

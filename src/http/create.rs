@@ -7,7 +7,7 @@ use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use weir_protocol::{
     Consistency, ContentType, Create, CreateError, CreateStreamResult, Created, ForkRequest, HeadError, Lifetime,
-    Offset, Payload, Precondition, ReadFrom, Retention, StreamName, Written, headers,
+    Offset, Payload, Precondition, ReadFrom, StreamName, Written, headers,
 };
 
 use crate::alias::STREAM_ALIAS;
@@ -16,7 +16,7 @@ use crate::body::Incoming;
 use crate::budget::Reservation;
 use crate::problem::{Code, Problem};
 use crate::public_url::absolute_url;
-use crate::{admission, conditions, framing, request, response, trim};
+use crate::{admission, conditions, framing, request, response, retention, trim};
 use weir_protocol::name::STREAM_ROOT;
 
 pub(crate) async fn handle(State(app): State, request: Request) -> Response {
@@ -59,10 +59,7 @@ async fn create_at(
         tail: None,
     };
     let request = parse(app, &parts.headers)?;
-    let retention = Retention {
-        bytes: parse_limit(&parts.headers, headers::WEIR_RETAIN_BYTES)?,
-        seconds: parse_limit(&parts.headers, headers::WEIR_RETAIN_SECONDS)?,
-    };
+    let retention = retention::parse(&parts.headers)?;
     app.check_create(name, &request)?;
     let received = admission::receive(app, body).await?;
     let source = request.fork.as_ref().map(|fork| fork.source.clone());
@@ -144,19 +141,7 @@ fn parse_fork_offset(text: &str) -> Result<Offset, Problem> {
     }
 }
 
-/// Other servers take 0 for "no limit". Here it would drop everything, so it is refused.
-fn parse_limit(headers: &HeaderMap, name: &'static str) -> Result<Option<u64>, Problem> {
-    let invalid = || {
-        Problem::new(
-            Code::InvalidHeader,
-            format!("{name} must be a positive integer without leading zeros"),
-        )
-    };
-    let parse = |text| parse_integer(text).filter(|limit| *limit > 0).ok_or_else(invalid);
-    request::header(headers, name)?.map(parse).transpose()
-}
-
-fn parse_integer(text: &str) -> Option<u64> {
+pub(crate) fn parse_integer(text: &str) -> Option<u64> {
     let plain = !text.is_empty()
         && text.bytes().all(|byte| byte.is_ascii_digit())
         && (text.len() == 1 || !text.starts_with('0'));

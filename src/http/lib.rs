@@ -18,6 +18,7 @@
 //! | `admission` | counts bodies and JSON responses against limits and budgets |
 //! | `guard`, `subscription_guard` | check the rights of every operation, below all handlers |
 //! | `create`, `append`, `trim`, `delete`, `head`, `read`, `list` | one file per operation |
+//! | `retention` | the headers with a stream's own limits |
 //! | `catch_up/` | streams stored messages to a reader |
 //! | `compat` | what `--compat reference` changes in readers' bytes |
 //! | `message_boundary` | reads from inside a message |
@@ -101,6 +102,7 @@ mod request;
 mod request_metrics;
 mod reserved;
 mod response;
+mod retention;
 mod route;
 mod router;
 mod settings;

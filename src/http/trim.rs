@@ -7,7 +7,7 @@ use weir_protocol::{ReadFrom, StreamName, headers};
 use crate::app::App;
 use crate::body::Incoming;
 use crate::problem::{Code, Problem};
-use crate::{admission, conditions, request, response};
+use crate::{admission, conditions, request, response, retention};
 
 /// Headers that only an append or a close honours.
 const OF_APPENDS: [&str; 4] = [
@@ -28,6 +28,7 @@ pub(crate) async fn handle(
     let before = ReadFrom::parse(before)
         .map_err(|error| Problem::new(Code::InvalidOffset, format!("Weir-Trim-Before: {error}")))?;
     app.check_delete(name)?;
+    retention::refuse_change(app, name, headers).await?;
     let appends = request::stream_closed(headers) || OF_APPENDS.iter().any(|name| headers.contains_key(*name));
     if appends || !admission::receive(app, body).await?.0.is_empty() {
         return Err(misplaced());

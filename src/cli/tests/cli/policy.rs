@@ -56,7 +56,7 @@ fn a_policy_drops_messages_only_with_consent() {
     let server = Server::start();
     server.send("PUT", "chat/legal/1", &[], "[1,2,3,4,5]");
     let preview = admin(&server, "policy set chat --retain-bytes 2 --dry-run").ok();
-    assert!(preview.contains("drops 8 B from 1 stream"), "{preview}");
+    assert!(preview.contains("drops up to 8 B from 1 stream"), "{preview}");
     admin(&server, "policy set chat --retain-bytes 2").refused(2);
     admin(&server, "policy set chat").refused(2);
     assert_eq!(admin(&server, "policy list --json").ok(), "{\"policies\":[]}\n");
@@ -71,6 +71,100 @@ fn a_policy_drops_messages_only_with_consent() {
     admin(&server, "policy delete chat/legal --yes").ok();
     eventually("the shorter prefix applies", || server.text("chat/legal/1") == "[5]");
     admin(&server, "policy delete chat/legal").refused(4);
+}
+
+#[test]
+fn a_protection_or_a_limit_ends_only_with_consent() {
+    let server = Server::start();
+    let policies = || admin(&server, "policy list --json").json();
+    admin(&server, "policy set legal --retain-all").ok();
+    admin(&server, "policy set logs --retain-age 1d --max-streams 1").ok();
+    let before = policies();
+    for (change, shown) in [
+        (
+            "set legal --max-bytes 1GB",
+            "old: retain all\n  new: at most 1.0 GB\nThis ends --retain-all",
+        ),
+        (
+            "set legal/a --retain-age 1d",
+            "old: no policy; from legal: retain all\n  new: retain 1d\nThis ends --retain-all",
+        ),
+        (
+            "set logs --retain-age 2d",
+            "old: retain 1d, at most 1 stream\n  new: retain 2d\nThis ends --max-streams",
+        ),
+        (
+            "delete /v1/stream/logs/",
+            "new: no policy\nThis ends --retain-age, --max-streams.",
+        ),
+    ] {
+        let refused = admin(&server, &format!("policy {change}")).refused(2);
+        assert!(refused.contains(shown) && refused.contains("--yes"), "{refused}");
+        assert!(
+            admin(&server, &format!("policy {change} --dry-run"))
+                .ok()
+                .contains(shown)
+        );
+    }
+    assert_eq!(policies(), before);
+    admin(&server, "policy set legal --retain-all --max-bytes 1GB").ok();
+    admin(&server, "policy set legal/a --max-bytes 1GB").ok();
+    let command = format!("policy set logs --retain-age 2d --admin-url {}", server.admin);
+    on_terminal("y", &command).ok();
+    let done = admin(&server, "policy set legal --max-bytes 1GB --yes --json").json();
+    assert!(
+        done["previous"]["retain_all"] == true && done["removes"][0] == "--retain-all",
+        "{done}"
+    );
+}
+
+#[test]
+fn a_prefix_that_covers_nothing_by_mistake_is_refused() {
+    let server = Server::start();
+    server.send("PUT", "chat/1", &[], "1");
+    let url = format!("{}/v1/stream/chat", server.url);
+    for (prefix, advice) in [
+        ("users/{sub}", "'users/'"),
+        ("chat/*", "'chat/'"),
+        ("v1/stream/chat", "'chat'"),
+        (&url, "'chat'"),
+    ] {
+        for command in ["policy set --retain-all", "usage"] {
+            let refused = admin(&server, &format!("{command} {prefix}")).refused(6);
+            assert!(refused.contains(advice), "{refused}");
+        }
+    }
+    admin(&server, "policy set /v1/stream/ --retain-all").refused(6);
+    assert_eq!(
+        admin(&server, "policy set /v1/stream/chat --retain-all").ok(),
+        "chat: policy set\n"
+    );
+    assert_eq!(admin(&server, "usage /v1/stream/chat --json").json()["streams"], 1);
+
+    // Such a policy as an earlier release made of the path is deleted first.
+    admin(&server, "policy set /v1/stream/v1/stream/chat --retain-all").ok();
+    assert_eq!(
+        admin(&server, "policy delete /v1/stream/chat --yes").ok(),
+        "v1/stream/chat: policy deleted\n"
+    );
+    server.send("PUT", "users/{sub}/1", &[], "1");
+    admin(&server, "policy set users/{sub} --retain-all").ok();
+}
+
+#[test]
+fn a_post_cannot_change_a_streams_limits() {
+    let server = Server::start();
+    server.send("PUT", "a", &[("weir-retain-bytes", "100")], "");
+    let post = |headers: &[(&str, &str)], body| server.send("POST", "a", headers, body).status();
+    // Clients send the headers of a stream's handle with every request.
+    assert_eq!(post(&[("weir-retain-bytes", "100")], "1"), 204);
+    assert_eq!(post(&[("weir-retain-bytes", "5")], "2"), 400);
+    assert_eq!(post(&[("weir-retain-seconds", "5")], "3"), 400);
+    assert_eq!(
+        post(&[("weir-retain-seconds", "5"), ("weir-trim-before", "now")], ""),
+        400
+    );
+    assert_eq!(server.text("a"), "[1]");
 }
 
 #[test]

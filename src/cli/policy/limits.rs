@@ -1,0 +1,74 @@
+//! What a policy says, and what a change takes away from it.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::format::{count, size};
+
+/// The fields of a policy in the admin API.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
+pub(super) struct Limits {
+    pub(super) retain_bytes: Option<u64>,
+    pub(super) retain_seconds: Option<u64>,
+    #[serde(default)]
+    pub(super) retain_all: bool,
+    pub(super) max_bytes: Option<u64>,
+    pub(super) max_streams: Option<u64>,
+}
+
+impl Limits {
+    pub(super) fn has_retention(&self) -> bool {
+        self.retain_all || self.retain_bytes.is_some() || self.retain_seconds.is_some()
+    }
+
+    /// Each flag of `weir policy set`, with its effect if this policy has it.
+    fn flags(&self) -> [(&'static str, Option<String>); 5] {
+        [
+            ("--retain-all", self.retain_all.then(|| "retain all".to_owned())),
+            (
+                "--retain-bytes",
+                self.retain_bytes.map(|bytes| format!("retain {}", size(bytes))),
+            ),
+            (
+                "--retain-age",
+                self.retain_seconds.map(|seconds| format!("retain {}", age(seconds))),
+            ),
+            (
+                "--max-bytes",
+                self.max_bytes.map(|bytes| format!("at most {}", size(bytes))),
+            ),
+            (
+                "--max-streams",
+                self.max_streams
+                    .map(|most| format!("at most {}", count(most, "stream"))),
+            ),
+        ]
+    }
+
+    pub(super) fn describe(&self) -> String {
+        let effects = self.flags().into_iter().filter_map(|(_, effect)| effect);
+        let text = effects.reduce(|first, second| format!("{first}, {second}"));
+        text.unwrap_or_else(|| "no policy".to_owned())
+    }
+
+    /// The flags that stop applying when `new` replaces this policy. `above` is the nearest shorter prefix with a retention:
+    /// its protection goes when `new` begins to override it. Overriding its limits is what a longer prefix is for.
+    pub(super) fn removed_by(&self, new: &Self, above: Option<&Self>) -> Vec<&'static str> {
+        let is_protected_above = above.is_some_and(|above| above.retain_all);
+        let overrides = is_protected_above && !self.has_retention() && new.has_retention() && !new.retain_all;
+        let pairs = self.flags().into_iter().zip(new.flags());
+        let removed = pairs.filter_map(|((flag, old), (_, new))| (old.is_some() && new.is_none()).then_some(flag));
+        overrides.then_some("--retain-all").into_iter().chain(removed).collect()
+    }
+}
+
+/// Whole days stay days: `humantime` would show 90 of them as months of 30.44 days and a remainder.
+pub(super) fn age(seconds: u64) -> String {
+    const DAY: u64 = 24 * 3600;
+    if seconds.is_multiple_of(DAY) {
+        format!("{}d", seconds / DAY)
+    } else {
+        humantime::format_duration(Duration::from_secs(seconds)).to_string()
+    }
+}

@@ -1,0 +1,284 @@
+//! `weir policy`: retention and quotas by path prefix.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `limits` | what a policy says, and what a change takes away |
+
+mod limits;
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{ArgGroup, Args, Subcommand};
+use serde::Deserialize;
+use serde_json::json;
+use weir_server::config;
+use weir_server::exit::Exit;
+
+use crate::client::{Client, ClientError, RetentionArgs, report, say};
+use crate::cluster::{AdminArgs, api};
+use crate::confirm::confirm;
+use crate::format::{count, size, table};
+use limits::{Limits, age};
+
+/// `weir policy ...`.
+#[derive(Debug, Args)]
+pub(crate) struct PolicyArgs {
+    #[command(flatten)]
+    admin: AdminArgs,
+    /// Print JSON
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(subcommand)]
+    operation: Operation,
+}
+
+#[derive(Debug, Subcommand)]
+enum Operation {
+    /// Replace the whole policy of a prefix; asks first if that drops messages, or ends a protection or a limit
+    Set(SetArgs),
+    /// List the policies, and how much of each quota is used
+    List,
+    /// Delete the policy of a prefix, after asking
+    Delete(ChangeArgs),
+}
+
+#[derive(Debug, Args)]
+struct ChangeArgs {
+    /// A path: chat covers chat and chat/1, but not chatter; / covers all streams
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    prefix: String,
+    /// Do not ask
+    #[arg(short, long)]
+    yes: bool,
+    /// Only show what would change
+    #[arg(long)]
+    dry_run: bool,
+}
+
+const LIMITS: [&str; 5] = ["retain_bytes", "retain_age", "retain_all", "max_bytes", "max_streams"];
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("limits").args(LIMITS).required(true).multiple(true))]
+struct SetArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+    #[command(flatten)]
+    retention: RetentionArgs,
+    /// Keep all messages, whatever the policy of a shorter prefix says
+    #[arg(long, conflicts_with_all = ["retain_bytes", "retain_age"], help_heading = "Retention")]
+    retain_all: bool,
+    /// Refuse appends and creates once the streams together have this size, such as 50GB
+    #[arg(long, value_name = "BYTES", value_parser = config::bytes, help_heading = "Quota")]
+    max_bytes: Option<u64>,
+    /// Refuse creates once there are this many streams
+    #[arg(long, value_name = "COUNT", help_heading = "Quota")]
+    max_streams: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct Policies {
+    policies: Vec<Policy>,
+}
+
+#[derive(Deserialize)]
+struct Policy {
+    prefix: String,
+    #[serde(flatten)]
+    limits: Limits,
+    used_bytes: Option<u64>,
+    used_streams: Option<u64>,
+    pending: bool,
+}
+
+/// The response to a dry run.
+#[derive(Deserialize)]
+struct Preview {
+    /// As the server has parsed it.
+    prefix: String,
+    #[serde(flatten)]
+    used: Amount,
+    drops: Amount,
+}
+
+#[derive(Deserialize)]
+struct Amount {
+    bytes: u64,
+    streams: u64,
+}
+
+impl PolicyArgs {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub(crate) async fn run(&self) -> Result<(), ClientError> {
+        let client = self.admin.client()?;
+        match &self.operation {
+            Operation::Set(args) => {
+                let limits = Limits {
+                    retain_bytes: args.retention.retain_bytes,
+                    retain_seconds: args.retention.retain_age,
+                    retain_all: args.retain_all,
+                    max_bytes: args.max_bytes,
+                    max_streams: args.max_streams,
+                };
+                self.change(&client, &args.change, Some(limits)).await
+            }
+            Operation::Delete(args) => self.change(&client, args, None).await,
+            Operation::List => {
+                let (value, Policies { policies }) = api::get(&client, "/v1/policies").await?;
+                let rows: Vec<_> = policies.iter().map(Policy::row).collect();
+                report(
+                    self.json,
+                    &value,
+                    &table(["PREFIX", "RETAINS", "SIZE QUOTA", "STREAM QUOTA", "STATE"], &rows),
+                )
+            }
+        }
+    }
+
+    /// Sets a policy, or with `None` deletes it. Shows the effect first, which a dry run finds.
+    async fn change(&self, client: &Client, args: &ChangeArgs, new: Option<Limits>) -> Result<(), ClientError> {
+        let (path, mut body, done) = match &new {
+            Some(limits) => ("/v1/policies", json!(limits), "set"),
+            None => ("/v1/policies/delete", json!({}), "deleted"),
+        };
+        body["prefix"] = json!(args.prefix);
+        body["dry_run"] = json!(true);
+        let mut value = api::post(client, path, &body).await?;
+        let preview = Preview::deserialize(&value).map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?;
+        let (prefix, new) = (&preview.prefix, new.unwrap_or_default());
+        let current = Current::read(client, prefix).await?;
+        let removed = current.removed_by(&new);
+        let effect = format!("{prefix}: {}\n{}", preview.describe(&new), current.describe(&new));
+        if !args.dry_run {
+            say(&effect);
+            if !args.yes && (preview.drops.bytes > 0 || !removed.is_empty()) {
+                confirm(if preview.drops.bytes > 0 {
+                    "Drop these messages permanently?"
+                } else {
+                    "Change the policy?"
+                })?;
+                // The consent was for what was shown.
+                if Current::read(client, prefix).await? != current {
+                    return Err(ClientError::Incomplete {
+                        summary: "nothing was changed: somebody else has changed the policy meanwhile".to_owned(),
+                        exit: Exit::Conflict,
+                    });
+                }
+            }
+            body["dry_run"] = json!(false);
+            value = api::post(client, path, &body).await?;
+        }
+        if let Some(fields) = value.as_object_mut() {
+            fields.insert("previous".to_owned(), json!(current.own));
+            fields.insert("removes".to_owned(), json!(removed));
+        }
+        let text = if args.dry_run {
+            effect
+        } else {
+            format!("{prefix}: policy {done}")
+        };
+        report(self.json, &value, &text)
+    }
+}
+
+/// The policies that a change of one prefix affects.
+#[derive(PartialEq, Eq)]
+struct Current {
+    own: Option<Limits>,
+    /// The longest shorter prefix with a retention. It applies unless the prefix has its own.
+    above: Option<(String, Limits)>,
+}
+
+impl Current {
+    async fn read(client: &Client, prefix: &str) -> Result<Self, ClientError> {
+        let (_, Policies { policies }) = api::get(client, "/v1/policies").await?;
+        let limits = |prefix: &str| Some(policies.iter().find(|policy| policy.prefix == prefix)?.limits.clone());
+        let parents = prefix.rmatch_indices('/').map(|(at, _)| &prefix[..at]).chain(["/"]);
+        let above = parents.filter(|_| prefix != "/").find_map(|parent| {
+            let limits = limits(parent).filter(Limits::has_retention)?;
+            Some((
+                parent.to_owned(),
+                Limits {
+                    max_bytes: None,
+                    max_streams: None,
+                    ..limits
+                },
+            ))
+        });
+        Ok(Self {
+            own: limits(prefix),
+            above,
+        })
+    }
+
+    fn removed_by(&self, new: &Limits) -> Vec<&'static str> {
+        let above = self.above.as_ref().map(|(_, limits)| limits);
+        self.own.clone().unwrap_or_default().removed_by(new, above)
+    }
+
+    fn describe(&self, new: &Limits) -> String {
+        let in_force = |limits: &Limits| match self.above.as_ref().filter(|_| !limits.has_retention()) {
+            Some((prefix, above)) => format!("{}; from {prefix}: {}", limits.describe(), above.describe()),
+            None => limits.describe(),
+        };
+        let old = self.own.clone().unwrap_or_default();
+        let text = format!("  old: {}\n  new: {}", in_force(&old), in_force(new));
+        match self.removed_by(new).join(", ") {
+            flags if flags.is_empty() => text,
+            flags if *new == Limits::default() => format!("{text}\nThis ends {flags}."),
+            flags => format!("{text}\nThis ends {flags}: the new policy replaces all that applied."),
+        }
+    }
+}
+
+impl Preview {
+    fn describe(&self, policy: &Limits) -> String {
+        let Self { used, drops, .. } = self;
+        let dropped = match drops.bytes {
+            0 => "nothing".to_owned(),
+            // The server does not look for message boundaries, and whole messages stay.
+            bytes => format!("up to {} from {}", size(bytes), count(drops.streams, "stream")),
+        };
+        let reaches = |limit: Option<u64>, amount: u64| limit.is_some_and(|limit| amount >= limit);
+        let quota = if reaches(policy.max_bytes, used.bytes.saturating_sub(drops.bytes)) {
+            "\nThe quota is already reached: appends and creates will be refused."
+        } else if reaches(policy.max_streams, used.streams) {
+            "\nThe quota is already reached: creates will be refused."
+        } else {
+            ""
+        };
+        format!(
+            "{} in {}; this change drops {dropped} now.{quota}",
+            size(used.bytes),
+            count(used.streams, "stream")
+        )
+    }
+}
+
+impl Policy {
+    fn row(&self) -> [String; 5] {
+        let all = self.limits.retain_all.then(|| "all".to_owned());
+        let limits = [
+            all,
+            self.limits.retain_bytes.map(size),
+            self.limits.retain_seconds.map(age),
+        ];
+        let retains = limits
+            .into_iter()
+            .flatten()
+            .reduce(|first, second| format!("{first}, {second}"));
+        let quota = |used: Option<u64>, limit: Option<u64>, show: fn(u64) -> String| match (used, limit) {
+            (Some(used), Some(limit)) => format!("{} of {}", show(used), show(limit)),
+            (None, Some(limit)) => show(limit),
+            (_, None) => "-".to_owned(),
+        };
+        [
+            self.prefix.clone(),
+            retains.unwrap_or_else(|| "-".to_owned()),
+            quota(self.used_bytes, self.limits.max_bytes, size),
+            quota(self.used_streams, self.limits.max_streams, |count| count.to_string()),
+            if self.pending { "pending" } else { "active" }.to_owned(),
+        ]
+    }
+}

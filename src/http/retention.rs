@@ -1,0 +1,59 @@
+//! `Weir-Retain-Bytes` and `Weir-Retain-Seconds`.
+
+use http::HeaderMap;
+use weir_protocol::{Consistency, Retention, StreamName, headers};
+
+use crate::app::App;
+use crate::create::parse_integer;
+use crate::problem::{Code, Problem};
+use crate::request;
+
+pub(crate) fn parse(headers: &HeaderMap) -> Result<Retention, Problem> {
+    Ok(Retention {
+        bytes: parse_limit(headers, headers::WEIR_RETAIN_BYTES)?,
+        seconds: parse_limit(headers, headers::WEIR_RETAIN_SECONDS)?,
+    })
+}
+
+/// Refuses a POST that names limits which the stream does not have, as its sender expects them to apply. It may repeat
+/// the stream's own: the official clients send the headers of a create with every later request.
+pub(crate) async fn refuse_change(app: &App, name: &StreamName, headers: &HeaderMap) -> Result<(), Problem> {
+    let named = parse(headers)?;
+    if named.bytes.is_none() && named.seconds.is_none() {
+        return Ok(());
+    }
+    // Boxed, so that it does not enlarge the future of every append.
+    Box::pin(confirm(app, name, named)).await
+}
+
+async fn confirm(app: &App, name: &StreamName, named: Retention) -> Result<(), Problem> {
+    let holds = |own: Retention| named.bytes.or(own.bytes) == own.bytes && named.seconds.or(own.seconds) == own.seconds;
+    let local = app.streams.head_windowed(name, Consistency::Eventual).await;
+    if local.is_ok_and(|stream| holds(stream.window.retention))
+        || holds(
+            app.streams
+                .head_windowed(name, Consistency::Linearizable)
+                .await?
+                .window
+                .retention,
+        )
+    {
+        return Ok(());
+    }
+    Err(Problem::new(
+        Code::InvalidHeader,
+        "Weir-Retain-Bytes and Weir-Retain-Seconds take effect only when a stream is created; a policy limits existing streams",
+    ))
+}
+
+/// Other servers take 0 for "no limit". Here it would drop everything, so it is refused.
+fn parse_limit(headers: &HeaderMap, name: &'static str) -> Result<Option<u64>, Problem> {
+    let invalid = || {
+        Problem::new(
+            Code::InvalidHeader,
+            format!("{name} must be a positive integer without leading zeros"),
+        )
+    };
+    let parse = |text| parse_integer(text).filter(|limit| *limit > 0).ok_or_else(invalid);
+    request::header(headers, name)?.map(parse).transpose()
+}
