@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `trim` | a client's trim |
 //! | `sweep` | background work of leaders: trims the streams that are due, and applies changed policies |
+//! | `boundary` | the message boundary for a trim |
 //! | `policies` | reading and changing the policies, and keeping all groups' copies equal |
 //! | `quota` | refusing writes below a prefix whose quota is used up |
 //!
@@ -12,6 +13,7 @@
 //! - The highest revision wins, in whichever group it is: a backup copies groups at different moments.
 //! - A quota refuses only writes that would store something.
 
+mod boundary;
 mod policies;
 mod quota;
 mod sweep;

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::{StreamExt as _, stream};
 use tokio::time::timeout;
-use weir_protocol::{Consistency, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, StreamName, Streams as _};
+use weir_protocol::{Consistency, StreamName, Streams as _};
 use weir_storage::retention::{Command, Limits, Sweep};
 
+use super::boundary::round_down;
 use crate::background::{Duty, Supervisor};
 use crate::group::Group;
-use crate::limits::{HOUSEKEEPING_INTERVAL, SWEEP_LOOK_BACK_BYTES, SWEEP_READ_TIMEOUT, SWEPT_PER_COMMAND};
+use crate::limits::{HOUSEKEEPING_INTERVAL, SWEEP_READ_TIMEOUT, SWEPT_PER_COMMAND};
 use crate::streams::ClusterStreams;
 
 /// Sweeps share the node's read permits with clients.
@@ -71,61 +72,11 @@ async fn by_size(streams: &ClusterStreams, name: &StreamName, may_use_bucket: bo
     let stream = streams.head_windowed(name, Consistency::Eventual).await.ok()?;
     let (incarnation, earliest) = (stream.incarnation, stream.window.earliest.position());
     let target = Limits::from(stream.window.retention).size_target(stream.next_offset);
-    let read_end = |from, max_bytes| async move {
-        let read = Read {
-            from: ReadFrom::At(Offset::new(from)?),
-            max_bytes,
-            consistency: Consistency::Eventual,
-            renews: false,
-        };
-        let result = match streams.read(name, read).await {
-            // Lost data counts as one message, so that retention gets past it.
-            Err(ReadError::Fault(Fault::Damaged { resume, .. })) => return resume.map(|next| next.position()),
-            result => result.ok()?,
-        };
-        (result.incarnation == incarnation && !result.is_empty()).then(|| result.next_offset.position())
-    };
-    // Messages can only be read forwards, so first find any boundary shortly before the target.
-    let local = local_boundary(streams, name, incarnation, (earliest, target)).await;
-    let (mut boundary, mut distance) = (local.or(may_use_bucket.then_some(earliest))?, SWEEP_LOOK_BACK_BYTES);
-    while local.is_none() && target.saturating_sub(distance) > boundary {
-        match read_end(target - distance, Read::TO_BOUNDARY).await? {
-            end if end <= target => boundary = end,
-            _ => distance *= 4,
-        }
-    }
-    while boundary < target {
-        match read_end(boundary, target - boundary).await? {
-            end if end <= target => boundary = end,
-            _ => break,
-        }
-    }
+    let boundary = round_down(streams, name, incarnation, (earliest, target), may_use_bucket).await?;
     Some(Sweep {
         stream_id: incarnation.id,
         target,
         boundary,
         ..Sweep::default()
     })
-}
-
-/// A boundary shortly before `target`, from which no byte up to there is tiered.
-async fn local_boundary(
-    streams: &ClusterStreams,
-    name: &StreamName,
-    incarnation: Incarnation,
-    (earliest, target): (u64, u64),
-) -> Option<u64> {
-    if target <= earliest {
-        return Some(earliest);
-    }
-    let mut distance = SWEEP_LOOK_BACK_BYTES;
-    loop {
-        let from = target.saturating_sub(distance).max(earliest);
-        let range = Offset::new(from)?..Offset::new(target + 1)?;
-        let found = streams.local_boundary(name, incarnation, range).await;
-        if found.is_some() || from == earliest {
-            return found.map(|boundary| boundary.position());
-        }
-        distance = distance.saturating_mul(4);
-    }
 }

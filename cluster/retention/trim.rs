@@ -6,6 +6,7 @@ use weir_protocol::{
 };
 use weir_storage::Op;
 
+use super::boundary::round_down;
 use crate::streams::ClusterStreams;
 use crate::write;
 
@@ -17,7 +18,7 @@ pub(crate) async fn trim(
 ) -> WriteResult<Offset, TrimError> {
     streams.router.require_retention().map_err(TrimError::from)?;
     let stream = streams
-        .head(name, Consistency::Linearizable)
+        .head_windowed(name, Consistency::Linearizable)
         .await
         .map_err(|error| match error {
             HeadError::NotFound => TrimError::NotFound,
@@ -31,11 +32,17 @@ pub(crate) async fn trim(
     {
         return Err(WriteError::Unmet(Unmet::Incarnation(incarnation)));
     }
-    let before = before
+    let mut before = before
         .resolve(Offset::ZERO, stream.next_offset)
         .map_err(|_| TrimError::OffsetBeyondTail)?;
     if stream.content_type.is_json() && before < stream.next_offset {
         check_boundary(streams, name, before).await?;
+    } else if !stream.content_type.is_sse_text() && stream.window.earliest < before && before < stream.next_offset {
+        // As for a read, an offset inside a binary message stands for the whole message.
+        let range = (stream.window.earliest.position(), before.position());
+        let boundary = round_down(streams, name, stream.incarnation, range, true).await;
+        let unread = Fault::Unavailable("the message at the offset cannot be read now");
+        before = boundary.and_then(Offset::new).ok_or(TrimError::from(unread))?;
     }
     let verified = Precondition {
         incarnation,

@@ -22,7 +22,7 @@ const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
     "etag, location, retry-after, stream-next-offset, stream-cursor, stream-up-to-date, stream-closed, stream-ttl, \
      stream-expires-at, stream-sse-data-encoding, producer-epoch, producer-seq, producer-expected-seq, \
      producer-received-seq, www-authenticate, stream-incarnation, stream-earliest-offset, weir-retain-bytes, \
-     weir-retain-seconds, x-request-id",
+     weir-retain-seconds, stream-start-offset, x-request-id",
 );
 
 /// How long a browser may cache a preflight's response: a day, in seconds.

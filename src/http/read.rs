@@ -6,6 +6,7 @@ use http::HeaderMap;
 use http::request::Parts;
 use weir_protocol::{
     Consistency, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, Windowed, cursor,
+    headers,
 };
 
 use crate::app::{App, State};
@@ -15,7 +16,7 @@ use crate::limits::TAIL_ATTEMPTS;
 use crate::live::{long_poll, sse};
 use crate::problem::{Code, Problem};
 use crate::request::Query;
-use crate::{conditions, message_boundary, request};
+use crate::{conditions, message_boundary, request, response};
 
 /// How the client receives new data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +34,7 @@ pub(crate) struct ReadRequest {
     /// Begin this many messages before the tail. Only with [`ReadFrom::Start`].
     tail: Option<u64>,
     /// Count `tail` back from this offset, and end there.
-    pub(crate) before: Option<Offset>,
+    before: Option<Offset>,
     /// The client's limit of stored bytes. A larger first message is sent whole.
     pub(crate) max_bytes: u64,
     pub(crate) range: Range,
@@ -46,17 +47,36 @@ pub(crate) struct ReadRequest {
     pub(crate) incarnation: Option<Incarnation>,
 }
 
+/// Where the messages of `tail=N` end, and what followed them when they were counted. Later appends would make a response
+/// longer than requested.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Counted {
+    pub(crate) end: Offset,
+    pub(crate) at_tail: bool,
+    pub(crate) closed: bool,
+}
+
+/// A request's first read. Only `tail=N` counts.
+pub(crate) type First = (Windowed<ReadResult>, Option<Counted>);
+
 impl ReadRequest {
+    /// Tells where the messages of `tail=N` begin, which is the `before` of the previous page.
+    pub(crate) fn set_start(&self, headers: &mut HeaderMap, start: Offset) {
+        if self.tail.is_some() {
+            response::set(headers, headers::STREAM_START_OFFSET, &start);
+        }
+    }
+
     /// Executes the request's first read, which renews the stream's TTL, and checks the precondition.
-    pub(crate) async fn first_read(&self, app: &App, max_bytes: u64) -> Result<Windowed<ReadResult>, Problem> {
+    pub(crate) async fn first_read(&self, app: &App, max_bytes: u64) -> Result<First, Problem> {
         let first = self.find_and_read(app, max_bytes.min(self.max_bytes)).await?;
-        app.read_cache.make_room(first.stored_bytes()).await;
+        app.read_cache.make_room(first.0.stored_bytes()).await;
         Ok(first)
     }
 
-    async fn find_and_read(&self, app: &App, max_bytes: u64) -> Result<Windowed<ReadResult>, Problem> {
+    async fn find_and_read(&self, app: &App, max_bytes: u64) -> Result<First, Problem> {
         let Some(messages) = self.tail else {
-            return self.checked_read(app, self.from, max_bytes).await;
+            return Ok((self.checked_read(app, self.from, max_bytes).await?, None));
         };
         for _ in 0..TAIL_ATTEMPTS {
             match self.read_last(app, messages, max_bytes).await {
@@ -67,7 +87,7 @@ impl ReadRequest {
         Err(Fault::Unavailable("the stream is trimmed faster than its last messages can be counted").into())
     }
 
-    async fn read_last(&self, app: &App, messages: u64, max_bytes: u64) -> Result<Windowed<ReadResult>, Problem> {
+    async fn read_last(&self, app: &App, messages: u64, max_bytes: u64) -> Result<First, Problem> {
         let mut end = self.checked_read(app, ReadFrom::Now, max_bytes).await?;
         let history = History {
             app,
@@ -95,13 +115,17 @@ impl ReadRequest {
                 })?
         };
         let bytes = end.next_offset.position() - start.position();
+        let counted = Some(Counted {
+            end: end.next_offset,
+            at_tail: end.at_tail,
+            closed: end.closed,
+        });
         if bytes == 0 {
-            return Ok(end);
+            return Ok((end, counted));
         }
         let mut first = history.read(start.position(), max_bytes.min(bytes)).await?;
-        // Report the stream as it was when the messages were counted: later appends would make them more than requested.
         (first.at_tail, first.closed) = (end.at_tail && first.next_offset == end.next_offset, end.closed);
-        Ok(Windowed { value: first, ..end })
+        Ok((Windowed { value: first, ..end }, counted))
     }
 
     async fn checked_read(&self, app: &App, from: ReadFrom, max_bytes: u64) -> Result<Windowed<ReadResult>, Problem> {

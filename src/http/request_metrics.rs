@@ -8,6 +8,7 @@ use axum::extract::Request;
 use http::{Method, StatusCode};
 use metrics::{Counter, Histogram};
 
+use weir_protocol::headers;
 use weir_protocol::name::STREAM_ROOT;
 
 use crate::reserved;
@@ -33,6 +34,7 @@ pub(crate) fn describe() {
 pub(crate) enum Operation {
     Create,
     Append,
+    Trim,
     Delete,
     Head,
     Read,
@@ -56,6 +58,7 @@ impl Operation {
             (&Method::GET, true) => Self::of_read(request.uri().query().unwrap_or_default()),
             (&Method::HEAD, true) => Self::Head,
             (&Method::PUT, true) => Self::Create,
+            (&Method::POST, true) if request.headers().contains_key(headers::WEIR_TRIM_BEFORE) => Self::Trim,
             (&Method::POST, true) => Self::Append,
             (&Method::DELETE, true) => Self::Delete,
             (&Method::GET, false) if matches!(path, "/v1/streams" | "/v1/subscriptions") => Self::List,
@@ -76,6 +79,7 @@ impl Operation {
         match self {
             Self::Create => "create",
             Self::Append => "append",
+            Self::Trim => "trim",
             Self::Delete => "delete",
             Self::Head => "head",
             Self::Read => "read",

@@ -40,6 +40,8 @@ pub const STREAM_INCARNATION: &str = "stream-incarnation";
 pub const STREAM_EXPECTED_OFFSET: &str = "stream-expected-offset";
 /// An extension: the first offset that can be read from a trimmed stream.
 pub const STREAM_EARLIEST_OFFSET: &str = "stream-earliest-offset";
+/// An extension: where the messages of a response to `tail=N` begin.
+pub const STREAM_START_OFFSET: &str = "stream-start-offset";
 /// Weir's own: makes an empty POST drop the messages before this offset.
 pub const WEIR_TRIM_BEFORE: &str = "weir-trim-before";
 /// Weir's own: retention by size.

@@ -123,11 +123,17 @@ fn reads_begin_with_what_remains(cluster: &Cluster) {
     assert_earliest(&trim(&url, "now"), 204, 9);
     assert_eq!(get(&url, "offset=-1&live=long-poll").headers()["stream-closed"], "true");
 
-    // A binary stream's reads look back for the beginning of their message.
+    // A binary stream's trims and reads look back for the beginning of their message.
     delete(&url);
-    send(Method::PUT, &url, &[], "abcdef");
+    send(Method::PUT, &url, &[], "ab");
+    send(
+        Method::POST,
+        &url,
+        &[("content-type", "application/octet-stream")],
+        "cdef",
+    );
     assert_holds(&url, "abcdef");
-    trim(&url, &offset(2));
+    assert_earliest(&trim(&url, &offset(4)), 204, 2);
     for from in [2, 3] {
         assert_eq!(read_from(&url, &offset(from)), ("cdef".to_owned(), None));
     }

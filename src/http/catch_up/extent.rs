@@ -7,7 +7,7 @@ use crate::app::App;
 use crate::compat::Compat;
 use crate::limits::{AUTO_RESPONSE_BYTES, AUTO_RESPONSE_MESSAGES};
 use crate::problem::Problem;
-use crate::read::ReadRequest;
+use crate::read::{Counted, ReadRequest};
 
 /// How long a catch-up response may be.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -25,6 +25,7 @@ pub(super) async fn of(
     app: &App,
     request: &ReadRequest,
     first: &ReadResult,
+    last: Option<Counted>,
     chunk_bytes: u64,
 ) -> Result<ReadResult, Problem> {
     let stream = head(app, request, first).await?;
@@ -39,9 +40,8 @@ pub(super) async fn of(
         stream.next_offset.position(),
     );
     let limit = start.saturating_add(max_bytes.min(request.max_bytes));
-    let limit = request
-        .before
-        .map_or(limit, |before| limit.min(before.position()))
+    let limit = last
+        .map_or(limit, |last| limit.min(last.end.position()))
         .clamp(read, tail);
     let uncounted = start.saturating_add(app.settings.max_read_bytes);
     // The metadata does not count inherited messages.
@@ -62,7 +62,7 @@ pub(super) async fn of(
     let is_damaged = tail - start <= chunk_bytes || app.damaged_streams.contains(&request.name, first.incarnation);
     let end = if max_messages.is_some() || is_damaged {
         scan_intact(&history, read, tail, fits).await?
-    } else if limit == tail || limit == read {
+    } else if limit == tail || limit == read || last.is_some_and(|last| last.end.position() == limit) {
         limit
     } else {
         match history.round_down(offset(limit), first.next_offset).await {
@@ -78,8 +78,8 @@ pub(super) async fn of(
         runs: Vec::new(),
         content_type: stream.content_type,
         next_offset: offset(end),
-        at_tail: end == tail,
-        closed: stream.closed,
+        at_tail: last.map_or(end == tail, |last| last.at_tail && end == last.end.position()),
+        closed: last.map_or(stream.closed, |last| last.closed),
         ..*first
     })
 }

@@ -18,13 +18,12 @@ mod history;
 use axum::response::Response;
 use http::Version;
 use http::request::Parts;
-use weir_protocol::{ReadResult, Windowed};
 
 use crate::app::Shared;
 use crate::backlog::ResponsePermit;
 use crate::caching::Caching;
 use crate::problem::Problem;
-use crate::read::ReadRequest;
+use crate::read::{First, ReadRequest};
 use crate::{compression, response};
 
 pub(crate) use body::whole;
@@ -35,9 +34,9 @@ pub(crate) use history::History;
 pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -> Result<Response, Problem> {
     let permit = ResponsePermit::for_read(&app.response_budget, &parts.extensions, app.settings.max_read_bytes);
     let first = request.first_read(app, permit.bytes()).await?;
-    let compresses = compression::is_worthwhile(&first.content_type);
+    let compresses = compression::is_worthwhile(&first.0.content_type);
     // HTTP/1.0, which nginx uses by default, ends a compressed body by closing the connection. An abort would look the same.
-    let hides_abort = parts.version == Version::HTTP_10 && !first.at_tail;
+    let hides_abort = parts.version == Version::HTTP_10 && !first.0.at_tail;
     let mut response = respond(app, request, parts, first, permit).await?;
     if compresses {
         response::vary(response.headers_mut(), "accept-encoding");
@@ -53,7 +52,7 @@ pub(crate) async fn respond(
     app: &Shared,
     request: &ReadRequest,
     parts: &Parts,
-    first: Windowed<ReadResult>,
+    (first, counted): First,
     mut permit: ResponsePermit,
 ) -> Result<Response, Problem> {
     app.spend(first.stored_bytes())?;
@@ -62,7 +61,7 @@ pub(crate) async fn respond(
     let extent = if first.at_tail || first.is_empty() {
         None
     } else {
-        Some(extent::of(app, request, &first, chunk_bytes).await?)
+        Some(extent::of(app, request, &first, counted, chunk_bytes).await?)
     };
     let described = extent.as_ref().unwrap_or(&first);
     let caching = Caching::of(app, request, described).await;
@@ -79,5 +78,6 @@ pub(crate) async fn respond(
     };
     let mut response = response::data(app, described, request.range, caching, &parts.headers, body);
     response::set_earliest(response.headers_mut(), first.window);
+    request.set_start(response.headers_mut(), first.start);
     Ok(response)
 }

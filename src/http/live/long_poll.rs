@@ -18,7 +18,7 @@ use crate::live::read_cache::{Missing, SharedRead};
 use crate::live::ttl_keep_alive::TtlKeepAlive;
 use crate::live::{Presence, departed};
 use crate::problem::Problem;
-use crate::read::ReadRequest;
+use crate::read::{First, ReadRequest};
 use crate::{catch_up, response};
 
 /// A waiting client's position.
@@ -61,9 +61,9 @@ pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -
     let deadline = Instant::now() + app.settings.long_poll_timeout;
     let mut watch = app.streams.watch(&request.name).await?;
     let permit = ResponsePermit::for_read(&app.response_budget, extensions, app.settings.max_read_bytes);
-    let first = request.first_read(app, permit.bytes()).await?;
+    let (first, counted) = request.first_read(app, permit.bytes()).await?;
     if !first.is_empty() {
-        return data(app, request, parts, first, permit).await;
+        return data(app, request, parts, (first, counted), permit).await;
     }
     drop(permit);
     let place = Place::after(&request.name, &first);
@@ -144,8 +144,8 @@ async fn look_again(
         consistency: request.consistency,
         renews: false,
     };
-    let result = match app.streams.read_windowed(&request.name, read).await {
-        Ok(result) if result.incarnation == place.incarnation => result,
+    let (result, counted) = match app.streams.read_windowed(&request.name, read).await {
+        Ok(result) if result.incarnation == place.incarnation => (result, None),
         Ok(_) | Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid) => {
             request.first_read(app, permit.bytes()).await?
         }
@@ -159,7 +159,7 @@ async fn look_again(
             result.at_end(),
         ))
     } else {
-        data(app, request, parts, result, permit).await
+        data(app, request, parts, (result, counted), permit).await
     }
 }
 
@@ -168,7 +168,7 @@ async fn data(
     app: &Shared,
     request: &ReadRequest,
     parts: &Parts,
-    first: Windowed<ReadResult>,
+    first: First,
     permit: ResponsePermit,
 ) -> Result<Response, Problem> {
     let response = catch_up::respond(app, request, parts, first, permit).await?;
@@ -193,6 +193,7 @@ async fn shared_data(
     let body = || catch_up::whole(app.compat(), &result, permit);
     let mut response = response::data(app, &result, request.range, caching, &parts.headers, body);
     response::set_earliest(response.headers_mut(), window);
+    request.set_start(response.headers_mut(), result.start);
     Ok(with_cursor(app, request, response))
 }
 

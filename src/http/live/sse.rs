@@ -39,7 +39,7 @@ pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extens
     let watch = app.streams.watch(&request.name).await?;
     let most = LIVE_READ_BYTES.min(app.settings.max_read_bytes);
     let permit = ResponsePermit::for_read(&app.response_budget, &extensions, most);
-    let Windowed { value: first, window } = request.first_read(&app, permit.bytes()).await?;
+    let (Windowed { value: first, window }, _) = request.first_read(&app, permit.bytes()).await?;
     let room = permit.share(first.stored_bytes())?;
     if request.resumes && first.is_empty() && first.at_end() {
         // A browser's `EventSource` reconnects until it gets this (HTML standard, section 9.2.3).
@@ -51,8 +51,10 @@ pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extens
     let is_text = first.content_type.is_sse_text();
     // A client that asks for future data only learns at once that there will be none (protocol section 8).
     let end = (request.from == ReadFrom::Now && first.at_end()).then_some(first.next_offset);
+    let mut response = Response::new(Body::empty());
+    request.set_start(response.headers_mut(), first.start);
     let subscriber = Subscriber::new(app, request, watch, SharedRead::new(first, room), extensions);
-    let mut response = Response::new(Body::from_stream(subscriber.into_events()));
+    *response.body_mut() = Body::from_stream(subscriber.into_events());
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));

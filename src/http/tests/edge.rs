@@ -35,6 +35,7 @@ async fn every_answer_may_be_seen_by_browsers_and_is_taken_for_nothing_else() {
             "location",
             "retry-after",
             "stream-next-offset",
+            "stream-start-offset",
             "stream-cursor",
             "stream-up-to-date",
             "stream-closed",

@@ -94,6 +94,8 @@ pub(crate) struct Fake {
     pub(crate) next_head: Mutex<Option<HeadError>>,
     pub(crate) next_read: Mutex<Option<ReadError>>,
     pub(crate) next_list: Mutex<Option<ListError>>,
+    /// A message that another writer appends just before the next head.
+    pub(crate) before_head: Mutex<Option<&'static str>>,
     /// If present, each watch takes a permit, or waits for one.
     pub(crate) watches: Mutex<Option<Arc<Semaphore>>>,
 }
@@ -319,6 +321,10 @@ impl Streams for Fake {
     }
 
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {
+        if let Some(message) = self.before_head.lock().take() {
+            let payload = Payload::single(message.into()).unwrap();
+            self.entries.lock().get_mut(name.as_str()).unwrap().push(&payload);
+        }
         injected(&self.next_head)?;
         *self.last_consistency.lock() = Some(consistency);
         let entries = self.entries.lock();

@@ -2,6 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
+use weir_http::Compat;
+
 use crate::support::{Events, Front, offset, path};
 
 const JSON: &str = "application/json";
@@ -75,4 +77,38 @@ async fn the_cost_does_not_depend_on_the_streams_length() {
         front.fake.bytes_read.load(Ordering::Relaxed)
     };
     assert_eq!(cost(5000).await, cost(50_000).await);
+}
+
+#[tokio::test]
+async fn every_mode_tells_where_the_previous_page_ends() {
+    let front = Front::new();
+    front.create("s", JSON, "[1,2,3,4,5]").await;
+    for live in ["false", "long-poll", "sse"] {
+        let response = front
+            .start("GET", &target(&format!("offset=-1&tail=2&live={live}")), &[], "")
+            .await;
+        assert_eq!(response.headers()["stream-start-offset"], offset(6), "{live}");
+    }
+    let mut before = offset(6);
+    for expected in ["[2,3]", "[1]", "[]"] {
+        let query = target(&format!("tail=2&before={before}"));
+        assert_eq!(front.get(&query).await.text(), expected);
+        let response = front.start("GET", &query, &[], "").await;
+        before = response.headers()["stream-start-offset"].to_str().unwrap().to_owned();
+    }
+}
+
+#[tokio::test]
+async fn a_response_of_several_chunks_has_no_later_messages() {
+    let front = Front::new().long(Compat::Off);
+    front.create("s", "text/plain", "").await;
+    for _ in 0..4 {
+        front.append("s", "text/plain", &"x".repeat(700_000)).await;
+    }
+    *front.fake.before_head.lock() = Some("later");
+    let response = front.get(&target("tail=3")).await;
+    assert_eq!(*front.fake.before_head.lock(), None);
+    assert_eq!(response.body.len(), 2_100_000);
+    assert_eq!(response.header("stream-next-offset"), offset(2_800_000));
+    assert_eq!(response.header("stream-up-to-date"), "true");
 }

@@ -52,6 +52,26 @@ fn readers_begin_where_a_stream_was_trimmed() {
 }
 
 #[test]
+fn a_trim_keeps_a_binary_message_whole() {
+    let server = Server::start();
+    server.stream(&["create", "binary", "--data", "first"]).ok();
+    for message in ["second", "third"] {
+        server.stream(&["append", "binary", message]).ok();
+    }
+    for (before, left) in [
+        ("4", "firstsecondthird"),
+        ("6", "secondthird"),
+        ("11", "third"),
+        ("15", "third"),
+    ] {
+        server.stream(&["trim", "binary", "--before", before]).ok();
+        assert_eq!(server.text("binary"), left);
+    }
+    let metrics = server.admin("/metrics").1;
+    assert!(metrics.contains(r#"{operation="trim",status="204"} 4"#), "{metrics}");
+}
+
+#[test]
 fn a_policy_drops_messages_only_with_consent() {
     let server = Server::start();
     server.send("PUT", "chat/legal/1", &[], "[1,2,3,4,5]");
