@@ -155,9 +155,10 @@ impl From<AppendError> for Problem {
                 .with_text(headers::STREAM_CLOSED, &"true")
                 .with_text(headers::STREAM_NEXT_OFFSET, &next_offset),
             AppendError::ContentTypeMismatch(own) => stream(Code::ContentTypeMismatch, format!("has '{own}'")),
+            // The official clients' test suite tells this conflict from others by the word "sequence".
             AppendError::StreamSeqRegression => stream(
                 Code::StreamSeqRegression,
-                "has an append with this one or a greater one",
+                "has an append with this sequence value or a greater one",
             ),
             AppendError::EpochFenced { current_epoch } => stream(
                 Code::ProducerFenced,

@@ -13,7 +13,7 @@
 //! | `secret_files` | the operator's token and the secret that signs JWTs |
 //! | `key_set` | the public keys that sign JWTs |
 //! | `telemetry` | logs and metrics |
-//! | `traces` | exporting spans by OTLP |
+//! | `traces/` | exporting spans by OTLP |
 //! | `http_client` | requests to configured services |
 //! | `text` | cleaning up values that people and programs wrote |
 //! | `data_dir` | locking and checking the data directory |

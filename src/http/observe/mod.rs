@@ -3,12 +3,14 @@
 //! | file | contents |
 //! |---|---|
 //! | `request_id` | `X-Request-Id` |
+//! | `trace_parent` | `traceparent` |
 //! | `record` | what is logged and exported of one request |
 //!
 //! Without the access log, traces and debug logs, a request only gets its id.
 
 mod record;
 mod request_id;
+mod trace_parent;
 
 use std::convert::Infallible;
 use std::pin::Pin;

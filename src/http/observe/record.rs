@@ -7,12 +7,11 @@ use std::time::Instant;
 use http::{Extensions, HeaderValue, Method, Request, StatusCode};
 use opentelemetry::trace::{SpanBuilder, SpanKind, Status, TraceContextExt as _};
 use opentelemetry::{Context, ContextGuard, KeyValue, global};
-use opentelemetry_http::HeaderExtractor;
 use tracing::span::Entered;
 use weir_auth::{Login, link};
 use weir_protocol::StreamName;
 
-use super::Observer;
+use super::{Observer, trace_parent};
 use crate::login::ClientAddress;
 use crate::request;
 use crate::request_metrics::Operation;
@@ -72,7 +71,7 @@ impl Record {
         let (id, method) = (id.to_str().unwrap_or_default(), request.method().clone());
         let notes = Arc::<Notes>::default();
         request.extensions_mut().insert(Arc::clone(&notes));
-        let mut trace = global::get_text_map_propagator(|format| format.extract(&HeaderExtractor(request.headers())));
+        let mut trace = trace_parent::extract(request.headers());
         if observer.traces {
             let span = SpanBuilder::from_name(method.to_string()).with_kind(SpanKind::Server);
             trace = trace.with_span(span.start_with_context(&global::tracer("weir"), &trace));

@@ -406,3 +406,14 @@ async fn a_body_that_does_not_come_is_given_up() {
     response.is_problem(408, "body-timeout");
     assert_eq!(front.fake.message_count(), 0);
 }
+
+#[tokio::test]
+async fn a_stream_seq_conflict_has_the_word_that_the_official_client_suite_expects() {
+    let front = Front::new();
+    front.create("s", "text/plain", "").await;
+    let headers = [("content-type", "text/plain"), ("stream-seq", "5")];
+    front.send("POST", &path("s"), &headers, "a").await;
+    let response = front.send("POST", &path("s"), &headers, "b").await;
+    response.is_problem(409, "stream-seq-regression");
+    assert!(response.text().contains("sequence"), "{}", response.text());
+}

@@ -6,7 +6,9 @@ use std::sync::mpsc::{Receiver, channel};
 
 use axum::body::Bytes;
 use axum::http::HeaderMap;
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::collector::trace::v1::{
+    ExportTracePartialSuccess, ExportTraceServiceRequest, ExportTraceServiceResponse,
+};
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -132,6 +134,59 @@ fn a_silent_collector_or_wrong_variables_stop_nothing() {
         assert!(log_of(server).contains(logged), "{variable}");
         assert!(collector.accept().is_err(), "{variable}");
     }
+}
+
+#[test]
+fn variables_and_headers_are_read_as_specified() {
+    let (home, runtime, (sender, exports)) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap(), channel());
+    let receive = move |headers: HeaderMap, body: Bytes| async move {
+        let _ = sender.send((headers, ExportTraceServiceRequest::decode(body).unwrap()));
+        let partial_success = Some(ExportTracePartialSuccess {
+            rejected_spans: 1,
+            error_message: "over quota".to_owned(),
+        });
+        ExportTraceServiceResponse { partial_success }.encode_to_vec()
+    };
+    let listener = runtime.block_on(tokio::net::TcpListener::bind(ANY)).unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    runtime.spawn(axum::serve(listener, axum::Router::new().fallback(receive)).into_future());
+    let mut command = weir(&[
+        "dev",
+        "--storage=memory",
+        "--listen",
+        ANY,
+        "--admin-listen",
+        ANY,
+        "--peer-listen",
+        ANY,
+    ]);
+    command.envs([
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", &*endpoint),
+        ("OTEL_EXPORTER_OTLP_HEADERS", "x-key=k"),
+        ("OTEL_EXPORTER_OTLP_TRACES_HEADERS", ""),
+        ("OTEL_RESOURCE_ATTRIBUTES", "team=a%2Cb"),
+        ("OTEL_TRACES_SAMPLER", "ALWAYS_ON"),
+        ("OTEL_BSP_SCHEDULE_DELAY", "20"),
+    ]);
+    let server = Server::spawn_command(command, home.path());
+    // The second is exported only by `always_on`, and only after the response to the first export.
+    for (parent, is_continued) in [
+        ("00-abcdef-1-1", false),
+        (&format!("00-{}-{PARENT}-00", "1".repeat(32)), true),
+    ] {
+        send(
+            "GET",
+            &format!("{}/nothing", server.url),
+            &[("traceparent", parent)],
+            "",
+        );
+        let (headers, export) = exports.recv_timeout(LONG).unwrap();
+        assert_eq!(headers["x-key"], "k");
+        let batch = &export.resource_spans[0];
+        assert!(format!("{:?}", batch.resource).contains("\"a,b\""), "{batch:?}");
+        assert_eq!(batch.scope_spans[0].spans[0].parent_span_id.is_empty(), !is_continued);
+    }
+    assert!(log_of(server).contains("over quota"));
 }
 
 /// Starts a collector. Returns its URL, and each span with the node that sent it.

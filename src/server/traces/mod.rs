@@ -1,6 +1,12 @@
 //! Exports spans by OTLP over HTTP, as the standard `OTEL_*` variables configure it.
 //!
 //! The SDK batches spans on a thread of its own and drops them when its queue is full, so requests never wait for the collector.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `variables` | reads the variables as they are specified |
+
+mod variables;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,16 +16,19 @@ use async_trait::async_trait;
 use opentelemetry::{KeyValue, global};
 use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
 use opentelemetry_otlp::{SpanExporter, WithExportConfig as _, WithHttpConfig as _};
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
+use opentelemetry_sdk::resource::TelemetryResourceDetector;
 use opentelemetry_sdk::trace::SdkTracerProvider;
+use prost::Message as _;
 use reqwest::Url;
 use tokio::runtime::Handle;
 use weir_tls::ClientFiles;
 
 use crate::failure_log::FailureLog;
 use crate::http_client;
+use variables::{option, pairs, sampler, variable};
 
 /// Defaults of the OTLP specification.
 const DEFAULT_ENDPOINT: &str = "http://localhost:4318";
@@ -27,6 +36,9 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long the last spans may delay a shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A longer response of the collector is not read.
+const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
 /// The process's exporter, if there is one.
 #[derive(Default)]
@@ -41,7 +53,9 @@ impl Traces {
         let exporter = endpoint().and_then(|url| url.map(exporter).transpose());
         let exporter = exporter.inspect_err(|cause| tracing::warn!(%cause, "traces are not exported"));
         Self(exporter.ok().flatten().map(|exporter| {
+            let (name, argument) = (variable("OTEL_TRACES_SAMPLER"), variable("OTEL_TRACES_SAMPLER_ARG"));
             let provider = SdkTracerProvider::builder()
+                .with_sampler(sampler(name.as_deref(), argument.as_deref()))
                 .with_resource(resource(instance))
                 .with_batch_exporter(exporter)
                 .build();
@@ -60,16 +74,6 @@ impl Traces {
             let _ = tokio::task::spawn_blocking(move || provider.shutdown_with_timeout(FLUSH_TIMEOUT)).await;
         }
     }
-}
-
-/// An empty variable counts as unset.
-fn variable(name: &str) -> Option<String> {
-    Some(std::env::var(name).ok()?.trim().to_owned()).filter(|value| !value.is_empty())
-}
-
-/// An option of the exporter: that for traces, or else that for all signals.
-fn option(name: &str) -> Option<String> {
-    variable(&format!("OTEL_EXPORTER_OTLP_TRACES_{name}")).or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{name}")))
 }
 
 fn lists(names: &str, wanted: &str) -> bool {
@@ -117,6 +121,7 @@ fn exporter(url: Url) -> Result<SpanExporter, String> {
     let exporter = SpanExporter::builder()
         .with_http()
         .with_endpoint(url)
+        .with_headers(pairs("the OTLP headers", option("HEADERS")).into_iter().collect())
         .with_timeout(timeout);
     let exporter = exporter
         .with_http_client(collector)
@@ -128,12 +133,13 @@ fn exporter(url: Url) -> Result<SpanExporter, String> {
 
 /// Later attributes override earlier ones.
 fn resource(instance: &str) -> Resource {
+    let attributes = pairs("OTEL_RESOURCE_ATTRIBUTES", variable("OTEL_RESOURCE_ATTRIBUTES"));
     Resource::builder_empty()
         .with_service_name("weir")
         .with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
         .with_attribute(KeyValue::new("service.instance.id", instance.to_owned()))
         .with_detector(Box::new(TelemetryResourceDetector))
-        .with_detector(Box::new(EnvResourceDetector::new()))
+        .with_attributes(attributes.into_iter().map(|(key, value)| KeyValue::new(key, value)))
         .with_attributes(variable("OTEL_SERVICE_NAME").map(|name| KeyValue::new("service.name", name)))
         .build()
 }
@@ -166,12 +172,33 @@ impl HttpClient for Collector {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let (head, body) = request.into_parts();
         let request = self.client.post(head.uri.to_string()).headers(head.headers).body(body);
-        let response = self.runtime.spawn(async move { request.send().await }).await?;
-        let response = response.map_err(|error| self.failed(http_client::describe(error)))?;
+        let exchange = async move {
+            let mut response = request.send().await?;
+            let rejection = rejection(&mut response).await;
+            Ok((response, rejection))
+        };
+        let response = self.runtime.spawn(exchange).await?;
+        let (response, rejection) = response.map_err(|error| self.failed(http_client::describe(error)))?;
         if !response.status().is_success() {
             self.failed(format!("the collector responded with {}", response.status()));
+        } else if let Some(rejection) = rejection {
+            self.failed(rejection);
         }
         // Status and headers decide about a retry.
         Ok(Response::from(response).map(|_| Bytes::new()))
     }
+}
+
+/// What a collector says of a partial success, which must not be retried.
+async fn rejection(response: &mut reqwest::Response) -> Option<String> {
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.ok()? {
+        body.extend_from_slice(&chunk);
+        if body.len() > MAX_RESPONSE_BYTES {
+            return None;
+        }
+    }
+    let partial = ExportTraceServiceResponse::decode(&*body).ok()?.partial_success?;
+    let (spans, message) = (partial.rejected_spans, partial.error_message);
+    (spans > 0 || !message.is_empty()).then(|| format!("the collector rejected {spans} of the spans: {message:?}"))
 }
