@@ -26,6 +26,7 @@ test("usage leads to a prefix, whose policy is previewed, set, edited and delete
   await button("Edit", row(prefix)).click()
   await fill("Stream quota", "1")
   await button("Review").click()
+  await shows("Old retain 500 B, retain 30 d New retain 500 B, retain 30 d, at most 1 stream")
   await confirm("Apply policy")
   await shows("500 B or 30 d – 1 of 1 Used up", row(prefix))
   const [policy] = (await admin("policies")).policies
@@ -35,6 +36,7 @@ test("usage leads to a prefix, whose policy is previewed, set, edited and delete
   await shows("A quota is used up")
   await link("View policies").click()
   await button("Delete").click()
+  await shows("This ends: retain 500 B, retain 30 d, at most 1 stream.", dialog)
   await confirm("Delete policy")
   await shows("No policies yet")
 })

@@ -95,6 +95,17 @@ test("streams are browsed by folder, page and prefix", async () => {
   assert.equal(await page.getByRole("searchbox").inputValue(), "tree/b/")
   await fill("Search by prefix", "tree/z")
   await shows("No streams match")
+  await fill("Search by prefix", "https://example.org:4437/v1/stream/tree/%62/")
+  await link("2").waitFor()
+  await fill("Search by prefix", "tree/*")
+  await shows("the prefix “tree/” selects")
+  await button("New stream").click()
+  await fill("Name", "v1/stream/typed")
+  await button("Create", dialog).click()
+  await shows("what follows /v1/stream/: “typed”", dialog)
+  await fill("Name", "/v1/stream/typed%20path")
+  await confirm("Create")
+  await page.getByRole("heading", { name: "typed path" }).waitFor()
 })
 
 test("a confirmation does not apply to a stream that was re-created meanwhile", async () => {

@@ -15,6 +15,7 @@ interface StreamUsage {
 }
 
 export interface Usage extends Totals {
+  prefix: string
   tiered_bytes: number
   prefixes: (Totals & { prefix: string })[]
   truncated: boolean
@@ -57,6 +58,11 @@ export function changePolicy({ kind, policy }: PolicyChange, dry_run?: true): Ap
     : post("v1/policies/delete", { prefix: policy.prefix, dry_run })
 }
 
-export async function previewPolicy(change: PolicyChange, signal: AbortSignal): Promise<Usage> {
-  return jsonOf(await send({ ...changePolicy(change, true), timeoutMs: SCAN_TIMEOUT_MS }, signal))
+/** A dry run, with the policies as they are now. */
+export async function previewPolicy(
+  change: PolicyChange,
+  signal: AbortSignal,
+): Promise<Usage & { policies: Policy[] }> {
+  const usage = jsonOf<Usage>(await send({ ...changePolicy(change, true), timeoutMs: SCAN_TIMEOUT_MS }, signal))
+  return { ...usage, policies: await listPolicies(signal) }
 }

@@ -7,6 +7,7 @@ import { formatOffset, parseOffset } from "./offset"
 export interface StreamEntry {
   name: string
   content_type: string
+  next_offset: string
   closed: boolean
   total_bytes: number
   message_count: number

@@ -4,6 +4,7 @@ import { useQuery } from "../lib/useQuery"
 import { Loaded } from "../ui/Loaded"
 import { Notice } from "../ui/Notice"
 import { RequestDialog } from "../ui/RequestDialog"
+import { PolicyDiff } from "./PolicyDiff"
 
 const WORDING = {
   set: { title: "Apply this policy?", action: "Apply policy", done: "Policy applied" },
@@ -29,12 +30,12 @@ export function ConfirmPolicyDialog({ change, onDone, onClose }: Props) {
       onClose={onClose}
     >
       <Loaded query={preview}>
-        {({ bytes, streams, drops }) => (
+        {({ prefix, bytes, streams, drops, policies }) => (
           <>
             <p>
-              <strong class="name">{change.policy.prefix}</strong> has {formatBytes(bytes)} in{" "}
-              {plural(streams, "stream")}.{change.kind === "set" && " Any policy that it has now is replaced."}
+              <strong class="name">{prefix}</strong> has {formatBytes(bytes)} in {plural(streams, "stream")}.
             </p>
+            <PolicyDiff prefix={prefix} policies={policies} next={change.kind === "set" ? change.policy : undefined} />
             {drops?.bytes ? (
               <Notice tone="warning">
                 This drops up to {formatBytes(drops.bytes)} from {plural(drops.streams, "stream")} now, and cannot be

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks"
-import { parseOffset } from "../api/offset"
 import { appendToStream, closeStream, deleteStream, forkStream, type Stream, trimStream } from "../api/streams"
 import { formatBytes } from "../lib/format"
+import { nameIn, parseNewName, parsePosition } from "../lib/input"
 import { href } from "../lib/route"
 import { parentOf } from "../lib/url"
 import { formatOf } from "../messages/rows"
@@ -51,9 +51,9 @@ export function ForkDialog({ stream, position, onClose }: Props) {
       title="Fork the stream"
       action="Fork"
       done="Fork created"
-      next={href("stream", { name: name.trim() })}
+      next={href("stream", { name: nameIn(name) })}
       onClose={onClose}
-      request={() => forkStream(stream, name.trim(), offset.trim() ? parseOffset(offset) : undefined)}
+      request={() => forkStream(stream, parseNewName(name), offset.trim() ? parsePosition(offset, stream) : undefined)}
     >
       <Field label="Name of the fork" required value={name} onValue={setName} />
       <Field
@@ -77,7 +77,7 @@ export function TrimDialog({ stream, position, onClose }: Props) {
       destructive
       next={href("stream", { name: stream.name })}
       onClose={onClose}
-      request={() => trimStream(stream, parseOffset(offset))}
+      request={() => trimStream(stream, parsePosition(offset, stream))}
     >
       <p>
         This drops the messages of <strong class="name">{stream.name}</strong> before the offset, and cannot be undone.

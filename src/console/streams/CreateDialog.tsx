@@ -1,5 +1,6 @@
 import { useState } from "preact/hooks"
 import { createStream } from "../api/streams"
+import { nameIn, parseNewName } from "../lib/input"
 import { parseQuantity, SECONDS } from "../lib/quantity"
 import { href } from "../lib/route"
 import { Field } from "../ui/Field"
@@ -16,9 +17,9 @@ export function CreateDialog({ prefix, onClose }: { prefix: string; onClose: () 
       title="New stream"
       action="Create"
       done="Stream created"
-      next={href("stream", { name: name.trim() })}
+      next={href("stream", { name: nameIn(name) })}
       onClose={onClose}
-      request={() => createStream(name.trim(), contentType, parseQuantity(ttl, SECONDS))}
+      request={() => createStream(parseNewName(name), contentType, parseQuantity(ttl, SECONDS))}
     >
       <Field label="Name" placeholder="chat/lobby" required value={name} onValue={setName} />
       <div class="field-row">

@@ -1,6 +1,7 @@
 import { Plus, Rows3, SearchX } from "lucide-preact"
 import { useState } from "preact/hooks"
 import { listStreams, type StreamList } from "../api/streams"
+import { prefixAdvice } from "../lib/input"
 import { parentOf } from "../lib/url"
 import { useQuery } from "../lib/useQuery"
 import { Breadcrumbs } from "../ui/Breadcrumbs"
@@ -27,7 +28,7 @@ export function StreamsPage({ prefix, after }: { prefix: string; after?: string 
   const empty =
     prefix || after ? (
       <Empty icon={SearchX} title="No streams match">
-        The search matches the beginning of the whole name, and is case-sensitive.
+        {prefixAdvice(prefix) ?? "The search matches the beginning of the whole name, and is case-sensitive."}
       </Empty>
     ) : (
       <Empty icon={Rows3} title="No streams yet">

@@ -1,5 +1,6 @@
 import { Search } from "lucide-preact"
 import { useLayoutEffect, useRef } from "preact/hooks"
+import { parsePrefix } from "../lib/input"
 import { href, type View } from "../lib/route"
 
 const DEBOUNCE_MS = 200
@@ -35,7 +36,7 @@ export function PrefixSearch({ view, prefix }: { view: View; prefix: string }) {
   const search = (text: string) => {
     clearTimeout(timer.current)
     timer.current = window.setTimeout(() => {
-      searched.current = text.replace(/^\/(v1\/stream\/)?/, "")
+      searched.current = parsePrefix(text)
       location.replace(href(view, { prefix: searched.current }))
     }, DEBOUNCE_MS)
   }
