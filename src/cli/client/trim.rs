@@ -3,7 +3,7 @@
 use clap::Args;
 use reqwest::Method;
 use serde_json::json;
-use weir_protocol::headers;
+use weir_protocol::{Offset, headers};
 
 use crate::client::error::ClientError;
 use crate::client::http::Client;
@@ -28,9 +28,12 @@ pub(crate) async fn run(client: &Client, args: &TrimArgs) -> Result<(), ClientEr
     let before = offset::resolve(client, &args.name, &args.before).await?;
     // No retries: `now` would drop what was appended in between.
     let request = client.stream(Method::POST, &args.name);
-    let response = client.send(request.header(headers::WEIR_TRIM_BEFORE, before)).await?;
+    let response = client.send(request.header(headers::WEIR_TRIM_BEFORE, &before)).await?;
     let earliest = response.header(headers::STREAM_EARLIEST_OFFSET);
     let earliest = earliest.ok_or(ClientError::NoStreamServer("Stream-Earliest-Offset"))?;
+    if Offset::parse(&before).is_ok() && earliest < before.as_str() {
+        output::say("weir: the offset lies inside a message, which stays whole");
+    }
     let value = json!({ "stream": args.name.as_str(), "earliest_offset": earliest });
     output::report(args.json, &value, &format!("{}: begins at {earliest}", args.name))
 }

@@ -159,6 +159,8 @@ fn a_trimmed_target_resumes_and_a_gap_in_the_source_is_refused() {
         server
             .stream(&["create", name, "--content-type", content_type, "--data", "1\n"])
             .ok();
+        // By itself, so that the target has a message boundary here.
+        copy().ok();
         let first = tail(&server, name);
         server.stream(&["append", name, "2\n"]).ok();
         copy().ok();

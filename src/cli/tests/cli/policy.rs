@@ -64,7 +64,9 @@ fn a_trim_keeps_a_binary_message_whole() {
         ("11", "third"),
         ("15", "third"),
     ] {
-        server.stream(&["trim", "binary", "--before", before]).ok();
+        let done = server.stream(&["trim", "binary", "--before", before]);
+        assert_eq!(done.err.contains("stays whole"), before != "11", "{}", done.err);
+        done.ok();
         assert_eq!(server.text("binary"), left);
     }
     let metrics = server.admin("/metrics").1;
