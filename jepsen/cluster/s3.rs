@@ -21,6 +21,7 @@ pub(crate) const BUCKET: &str = "weir-test";
 pub(crate) const ACCESS_KEY: &str = "weir-test-key";
 pub(crate) const SECRET_KEY: &str = "weir-test-secret";
 
+const UPLOAD_ID: &str = "x-amz-meta-weir-upload";
 const PAGE_ENTRIES: usize = 2;
 const MIN_PART_BYTES: usize = 5 << 20;
 
@@ -64,6 +65,11 @@ pub(crate) struct Bucket {
     /// The parts of unfinished uploads, by key.
     pub(crate) uploads: BTreeMap<String, BTreeMap<u32, Bytes>>,
     pub(crate) completed_uploads: u64,
+    /// Puts need a checksum header, as with Object Lock.
+    pub(crate) is_locked: bool,
+    /// The metadata that identifies an upload, by key: of objects, and of unfinished uploads.
+    upload_ids: BTreeMap<String, String>,
+    pending_ids: BTreeMap<String, String>,
 }
 
 /// Serves the bucket.
@@ -177,8 +183,18 @@ impl Bucket {
         let (BUCKET, key) = path.split_once('/').unwrap_or((path, "")) else {
             return error(StatusCode::NOT_FOUND, "NoSuchBucket");
         };
-        let (key, tag) = (key.to_owned(), [("etag", "\"1\"")]);
+        let (key, id) = (key.to_owned(), header(UPLOAD_ID).unwrap_or_default().to_owned());
+        let stored_id = self.upload_ids.get(&key).cloned().unwrap_or_default();
+        let tag = [("etag", format!("\"1{stored_id}\"")), (UPLOAD_ID, stored_id)];
+        let is_taken = header("if-none-match") == Some("*") && self.objects.contains_key(&key);
         match (parts.method.as_str(), query.contains_key("uploadId")) {
+            (_, true) if !self.uploads.contains_key(&key) => error(StatusCode::NOT_FOUND, "NoSuchUpload"),
+            _ if is_taken => error(StatusCode::PRECONDITION_FAILED, "PreconditionFailed"),
+            ("PUT", _) if self.is_locked && header("x-amz-checksum-sha256").is_none() => {
+                let message = "Content-MD5 OR x-amz-checksum- HTTP header is required";
+                let body = format!("<Error><Code>InvalidRequest</Code><Message>{message}</Message></Error>");
+                (StatusCode::BAD_REQUEST, body).into_response()
+            }
             ("GET", _) if key.is_empty() => self.list(query).into_response(),
             ("GET", _) if self.archived.contains(&key) => error(StatusCode::FORBIDDEN, "InvalidObjectState"),
             ("GET", _) => match self.objects.get(&key) {
@@ -186,6 +202,7 @@ impl Bucket {
                 None => error(StatusCode::NOT_FOUND, "NoSuchKey"),
             },
             ("PUT", false) => {
+                self.upload_ids.insert(key.clone(), id);
                 self.objects.insert(key, body);
                 tag.into_response()
             }
@@ -194,7 +211,8 @@ impl Bucket {
                 StatusCode::NO_CONTENT.into_response()
             }
             ("POST", false) => {
-                self.uploads.insert(key, BTreeMap::new());
+                self.pending_ids.insert(key.clone(), id);
+                self.uploads.entry(key).or_default();
                 "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>".into_response()
             }
             ("PUT", true) => {
@@ -219,6 +237,7 @@ impl Bucket {
         {
             return error(StatusCode::BAD_REQUEST, "EntityTooSmall");
         }
+        self.upload_ids.extend(self.pending_ids.remove_entry(&key));
         self.objects.insert(key, parts.concat().into());
         self.completed_uploads += 1;
         "<CompleteMultipartUploadResult><ETag>\"1\"</ETag></CompleteMultipartUploadResult>".into_response()

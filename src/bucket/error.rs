@@ -3,6 +3,7 @@
 use std::error::Error as _;
 use std::io;
 
+use object_store::client::HttpError;
 use thiserror::Error;
 
 /// Why a bucket cannot be used.
@@ -26,10 +27,7 @@ pub enum BucketError {
 impl From<object_store::Error> for BucketError {
     fn from(error: object_store::Error) -> Self {
         let text = error.to_string();
-        let element = |name: &str| {
-            let (_, rest) = text.split_once(&format!("<{name}>"))?;
-            rest.split_once('<').map(|(value, _)| value.trim_end_matches('.'))
-        };
+        let element = |name| element(&text, name).map(|value| value.trim_end_matches('.'));
         match (&error, element("Code")) {
             (object_store::Error::NotFound { .. }, None | Some("NoSuchKey")) => Self::Missing,
             (_, Some("InvalidRange")) => Self::Truncated,
@@ -41,6 +39,93 @@ impl From<object_store::Error> for BucketError {
                 advice(code)
             )),
             (_, None) => Self::Failed(with_cause(&error, &text)),
+        }
+    }
+}
+
+/// The text of the first XML element with this name.
+pub(crate) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
+    rest.split_once('<').map(|(value, _)| value)
+}
+
+/// Whether a bucket with Object Lock has refused an upload without a checksum header.
+pub(crate) fn lacks_checksum(error: &object_store::Error) -> bool {
+    element(&error.to_string(), "Message")
+        .is_some_and(|message| message.contains("x-amz-checksum-") || message.contains("Content-MD5"))
+}
+
+/// A failed request, with what a caller can do about it.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    pub(crate) error: BucketError,
+    pub(crate) kind: Kind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// The same request may succeed later.
+    Transient,
+    Denied,
+    /// A conditional write found an object.
+    Exists,
+    /// The upload is completed or aborted.
+    NoSuchUpload,
+    /// The server lacks a feature that the request uses.
+    Unsupported,
+    Other,
+}
+
+impl Failure {
+    pub(crate) fn new(kind: Kind, text: impl Into<String>) -> Self {
+        let error = BucketError::Failed(text.into());
+        Self { error, kind }
+    }
+}
+
+impl From<object_store::Error> for Failure {
+    fn from(error: object_store::Error) -> Self {
+        // The library's type that has the status is private.
+        let text = error.to_string();
+        let status = text
+            .split_once("status code: ")
+            .and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
+        let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
+        let kind = match (element(&text, "Code"), status) {
+            // The first two may come with 200, and the others with 400 or 409.
+            (
+                Some(
+                    "InternalError"
+                    | "SlowDown"
+                    | "RequestTimeout"
+                    | "IncompleteBody"
+                    | "BadDigest"
+                    | "XAmzContentSHA256Mismatch"
+                    | "OperationAborted"
+                    | "ConditionalRequestConflict",
+                ),
+                _,
+            ) => Kind::Transient,
+            (Some("NoSuchUpload"), _) => Kind::NoSuchUpload,
+            (Some("NotImplemented"), _) | (_, Some(501)) => Kind::Unsupported,
+            (_, Some(408 | 429 | 500..)) => Kind::Transient,
+            (_, Some(403)) => Kind::Denied,
+            (_, Some(304 | 412)) => Kind::Exists,
+            _ if matches!(error, object_store::Error::NotImplemented { .. }) => Kind::Unsupported,
+            _ if causes.any(|cause| cause.is::<HttpError>()) => Kind::Transient,
+            _ => Kind::Other,
+        };
+        let error = error.into();
+        Self { error, kind }
+    }
+}
+
+impl From<Failure> for io::Error {
+    fn from(Failure { error, kind }: Failure) -> Self {
+        match kind {
+            Kind::Denied => Self::new(io::ErrorKind::PermissionDenied, error),
+            Kind::Exists => Self::new(io::ErrorKind::AlreadyExists, error),
+            _ => error.into(),
         }
     }
 }

@@ -4,19 +4,26 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
-use object_store::ObjectStore as _;
+use crate::download::Download;
+use crate::remote::Remote;
+use crate::upload::Upload;
+use crate::{BucketError, BucketUrl};
 
-use crate::transfer::{Download, Upload, start};
-use crate::{Bucket as _, BucketError, BucketUrl, S3};
-
-/// How often a request is retried. That takes some 15 s, which is little beside a transfer that has to begin anew.
-const MAX_RETRIES: usize = 8;
+/// A file or a folder in a [`Folder`].
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Entry {
+    /// Its name in the folder.
+    pub name: String,
+    /// A file's size; `None` for a folder.
+    pub bytes: Option<u64>,
+}
 
 /// A directory, or a path in a bucket.
 #[derive(Debug, Clone)]
 pub struct Folder {
     path: PathBuf,
-    s3: Option<S3>,
+    s3: Option<Remote>,
 }
 
 impl Folder {
@@ -36,7 +43,7 @@ impl Folder {
     pub fn bucket(url: BucketUrl) -> Result<Self, BucketError> {
         Ok(Self {
             path: url.to_string().into(),
-            s3: Some(S3::with_retries(url, MAX_RETRIES)?),
+            s3: Some(Remote::from_env(url)?),
         })
     }
 
@@ -79,26 +86,38 @@ impl Folder {
         Ok(joined)
     }
 
+    /// The folder that has this one, if its path names one.
+    #[must_use]
+    pub fn parent(&self) -> Option<Self> {
+        let mut parent = self.clone();
+        if let Some(s3) = &mut parent.s3 {
+            s3.url.path = s3.url.path.parent()?;
+        }
+        if parent.path.pop() && parent.path.as_os_str().is_empty() {
+            parent.path.push(".");
+        }
+        (parent.path != self.path).then_some(parent)
+    }
+
     /// The names of its files and folders, sorted. A missing folder has none.
     ///
     /// # Errors
     /// [`io::Error`].
     pub fn list(&self) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        if let Some(S3 { store, url, .. }) = self.s3.clone() {
-            let own = url.path.clone();
-            let listed = start(async move { store.list_with_delimiter(Some(&url.path)).await })?.wait()?;
-            let paths = listed.objects.into_iter().map(|object| object.location);
-            // Consoles store a folder as an empty object with the folder's name.
-            let paths = paths.chain(listed.common_prefixes).filter(|path| *path != own);
-            names.extend(paths.filter_map(|path| path.filename().map(str::to_owned)));
-        } else if self.path.exists() {
-            for entry in fs::read_dir(&self.path)? {
-                names.push(entry?.file_name().to_string_lossy().into_owned());
-            }
-        }
-        names.sort();
-        Ok(names)
+        Ok(self.entries()?.into_iter().map(|entry| entry.name).collect())
+    }
+
+    /// As [`Folder::list`], with sizes.
+    ///
+    /// # Errors
+    /// [`io::Error`], of kind `PermissionDenied` without the right to list.
+    pub fn entries(&self) -> io::Result<Vec<Entry>> {
+        let mut entries = match &self.s3 {
+            Some(s3) => s3.list()?,
+            None => list_directory(&self.path)?,
+        };
+        entries.sort();
+        Ok(entries)
     }
 
     /// Opens a file, and returns its size too.
@@ -131,8 +150,19 @@ impl Folder {
     /// [`io::Error`].
     pub fn create(&self, name: &str) -> io::Result<FileWriter> {
         Ok(FileWriter(match &self.s3 {
-            Some(s3) => Target::Object(Box::new(Upload::new(s3, name)?)),
+            Some(s3) => Target::Object(Box::new(Upload::new(s3, name, false)?)),
             None => Target::File(File::create(self.path.join(name))?),
+        }))
+    }
+
+    /// Creates a file that must not exist. A server without conditional writes replaces it all the same.
+    ///
+    /// # Errors
+    /// [`io::Error`]. If the file exists, this or [`FileWriter::finish`] fails with the kind `AlreadyExists`.
+    pub fn create_new(&self, name: &str) -> io::Result<FileWriter> {
+        Ok(FileWriter(match &self.s3 {
+            Some(s3) => Target::Object(Box::new(Upload::new(s3, name, true)?)),
+            None => Target::File(File::create_new(self.path.join(name))?),
         }))
     }
 
@@ -151,12 +181,24 @@ impl Folder {
     /// # Errors
     /// [`io::Error`].
     pub fn remove(&self, name: &str) -> io::Result<()> {
-        let Some(s3) = self.s3.clone() else {
-            return fs::remove_file(self.path.join(name));
-        };
-        let name = name.to_owned();
-        Ok(start(async move { Ok(s3.delete(&name).await) })?.wait()??)
+        match &self.s3 {
+            Some(s3) => s3.remove(name),
+            None => fs::remove_file(self.path.join(name)),
+        }
     }
+}
+
+fn list_directory(path: &Path) -> io::Result<Vec<Entry>> {
+    let entries = match fs::read_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let describe = |entry: fs::DirEntry| Entry {
+        name: entry.file_name().to_string_lossy().into_owned(),
+        // A dangling link, or a file that was just removed, counts as an empty file.
+        bytes: fs::metadata(entry.path()).map_or(Some(0), |found| (!found.is_dir()).then_some(found.len())),
+    };
+    entries.map(|entry| entry.map(describe)).collect()
 }
 
 /// A file that is being written. It is complete after [`FileWriter::finish`].

@@ -3,22 +3,31 @@
 //! | file | contents |
 //! |---|---|
 //! | `url` | `s3://bucket/path` |
-//! | `s3` | [`Bucket`] on S3 and compatible servers, configured by the `AWS_*` variables |
+//! | `client` | the library's clients, configured by the `AWS_*` variables |
+//! | `listing` | hides keys that the library cannot represent |
+//! | `s3` | [`Bucket`] on S3 and compatible servers, for callers that must fail quickly |
 //! | `hedge` | repeats a request that stalls |
 //! | `error` | failures, with the server's reason |
 //! | `folder` | files in a directory or in a bucket, behind one blocking interface |
-//! | `transfer` | blocking reads and writes of large objects, in bounded memory |
+//! | `remote` | a folder's blocking requests to a bucket |
+//! | `retry` | retries those requests through an outage |
+//! | `download`, `upload` | reads and writes of large objects, in bounded memory |
 //!
 //! Invariants:
 //! - An object appears whole or not at all.
 //! - A read returns all that was asked for, or fails.
 //! - No message contains a credential.
 
+mod client;
+mod download;
 mod error;
 mod folder;
 mod hedge;
+mod listing;
+mod remote;
+mod retry;
 mod s3;
-mod transfer;
+mod upload;
 mod url;
 
 use std::ops::Range;
@@ -28,7 +37,7 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 
 pub use crate::error::BucketError;
-pub use crate::folder::{FileWriter, Folder};
+pub use crate::folder::{Entry, FileWriter, Folder};
 pub use crate::s3::S3;
 pub use crate::url::BucketUrl;
 

@@ -1,0 +1,162 @@
+//! Builds the library's clients from the `AWS_*` variables.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use ::url::Url;
+use http::header::IF_NONE_MATCH;
+use http::{HeaderMap, HeaderValue};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
+use object_store::client::{HttpClient, HttpConnector, HttpService};
+use object_store::{BackoffConfig, ClientOptions, RetryConfig};
+use weir_tls::ClientFiles;
+
+use crate::error::lacks_checksum;
+use crate::listing::WithoutForeignKeys;
+use crate::{BucketError, BucketUrl};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a request may make no progress before it fails. A limit on the whole request would end long transfers.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The checked variables.
+pub(crate) struct Settings {
+    builder: AmazonS3Builder,
+    endpoint: Option<Url>,
+    needs_checksum: Arc<AtomicBool>,
+}
+
+impl Settings {
+    pub(crate) fn from_env(url: &BucketUrl) -> Result<Self, BucketError> {
+        let mut builder = AmazonS3Builder::new();
+        for (name, value) in std::env::vars_os() {
+            let name = name.to_str().filter(|name| name.starts_with("AWS_"));
+            let key = name.and_then(|name| name.to_ascii_lowercase().parse().ok());
+            // Templates leave variables empty, and secrets that were made from files end with a newline.
+            if let Some((key, value)) = key.zip(value.to_str().map(str::trim).filter(|value| !value.is_empty())) {
+                if value.contains(char::is_control) {
+                    return Err(BucketError::Invalid(format!(
+                        "{} has a control character",
+                        name.unwrap_or_default()
+                    )));
+                }
+                builder = builder.with_config(key, value);
+            }
+        }
+        let endpoint = [Key::S3Endpoint, Key::Endpoint]
+            .iter()
+            .find_map(|key| builder.get_config_value(key));
+        let endpoint = endpoint.as_deref().map(parse_endpoint).transpose()?;
+        let is_region = |region: &str| {
+            region
+                .chars()
+                .all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter))
+        };
+        if !builder.get_config_value(&Key::Region).as_deref().is_none_or(is_region) {
+            return Err(BucketError::Invalid(
+                "AWS_REGION must be a name such as eu-west-1".to_owned(),
+            ));
+        }
+        Ok(Self {
+            // Not every compatible server deletes in bulk.
+            builder: builder.with_bucket_name(&url.bucket).with_disable_bulk_delete(true),
+            endpoint,
+            needs_checksum: Arc::default(),
+        })
+    }
+
+    /// The library's own HTTP client knows no `AWS_CA_BUNDLE`, and needs the system's CAs even for plain HTTP.
+    pub(crate) fn http_client(
+        &self,
+        configure: impl FnOnce(reqwest::ClientBuilder) -> reqwest::ClientBuilder,
+    ) -> Result<reqwest::Client, BucketError> {
+        let files = ClientFiles {
+            authorities: std::env::var_os("AWS_CA_BUNDLE")
+                .filter(|path| !path.is_empty())
+                .map(PathBuf::from),
+            identity: None,
+        };
+        let builder = weir_tls::http_client(self.endpoint.as_ref(), &files, &["http/1.1"])
+            .map_err(|error| BucketError::Invalid(format!("the bucket's CAs: {error}")))?;
+        configure(builder.connect_timeout(CONNECT_TIMEOUT))
+            .build()
+            .map_err(|error| BucketError::Invalid(error.to_string()))
+    }
+
+    pub(crate) fn stores(&self, http: impl HttpService, max_retries: usize) -> Result<Stores, BucketError> {
+        let retry = RetryConfig {
+            backoff: BackoffConfig::default(),
+            max_retries,
+            ..RetryConfig::default()
+        };
+        let build = |builder: AmazonS3Builder| {
+            let built = builder.build();
+            built.map_err(|error| BucketError::Invalid(format!("the AWS_* variables: {error}")))
+        };
+        let connector = Connector(HttpClient::new(WithoutForeignKeys(http)));
+        let builder = self.builder.clone().with_retry(retry).with_http_connector(connector);
+        let plain = build(builder.clone())?;
+        let builder = builder.with_credentials(Arc::clone(plain.credentials()));
+        let if_absent = HeaderMap::from_iter([(IF_NONE_MATCH, HeaderValue::from_static("*"))]);
+        Ok(Stores {
+            plain,
+            with_checksum: build(builder.clone().with_checksum_algorithm(Checksum::SHA256))?,
+            if_absent: build(builder.with_client_options(ClientOptions::new().with_default_headers(if_absent)))?,
+            needs_checksum: Arc::clone(&self.needs_checksum),
+        })
+    }
+}
+
+/// Clients that share their connections and credentials, and differ in options that the library cannot set per request.
+#[derive(Debug)]
+pub(crate) struct Stores {
+    plain: AmazonS3,
+    with_checksum: AmazonS3,
+    /// Completes an upload only if its key is free.
+    pub(crate) if_absent: AmazonS3,
+    /// A bucket with Object Lock demands a checksum header that some other servers refuse, so it is sent on demand only.
+    needs_checksum: Arc<AtomicBool>,
+}
+
+impl Stores {
+    pub(crate) fn current(&self) -> &AmazonS3 {
+        if self.needs_checksum.load(Ordering::Relaxed) {
+            &self.with_checksum
+        } else {
+            &self.plain
+        }
+    }
+
+    /// Sends a request that stores an object, and again with a checksum if the bucket demands one.
+    pub(crate) async fn put<'a, T, F: Future<Output = object_store::Result<T>>>(
+        &'a self,
+        request: impl Fn(&'a AmazonS3) -> F,
+    ) -> object_store::Result<T> {
+        match request(self.current()).await {
+            Err(error) if lacks_checksum(&error) => self.needs_checksum.store(true, Ordering::Relaxed),
+            result => return result,
+        }
+        request(&self.with_checksum).await
+    }
+}
+
+fn parse_endpoint(text: &str) -> Result<Url, BucketError> {
+    let is_plain = |url: &Url| url.username().is_empty() && url.password().is_none() && !text.contains([' ', '?', '#']);
+    let url = Url::parse(text).ok().filter(is_plain);
+    url.filter(|url| matches!(url.scheme(), "http" | "https"))
+        .ok_or_else(|| {
+            BucketError::Invalid("AWS_ENDPOINT_URL must be an address such as https://s3.example.org".to_owned())
+        })
+}
+
+#[derive(Debug)]
+struct Connector(HttpClient);
+
+impl HttpConnector for Connector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(self.0.clone())
+    }
+}

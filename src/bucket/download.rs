@@ -1,0 +1,103 @@
+//! Reads an object of any size, and resumes for as long as that makes progress.
+
+use std::io::{self, Read};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes};
+use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore as _, ObjectStoreExt as _};
+use tokio::time::timeout;
+
+use crate::error::{Failure, Kind};
+use crate::hedge::STALL;
+use crate::remote::{Client, Pending, Remote, start};
+
+pub(crate) struct Download {
+    piece: Bytes,
+    /// The next piece is fetched while the caller works on this one. `None` after an error.
+    next: Option<Pending<(Bytes, Source)>>,
+    unread: u64,
+}
+
+impl Download {
+    /// Also returns the object's size.
+    pub(crate) fn open(remote: &Remote, key: &str) -> io::Result<(Self, u64)> {
+        let (client, path) = (Arc::clone(&remote.client), remote.url.key(key)?);
+        let source = start(async move {
+            let request = || client.stores.current().get(&path);
+            let response = client.retry.send(Duration::ZERO, request).await?;
+            Ok(Source {
+                object: response.meta.clone(),
+                body: response.into_stream(),
+                position: 0,
+                client,
+            })
+        });
+        let source = source?.wait()?;
+        let (piece, unread) = (Bytes::new(), source.object.size);
+        let next = Some(start(source.next())?);
+        Ok((Self { piece, next, unread }, unread))
+    }
+}
+
+impl Read for Download {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.piece.is_empty() && self.unread > 0 {
+            let next = self
+                .next
+                .take()
+                .ok_or_else(|| io::Error::other("the download has failed"));
+            let (piece, source) = next?.wait()?;
+            self.unread = self.unread.saturating_sub(piece.len() as u64);
+            (self.piece, self.next) = (piece, Some(start(source.next())?));
+        }
+        let bytes = buffer.len().min(self.piece.len());
+        self.piece.copy_to_slice(&mut buffer[..bytes]);
+        Ok(bytes)
+    }
+}
+
+type Body = BoxStream<'static, object_store::Result<Bytes>>;
+
+struct Source {
+    client: Arc<Client>,
+    object: ObjectMeta,
+    body: Body,
+    position: u64,
+}
+
+impl Source {
+    /// The next piece, which is empty at the end.
+    async fn next(mut self) -> Result<(Bytes, Self), Failure> {
+        if self.position >= self.object.size {
+            // Reading the body's end returns its connection to the pool.
+            let _ = timeout(STALL, self.body.next()).await;
+            self.body = stream::empty().boxed();
+            return Ok((Bytes::new(), self));
+        }
+        let piece = if let Ok(Some(Ok(piece))) = timeout(STALL, self.body.next()).await {
+            piece
+        } else {
+            let request = || resume(&self.client, &self.object, self.position);
+            let (piece, body) = self.client.retry.send(Duration::ZERO, request).await?;
+            self.body = body;
+            piece
+        };
+        self.position += piece.len() as u64;
+        Ok((piece, self))
+    }
+}
+
+/// Requests the rest of an object. It succeeds only with a first piece, so that retries without progress have an end.
+async fn resume(client: &Client, object: &ObjectMeta, position: u64) -> Result<(Bytes, Body), Failure> {
+    let options = GetOptions::new().with_range(Some(GetRange::Bounded(position..object.size)));
+    let response = client.stores.current().get_opts(&object.location, options).await?;
+    if (&response.meta.e_tag, response.meta.size) != (&object.e_tag, object.size) {
+        return Err(Failure::new(Kind::Other, "the object was replaced while it was read"));
+    }
+    let mut body = response.into_stream();
+    let piece = body.try_next().await?;
+    let piece = piece.ok_or_else(|| Failure::new(Kind::Transient, "the response has no content"))?;
+    Ok((piece, body))
+}

@@ -1,0 +1,119 @@
+//! A path in a bucket, with blocking requests that outlast a bad network.
+//!
+//! Requests run on a runtime of their own. So these calls work on any thread, as calls on files do.
+
+use std::io;
+use std::sync::{Arc, LazyLock, mpsc};
+use std::time::Duration;
+
+use object_store::ObjectStoreExt as _;
+use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::client::{Settings, Stores};
+use crate::error::Failure;
+use crate::folder::Entry;
+use crate::retry::{ReportsProgress, Retry};
+use crate::{BucketError, BucketUrl};
+
+static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+    Builder::new_multi_thread()
+        .worker_threads(1)
+        .thread_name("bucket")
+        .enable_all()
+        .build()
+});
+
+/// A request in flight.
+pub(crate) struct Pending<T>(mpsc::Receiver<Result<T, Failure>>);
+
+pub(crate) fn start<T: Send + 'static>(
+    request: impl Future<Output = Result<T, Failure>> + Send + 'static,
+) -> io::Result<Pending<T>> {
+    let runtime = RUNTIME.as_ref().map_err(|error| io::Error::other(error.to_string()))?;
+    let (sender, receiver) = mpsc::channel();
+    runtime.spawn(async move { drop(sender.send(request.await)) });
+    Ok(Pending(receiver))
+}
+
+impl<T> Pending<T> {
+    pub(crate) fn wait(self) -> io::Result<T> {
+        let result = self
+            .0
+            .recv()
+            .map_err(|_| io::Error::other("a request to the bucket panicked"))?;
+        Ok(result?)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) stores: Stores,
+    pub(crate) retry: Retry,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Remote {
+    pub(crate) url: BucketUrl,
+    pub(crate) client: Arc<Client>,
+}
+
+impl Remote {
+    pub(crate) fn from_env(url: BucketUrl) -> Result<Self, BucketError> {
+        let settings = Settings::from_env(&url)?;
+        let client = Arc::new(Client {
+            stores: settings.stores(ReportsProgress(settings.http_client(|http| http)?), 0)?,
+            retry: Retry::default(),
+        });
+        Ok(Self { url, client })
+    }
+
+    pub(crate) fn list(&self) -> io::Result<Vec<Entry>> {
+        let (client, own) = (Arc::clone(&self.client), self.url.path.clone());
+        let listed = start(async move {
+            let prefix = (!own.is_root()).then(|| format!("{own}/"));
+            let mut options = PaginatedListOptions {
+                delimiter: Some("/".into()),
+                ..PaginatedListOptions::default()
+            };
+            let mut entries = Vec::new();
+            loop {
+                let request = || {
+                    client
+                        .stores
+                        .current()
+                        .list_paginated(prefix.as_deref(), options.clone())
+                };
+                let page = client.retry.send(Duration::ZERO, request).await?;
+                let objects = page
+                    .result
+                    .objects
+                    .into_iter()
+                    .map(|object| (object.location, Some(object.size)));
+                let all = objects.chain(page.result.common_prefixes.into_iter().map(|folder| (folder, None)));
+                // Consoles store a folder as an empty object with the folder's name.
+                entries.extend(all.filter(|(path, _)| *path != own).filter_map(|(path, bytes)| {
+                    let name = path.filename()?.to_owned();
+                    Some(Entry { name, bytes })
+                }));
+                options.page_token = page.page_token.filter(|token| !token.is_empty());
+                if options.page_token.is_none() {
+                    return Ok(entries);
+                }
+            }
+        });
+        listed?.wait()
+    }
+
+    pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
+        let (client, path) = (Arc::clone(&self.client), self.url.key(name)?);
+        let removed = start(async move {
+            let request = || client.stores.current().delete(&path);
+            match client.retry.send(Duration::ZERO, request).await {
+                Err(failure) if failure.error == BucketError::Missing => Ok(()),
+                result => result,
+            }
+        });
+        removed?.wait()
+    }
+}

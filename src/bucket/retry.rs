@@ -1,0 +1,198 @@
+//! Sends the requests of a long transfer: repeats those that stall, and retries those that fail for a passing reason.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use backon::{BackoffBuilder as _, ExponentialBuilder};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use http_body_util::BodyExt as _;
+use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::client::TIMEOUT;
+use crate::error::{Failure, Kind};
+use crate::hedge::{Attempt, STALL, hedged};
+
+/// How long a request is retried once the bucket has responded.
+const PATIENCE: Duration = Duration::from_secs(300);
+
+/// The same before its first response, when the endpoint may be wrong, and after a request was given up.
+const SHORT_PATIENCE: Duration = Duration::from_secs(10);
+
+/// With its jitter, a pause is shorter than [`STALL`].
+const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(50))
+    .with_max_delay(Duration::from_millis(900))
+    .with_jitter()
+    .without_max_times();
+
+/// An upload reports progress in steps of this size.
+const SLICE_BYTES: usize = 64 << 10;
+
+tokio::task_local! {
+    /// Carries an attempt's progress past the library, which has no hook for it.
+    static PROGRESS: Arc<Notify>;
+}
+
+/// The retry policy of one bucket.
+#[derive(Debug, Default)]
+pub(crate) struct Retry {
+    is_reachable: AtomicBool,
+}
+
+impl Retry {
+    /// Sends a request that is safe to repeat. The server may need `expected` for it.
+    pub(crate) async fn send<T, E: Into<Failure>, F: Future<Output = Result<T, E>>>(
+        &self,
+        expected: Duration,
+        request: impl Fn() -> F,
+    ) -> Result<T, Failure> {
+        // Each of the parallel attempts retries by itself, so that none waits for one that has stalled.
+        let retried = |attempt| async { Ok(self.retry(attempt, &request).await) };
+        let result = hedged(STALL + expected, retried).await;
+        result.unwrap_or_else(|error| {
+            Err(Failure {
+                error,
+                kind: Kind::Other,
+            })
+        })
+    }
+
+    async fn retry<T, E: Into<Failure>, F: Future<Output = Result<T, E>>>(
+        &self,
+        attempt: Attempt,
+        request: impl Fn() -> F,
+    ) -> Result<T, Failure> {
+        let (mut pauses, mut first_failure) = (BACKOFF.build(), None);
+        loop {
+            let failure = match watch(&attempt, request()).await {
+                Err(failure) if failure.kind == Kind::Transient => failure,
+                result => {
+                    self.is_reachable.store(true, Ordering::Relaxed);
+                    return result;
+                }
+            };
+            let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
+            let is_reachable = self.is_reachable.load(Ordering::Relaxed);
+            if failing_for >= if is_reachable { PATIENCE } else { SHORT_PATIENCE } {
+                self.is_reachable.store(false, Ordering::Relaxed);
+                let text = format!("{} (retried for {} s)", failure.error, failing_for.as_secs());
+                return Err(Failure::new(Kind::Other, text));
+            }
+            attempt.made_progress();
+            sleep(pauses.next().unwrap_or_default()).await;
+        }
+    }
+}
+
+/// Runs one attempt, until it has made no progress for [`TIMEOUT`].
+async fn watch<T, E: Into<Failure>>(
+    attempt: &Attempt,
+    request: impl Future<Output = Result<T, E>>,
+) -> Result<T, Failure> {
+    let progress = Arc::new(Notify::new());
+    let mut request = pin!(PROGRESS.scope(Arc::clone(&progress), request));
+    loop {
+        tokio::select! {
+            result = &mut request => return result.map_err(Into::into),
+            notified = timeout(TIMEOUT, progress.notified()) => {
+                let silence = format!("the bucket did not respond for {} s", TIMEOUT.as_secs());
+                notified.map_err(|_| Failure::new(Kind::Transient, silence))?;
+                attempt.made_progress();
+            }
+        }
+    }
+}
+
+/// An HTTP client that reports the progress of uploads, so that a slow one is not taken for a stalled one.
+#[derive(Debug)]
+pub(crate) struct ReportsProgress(pub(crate) reqwest::Client);
+
+#[async_trait]
+impl HttpService for ReportsProgress {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let failed = |error: reqwest::Error| HttpError::new(HttpErrorKind::Unknown, error.without_url());
+        let progress = PROGRESS.try_with(Arc::clone).unwrap_or_default();
+        let request = request.map(|body| {
+            if let Some(bytes) = body.as_bytes() {
+                return reqwest::Body::from(bytes.clone());
+            }
+            let slices = body.into_data_stream().map_ok(|data| {
+                let starts = (0..data.len()).step_by(SLICE_BYTES);
+                stream::iter(
+                    starts.map(move |start| Ok::<_, HttpError>(data.slice(start..data.len().min(start + SLICE_BYTES)))),
+                )
+            });
+            reqwest::Body::wrap_stream(slices.try_flatten().inspect(move |_| progress.notify_one()))
+        });
+        let response = self.0.execute(request.try_into().map_err(failed)?).await;
+        Ok(http::Response::from(response.map_err(failed)?).map(|body| HttpResponseBody::new(body.map_err(failed))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    /// Sends a request that fails for `outage` seconds. Returns the error, and the seconds that it took.
+    async fn send(retry: &Retry, kind: Kind, outage: u64) -> (Option<String>, u64) {
+        let start = Instant::now();
+        let result = retry.send(Duration::ZERO, || async {
+            (start.elapsed().as_secs() >= outage)
+                .then_some(())
+                .ok_or(Failure::new(kind, "cause"))
+        });
+        let error = result.await.err().map(|failure| failure.error.to_string());
+        (error, start.elapsed().as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_outage_is_waited_for_once_the_bucket_has_responded() {
+        let retry = Retry::default();
+        assert!(matches!(send(&retry, Kind::Transient, 999).await, (Some(_), 10..=16)));
+        assert_eq!(send(&retry, Kind::Denied, 999).await, (Some("cause".to_owned()), 0));
+        for _ in 0..3 {
+            assert!(matches!(send(&retry, Kind::Transient, 290).await, (None, 290..=296)));
+        }
+        let (error, seconds) = send(&retry, Kind::Transient, 999).await;
+        assert_eq!(error.unwrap(), format!("cause (retried for {seconds} s)"));
+        assert!((300..=306).contains(&seconds));
+        // Cleaning up does not wait as long again.
+        assert!(matches!(send(&retry, Kind::Transient, 999).await, (Some(_), 10..=16)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn retries_do_not_wait_for_an_attempt_that_has_stalled() {
+        let (retry, attempts, start) = (Retry::default(), Cell::new(0), Instant::now());
+        let sent = retry.send(Duration::ZERO, || async {
+            match attempts.replace(attempts.get() + 1) {
+                0 => std::future::pending().await,
+                1..=4 => Err(Failure::new(Kind::Transient, "cause")),
+                _ => Ok(()),
+            }
+        });
+        assert!(sent.await.is_ok() && start.elapsed() < 2 * STALL);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_upload_is_sent_once_and_a_silent_one_is_given_up() {
+        let (retry, attempts) = (Retry::default(), Cell::new(0));
+        let slow = retry.send(Duration::ZERO, || async {
+            attempts.set(attempts.get() + 1);
+            for _ in 0..3600 {
+                sleep(Duration::from_secs(1)).await;
+                PROGRESS.with(|progress| progress.notify_one());
+            }
+            Ok::<_, Failure>(())
+        });
+        assert_eq!((slow.await.is_ok(), attempts.get()), (true, 1));
+        let silent = retry.send(Duration::ZERO, std::future::pending::<Result<(), Failure>>);
+        assert!(silent.await.unwrap_err().error.to_string().contains("did not respond"));
+    }
+}

@@ -1,0 +1,250 @@
+//! Writes an object of any size, in bounded memory.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use object_store::aws::AmazonS3;
+use object_store::multipart::{MultipartStore as _, PartId};
+use object_store::path::Path;
+use object_store::{
+    Attribute, Attributes, MultipartId, ObjectStore as _, ObjectStoreExt as _, PutMode, PutMultipartOptions,
+    PutOptions, PutPayload,
+};
+
+use crate::BucketError;
+use crate::error::{Failure, Kind};
+use crate::remote::{Client, Pending, Remote, start};
+
+/// The metadata with an upload's random id. It tells whether an object is this upload's, if the response was lost.
+const UPLOAD_ID: Attribute = Attribute::Metadata(std::borrow::Cow::Borrowed("weir-upload"));
+
+/// How long a server may need to store a MiB that it has received, and to add a part to an object.
+const TIME_PER_MIB: Duration = Duration::from_millis(250);
+const TIME_PER_PART: Duration = Duration::from_secs(1);
+
+/// S3 takes at most so many parts.
+const MAX_PARTS: usize = 10_000;
+
+/// The size of the part with this index. Some servers want equal parts, so they grow only beyond 31 GiB, to reach 2.4 TiB.
+fn part_bytes(index: usize) -> usize {
+    (16 << 20) << (index / 1000).saturating_sub(1).min(5)
+}
+
+/// Writes an object: with one request if it is small, and otherwise in parts. Holds two parts at most.
+pub(crate) struct Upload {
+    object: Arc<Object>,
+    buffer: Vec<u8>,
+    multipart: Option<Multipart>,
+    parts: Vec<PartId>,
+    last_part: Option<Pending<PartId>>,
+    /// How many parts were begun. One that has failed is missing from `parts`.
+    begun: usize,
+}
+
+#[derive(Clone)]
+struct Multipart {
+    /// All parts must have the kind of checksum that the upload began with.
+    store: AmazonS3,
+    id: MultipartId,
+}
+
+impl Upload {
+    /// An exclusive upload replaces no object, if the server has conditional writes.
+    pub(crate) fn new(remote: &Remote, key: &str, is_exclusive: bool) -> io::Result<Self> {
+        let object = Object {
+            client: Arc::clone(&remote.client),
+            path: remote.url.key(key)?,
+            attributes: Attributes::from_iter([(UPLOAD_ID, uuid::Uuid::new_v4().to_string())]),
+            is_exclusive,
+        };
+        Ok(Self {
+            object: Arc::new(object),
+            buffer: Vec::new(),
+            multipart: None,
+            parts: Vec::new(),
+            last_part: None,
+            begun: 0,
+        })
+    }
+
+    fn send_part(&mut self) -> io::Result<()> {
+        if self.begun == MAX_PARTS {
+            return Err(io::Error::other("it is larger than an object can be"));
+        }
+        self.flush()?;
+        let multipart = match &mut self.multipart {
+            Some(multipart) => multipart,
+            none => none.insert(start(Arc::clone(&self.object).begin())?.wait()?),
+        };
+        let (index, data) = (self.begun, std::mem::take(&mut self.buffer).into());
+        self.begun += 1;
+        self.last_part = Some(start(Arc::clone(&self.object).put_part(
+            multipart.clone(),
+            index,
+            data,
+        ))?);
+        Ok(())
+    }
+
+    pub(crate) fn finish(mut self) -> io::Result<()> {
+        let object = Arc::clone(&self.object);
+        let Some(multipart) = self.multipart.clone() else {
+            return start(object.put(std::mem::take(&mut self.buffer).into()))?.wait();
+        };
+        if !self.buffer.is_empty() {
+            self.send_part()?;
+        }
+        self.flush()?;
+        start(object.complete(multipart, self.parts.clone()))?.wait()?;
+        self.multipart = None;
+        Ok(())
+    }
+}
+
+impl Write for Upload {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        if self.buffer.len() == part_bytes(self.begun) {
+            self.send_part()?;
+        }
+        let room = part_bytes(self.begun) - self.buffer.len();
+        self.buffer.reserve_exact(room);
+        let taken = &data[..data.len().min(room)];
+        self.buffer.extend_from_slice(taken);
+        Ok(taken.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.parts.extend(self.last_part.take().map(Pending::wait).transpose()?);
+        if self.parts.len() < self.begun {
+            return Err(io::Error::other("a part of the upload has failed"));
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Upload {
+    /// The parts of an unfinished upload are invisible, but they are billed.
+    fn drop(&mut self) {
+        let _ = self.flush();
+        if let Some(multipart) = self.multipart.take() {
+            let _ = start(Arc::clone(&self.object).abort(multipart)).and_then(Pending::wait);
+        }
+    }
+}
+
+/// The requests of an upload.
+struct Object {
+    client: Arc<Client>,
+    path: Path,
+    attributes: Attributes,
+    is_exclusive: bool,
+}
+
+fn time_to_store(data: &PutPayload) -> Duration {
+    TIME_PER_MIB * (data.content_length() >> 20) as u32
+}
+
+impl Object {
+    async fn put(self: Arc<Self>, data: PutPayload) -> Result<(), Failure> {
+        let (this, data) = (&*self, &data);
+        let request = |is_exclusive| {
+            this.client.stores.put(move |store| {
+                let options = PutOptions {
+                    mode: if is_exclusive {
+                        PutMode::Create
+                    } else {
+                        PutMode::Overwrite
+                    },
+                    attributes: this.attributes.clone(),
+                    ..PutOptions::default()
+                };
+                store.put_opts(&this.path, data.clone(), options)
+            })
+        };
+        self.commit(time_to_store(data), request).await
+    }
+
+    async fn begin(self: Arc<Self>) -> Result<Multipart, Failure> {
+        let store = self.client.stores.current().clone();
+        let options = PutMultipartOptions::from(self.attributes.clone());
+        let request = || store.create_multipart_opts(&self.path, options.clone());
+        let id = self.client.retry.send(Duration::ZERO, request).await?;
+        Ok(Multipart { store, id })
+    }
+
+    async fn put_part(self: Arc<Self>, upload: Multipart, index: usize, data: PutPayload) -> Result<PartId, Failure> {
+        let request = || upload.store.put_part(&self.path, &upload.id, index, data.clone());
+        self.client.retry.send(time_to_store(&data), request).await
+    }
+
+    async fn complete(self: Arc<Self>, upload: Multipart, parts: Vec<PartId>) -> Result<(), Failure> {
+        let request = |is_exclusive| {
+            let store = if is_exclusive {
+                &self.client.stores.if_absent
+            } else {
+                &upload.store
+            };
+            store.complete_multipart(&self.path, &upload.id, parts.clone())
+        };
+        self.commit(TIME_PER_PART * parts.len() as u32, request).await
+    }
+
+    async fn abort(self: Arc<Self>, upload: Multipart) -> Result<(), Failure> {
+        let request = || upload.store.abort_multipart(&self.path, &upload.id);
+        self.client.retry.send(Duration::ZERO, request).await
+    }
+
+    /// Sends the request that makes the object appear. Its argument says whether it must be conditional.
+    async fn commit<T, F: Future<Output = object_store::Result<T>>>(
+        &self,
+        expected: Duration,
+        request: impl Fn(bool) -> F,
+    ) -> Result<(), Failure> {
+        let send = |is_exclusive| {
+            let request = &request;
+            self.client.retry.send(expected, move || async move {
+                let Some(error) = request(is_exclusive).await.err() else {
+                    return Ok(());
+                };
+                self.check_refusal(error.into()).await
+            })
+        };
+        match send(self.is_exclusive).await {
+            Err(failure) if self.is_exclusive && failure.kind == Kind::Unsupported => send(false).await,
+            result => result,
+        }
+    }
+
+    /// A repeated request is refused if an earlier one, whose response was lost, has stored the object.
+    async fn check_refusal(&self, refusal: Failure) -> Result<(), Failure> {
+        if !matches!(refusal.kind, Kind::Exists | Kind::NoSuchUpload) {
+            return Err(refusal);
+        }
+        // The response to a HEAD could not say why it fails.
+        let response = self.client.stores.current().get(&self.path).await;
+        match response.map_err(Failure::from) {
+            Ok(found) if found.attributes.get(&UPLOAD_ID) == self.attributes.get(&UPLOAD_ID) => Ok(()),
+            Ok(_) => Err(refusal),
+            // The earlier request may still be at work.
+            Err(failure) if failure.error == BucketError::Missing => Err(Failure {
+                kind: Kind::Transient,
+                ..refusal
+            }),
+            Err(failure) => Err(failure),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_keep_to_the_limits_of_s3() {
+        let sizes: Vec<u64> = (0..MAX_PARTS).map(|index| part_bytes(index) as u64).collect();
+        assert!(sizes.iter().all(|size| (5 << 20..=5 << 30).contains(size)));
+        assert!(sizes[..2000].iter().all(|size| *size == sizes[0]));
+        assert!((2 << 40..5 << 40).contains(&sizes.iter().sum::<u64>()));
+    }
+}
