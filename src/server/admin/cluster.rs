@@ -1,7 +1,6 @@
 //! Reads the state of the cluster. Any node responds for all of it.
 
 use axum::Router;
-use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
@@ -23,7 +22,6 @@ pub(super) fn routes() -> Router<Admin> {
         .route("/v1/cluster/groups", get(groups))
         .route("/v1/cluster/scrub", get(scrub_progress))
         .route("/v1/cluster/groups/{group}/hash", get(hash))
-        .route("/v1/cluster/groups/{group}/backup", get(backup))
 }
 
 /// An overview of the cluster, as this node sees it.
@@ -101,13 +99,6 @@ async fn scrub_progress(State(admin): State<Admin>) -> Result<Response, Problem>
 async fn hash(State(admin): State<Admin>, Path(group): Path<String>) -> Result<Response, Problem> {
     let group = number("group", &group)?;
     Ok(response(StatusCode::OK, &node(&admin)?.state_hash(group).await?))
-}
-
-async fn backup(State(admin): State<Admin>, Path(group): Path<String>) -> Result<Response, Problem> {
-    let group = number("group", &group)?;
-    let streams = node(&admin)?.backup(group).await?;
-    let headers = [(CONTENT_TYPE, "application/octet-stream"), (CACHE_CONTROL, "no-store")];
-    Ok((headers, Body::from_stream(streams)).into_response())
 }
 
 /// The node, once there is one to ask.

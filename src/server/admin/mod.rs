@@ -8,6 +8,7 @@
 //! | `subscriptions` | the list of subscriptions |
 //! | `policies`, `usage` | retention and quotas; bytes and streams by prefix |
 //! | `object_storage` | orders for the cold tier; the record of backups |
+//! | `downloads` | the groups' files for a backup |
 //! | `keys` | the key that signs webhooks |
 //! | `console` | the files of the web console |
 //! | `streams` | the clients' API, for the console |
@@ -20,6 +21,7 @@
 mod browser;
 mod cluster;
 mod console;
+mod downloads;
 mod keys;
 mod login;
 mod metrics;
@@ -117,6 +119,7 @@ struct Admin {
     metrics: Metrics,
     /// Where clients reach this node.
     client_url: Arc<str>,
+    downloads: downloads::Downloads,
 }
 
 impl Admin {
@@ -140,6 +143,7 @@ pub(crate) fn router(
         readiness,
         metrics,
         client_url: client_url.into(),
+        downloads: downloads::Downloads::default(),
     };
     let (tokens, paths) = match logins {
         Some(_) => (
@@ -157,6 +161,7 @@ pub(crate) fn router(
         .route("/openapi.json", get(openapi))
         .route("/metrics", get(metrics::render))
         .merge(cluster::routes())
+        .merge(downloads::routes())
         .merge(orders::routes())
         .merge(object_storage::routes())
         .merge(subscriptions::routes())

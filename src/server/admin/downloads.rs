@@ -1,0 +1,256 @@
+//! A group's backup file, fetched piece by piece.
+//!
+//! The node keeps its view of the group between requests, and the piece that it sent last. So a client can continue after a
+//! broken connection, and can pause for longer than a connection may stall.
+
+use std::collections::HashMap;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::extract::{Path, Query, State};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use futures_util::{Stream, StreamExt as _};
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
+use weir_bucket::BucketError;
+
+use super::Admin;
+use super::cluster::{node, number, response};
+use super::orders::{Nothing, parse};
+use super::problem::{Code, Problem};
+
+/// A piece ends with the frame that reaches this size. A download holds two pieces.
+const PIECE_BYTES: usize = 4 << 20;
+
+/// A further download ends the one that has been idle for longest.
+const MAX_DOWNLOADS: usize = 8;
+
+/// Longer than a backup waits for its bucket.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+
+const HEADERS: [(axum::http::HeaderName, &str); 2] =
+    [(CONTENT_TYPE, "application/octet-stream"), (CACHE_CONTROL, "no-store")];
+
+pub(super) fn routes() -> Router<Admin> {
+    Router::new()
+        .route("/v1/cluster/groups/{group}/backup", get(whole).post(begin))
+        .route("/v1/cluster/backup/downloads/{id}", get(piece).delete(end))
+}
+
+async fn whole(State(admin): State<Admin>, Path(group): Path<String>) -> Result<Response, Problem> {
+    let group = number("group", &group)?;
+    Ok((HEADERS, Body::from_stream(node(&admin)?.backup(group).await?)).into_response())
+}
+
+async fn begin(
+    State(admin): State<Admin>,
+    Path(group): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    let Nothing {} = parse(&headers, body).await?;
+    let group = number("group", &group)?;
+    let id = admin.downloads.begin(group, node(&admin)?.backup(group).await?);
+    Ok(response(StatusCode::OK, &json!({ "download": id })))
+}
+
+#[derive(Deserialize)]
+struct Position {
+    #[serde(default)]
+    offset: u64,
+}
+
+async fn piece(State(admin): State<Admin>, Path(id): Path<String>, uri: Uri) -> Result<Response, Problem> {
+    let position = Query::<Position>::try_from_uri(&uri);
+    let position = position.map_err(|_| Problem::new(Code::InvalidOrder, "the offset must be a number of bytes"))?;
+    Ok((HEADERS, admin.downloads.read(&id, position.offset).await?).into_response())
+}
+
+async fn end(State(admin): State<Admin>, Path(id): Path<String>) -> StatusCode {
+    admin.downloads.end(&id);
+    StatusCode::NO_CONTENT
+}
+
+/// The node's downloads, by id.
+#[derive(Clone, Default)]
+pub(super) struct Downloads(Arc<Mutex<HashMap<String, Download>>>);
+
+struct Download {
+    used_at: Instant,
+    reader: Arc<tokio::sync::Mutex<Reader>>,
+}
+
+struct Reader {
+    group: u64,
+    /// After the file's end, all are empty.
+    pieces: mpsc::Receiver<io::Result<Bytes>>,
+    /// The piece that was sent last, and its offset.
+    piece: Bytes,
+    start: u64,
+}
+
+impl Downloads {
+    fn begin(&self, group: u64, file: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> String {
+        let (id, (sender, pieces)) = (uuid::Uuid::new_v4().to_string(), mpsc::channel(1));
+        let reader = Reader {
+            group,
+            pieces,
+            piece: Bytes::new(),
+            start: 0,
+        };
+        let mut all = self.0.lock();
+        let idlest = all
+            .iter()
+            .min_by_key(|(_, download)| download.used_at)
+            .map(|(id, _)| id.clone());
+        if let Some(idlest) = idlest.filter(|_| all.len() >= MAX_DOWNLOADS) {
+            all.remove(&idlest);
+        }
+        let (used_at, reader) = (Instant::now(), Arc::new(reader.into()));
+        all.insert(id.clone(), Download { used_at, reader });
+        let (downloads, own_id) = (self.clone(), id.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                () = cut_into_pieces(file, &sender) => {}
+                () = sender.closed() => {}
+                () = downloads.expire(&own_id) => {}
+            }
+        });
+        id
+    }
+
+    /// Ends a download once it is idle.
+    async fn expire(&self, id: &str) {
+        let deadline = || self.0.lock().get(id).map(|download| download.used_at + IDLE_TIMEOUT);
+        while let Some(deadline) = deadline().filter(|deadline| *deadline > Instant::now()) {
+            sleep_until(deadline).await;
+        }
+        self.end(id);
+    }
+
+    fn end(&self, id: &str) {
+        self.0.lock().remove(id);
+    }
+
+    async fn read(&self, id: &str, offset: u64) -> Result<Bytes, Problem> {
+        let unknown = || Problem::new(Code::Unknown, "this node has no such download");
+        let reader = self.0.lock().get_mut(id).map(|download| {
+            download.used_at = Instant::now();
+            Arc::clone(&download.reader)
+        });
+        let mut reader = reader.ok_or_else(unknown)?.lock_owned().await;
+        let (start, end) = (reader.start, reader.start + reader.piece.len() as u64);
+        if !(start..=end).contains(&offset) {
+            let detail = format!("the download can continue only at an offset from {start} to {end}");
+            return Err(Problem::new(Code::Refused, detail));
+        }
+        if offset == end {
+            let next = reader.pieces.recv().await.ok_or_else(unknown)?;
+            reader.piece = next.map_err(|error| {
+                self.end(id);
+                let is_of_bucket = error.get_ref().is_some_and(|cause| cause.is::<BucketError>());
+                let cause = if is_of_bucket {
+                    "the node cannot read the cold tier's bucket: "
+                } else {
+                    ""
+                };
+                Problem::new(
+                    Code::Unavailable,
+                    format!("group {} cannot be backed up: {cause}{error}", reader.group),
+                )
+            })?;
+            reader.start = end;
+        }
+        Ok(reader.piece.slice((offset - reader.start) as usize..))
+    }
+}
+
+/// Prepares each piece while the previous one is sent, until the download ends.
+async fn cut_into_pieces(file: impl Stream<Item = io::Result<Bytes>>, pieces: &mpsc::Sender<io::Result<Bytes>>) {
+    let mut file = pin!(file.fuse());
+    while let Ok(permit) = pieces.reserve().await {
+        let piece = async {
+            let (mut frames, mut bytes) = (Vec::new(), 0);
+            while bytes < PIECE_BYTES
+                && let Some(frame) = file.next().await.transpose()?
+            {
+                bytes += frame.len();
+                frames.push(frame);
+            }
+            Ok(frames.concat().into())
+        };
+        permit.send(piece.await);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::stream;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    /// A file of this many pieces. The second value has a further owner while the file is open.
+    fn file(pieces: u8) -> (impl Stream<Item = io::Result<Bytes>> + Send + 'static, Arc<()>) {
+        let open = Arc::new(());
+        let held = Arc::clone(&open);
+        let piece = move |number| {
+            let _ = &held;
+            Ok(vec![number; PIECE_BYTES].into())
+        };
+        (stream::iter(0..pieces).map(piece), open)
+    }
+
+    async fn status(downloads: &Downloads, id: &str, offset: u64) -> StatusCode {
+        downloads.read(id, offset).await.into_response().status()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_download_continues_within_its_last_piece_after_long_pauses() {
+        let (downloads, size) = (Downloads::default(), PIECE_BYTES as u64);
+        let id = downloads.begin(1, file(2).0);
+        for (offset, number, bytes) in [
+            (0, 0, size),
+            (0, 0, size),
+            (7, 0, size - 7),
+            (size, 1, size),
+            (2 * size, 0, 0),
+            (2 * size, 0, 0),
+        ] {
+            sleep(IDLE_TIMEOUT - Duration::from_secs(1)).await;
+            assert!(
+                downloads.read(&id, offset).await.unwrap() == vec![number; bytes as usize],
+                "{offset}"
+            );
+        }
+        assert_eq!(status(&downloads, &id, 0).await, 409);
+        assert_eq!(status(&downloads, &id, 2 * size + 1).await, 409);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_download_is_released_when_it_is_ended_displaced_or_idle() {
+        let (downloads, mut begun) = (Downloads::default(), Vec::new());
+        for _ in 0..=MAX_DOWNLOADS {
+            let (file, open) = file(9);
+            begun.push((downloads.begin(1, file), open));
+            sleep(Duration::from_secs(1)).await;
+        }
+        let open = || Vec::from_iter(begun.iter().map(|(_, open)| Arc::strong_count(open) > 1));
+        downloads.end(&begun[2].0);
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(open()[..4], [false, true, false, true]);
+        sleep(IDLE_TIMEOUT).await;
+        assert!(!open().contains(&true));
+        assert_eq!(status(&downloads, &begun[1].0, 0).await, 404);
+    }
+}
