@@ -66,12 +66,12 @@ auth:
 
 # How nodes and backups reach a bucket, for backup.url, config.tier_url and config.restore_from.
 objectStorage:
-  # Your Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Leave it empty with workload identity.
+  # Your Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Leave it empty with AWS's workload identity.
   secretName: ""
   # For example {AWS_REGION: eu-west-1}, or {AWS_ENDPOINT_URL: "https://s3.example.org"}.
   env: {}
 serviceAccount:
-  # For workload identity, for example {eks.amazonaws.com/role-arn: ROLE}. Nodes and backups share the account.
+  # For AWS's workload identity, as in {eks.amazonaws.com/role-arn: ROLE}. Nodes and backups share the account.
   annotations: {}
 
 backup:
@@ -81,9 +81,12 @@ backup:
   timeZone: Etc/UTC
   # How many backups stay. Each is a full copy.
   keep: 7
+  # Ends a job that hangs or never starts, as it blocks later ones. Keep it above a backup's duration.
+  activeDeadlineSeconds: 82800
   resources:
     requests: {cpu: 100m, memory: 128Mi}
-    limits: {memory: 1Gi}
+    # A backup holds two parts of an upload: 32 MiB, and up to 1 GiB for a very large group.
+    limits: {memory: 1536Mi}
   # For the backup's pods, for example to keep a service mesh's sidecar out.
   podLabels: {}
   podAnnotations: {}

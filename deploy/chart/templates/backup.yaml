@@ -15,6 +15,8 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 3
+      {{- /* A job whose pod never starts would block all later ones. */}}
+      activeDeadlineSeconds: {{ int ($backup.activeDeadlineSeconds | default 82800) }}
       template:
         metadata:
           labels:
