@@ -104,8 +104,9 @@ pub use admin::{
 };
 pub use background::Supervisor;
 pub use backup::{
-    BackupError, BlockSearch, GroupFile, LostBlock, Manifest, Restore, Restored, Series, Target as BackupTarget,
-    Token as BackupToken, group_file, is_unfinished_part, restore, verify_group,
+    BackupError, BackupState, BlockSearch, GroupFile, Latest as LatestBackup, ListedBackup, LostBlock, Manifest,
+    Restore, Restored, Series, Target as BackupTarget, Token as BackupToken, group_file, is_unfinished_part, restore,
+    verify_group,
 };
 pub use clock::SystemClock;
 pub use control::{BootstrapError, CommandError, DiskError, IdentityError, StorageKind, UpgradeError};

@@ -12,6 +12,7 @@ use weir_journal::RealDisk;
 use weir_meta::{MetaCommand, MetaState, TokenInfo};
 
 use super::frames::{Broken, Frames, HEAD_BYTES};
+use super::series::number_of;
 use super::{BackupError, FORMAT, objects, verify_group};
 use crate::control::write_atomically;
 
@@ -95,18 +96,16 @@ pub(super) fn group_name(group: u64) -> String {
 #[must_use]
 pub fn is_unfinished_part(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    is_unfinished(&Folder::directory(path.parent().unwrap_or(path)), name)
+    is_unfinished(&Folder::directory(path.parent().unwrap_or(path)), name).unwrap_or(false)
 }
 
-pub(super) fn is_unfinished(folder: &Folder, name: &str) -> bool {
-    let has_title = || {
-        let (mut start, bytes) = (Vec::new(), (HEAD_BYTES + TITLE.len()) as u64);
-        let read = folder
-            .open(name)
-            .and_then(|(file, _)| file.take(bytes).read_to_end(&mut start));
-        read.is_ok() && (start.is_empty() || start.ends_with(TITLE.as_bytes()))
-    };
-    name == UNFINISHED_FILE || (name.starts_with("group-") && has_title())
+pub(super) fn is_unfinished(folder: &Folder, name: &str) -> io::Result<bool> {
+    if !name.starts_with("group-") {
+        return Ok(name == UNFINISHED_FILE || number_of(name).is_some());
+    }
+    let (mut start, bytes) = (Vec::new(), (HEAD_BYTES + TITLE.len()) as u64);
+    folder.open(name)?.0.take(bytes).read_to_end(&mut start)?;
+    Ok(start.is_empty() || start.ends_with(TITLE.as_bytes()))
 }
 
 /// What a group's file begins with: a file of another group or cluster is not taken for this one.

@@ -7,9 +7,11 @@
 //! | `stream` | what a group holds, as a node sends it |
 //! | `objects` | the cold tier's objects in a group's file |
 //! | `target` | the folder that a backup is being written to |
-//! | `series` | a folder of backups: the latest one, and removing old ones |
+//! | `series` | a folder of backups: their order and states, and removing old ones |
+//! | `latest` | the backup that a command takes, and its age |
 //! | `verify` | verifying a backup without restoring it |
 //! | `restore` | the data directory of a new cluster's first node |
+//! | `tier_copy` | a restore's objects in the new cluster's tier |
 //! | `salvage` | finding the blocks that a cold tier has lost |
 //! | `forks` | forks that a backup has without their source |
 //! | `subscriptions` | subscriptions that know their streams from another moment |
@@ -25,6 +27,7 @@
 
 mod forks;
 mod frames;
+mod latest;
 mod manifest;
 mod objects;
 mod restore;
@@ -33,6 +36,7 @@ mod series;
 mod stream;
 mod subscriptions;
 mod target;
+mod tier_copy;
 mod verify;
 
 use std::io;
@@ -41,10 +45,11 @@ use std::path::{Path, PathBuf};
 use thiserror::Error;
 use weir_storage::StorageError;
 
+pub use latest::Latest;
 pub use manifest::{GroupFile, Manifest, Token, group_file, is_unfinished_part};
 pub use restore::{Restore, Restored, restore};
 pub use salvage::{BlockSearch, LostBlock};
-pub use series::Series;
+pub use series::{BackupState, ListedBackup, Series};
 pub(crate) use stream::stream;
 pub use target::Target;
 pub use verify::verify_group;

@@ -26,10 +26,10 @@ use super::BackupError;
 use super::forks::Forks;
 use super::manifest::{GroupReader, Manifest, failed as file_error};
 use super::subscriptions::Stores;
+use super::tier_copy::{self, TierCopy};
 use super::verify::verify_objects;
 use crate::control::{GROUPS_DIR, Identity, Member, replica_dir, store_file};
 use crate::raft::SnapshotMark;
-use crate::tier;
 
 /// For each store, while it is written.
 const CACHE_BYTES: usize = 16 << 20;
@@ -88,13 +88,23 @@ impl Restore {
     pub fn run(&self, data_dir: &Path) -> Result<Restored, BackupError> {
         let manifest = Manifest::read_in(&self.backup)?;
         let cluster = ClusterId(uuid::Uuid::new_v4().as_u128());
-        let restored = fill(self, &manifest, cluster, data_dir);
+        let groups = manifest.groups.len() as u64;
+        let mut copy = (self.tier.as_ref()).map(|tier| TierCopy::new(tier, data_dir, cluster.to_string(), groups));
+        let restored = fill(self, &manifest, cluster, data_dir, &mut copy);
         if restored.is_err() {
-            // It may not be there yet. If it cannot be removed, the next attempt says that something is there.
+            // It may not be there yet. The next attempt removes what stays.
             let _ = fs::remove_dir_all(data_dir.join(GROUPS_DIR));
-            let _ = (1..=manifest.groups.len() as u64).try_for_each(|group| self.remove_objects(cluster, group));
+            let _ = copy.as_ref().map(TierCopy::abandon);
         }
         restored
+    }
+
+    /// Removes the objects that an interrupted restore into `data_dir` has copied to a tier. Call it before the next one.
+    ///
+    /// # Errors
+    /// Names the folder in which objects stay.
+    pub fn remove_orphans(data_dir: &Path) -> Result<(), BackupError> {
+        tier_copy::remove_orphans(data_dir)
     }
 
     /// Removes what an interrupted restore has left in a data directory.
@@ -109,43 +119,30 @@ impl Restore {
         }
     }
 
-    fn objects_folder(&self, cluster: ClusterId, group: u64) -> io::Result<Option<Folder>> {
-        let folder = tier::folder(&cluster.to_string(), group);
-        self.tier.as_ref().map(|tier| tier.join(&folder)).transpose()
-    }
-
     /// Copies the objects at the end of a group's file to the new cluster's tier.
     fn copy_objects(
         &self,
         file: &mut GroupReader,
         store: &Store,
-        cluster: ClusterId,
+        copy: &mut Option<TierCopy<'_>>,
         group: u64,
     ) -> Result<(), BackupError> {
         let needed = store.run(|streams| streams.export()?.map_or(Ok(Vec::new()), |export| export.objects()))?;
-        let folder = self
-            .objects_folder(cluster, group)
-            .map_err(|source| file_error(&file.path, source))?;
         let needed = needed.into_iter().map(|object| (object.id, object)).collect();
         verify_objects(file, needed, |id, data| {
-            let folder = folder
-                .as_ref()
-                .ok_or_else(|| BackupError::NeedsTier(self.backup.path().to_owned()))?;
-            folder
-                .write(&id.to_string(), &data)
-                .map_err(|source| file_error(folder.path(), source))
+            let needs_tier = || BackupError::NeedsTier(self.backup.path().to_owned());
+            copy.as_mut().ok_or_else(needs_tier)?.put(group, id, &data)
         })
-    }
-
-    fn remove_objects(&self, cluster: ClusterId, group: u64) -> io::Result<()> {
-        let Some(folder) = self.objects_folder(cluster, group)? else {
-            return Ok(());
-        };
-        folder.list()?.iter().try_for_each(|name| folder.remove(name))
     }
 }
 
-fn fill(restore: &Restore, manifest: &Manifest, cluster: ClusterId, data_dir: &Path) -> Result<Restored, BackupError> {
+fn fill(
+    restore: &Restore,
+    manifest: &Manifest,
+    cluster: ClusterId,
+    data_dir: &Path,
+    copy: &mut Option<TierCopy<'_>>,
+) -> Result<Restored, BackupError> {
     let backup = &restore.backup;
     let impossible = |what: String| BackupError::Damaged {
         path: backup.path().to_owned(),
@@ -181,7 +178,7 @@ fn fill(restore: &Restore, manifest: &Manifest, cluster: ClusterId, data_dir: &P
         let dir = replica_dir(&data_dir.join(GROUPS_DIR), group, replica.id.0);
         let mut file = GroupReader::open(backup, &manifest.cluster, group)?;
         let store = Store::fill(&mut file, &dir)?;
-        restore.copy_objects(&mut file, &store, cluster, group)?;
+        restore.copy_objects(&mut file, &store, copy, group)?;
         if file.extent() != *written {
             return Err(file.damaged("it is of another backup".to_owned()));
         }
@@ -218,6 +215,7 @@ fn fill(restore: &Restore, manifest: &Manifest, cluster: ClusterId, data_dir: &P
         started: false,
         peers: [].into(),
     });
+    copy.as_ref().map(TierCopy::finish).transpose()?;
     identity
         .save(&RealDisk, data_dir)
         .map_err(|error| file_error(data_dir, io::Error::other(error)))?;

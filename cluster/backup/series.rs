@@ -1,11 +1,18 @@
 //! A folder of backups, each in a folder that is named by its time and its cluster: `2026-12-25T03-00-00Z-1a2b3c4d`.
+//!
+//! Clocks may be wrong, so the order comes from a file `number-N` in each backup. It is a name rather than content: a listing
+//! shows it, also for a backup that is unfinished, damaged or archived.
+//!
+//! Older releases write no number. A new backup first numbers theirs, in the order of their names. So one without a number
+//! was made after all that have one.
 
+use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
-use weir_bucket::Folder;
+use weir_bucket::{Entry, Folder};
 
-use super::BackupError;
-use super::manifest::{FILE, UNFINISHED_FILE, failed};
+use super::manifest::{FILE, UNFINISHED_FILE, failed, group_name};
+use super::{BackupError, Latest, Manifest, Target};
 
 /// The time in a name, with 0 for each digit.
 const TIME: &str = "0000-00-00T00-00-00Z-";
@@ -13,9 +20,105 @@ const TIME: &str = "0000-00-00T00-00-00Z-";
 /// How much of the cluster's id a name has.
 const CLUSTER_DIGITS: usize = 8;
 
+const NUMBER_PREFIX: &str = "number-";
+
+/// Some tools do not copy empty files.
+const NUMBER_TEXT: &[u8] = b"The name of this file orders the backup within its series.\n";
+
 /// Backups of one cluster or several.
 #[derive(Debug, Clone)]
 pub struct Series(pub Folder);
+
+/// A backup in a listing.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct ListedBackup {
+    /// Its folder's name, or `backup.json` for a backup in the series' own folder.
+    pub name: String,
+    /// When it began, in RFC 3339, by the clock of the command that made it.
+    pub begun_at: Option<String>,
+    /// Its cluster's id. Without a manifest, only the start of it is known.
+    pub cluster: Option<String>,
+    /// The size of the group files that it has.
+    pub bytes: u64,
+    /// What its manifest and the sizes of its files show.
+    pub state: BackupState,
+}
+
+/// Whether a backup can be restored, as far as that shows without reading its data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum BackupState {
+    /// It has every file of its manifest, in the right size.
+    Complete,
+    /// It has no manifest: it is being written, or was interrupted.
+    Unfinished,
+    /// It cannot be restored, for this reason.
+    Damaged(String),
+    /// It may be intact, but cannot be read, for this reason.
+    Unreadable(String),
+}
+
+/// A backup's folder and its listing.
+struct Member {
+    name: String,
+    folder: Folder,
+    /// `None` without the right to list them.
+    files: Option<Vec<Entry>>,
+}
+
+impl Member {
+    fn number(&self) -> Option<u64> {
+        // Backups that begin together may both number a folder.
+        self.files
+            .iter()
+            .flatten()
+            .filter_map(|file| number_of(&file.name))
+            .max()
+    }
+
+    fn is_unfinished(&self) -> bool {
+        let files = self.files.as_ref();
+        files.is_some_and(|files| files.iter().all(|file| file.name != FILE))
+    }
+
+    fn describe(&self) -> ListedBackup {
+        let groups = self.files.iter().flatten().filter(|file| is_group(&file.name));
+        let mut listed = ListedBackup {
+            name: self.name.clone(),
+            begun_at: time_of(&self.name),
+            cluster: cluster_of(&self.name).map(str::to_owned),
+            bytes: groups.filter_map(|file| file.bytes).sum(),
+            state: BackupState::Unfinished,
+        };
+        if self.is_unfinished() {
+            return listed;
+        }
+        listed.state = match (Manifest::read_in(&self.folder), &self.files) {
+            (Ok(manifest), Some(files)) => {
+                let flaw = find_flaw(&manifest, files);
+                (listed.begun_at, listed.cluster) = (Some(manifest.begun_at), Some(manifest.cluster));
+                flaw.map_or(BackupState::Complete, BackupState::Damaged)
+            }
+            (Ok(_), None) => BackupState::Unreadable("its files cannot be listed".to_owned()),
+            (Err(BackupError::Damaged { what, .. }), _) => BackupState::Damaged(format!("{FILE}: {what}")),
+            (Err(error), _) => BackupState::Unreadable(error.to_string()),
+        };
+        listed
+    }
+}
+
+/// Describes the first file of the manifest that is missing or has another size.
+pub(super) fn find_flaw(manifest: &Manifest, files: &[Entry]) -> Option<String> {
+    (1..).zip(&manifest.groups).find_map(|(group, written)| {
+        let name = group_name(group);
+        match files.iter().find(|file| file.name == name).and_then(|file| file.bytes) {
+            None => Some(format!("{name} is missing")),
+            Some(bytes) if bytes != written.bytes => Some(format!("{name} has {bytes} of {} bytes", written.bytes)),
+            Some(_) => None,
+        }
+    })
+}
 
 /// The cluster in a backup's name; `None` for any other name.
 fn cluster_of(name: &str) -> Option<&str> {
@@ -24,8 +127,41 @@ fn cluster_of(name: &str) -> Option<&str> {
     (time.chars().zip(TIME.chars()).all(fits) && cluster.len() == CLUSTER_DIGITS).then_some(cluster)
 }
 
-fn is_complete(folder: &Folder) -> io::Result<bool> {
-    Ok(folder.list()?.iter().any(|name| name == FILE))
+fn time_of(name: &str) -> Option<String> {
+    let (date, time) = name.split_once('Z')?.0.split_once('T')?;
+    Some(format!("{date}T{}Z", time.replace('-', ":")))
+}
+
+pub(super) fn number_of(file: &str) -> Option<u64> {
+    file.strip_prefix(NUMBER_PREFIX)?.parse().ok()
+}
+
+fn is_group(file: &str) -> bool {
+    file.strip_prefix("group-")
+        .is_some_and(|number| number.parse::<u64>().is_ok())
+}
+
+fn is_of_weir(file: &str) -> bool {
+    is_group(file) || number_of(file).is_some() || file == FILE || file == UNFINISHED_FILE
+}
+
+fn write_number(folder: &Folder, number: u64) -> Result<(), BackupError> {
+    let name = format!("{NUMBER_PREFIX}{number}");
+    folder
+        .write(&name, NUMBER_TEXT)
+        .map_err(|source| failed(&folder.path().join(name), source))
+}
+
+fn entries(folder: &Folder) -> Result<Vec<Entry>, BackupError> {
+    folder.entries().map_err(|source| failed(folder.path(), source))
+}
+
+/// `None` without the right to list.
+fn entries_if_allowed(folder: &Folder) -> Result<Option<Vec<Entry>>, BackupError> {
+    match folder.entries() {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(None),
+        result => result.map(Some).map_err(|source| failed(folder.path(), source)),
+    }
 }
 
 impl Series {
@@ -35,63 +171,300 @@ impl Series {
         format!("{}-{cluster:.CLUSTER_DIGITS$}", begun_at.replace(':', "-"))
     }
 
-    /// The folder itself if it is a backup, and otherwise the newest complete one in it.
+    /// Begins the next backup in a new folder, and returns that folder's name too.
     ///
     /// # Errors
-    /// [`BackupError`].
-    pub fn latest(self) -> Result<Folder, BackupError> {
-        // Reading a backup needs no right to list.
-        if self.0.open(FILE).is_ok() {
-            return Ok(self.0);
-        }
-        let find = || {
-            for name in self.0.list()?.iter().rev().filter(|name| cluster_of(name).is_some()) {
-                let backup = self.0.join(name)?;
-                if is_complete(&backup)? {
-                    return Ok(backup);
-                }
+    /// If the series cannot be listed or written to.
+    pub fn begin(&self, cluster: &str, mut now: SystemTime) -> Result<(String, Target), BackupError> {
+        let entries = entries(&self.0)?;
+        let members = self.members(&entries)?;
+        let mut last = members.iter().filter_map(Member::number).max().unwrap_or(0);
+        for member in &members {
+            if member.files.is_some() && member.number().is_none() {
+                last = last.saturating_add(1);
+                write_number(&member.folder, last)?;
             }
-            Ok(self.0.clone())
+        }
+        let name = loop {
+            let name = Self::name(cluster, &humantime::format_rfc3339_seconds(now).to_string());
+            if entries.iter().all(|entry| entry.name != name) {
+                break name;
+            }
+            now += Duration::from_secs(1);
         };
-        find().map_err(|source| failed(self.0.path(), source))
+        let folder = self.0.join(&name).map_err(|source| failed(self.0.path(), source))?;
+        let target = Target::begin(folder)?;
+        write_number(target.folder(), last.saturating_add(1))?;
+        Ok((name, target))
     }
 
-    /// Keeps the backup `newest`, and the latest complete ones before it up to `keep` in all. Removes that cluster's other
-    /// earlier ones, and returns their names.
+    /// All backups, in the order in which they began.
     ///
     /// # Errors
-    /// [`BackupError`].
-    pub fn prune(&self, newest: &str, keep: usize) -> Result<Vec<String>, BackupError> {
-        let prune = || {
-            let (mut kept, mut removed) = (1, Vec::new());
-            let names = self.0.list()?.into_iter().rev();
-            for name in names.filter(|name| name.as_str() < newest && cluster_of(name) == cluster_of(newest)) {
-                let backup = self.0.join(&name)?;
-                if kept < keep && is_complete(&backup)? {
-                    kept += 1;
-                } else {
-                    remove(&backup)?;
-                    removed.push(name);
-                }
+    /// If the series cannot be listed.
+    pub fn list(&self) -> Result<Vec<ListedBackup>, BackupError> {
+        let entries = entries(&self.0)?;
+        let members = self.members(&entries)?;
+        // A backup needs an empty folder, so this one is older than those in subfolders.
+        let is_backup = entries.iter().any(|entry| is_of_weir(&entry.name));
+        let own = is_backup.then(|| Member {
+            name: FILE.to_owned(),
+            folder: self.0.clone(),
+            files: Some(entries),
+        });
+        Ok(own.iter().chain(&members).map(Member::describe).collect())
+    }
+
+    /// The folder of [`Series::find_latest`], or the series' own if it has no backup.
+    ///
+    /// # Errors
+    /// If the series cannot be listed.
+    pub fn latest(self) -> Result<Folder, BackupError> {
+        Ok(self.select()?.0)
+    }
+
+    /// The last backup that was finished. If that is damaged, an earlier one does not take its place: the operator must choose
+    /// to lose more. A path that ends in `backup.json` names exactly that backup.
+    ///
+    /// # Errors
+    /// If there is none, or its manifest cannot be read.
+    pub fn find_latest(&self) -> Result<Latest, BackupError> {
+        let (folder, warnings) = self.select()?;
+        Ok(Latest::new(Manifest::read_in(&folder)?, folder, warnings))
+    }
+
+    /// The latest backup's folder, and why another one might have been expected.
+    fn select(&self) -> Result<(Folder, Vec<String>), BackupError> {
+        if let Some(parent) = self.0.parent().filter(|_| self.0.path().ends_with(FILE)) {
+            return Ok((parent, Vec::new()));
+        }
+        let entries = match self.0.entries() {
+            // Reading a backup needs no right to list.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied && self.0.open(FILE).is_ok() => {
+                let warning = "the folder cannot be listed, so it may have later backups".to_owned();
+                return Ok((self.0.clone(), vec![warning]));
             }
-            Ok(removed)
+            entries => entries.map_err(|source| failed(self.0.path(), source))?,
         };
-        prune().map_err(|source| failed(self.0.path(), source))
+        let members = self.members(&entries)?;
+        let finished = members.iter().rposition(|member| !member.is_unfinished());
+        let (until_latest, later) = members.split_at(finished.map_or(0, |index| index + 1));
+        let unfinished = later
+            .last()
+            .map(|member| format!("the later backup {} is unfinished", member.name));
+        let Some((latest, earlier)) = until_latest.split_last() else {
+            return Ok((self.0.clone(), unfinished.into_iter().collect()));
+        };
+        let misdated = earlier
+            .iter()
+            .find(|member| time_of(&member.name) > time_of(&latest.name));
+        let misdated = misdated.map(|member| {
+            format!(
+                "{} has a later date, but was made earlier: a clock was wrong",
+                member.name
+            )
+        });
+        Ok((latest.folder.clone(), unfinished.into_iter().chain(misdated).collect()))
+    }
+
+    /// Keeps the backup `newest`, and the complete ones before it up to `keep` in all. Removes that cluster's backups before
+    /// those, and its unfinished ones before `newest`. Returns their names.
+    ///
+    /// # Errors
+    /// If `newest` is not complete, which removes nothing, or if a file cannot be removed.
+    pub fn prune(&self, newest: &str, keep: usize) -> Result<Vec<String>, BackupError> {
+        let mut members = self.members(&entries(&self.0)?)?;
+        members.retain(|member| cluster_of(&member.name) == cluster_of(newest));
+        let mut members = members.iter().rev().skip_while(|member| member.name != newest);
+        let is_complete = |member: &Member| member.describe().state == BackupState::Complete;
+        if !members.next().is_some_and(is_complete) {
+            let refusal = io::Error::other("it is not complete, so no earlier backup is removed");
+            return Err(failed(&self.0.path().join(newest), refusal));
+        }
+        let (mut kept, mut removed) = (1, Vec::new());
+        for member in members {
+            if kept < keep && !member.is_unfinished() {
+                kept += usize::from(is_complete(member));
+            } else if remove(&member.folder).map_err(|source| failed(member.folder.path(), source))? {
+                removed.push(member.name.clone());
+            }
+        }
+        Ok(removed)
+    }
+
+    /// The backups in subfolders, in order.
+    fn members(&self, entries: &[Entry]) -> Result<Vec<Member>, BackupError> {
+        let mut members = Vec::new();
+        for Entry { name, .. } in entries
+            .iter()
+            .filter(|entry| entry.bytes.is_none() && cluster_of(&entry.name).is_some())
+        {
+            let folder = self.0.join(name).map_err(|source| failed(self.0.path(), source))?;
+            let files = entries_if_allowed(&folder)?;
+            // A folder with nothing but a user's files is what pruning leaves.
+            if files
+                .as_ref()
+                .is_none_or(|files| files.is_empty() || files.iter().any(|file| is_of_weir(&file.name)))
+            {
+                let name = name.clone();
+                members.push(Member { name, folder, files });
+            }
+        }
+        // The sort is stable, and the entries are sorted by name.
+        members.sort_by_cached_key(|member| member.number().unwrap_or(u64::MAX));
+        Ok(members)
     }
 }
 
-/// The manifest sorts first, so what an interruption leaves is not taken for a backup. Files that Weir did not write stay.
-fn remove(backup: &Folder) -> io::Result<()> {
-    for name in backup.list()? {
-        let is_group = name
-            .strip_prefix("group-")
-            .is_some_and(|number| number.parse::<u64>().is_ok());
-        if is_group || name == FILE || name == UNFINISHED_FILE {
-            backup.remove(&name)?;
-        }
+/// Removes a backup, unless it is known to be running. Files that Weir did not write stay.
+///
+/// The manifest sorts first and the number last, so an interruption leaves an unfinished backup at the same position.
+fn remove(backup: &Folder) -> io::Result<bool> {
+    if !backup.is_bucket() && Target::is_locked(backup.path()) {
+        return Ok(false);
+    }
+    for name in backup.list()?.iter().filter(|name| is_of_weir(name)) {
+        backup.remove(name)?;
     }
     if !backup.is_bucket() && backup.list()?.is_empty() {
         fs::remove_dir(backup.path())?;
     }
-    Ok(())
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::backup::GroupFile;
+
+    const CLUSTER: &str = "1a2b3c4d-0000";
+
+    struct Home(TempDir);
+
+    fn day(number: u64) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_secs(number * 86_400)
+    }
+
+    impl Home {
+        fn new() -> Self {
+            Self(tempfile::tempdir().unwrap())
+        }
+
+        fn series(&self) -> Series {
+            Series(Folder::directory(self.0.path()))
+        }
+
+        fn path(&self, name: &str) -> PathBuf {
+            self.0.path().join(name)
+        }
+
+        fn finish(target: &Target, at: SystemTime) {
+            target.folder().write("group-1", b"data").unwrap();
+            let manifest = Manifest {
+                cluster: CLUSTER.to_owned(),
+                begun_at: humantime::format_rfc3339_seconds(at).to_string(),
+                replication_factor: 1,
+                groups: vec![GroupFile { bytes: 4, checksum: 0 }],
+                tokens: Vec::new(),
+            };
+            target.finish(&manifest).unwrap();
+        }
+
+        fn back_up(&self, at: SystemTime) -> String {
+            let (name, target) = self.series().begin(CLUSTER, at).unwrap();
+            Self::finish(&target, at);
+            name
+        }
+
+        /// As a release without numbers does.
+        fn back_up_unnumbered(&self, at: SystemTime) -> String {
+            let name = Series::name(CLUSTER, &humantime::format_rfc3339_seconds(at).to_string());
+            Self::finish(&Target::begin(Folder::directory(&self.path(&name))).unwrap(), at);
+            name
+        }
+
+        fn names(&self) -> Vec<String> {
+            self.series()
+                .list()
+                .unwrap()
+                .into_iter()
+                .map(|backup| backup.name)
+                .collect()
+        }
+
+        fn latest(&self) -> PathBuf {
+            self.series().latest().unwrap().path().to_owned()
+        }
+    }
+
+    #[test]
+    fn the_order_is_that_of_creation_whatever_the_clocks_and_releases() {
+        let home = Home::new();
+        Home::finish(&Target::begin(home.series().0).unwrap(), day(99));
+        let mut made = vec![FILE.to_owned()];
+        for (is_numbered, at) in [
+            (false, 5),
+            (false, 900),
+            (true, 7),
+            (true, 7),
+            (true, 1),
+            (false, 3),
+            (true, 2),
+        ] {
+            let name = if is_numbered {
+                home.back_up(day(at))
+            } else {
+                home.back_up_unnumbered(day(at))
+            };
+            assert_eq!(home.latest(), home.path(&name));
+            made.push(name);
+            assert_eq!(home.names(), made);
+        }
+        assert!(home.series().find_latest().unwrap().warnings[0].contains("a clock was wrong"));
+        let first = Series(Folder::directory(&home.path(FILE))).latest().unwrap();
+        assert_eq!(first.path(), home.0.path());
+
+        assert_eq!(home.series().prune(&made[7], 2).unwrap().len(), 5);
+        assert_eq!(home.names(), [FILE, &made[6], &made[7]]);
+    }
+
+    #[test]
+    fn only_complete_backups_count_and_the_last_of_them_stays() {
+        let home = Home::new();
+        let [oldest, intact, lacks_file, short, garbled, newer, unfinished, newest] =
+            [1, 2, 3, 4, 5, 6, 7, 8].map(|at| home.back_up(day(at)));
+        fs::remove_file(home.path(&lacks_file).join("group-1")).unwrap();
+        fs::write(home.path(&short).join("group-1"), "d").unwrap();
+        fs::write(home.path(&garbled).join(FILE), "{").unwrap();
+        fs::write(home.path(&newer).join(FILE), r#"{"format":99}"#).unwrap();
+        fs::remove_file(home.path(&unfinished).join(FILE)).unwrap();
+        fs::write(home.path(&oldest).join("notes"), "mine").unwrap();
+        for broken in [&lacks_file, &short, &garbled, &newer, &unfinished, "absent"] {
+            let error = home.series().prune(broken, 1).unwrap_err().to_string();
+            assert!(error.contains("no earlier backup is removed"), "{error}");
+        }
+        assert_eq!(home.series().prune(&newest, 2).unwrap(), [&*unfinished, &oldest]);
+        assert_eq!(home.names(), [&*intact, &lacks_file, &short, &garbled, &newer, &newest]);
+        assert!(home.path(&oldest).join("notes").exists());
+
+        fs::write(home.path(&newest).join(FILE), "{").unwrap();
+        assert!(matches!(home.series().find_latest(), Err(BackupError::Damaged { .. })));
+    }
+
+    #[test]
+    fn backups_that_overlap_do_not_remove_the_later_or_the_running_one() {
+        let home = Home::new();
+        let (slow, target) = home.series().begin(CLUSTER, day(9)).unwrap();
+        let quick = home.back_up(day(1));
+        assert!(home.series().prune(&quick, 1).unwrap().is_empty());
+        Home::finish(&target, day(9));
+        assert!(home.series().prune(&slow, 1).unwrap().is_empty());
+        let _running = home.series().begin(CLUSTER, day(2)).unwrap();
+        assert_eq!(home.latest(), home.path(&quick));
+        assert!(home.series().find_latest().unwrap().warnings[0].contains("is unfinished"));
+    }
 }

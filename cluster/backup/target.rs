@@ -1,11 +1,15 @@
 //! The folder that a backup is being written to.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
-use std::io;
+use std::io::{self, Write as _};
+use std::path::Path;
 
+use parking_lot::Mutex;
 use weir_bucket::{FileWriter, Folder};
 
 use super::manifest::{FILE, UNFINISHED_FILE, failed, group_name, is_unfinished};
+use super::series::find_flaw;
 use super::verify::verify;
 use super::{BackupError, GroupFile, Manifest};
 
@@ -15,13 +19,15 @@ const TAKEN: &str = "another backup is being written to it";
 pub struct Target {
     folder: Folder,
     claim: Claim,
+    /// The groups whose files this backup has stored, and so may replace.
+    stored: Mutex<BTreeSet<u64>>,
 }
 
 enum Claim {
     /// A locked directory.
     Lock { _directory: File },
     /// A bucket has no locks, so the later of two backups takes over. It writes its random number into a file, and the earlier
-    /// one stops when it finds that.
+    /// one stops when it finds that. A request of the earlier one may still arrive, so neither replaces the other's files.
     Mark(String),
 }
 
@@ -32,7 +38,19 @@ impl Target {
     /// [`BackupError`], also if anything else is in it.
     pub fn begin(folder: Folder) -> Result<Self, BackupError> {
         let claim = claim(&folder).map_err(|source| failed(folder.path(), source))?;
-        Ok(Self { folder, claim })
+        let stored = Mutex::default();
+        Ok(Self { folder, claim, stored })
+    }
+
+    /// Where the backup is written.
+    #[must_use]
+    pub fn folder(&self) -> &Folder {
+        &self.folder
+    }
+
+    /// Whether a running backup has this directory.
+    pub(super) fn is_locked(directory: &Path) -> bool {
+        File::open(directory).is_ok_and(|directory| matches!(directory.try_lock(), Err(TryLockError::WouldBlock)))
     }
 
     /// Begins a group's file.
@@ -40,9 +58,13 @@ impl Target {
     /// # Errors
     /// [`BackupError`].
     pub fn create_group(&self, group: u64) -> Result<FileWriter, BackupError> {
-        self.folder
-            .create(&group_name(group))
-            .map_err(|source| self.failed(source))
+        let name = group_name(group);
+        let file = if self.folder.is_bucket() && !self.stored.lock().contains(&group) {
+            self.folder.create_new(&name)
+        } else {
+            self.folder.create(&name)
+        };
+        file.map_err(|source| self.failed(source))
     }
 
     /// Completes a group's file, and verifies what was stored: nodes of older releases send damaged data unchecked.
@@ -53,6 +75,7 @@ impl Target {
         self.check_claim()
             .and_then(|()| file.finish())
             .map_err(|source| self.failed(source))?;
+        self.stored.lock().insert(group);
         verify(&self.folder, cluster, group, |_| {})
     }
 
@@ -61,13 +84,38 @@ impl Target {
     /// # Errors
     /// [`BackupError`].
     pub fn finish(&self, manifest: &Manifest) -> Result<(), BackupError> {
-        if !self.folder.is_bucket() {
-            return manifest.write(self.folder.path());
+        self.check_files(manifest).map_err(|source| self.failed(source))?;
+        if self.folder.is_bucket() {
+            return self.put_manifest(manifest).map_err(|source| self.failed(source));
         }
-        let written = self
-            .check_claim()
-            .and_then(|()| self.folder.write(FILE, &manifest.text()?));
-        written.map_err(|source| self.failed(source))?;
+        manifest.write(self.folder.path())?;
+        // The directory's own entry must be durable before older backups are removed. Its parent may be unreadable.
+        if let Some(parent) = self.folder.parent() {
+            let _ = File::open(parent.path()).and_then(|parent| parent.sync_all());
+        }
+        Ok(())
+    }
+
+    /// Files that were verified hours ago may have been removed since.
+    fn check_files(&self, manifest: &Manifest) -> io::Result<()> {
+        self.check_claim()?;
+        let flaw = find_flaw(manifest, &self.folder.entries()?);
+        flaw.map_or(Ok(()), |flaw| {
+            Err(io::Error::other(format!(
+                "it was changed while the backup was written: {flaw}"
+            )))
+        })
+    }
+
+    fn put_manifest(&self, manifest: &Manifest) -> io::Result<()> {
+        let mut file = self.folder.create_new(FILE)?;
+        file.write_all(&manifest.text()?)?;
+        file.finish()?;
+        // A backup that takes over writes its mark before it looks for a manifest, so one of the two notices the other.
+        if !self.has_claim()? {
+            self.folder.remove(FILE)?;
+            return Err(io::Error::other(TAKEN));
+        }
         // Keys that may write but not delete leave it behind, where it does no harm.
         let _ = self.folder.remove(UNFINISHED_FILE);
         Ok(())
@@ -75,32 +123,40 @@ impl Target {
 
     /// Removes what a failed backup has written. The next one removes what stays.
     pub fn abandon(self) {
-        let _ = self.check_claim().and_then(|()| remove_leftovers(&self.folder));
+        let _ = self.check_claim().and_then(|()| remove_leftovers(&self.folder, None));
     }
 
     /// An error of this folder.
     #[must_use]
     pub fn failed(&self, source: io::Error) -> BackupError {
-        failed(self.folder.path(), source)
+        let is_taken = source.kind() == io::ErrorKind::AlreadyExists;
+        failed(
+            self.folder.path(),
+            if is_taken { io::Error::other(TAKEN) } else { source },
+        )
     }
 
     fn check_claim(&self) -> io::Result<()> {
+        self.has_claim()?.then_some(()).ok_or_else(|| io::Error::other(TAKEN))
+    }
+
+    fn has_claim(&self) -> io::Result<bool> {
         let Claim::Mark(mark) = &self.claim else {
-            return Ok(());
+            return Ok(true);
         };
         match self.folder.read(UNFINISHED_FILE) {
-            Ok(found) if found == mark.as_bytes() => Ok(()),
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Err(io::Error::other(TAKEN)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            found => Ok(found? == mark.as_bytes()),
         }
     }
 }
 
 fn claim(folder: &Folder) -> io::Result<Claim> {
     if folder.is_bucket() {
-        remove_leftovers(folder)?;
+        leftovers(folder)?;
         let mark = uuid::Uuid::new_v4().to_string();
         folder.write(UNFINISHED_FILE, mark.as_bytes())?;
+        remove_leftovers(folder, Some(UNFINISHED_FILE))?;
         return Ok(Claim::Mark(mark));
     }
     fs::create_dir_all(folder.path())?;
@@ -109,18 +165,28 @@ fn claim(folder: &Folder) -> io::Result<Claim> {
     if let Err(TryLockError::WouldBlock) = directory.try_lock() {
         return Err(io::Error::other(TAKEN));
     }
-    remove_leftovers(folder)?;
+    remove_leftovers(folder, None)?;
     Ok(Claim::Lock { _directory: directory })
 }
 
-/// Removes the files of an unfinished backup. Fails, and removes nothing, if the folder has anything else.
-fn remove_leftovers(folder: &Folder) -> io::Result<()> {
-    let mut names = folder.list()?;
-    names.retain(|name| name != "lost+found");
-    if !names.iter().all(|name| is_unfinished(folder, name)) {
-        return Err(io::Error::other(
-            "there is something in it already. Give an empty place, or use --keep for a series of backups",
-        ));
+/// The files of an unfinished backup. Fails if the folder has anything else.
+fn leftovers(folder: &Folder) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in folder.entries()?.into_iter().filter(|entry| entry.name != "lost+found") {
+        if entry.bytes.is_none() || !is_unfinished(folder, &entry.name)? {
+            return Err(io::Error::other(
+                "there is something in it already. Give an empty place, or use --keep for a series of backups",
+            ));
+        }
+        names.push(entry.name);
     }
-    names.iter().try_for_each(|name| folder.remove(name))
+    Ok(names)
+}
+
+fn remove_leftovers(folder: &Folder, except: Option<&str>) -> io::Result<()> {
+    let names = leftovers(folder)?;
+    names
+        .iter()
+        .filter(|name| Some(name.as_str()) != except)
+        .try_for_each(|name| folder.remove(name))
 }

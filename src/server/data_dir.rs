@@ -22,8 +22,15 @@ const UNFINISHED: &str = "unfinished-restore";
 const BACKUP_FILE: &str = "backup.json";
 
 /// Files that may be in a directory in which nothing was stored yet. A node has its identity before it has a group, and
-/// the last one comes with a new file system.
-const NO_DATA: [&str; 5] = [LOCK_FILE, STORAGE_FILE, "RESERVE", "identity.json", "lost+found"];
+/// the last one comes with a new file system. `RESTORE` says where an interrupted restore has left objects.
+const NO_DATA: [&str; 6] = [
+    LOCK_FILE,
+    STORAGE_FILE,
+    "RESERVE",
+    "RESTORE",
+    "identity.json",
+    "lost+found",
+];
 
 /// Holds the lock until this is dropped or the process ends.
 #[derive(Debug)]
@@ -94,7 +101,7 @@ pub enum DataDirError {
     },
     /// A backup was not restored to the end.
     #[error(
-        "the data directory {} is left from a restore that failed or was cut short. Empty it, and restore the backup again",
+        "the data directory {} is left from a restore that failed or was cut short. Restore the backup into it again",
         dir.display()
     )]
     Unfinished {
@@ -184,10 +191,7 @@ pub(crate) fn take(dir: &Path, storage: Storage) -> Result<DataDir, DataDirError
 pub(crate) fn take_for_restore(dir: &Path) -> Result<DataDir, DataDirError> {
     let taken = lock(dir)?;
     if is_unfinished(dir) {
-        weir_cluster::Restore::discard(dir).map_err(|cause| DataDirError::Unusable {
-            dir: dir.to_owned(),
-            cause,
-        })?;
+        taken.discard_restore()?;
         taken.name(Storage::Redb.name())?;
     }
     check(taken, Storage::Redb)
@@ -260,20 +264,35 @@ fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
     })
 }
 
-/// Takes a directory in which nothing is, for a backup that is restored there. Nobody can serve it until it is kept.
+/// Takes a directory for a backup that is restored there. It must be empty, or left from an unfinished restore. Nobody can serve
+/// it until it is kept.
 ///
 /// # Errors
 /// See [`DataDirError`].
 pub fn take_new(dir: &Path) -> Result<DataDir, DataDirError> {
-    if dir.exists() && !is_empty(dir) {
-        return Err(DataDirError::NotEmpty { dir: dir.to_owned() });
+    let not_empty = || DataDirError::NotEmpty { dir: dir.to_owned() };
+    if dir.exists() && !is_empty(dir) && !is_unfinished(dir) {
+        return Err(not_empty());
     }
     let taken = lock(dir)?;
+    if is_unfinished(dir) {
+        taken.discard_restore()?;
+    }
+    if !is_empty(dir) {
+        return Err(not_empty());
+    }
     taken.name(UNFINISHED)?;
     Ok(taken)
 }
 
 impl DataDir {
+    fn discard_restore(&self) -> Result<(), DataDirError> {
+        weir_cluster::Restore::discard(&self.dir).map_err(|cause| DataDirError::Unusable {
+            dir: self.dir.clone(),
+            cause,
+        })
+    }
+
     /// From now on it is served like any other.
     ///
     /// # Errors

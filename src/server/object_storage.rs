@@ -48,9 +48,16 @@ impl ObjectStorage {
             return setup;
         };
         setup.with_restore(move |node: NodeUuid| {
-            restore.backup = Series(restore.backup).latest().map_err(|error| error.to_string())?;
-            restore.node = Some(node);
-            tracing::info!(backup = %restore.backup.path().display(), "restoring a backup as a new cluster");
+            let latest = Series(restore.backup).find_latest().map_err(|error| error.to_string())?;
+            let (backup, cluster) = (latest.folder.path().display(), &latest.manifest.cluster);
+            tracing::info!(%backup, cluster, begun = latest.when(), "restoring a backup as a new cluster");
+            for warning in &latest.warnings {
+                tracing::warn!(%backup, "{warning}");
+            }
+            if let Err(error) = Restore::remove_orphans(&dir) {
+                tracing::warn!(%error, "cannot remove the objects of an interrupted restore; delete their folder by hand");
+            }
+            (restore.backup, restore.node) = (latest.folder, Some(node));
             let restored = data_dir::while_unfinished(&dir, || restore.run(&dir).map_err(|error| error.to_string()))?;
             tracing::info!(
                 cluster = restored.cluster,

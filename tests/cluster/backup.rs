@@ -1,37 +1,27 @@
 //! Backups with a dying node or a slow client, and mistakes around a restore.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use super::operator::{append, assert_holds, client, command, create, delete, status, stores, stream};
 use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::proxy::{Fate, Proxy};
 use crate::harness::weir::program;
 use crate::harness::{scratch, tests_dir};
 
-/// A proxy for an admin port that dies for good when it is asked for `path`. Returns its URL.
-fn dying_at(path: &'static str, admin: String) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    thread::spawn(move || {
-        for mut client in listener.incoming().map(Result::unwrap) {
-            let (mut head, mut byte) = (String::new(), [0]);
-            while !head.ends_with("\r\n\r\n") {
-                client.read_exact(&mut byte).unwrap();
-                head.push(byte[0].into());
-            }
-            if head.contains(path) {
-                return;
-            }
-            let mut node = TcpStream::connect(&admin).unwrap();
-            node.write_all(head.replacen("\r\n", "\r\nconnection: close\r\n", 1).as_bytes())
-                .unwrap();
-            std::io::copy(&mut node, &mut client).unwrap();
+/// A proxy for an admin port that dies for good when it is asked for `path`.
+fn dying_at(path: &'static str, admin_url: &str) -> Proxy {
+    let is_dead = AtomicBool::new(false);
+    Proxy::start(admin_url, move |head: &str| {
+        is_dead.fetch_or(head.contains(path), Ordering::SeqCst);
+        if is_dead.load(Ordering::SeqCst) {
+            Fate::RequestLost
+        } else {
+            Fate::Passes
         }
-    });
-    url
+    })
 }
 
 /// The arguments with which `deploy/restore/pod.yaml` runs the program.
@@ -47,12 +37,12 @@ fn a_backup_outlives_the_asked_node_and_is_restored_on_one_node_only() {
     let home = scratch();
     let dir = home.path().join("backup");
     let backup = dir.to_str().unwrap();
-    for path in ["/groups/2/backup", "/v1/cluster/backup"] {
-        // In the second round, this leaves what an interrupted backup does.
+    for path in ["/groups/2/backup", "/v1/cluster/backup ", "/downloads/"] {
+        // After the first round, this leaves what an interrupted backup does.
         let _ = fs::remove_file(dir.join("backup.json"));
-        let url = dying_at(path, cluster.ports().admin(0));
+        let proxy = dying_at(path, &cluster.admin_urls()[0]);
         let output = program()
-            .args(["cluster", "backup", backup, "--admin-url", &url])
+            .args(["cluster", "backup", backup, "--admin-url", &proxy.url])
             .output()
             .unwrap();
         let said = String::from_utf8_lossy(&output.stderr);

@@ -1,12 +1,16 @@
 //! Backups in a bucket, and a cluster that begins with one.
 
 use std::fs;
+use std::process::Stdio;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::Value;
 
 use super::operator::{append, assert_holds, command, create, metric, status, stream, text};
 use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::proxy::Fate;
 use crate::harness::s3::{Fault, S3, SECRET_KEY};
+use crate::harness::scratch;
 use crate::harness::weir::program;
 
 const BACKED_UP: &str = "weir_backup_completed_timestamp_seconds";
@@ -29,29 +33,25 @@ fn a_series_keeps_the_last_backups_and_starts_a_cluster_only_once() {
                 .filter_map(|key| Some(key.strip_suffix("/backup.json")?.to_owned())),
         )
     };
-    // Names have whole seconds.
-    let next_second = || std::thread::sleep(std::time::Duration::from_secs(1));
 
     assert_eq!(metric(&cluster, 1, BACKED_UP), 0);
     create(&stream(&cluster, 0, "small"), "first");
     let first = back_up(&cluster).unwrap();
     eventually("all nodes know of the backup", || metric(&cluster, 1, BACKED_UP) > 0);
     assert!(command(&cluster, 0, &["status"]).unwrap().contains("last backup"));
-    next_second();
     let second = back_up(&cluster).unwrap();
 
     create(&stream(&cluster, 0, "large"), &large);
     (0..3).for_each(|_| append(&stream(&cluster, 0, "large"), &large));
     s3.bucket().fault = Fault::RefusesParts;
-    next_second();
     let said = back_up(&cluster).unwrap_err();
     assert!(said.contains("AccessDenied"), "{said}");
-    assert_eq!((complete(), s3.keys("backups").len()), (vec![first, second.clone()], 6));
+    assert_eq!((complete(), s3.keys("backups").len()), (vec![first, second.clone()], 8));
     assert!(s3.bucket().uploads.is_empty(), "the parts of a failed upload stay");
 
     s3.bucket().fault = Fault::Flaky;
     let third = back_up(&cluster).unwrap();
-    assert_eq!((complete(), s3.keys("backups").len()), (vec![second, third.clone()], 6));
+    assert_eq!((complete(), s3.keys("backups").len()), (vec![second, third.clone()], 8));
     assert_eq!(s3.bucket().completed_uploads, 1);
     assert!(
         command(&cluster, 0, &["verify", &series])
@@ -105,6 +105,98 @@ fn a_series_keeps_the_last_backups_and_starts_a_cluster_only_once() {
     // The original's backups are not the restored cluster's to remove.
     command(&cluster, 1, &["backup", &series, "--keep", "1"]).unwrap();
     assert_eq!(complete().len(), 3);
+}
+
+#[test]
+fn a_killed_restore_leaves_no_objects_and_a_failed_backup_names_the_tier() {
+    let s3 = S3::start();
+    s3.bucket().is_locked = true;
+    let (old, new, home) = (s3.url("old"), s3.url("new"), scratch());
+    let flags = ["--groups", "1", "--tier-url", &old, "--tier-after", "1s"];
+    let cluster = Cluster::start_with_variables(&flags, s3.variables());
+    let objects = |tier| Vec::from_iter(s3.keys(tier).into_iter().filter(|key| key.contains("/1/")));
+    for name in ["a", "b"] {
+        create(&stream(&cluster, 0, name), "data");
+        let tiered = if name == "a" { 4 } else { 8 };
+        eventually("it is tiered", || status(&cluster, 0)["tier"]["tiered_bytes"] == tiered);
+    }
+    let path = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
+    command(&cluster, 0, &["backup", &path("backup")]).unwrap();
+
+    // The first object arrives, and its response does not.
+    let puts = AtomicUsize::new(0);
+    let (_proxy, variables) = s3.behind(move |head: &str| {
+        puts.fetch_add(
+            usize::from(head.starts_with("PUT") && head.contains("/1/")),
+            Ordering::SeqCst,
+        );
+        if puts.load(Ordering::SeqCst) > 0 {
+            Fate::ResponseLost
+        } else {
+            Fate::Passes
+        }
+    });
+    let restore = [
+        "restore",
+        &path("backup"),
+        "--data-dir",
+        &path("data"),
+        "--tier-url",
+        &new,
+        "--json",
+    ];
+    let mut killed = program();
+    let mut killed = killed
+        .arg("cluster")
+        .args(restore)
+        .envs(variables)
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    eventually("an object is copied", || !objects("new").is_empty());
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+    let restored: Value = serde_json::from_str(&command(&cluster, 0, &restore).unwrap()).unwrap();
+    let (id, copied) = (restored["cluster"].as_str().unwrap(), s3.keys("new"));
+    assert!(
+        !copied.is_empty() && copied.iter().all(|key| key.starts_with(&format!("{id}/1/"))),
+        "{copied:?}"
+    );
+
+    // A record that has outlived its restore, as in a volume's snapshot, does not harm the new cluster.
+    fs::create_dir(path("copy")).unwrap();
+    let record = serde_json::json!({"tier": new, "cluster": id, "groups": 1});
+    fs::write(path("copy/RESTORE"), record.to_string()).unwrap();
+    command(
+        &cluster,
+        0,
+        &[
+            "restore",
+            &path("backup"),
+            "--data-dir",
+            &path("copy"),
+            "--tier-url",
+            &new,
+        ],
+    )
+    .unwrap();
+    assert!(s3.keys("new").is_superset(&copied));
+
+    s3.bucket().fault = Fault::Down;
+    let mut backup = program();
+    let failed = backup
+        .args([
+            "cluster",
+            "backup",
+            &path("failed"),
+            "--admin-url",
+            &cluster.admin_urls()[0],
+        ])
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&failed.stderr);
+    assert!(said.contains("the cold tier's bucket: ServiceUnavailable"), "{said}");
+    assert_eq!(failed.status.code(), Some(7), "{said}");
 }
 
 #[test]

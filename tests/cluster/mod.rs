@@ -14,6 +14,7 @@
 //! | `backup` | Backups with a dying node or a slow client, and mistakes around a restore |
 //! | `retention` | Trims, limits, policies and quotas, with forks, subscriptions, a killed node and a backup |
 //! | `bucket_backup`, `tier` | Backups and the cold tier in an S3 server that fails |
+//! | `bad_network` | Backups and restores through proxies that fail, and backups that race |
 //! | `tier_loss`, `tier_location` | Objects that are lost, damaged or stalled; a wrong `tier_url`, and a forced new cluster |
 //! | `operator` | Commands and requests that those share |
 //! | `full_disk` | A disk that fills up under a node |
@@ -25,6 +26,7 @@
 
 mod alone;
 mod backup;
+mod bad_network;
 mod bucket_backup;
 mod damage;
 mod encrypted;

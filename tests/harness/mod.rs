@@ -9,6 +9,7 @@
 //! | `wire` | HTTP as raw bytes on a socket |
 //! | `nginx` | nginx as a proxy and as a cache |
 //! | `s3` | An S3 server with faults |
+//! | `proxy` | An HTTP proxy that breaks, stalls and loses responses |
 //! | `packages` | Installs npm and PyPI packages |
 //! | `ports` | Ports that a test may leave and take again |
 //! | `program` | A program in another language that a test talks to |
@@ -23,6 +24,7 @@ pub(crate) mod nginx;
 pub(crate) mod packages;
 pub(crate) mod ports;
 pub(crate) mod program;
+pub(crate) mod proxy;
 pub(crate) mod s3;
 pub(crate) mod tests;
 pub(crate) mod weir;

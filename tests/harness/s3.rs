@@ -13,6 +13,7 @@ use tokio::runtime::Runtime;
 
 pub(crate) use self::server::{BUCKET, Bucket, Fault, SECRET_KEY};
 use super::alarms::{Alarms, Injected};
+use super::proxy::{Decide, Proxy};
 
 /// The running server.
 pub(crate) struct S3 {
@@ -79,6 +80,13 @@ impl S3 {
     /// The variables with which Weir uses this server, and asks no other host.
     pub(crate) fn variables(&self) -> Vec<(&'static str, String)> {
         server::variables(&self.endpoint)
+    }
+
+    /// Starts a proxy for this server, and returns the variables with which Weir uses it.
+    pub(crate) fn behind(&self, decide: impl Decide) -> (Proxy, Vec<(&'static str, String)>) {
+        let proxy = Proxy::start(&self.endpoint, decide);
+        let variables = server::variables(&proxy.url);
+        (proxy, variables)
     }
 
     pub(crate) fn url(&self, path: &str) -> String {

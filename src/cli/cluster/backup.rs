@@ -5,11 +5,9 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use bytesize::ByteSize;
 use clap::Args;
-use reqwest::Method;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use weir_bucket::Folder;
 use weir_cluster::{BackupTarget, BackupToken, GroupFile, Manifest, Series};
 use weir_server::data_dir::create_files_private;
@@ -18,7 +16,9 @@ use weir_server::exit::Exit;
 use crate::client::{Client, ClientError, report, say};
 
 use super::api::{self, Status};
+use super::download::Download;
 use super::sources::Sources;
+use crate::format::{count, size};
 use crate::progress::Progress;
 
 /// Copy what the running cluster holds to a directory or a bucket.
@@ -38,27 +38,25 @@ pub(super) fn folder(argument: &Path) -> Result<Folder, ClientError> {
 
 pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Result<(), ClientError> {
     let given = folder(&args.dir)?;
-    let begun_at = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+    let now = SystemTime::now();
     let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
     let older = || ClientError::OlderServer(client.url().to_owned());
     let factor = status.replication_factor.ok_or_else(older)?;
     let (_, groups) = api::groups(client).await?;
-    let name = Series::name(&status.cluster, &begun_at);
-    let place = args.keep.map_or_else(|| Ok(given.clone()), |_| given.join(&name));
-    let place = place.map_err(|cause| ClientError::File {
-        path: args.dir.clone(),
-        cause,
-    })?;
     create_files_private();
-    let target = BackupTarget::begin(place.clone())?;
+    let series = Series(given);
+    let (name, target) = match args.keep {
+        Some(_) => series.begin(&status.cluster, now)?,
+        None => (String::new(), BackupTarget::begin(series.0.clone())?),
+    };
     let mut manifest = Manifest {
         cluster: status.cluster,
-        begun_at,
+        begun_at: humantime::format_rfc3339_seconds(now).to_string(),
         replication_factor: factor,
         groups: Vec::new(),
         tokens: Vec::new(),
     };
-    let mut sources = Sources::new(client, status.answered_by, &status.nodes);
+    let mut sources = Sources::new(client, status.answered_by, &status.nodes).patient();
     let written = async {
         for group in &groups {
             let hosts = |node| group.replicas.iter().any(|replica| replica.node == node);
@@ -69,7 +67,7 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
                         "copying group {} of {}, {} so far",
                         group.id,
                         groups.len(),
-                        ByteSize(before + bytes)
+                        size(before + bytes)
                     ))
                 };
                 copy_group(client, &target, &manifest.cluster, group.id, show).await
@@ -91,29 +89,33 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
             "weir: the backup is complete, but the cluster's metrics do not show it: {error}"
         ));
     }
-    describe(place.path(), &manifest, "a backup", json)?;
-    for removed in args
-        .keep
-        .map_or(Ok(Vec::new()), |keep| Series(given).prune(&name, keep.get()))?
-    {
+    let (value, text) = describe(target.folder().path(), &manifest, "a backup");
+    let reported = report(json, &value, &text);
+    // A closed stdout ends the command with code 0, so it must not skip this.
+    let pruned = args.keep.map_or(Ok(Vec::new()), |keep| series.prune(&name, keep.get()));
+    let pruned = pruned.map_err(|error| ClientError::Incomplete {
+        summary: format!("the backup is written, but older ones were not removed: {error}"),
+        exit: Exit::Failed,
+    });
+    for removed in pruned? {
         say(format_args!("weir: removed {removed}"));
     }
-    Ok(())
+    reported
 }
 
-/// Prints what a backup holds.
-pub(super) fn describe(dir: &Path, manifest: &Manifest, what: &str, json: bool) -> Result<(), ClientError> {
+/// What a backup holds, as JSON and as text.
+pub(super) fn describe(dir: &Path, manifest: &Manifest, what: &str) -> (Value, String) {
     let bytes: u64 = manifest.groups.iter().map(|group| group.bytes).sum();
     let tokens = match manifest.tokens.len() {
         0 => String::new(),
-        count => format!(" and {count} tokens"),
+        tokens => format!(" and {}", count(tokens as u64, "token")),
     };
     let text = format!(
-        "{} has {what} of cluster {}, {} in {} groups{tokens}",
+        "{} has {what} of cluster {}, {} in {}{tokens}",
         dir.display(),
         manifest.cluster,
-        ByteSize(bytes),
-        manifest.groups.len()
+        size(bytes),
+        count(manifest.groups.len() as u64, "group")
     );
     let mut value = json!(manifest);
     if let Some(fields) = value.as_object_mut() {
@@ -121,7 +123,7 @@ pub(super) fn describe(dir: &Path, manifest: &Manifest, what: &str, json: bool) 
         fields.remove("tokens");
         fields.insert("location".to_owned(), json!(dir.to_string_lossy()));
     }
-    report(json, &value, &text)
+    (value, text)
 }
 
 async fn tokens(client: &Client) -> Result<Vec<BackupToken>, ClientError> {
@@ -155,13 +157,25 @@ async fn copy_group(
     group: u64,
     mut progress: impl FnMut(u64),
 ) -> Result<GroupFile, ClientError> {
-    let request = client.admin(Method::GET, &format!("/v1/cluster/groups/{group}/backup"));
-    let mut response = client.begin(request).await?;
-    let (mut file, mut bytes) = (target.create_group(group)?, 0);
-    while let Some(piece) = response.chunk().await.map_err(|error| client.broken(&error))? {
-        file.write_all(&piece).map_err(|cause| target.failed(cause))?;
-        bytes += piece.len() as u64;
-        progress(bytes);
-    }
-    Ok(target.finish_group(file, cluster, group)?)
+    let mut download = Download::begin(client, group).await?;
+    let copied = async {
+        loop {
+            let (mut file, mut bytes) = (target.create_group(group)?, 0);
+            let error = loop {
+                match download.next().await {
+                    Ok(Some(piece)) => {
+                        file.write_all(&piece).map_err(|cause| target.failed(cause))?;
+                        bytes += piece.len() as u64;
+                        progress(bytes);
+                    }
+                    Ok(None) => return Ok::<_, ClientError>(file),
+                    Err(error) => break error,
+                }
+            };
+            download.begin_again_after(error).await?;
+        }
+    };
+    let file = copied.await;
+    download.end().await;
+    Ok(target.finish_group(file?, cluster, group)?)
 }

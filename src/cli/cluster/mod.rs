@@ -6,6 +6,8 @@
 //! | `show` | `status`, `nodes`, `groups`, and how to add a node |
 //! | `orders` | `upgrade`, `transfer`, `move`, `decommission`, `activate`, `remove`, `replace` |
 //! | `backup`, `restore` | copying a running cluster's streams, and a new cluster from the copy |
+//! | `backups` | listing backups, and choosing the latest |
+//! | `download` | receiving a group's file from a node |
 //! | `tier` | the cold tier's figures; recalling its data |
 //! | `tier_repair` | `tier lost`, `repair`, `prune` and `relocate` |
 //! | `sources` | trying one node after the other |
@@ -17,6 +19,8 @@
 mod admin_url;
 pub(crate) mod api;
 mod backup;
+mod backups;
+mod download;
 mod hash;
 mod orders;
 mod restore;
@@ -36,6 +40,7 @@ use crate::client::ClientError;
 pub(crate) use admin_url::{AdminArgs, DEFAULT as DEFAULT_ADMIN_URL};
 
 use backup::BackupArgs;
+use backups::BackupsArgs;
 use orders::{MoveArgs, NodeArgs, ReplaceArgs, TransferArgs, WaitNodeArgs};
 use restore::RestoreArgs;
 use show::{GroupsArgs, StatusArgs};
@@ -82,6 +87,8 @@ enum Operation {
     Scrub,
     /// Copy what the running cluster holds to a directory or a bucket
     Backup(BackupArgs),
+    /// List the backups in a directory or a bucket; needs no server
+    Backups(BackupsArgs),
     /// Check that a backup is complete and intact; needs no server
     Verify(VerifyArgs),
     /// Make the data directory of a new cluster from a backup; needs no server
@@ -112,6 +119,7 @@ impl ClusterArgs {
             Operation::Remove(args) => orders::remove(client, args, json).await,
             Operation::Replace(args) => orders::replace(client, args, json).await,
             Operation::Backup(args) => backup::backup(client, args, json).await,
+            Operation::Backups(args) => backups::backups(args, json),
             Operation::Scrub => scrub::scrub(client, json).await,
             Operation::Tier(args) => tier::tier(client, args, json).await,
             Operation::Verify(args) => verify::verify(args, json),

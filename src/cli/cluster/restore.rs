@@ -5,11 +5,13 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 use weir_bucket::{BucketUrl, Folder};
-use weir_cluster::{Restore, Series};
+use weir_cluster::Restore;
 use weir_server::data_dir;
 
 use super::backup::folder;
+use super::backups;
 use crate::client::{ClientError, report, say};
+use crate::format::count;
 
 /// Make the data directory of a new cluster from a backup.
 #[derive(Debug, Args)]
@@ -33,13 +35,17 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
         .map(|url| Folder::bucket(url.parse::<BucketUrl>()?))
         .transpose();
     let tier = tier.map_err(|error| ClientError::Argument(format!("--tier-url: {error}")))?;
-    let given = folder(&args.backup)?;
+    // A wrong argument must leave the directory as it is.
+    folder(&args.backup)?;
     let taken = data_dir::take_new(&args.data_dir)?;
-    let mut restore = Restore::new(Series(given.clone()).latest()?);
-    restore.tier = tier;
-    if restore.backup.path() != given.path() {
-        say(format_args!("weir: restoring {}", restore.backup.path().display()));
+    let latest = backups::latest(&args.backup, "restoring")?;
+    if let Err(error) = Restore::remove_orphans(&args.data_dir) {
+        say(format_args!(
+            "weir: cannot remove the objects of an interrupted restore; delete their folder by hand: {error}"
+        ));
     }
+    let mut restore = Restore::new(latest.folder.clone());
+    restore.tier = tier;
     let restored = restore.run(&args.data_dir)?;
     taken.keep()?;
     let left_out: Vec<&str> = restored.left_out.iter().map(|name| name.as_str()).collect();
@@ -47,19 +53,25 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
         let names = left_out.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ");
         let more = if left_out.len() > NAMED { ", ..." } else { "" };
         say(format_args!(
-            "weir: left out are {} forks that were made or deleted while the backup was written: {names}{more}",
-            left_out.len()
+            "weir: left out {}, made or deleted while the backup was written: {names}{more}",
+            count(left_out.len() as u64, "fork")
         ));
     }
     let text = format!(
-        "{0} is the data directory of a new cluster, {1}. Start its first node with weir serve --data-dir {0}, and others \
-         with --join",
+        "restored {latest}\n{0} is the data directory of a new cluster, {1}. Start its first node with weir serve \
+         --data-dir {0}, and others with --join",
         args.data_dir.display(),
         restored.cluster
     );
+    let backup = json!({
+        "location": latest.folder.path().to_string_lossy(),
+        "cluster": latest.manifest.cluster,
+        "begun_at": latest.manifest.begun_at,
+        "age_seconds": latest.age.map(|age| age.as_secs()),
+    });
     report(
         json,
-        &json!({ "cluster": restored.cluster, "left_out": left_out }),
+        &json!({ "cluster": restored.cluster, "left_out": left_out, "backup": backup }),
         &text,
     )
 }

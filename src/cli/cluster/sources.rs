@@ -1,6 +1,6 @@
 //! Sends a request that needs a group's replica to one node after the other.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use weir_cluster::BackupError;
 use weir_server::exit::Exit;
@@ -13,11 +13,20 @@ use crate::progress::Progress;
 const ROUNDS: u32 = 4;
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
 
+const MAX_PATIENCE: Duration = Duration::from_secs(300);
+
+/// How long a failure is retried before work that `began` then is given up: the more would be lost, the longer.
+pub(super) fn patience(began: Instant) -> Duration {
+    began.elapsed().min(MAX_PATIENCE)
+}
+
 /// The nodes that a command asks, by id. The one that was named comes first, and one that fails goes to the end.
 pub(super) struct Sources<'a> {
     named: &'a Client,
     /// `None` stands for `named`.
     nodes: Vec<(u64, Option<Client>)>,
+    /// When the command began, if it waits through an outage.
+    began: Option<Instant>,
     pub(super) progress: Progress,
 }
 
@@ -34,8 +43,15 @@ impl<'a> Sources<'a> {
         Self {
             named,
             nodes: std::iter::once((named_id, None)).chain(others).collect(),
+            began: None,
             progress: Progress::new(),
         }
+    }
+
+    /// Tries further rounds, for as long as [`patience`] allows.
+    pub(super) fn patient(self) -> Self {
+        let began = Some(Instant::now());
+        Self { began, ..self }
     }
 
     /// Runs `request` against one node after the other until it succeeds, the `preferred` ones first.
@@ -47,7 +63,8 @@ impl<'a> Sources<'a> {
         let mut order: Vec<usize> = (0..self.nodes.len()).collect();
         order.sort_by_key(|index| !preferred(self.nodes[*index].0));
         let mut errors: Vec<ClientError> = Vec::new();
-        for round in 0..ROUNDS {
+        let mut deadline = None;
+        for round in 0.. {
             if round > 0 {
                 tokio::time::sleep(ROUND_PAUSE).await;
             }
@@ -67,7 +84,9 @@ impl<'a> Sources<'a> {
                     Err(error) => errors.push(error),
                 }
             }
-            if !errors.iter().any(ClientError::is_transient) {
+            let now = Instant::now();
+            let deadline = *deadline.get_or_insert_with(|| now + self.began.map_or(Duration::ZERO, patience));
+            if !errors.iter().any(ClientError::is_transient) || (round + 1 >= ROUNDS && now >= deadline) {
                 break;
             }
         }

@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 
-use bytesize::ByteSize;
 use clap::Args;
-use weir_cluster::{Manifest, Series};
+use serde_json::json;
 
-use super::backup::{describe, folder};
-use crate::client::ClientError;
+use super::backup::describe;
+use super::backups;
+use crate::client::{ClientError, report};
+use crate::format::size;
 use crate::progress::Progress;
 
 /// Check that a backup is complete and intact.
@@ -18,16 +19,18 @@ pub(super) struct VerifyArgs {
 }
 
 pub(super) fn verify(args: &VerifyArgs, json: bool) -> Result<(), ClientError> {
-    let backup = Series(folder(&args.backup)?).latest()?;
-    let manifest = Manifest::read_in(&backup)?;
-    let total = ByteSize(manifest.groups.iter().map(|file| file.bytes).sum());
+    let latest = backups::latest(&args.backup, "verifying")?;
+    let (backup, manifest) = (&latest.folder, &latest.manifest);
+    let total = size(manifest.groups.iter().map(|file| file.bytes).sum());
     let (mut progress, mut verified) = (Progress::new(), 0);
     for group in 1..=manifest.groups.len() as u64 {
-        manifest.verify_group_in(&backup, group, |bytes| {
+        manifest.verify_group_in(backup, group, |bytes| {
             verified += bytes;
-            progress.show(format!("verified {} of {total}", ByteSize(verified)));
+            progress.show(format!("verified {} of {total}", size(verified)));
         })?;
     }
     drop(progress);
-    describe(backup.path(), &manifest, "an intact backup", json)
+    let (mut value, text) = describe(backup.path(), manifest, "an intact backup");
+    value["age_seconds"] = json!(latest.age.map(|age| age.as_secs()));
+    report(json, &value, &format!("{text}, begun {}", latest.when()))
 }

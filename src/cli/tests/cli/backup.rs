@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -267,6 +267,96 @@ fn a_new_cluster_knows_the_tokens_of_the_old_one() {
     new.signal("-TERM");
     assert!(new.wait(LONG).0.success());
     read(&new.start_again(&auth), &chat).refused(6);
+}
+
+#[test]
+fn a_series_is_listed_and_its_latest_backup_is_named_with_its_age() {
+    let home = tempfile::tempdir().unwrap();
+    let (server, series) = (
+        Server::start_with(&home.path().join("old"), &[]),
+        home.path().join("series"),
+    );
+    let list = || run(&["cluster", "backups", text(&series), "--json"]).json()["backups"].clone();
+    let back_up = || {
+        let location = server
+            .cluster(&["backup", text(&series), "--keep", "2", "--json"])
+            .json()["location"]
+            .clone();
+        PathBuf::from(location.as_str().unwrap())
+    };
+    assert!(
+        run(&["cluster", "backups", text(&series)])
+            .refused(4)
+            .contains("has no backup")
+    );
+    server.cluster(&["backup", text(&series)]).ok();
+    // As a clock that is far ahead names it.
+    let first = back_up();
+    let name = first.file_name().unwrap().to_str().unwrap();
+    let ahead = series.join(format!("2999{}", &name[4..]));
+    fs::rename(&first, &ahead).unwrap();
+    let broken = back_up();
+    fs::remove_file(broken.join("group-1")).unwrap();
+    let refusal = run(&["cluster", "verify", text(&series)]).refused(1);
+    assert!(refusal.contains("group-1 is damaged: it is missing"), "{refusal}");
+    server
+        .stream(&["create", "a", "--content-type", "text/plain", "--data", "last"])
+        .ok();
+    let last = back_up();
+
+    let listed = list();
+    let column = |field: &str| Vec::from_iter(listed.as_array().unwrap().iter().map(|backup| backup[field].clone()));
+    let plain = series.join("backup.json");
+    assert_eq!(
+        column("location"),
+        [&plain, &ahead, &broken, &last].map(|path| text(path))
+    );
+    assert_eq!(column("state"), ["complete", "complete", "damaged", "complete"]);
+    assert_eq!(column("latest"), [false, false, false, true]);
+    let table = run(&["cluster", "backups", text(&series)]).ok();
+    assert!(
+        table.contains("damaged: group-1 is missing") && table.ends_with("complete, latest\n"),
+        "{table}"
+    );
+
+    for done in [
+        run(&["cluster", "verify", text(&series)]),
+        restore(&series, &home.path().join("new")),
+    ] {
+        assert!(done.err.contains("a clock was wrong"), "{}", done.err);
+        let said = done.ok();
+        assert!(said.contains(text(&last)) && said.contains(" ago"), "{said}");
+    }
+    assert_eq!(
+        Server::start_with(&home.path().join("new"), &[])
+            .stream(&["read", "a"])
+            .ok(),
+        "last"
+    );
+    assert_eq!(
+        run(&["cluster", "verify", text(&plain), "--json"]).json()["location"],
+        text(&series)
+    );
+
+    // Nobody reads its output, as after `| head -0`.
+    let mut unread = weir(&[
+        "cluster",
+        "--admin-url",
+        &server.admin,
+        "backup",
+        text(&series),
+        "--keep",
+        "1",
+    ]);
+    assert!(
+        unread
+            .stdout(std::io::pipe().unwrap().1)
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    assert_eq!(list().as_array().unwrap().len(), 2);
 }
 
 #[test]

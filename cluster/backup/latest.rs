@@ -1,0 +1,90 @@
+//! The backup that a command takes from a folder, and what the operator must know about it.
+
+use std::fmt;
+use std::time::{Duration, SystemTime};
+
+use weir_bucket::Folder;
+
+use super::Manifest;
+
+/// How far two clocks may differ without a warning.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
+
+/// The result of [`super::Series::find_latest`]. It displays as its location, cluster, time and age.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Latest {
+    /// Where it is.
+    pub folder: Folder,
+    /// What it has.
+    pub manifest: Manifest,
+    /// `None` if its date is in the future, or invalid.
+    pub age: Option<Duration>,
+    /// Reasons why it may not be the expected one.
+    pub warnings: Vec<String>,
+}
+
+impl Latest {
+    pub(super) fn new(manifest: Manifest, folder: Folder, mut warnings: Vec<String>) -> Self {
+        let age = age(&manifest.begun_at, SystemTime::now());
+        if age.is_none() {
+            warnings.push("the backup's age is unknown, as its clock was ahead of this machine's".to_owned());
+        }
+        Self {
+            folder,
+            manifest,
+            age,
+            warnings,
+        }
+    }
+
+    /// Its time and age, as in `2026-12-25T03:00:00Z, 5h 12m ago`.
+    #[must_use]
+    pub fn when(&self) -> String {
+        let age = self
+            .age
+            .map_or_else(|| "in the future".to_owned(), |age| format!("{} ago", rounded(age)));
+        format!("{}, {age}", self.manifest.begun_at)
+    }
+}
+
+impl fmt::Display for Latest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (location, cluster) = (self.folder.path().display(), &self.manifest.cluster);
+        write!(f, "{location} (cluster {cluster}, begun {})", self.when())
+    }
+}
+
+fn age(begun_at: &str, now: SystemTime) -> Option<Duration> {
+    let begun_at = humantime::parse_rfc3339(begun_at).ok()?;
+    (begun_at <= now + CLOCK_TOLERANCE).then(|| now.duration_since(begun_at).unwrap_or_default())
+}
+
+fn rounded(age: Duration) -> String {
+    match age.as_secs() {
+        seconds @ ..60 => format!("{seconds}s"),
+        seconds @ ..3600 => format!("{}m", seconds / 60),
+        seconds @ ..86_400 => format!("{}h {}m", seconds / 3600, seconds / 60 % 60),
+        seconds => format!("{}d {}h", seconds / 86_400, seconds / 3600 % 24),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_age_is_rounded_down_and_unknown_for_the_future() {
+        let now = humantime::parse_rfc3339("2026-12-25T12:00:00Z").unwrap();
+        for (begun_at, expected) in [
+            ("2026-12-25T11:59:01Z", Some("59s")),
+            ("2026-12-25T11:00:01Z", Some("59m")),
+            ("2026-12-25T06:48:00Z", Some("5h 12m")),
+            ("2025-12-25T09:30:00Z", Some("365d 2h")),
+            ("2026-12-25T12:01:00Z", Some("0s")),
+            ("2026-12-25T13:00:00Z", None),
+        ] {
+            assert_eq!(age(begun_at, now).map(rounded).as_deref(), expected);
+        }
+    }
+}
