@@ -173,7 +173,7 @@ fn a_forced_new_cluster_finds_its_streams_and_deletes_nothing_of_the_old_one() {
     assert!(command(&cluster, 0, &["tier", "prune"]).unwrap_err().contains("--yes"));
     assert_eq!(objects(&s3, "tier"), inherited);
     let said = command(&cluster, 0, &["tier", "prune", "--yes"]).unwrap();
-    assert!(said.contains(&format!("deleted {} objects", inherited.len())), "{said}");
+    assert!(said.contains(&format!("deleted {} object", inherited.len())), "{said}");
     assert_eq!(objects(&s3, "tier").len(), 0);
     eventually("the warning is gone", || {
         status(&cluster, 0)["tier_warnings"] == serde_json::json!([])

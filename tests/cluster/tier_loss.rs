@@ -76,7 +76,10 @@ fn a_scrub_names_what_the_bucket_has_lost_and_a_backup_puts_it_back() {
     create(&url(&cluster, "unsaved"), &content("unsaved", 1_500_000));
     wait_until_tiered(&cluster);
     let said = command(&cluster, 0, &["scrub"]).unwrap();
-    assert!(said.contains(" objects (") && said.contains("0 damaged"), "{said}");
+    assert!(
+        said.replace("objects", "object").contains(" object (") && said.contains("0 damaged"),
+        "{said}"
+    );
 
     change_objects(&s3, "weirtier", |_, _| None);
     let said = command(&cluster, 2, &["scrub"]).unwrap_err();

@@ -14,7 +14,6 @@
 //! | `hash` | `groups --hash`: comparing replicas |
 //! | `scrub`, `verify` | verifying the cluster's stores, and a backup |
 //! | `wait` | `--wait` |
-//! | `table` | formatting columns |
 
 mod admin_url;
 pub(crate) mod api;
@@ -27,7 +26,6 @@ mod restore;
 mod scrub;
 mod show;
 mod sources;
-mod table;
 mod tier;
 mod tier_repair;
 mod verify;

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use bytesize::ByteSize;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::api::{self, Problem};
 use crate::client::{Client, ClientError, report};
+use crate::format::{count, size};
 use crate::progress::Progress;
 
 const PATH: &str = "/v1/cluster/scrub";
@@ -62,13 +62,17 @@ impl Scrub {
         let sum = |of: fn(&NodeScrub) -> u64| self.nodes.iter().map(of).sum::<u64>();
         let objects = match sum(|node| node.objects) {
             0 => String::new(),
-            count => format!(" and {count} objects ({})", ByteSize(sum(|node| node.object_bytes))),
+            objects => format!(
+                " and {} ({})",
+                count(objects, "object"),
+                size(sum(|node| node.object_bytes))
+            ),
         };
         format!(
             "verified {} of {} stores ({}){objects}: {} repaired, {} damaged",
             sum(|node| node.stores_done),
             sum(|node| node.stores),
-            ByteSize(sum(|node| node.bytes)),
+            size(sum(|node| node.bytes)),
             sum(|node| node.repaired),
             self.damage().count()
         )

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use bytesize::ByteSize;
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -10,6 +9,7 @@ use serde_json::{Value, json};
 use super::api::{self, Status};
 use super::{tier_repair, wait};
 use crate::client::{Client, ClientError, report};
+use crate::format::{count, size};
 
 /// Show or repair the cold tier, or bring its data back.
 #[derive(Debug, Args)]
@@ -75,12 +75,12 @@ impl Tier {
             .requests_per_gib
             .map(|requests| format!(", {requests} requests per GiB"));
         format!(
-            "cold tier     {}{mode}\nstored        {} local, {} tiered\nbucket        {} in {} objects{}\n",
+            "cold tier     {}{mode}\nstored        {} local, {} tiered\nbucket        {} in {}{}\n",
             if self.url.is_empty() { "no tier_url" } else { &self.url },
-            ByteSize(self.local_bytes),
-            ByteSize(self.tiered_bytes),
-            ByteSize(self.object_bytes),
-            self.objects,
+            size(self.local_bytes),
+            size(self.tiered_bytes),
+            size(self.object_bytes),
+            count(self.objects, "object"),
             requests.unwrap_or_default(),
         )
     }
@@ -137,7 +137,7 @@ fn pending(status: &Status) -> Option<String> {
         // Rounded, so that the line changes now and then, and not with every poll.
         Some(tier) => format!(
             "less than {} are left",
-            ByteSize(tier.tiered_bytes.saturating_add(1).next_power_of_two())
+            size(tier.tiered_bytes.saturating_add(1).next_power_of_two())
         ),
     };
     Some(

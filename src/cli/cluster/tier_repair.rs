@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use bytesize::ByteSize;
 use reqwest::header::CONTENT_TYPE;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -12,9 +11,9 @@ use weir_cluster::{BlockSearch, LostBlock, Manifest, Series};
 use super::api::{self, Group, Status};
 use super::backup::folder;
 use super::sources::Sources;
-use super::table::table;
 use crate::client::{Client, ClientError, report};
 use crate::confirm::confirm;
+use crate::format::{count, size, table};
 
 /// What a comparison of the bucket with the index has left unresolved.
 #[derive(Default, Deserialize)]
@@ -114,8 +113,7 @@ impl<'a> Replicas<'a> {
 
 impl Check {
     fn losses(&self) -> String {
-        let streams = if self.lost_streams == 1 { "stream" } else { "streams" };
-        format!("{} of {} {streams}", ByteSize(self.lost_bytes), self.lost_streams)
+        format!("{} of {}", size(self.lost_bytes), count(self.lost_streams, "stream"))
     }
 }
 
@@ -178,7 +176,7 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
             let progress = format!(
                 "searching group {} of the backup, {} put back",
                 group.id,
-                ByteSize(restored)
+                size(restored)
             );
             replicas.0.progress.show(progress);
             let Some(blocks) = search.next_blocks()? else { break };
@@ -200,7 +198,7 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
     let text = if restored + left.lost_bytes == 0 {
         "no data is known to be lost; `weir cluster scrub` also verifies the checksums".to_owned()
     } else {
-        let restored = ByteSize(restored);
+        let restored = size(restored);
         format!("put {restored} back from {place}; `weir cluster scrub` also verifies the other objects' checksums")
     };
     let value = json!({ "restored_bytes": restored, "lost_bytes": left.lost_bytes, "lost_streams": left.lost_streams });
@@ -220,9 +218,9 @@ pub(super) async fn prune(client: &Client, yes: bool, json: bool) -> Result<(), 
         let check = replicas.check(&groups).await?;
         replicas.0.progress = crate::progress::Progress::new();
         confirm(&format!(
-            "Delete {} objects that this cluster does not know? If another cluster with the same id still runs, such as the \
+            "Delete {} that this cluster does not know? If another cluster with the same id still runs, such as the \
              other side of a forced new cluster, that one loses its data.",
-            check.unknown_objects
+            count(check.unknown_objects, "object")
         ))?;
     }
     let mut deleted = 0;
@@ -234,7 +232,7 @@ pub(super) async fn prune(client: &Client, yes: bool, json: bool) -> Result<(), 
     report(
         json,
         &json!({ "deleted_objects": deleted }),
-        &format!("deleted {deleted} objects"),
+        &format!("deleted {}", count(deleted, "object")),
     )
 }
 

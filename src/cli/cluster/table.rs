@@ -1,3 +1,0 @@
-//! Formats columns.
-
-pub(crate) use crate::format::table;
