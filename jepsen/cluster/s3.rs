@@ -116,6 +116,12 @@ async fn serve(State(bucket): State<Arc<Mutex<Bucket>>>, request: Request) -> Re
     if stalls {
         return std::future::pending().await;
     }
+    let has_checksum = parts.headers.contains_key("x-amz-checksum-sha256");
+    if parts.method == Method::PUT && !has_checksum && bucket.lock().unwrap().is_locked {
+        let message = "Content-MD5 OR x-amz-checksum- HTTP header is required";
+        let body = format!("<Error><Code>InvalidRequest</Code><Message>{message}</Message></Error>");
+        return (StatusCode::BAD_REQUEST, body).into_response();
+    }
     let reads = parts.method == Method::GET && !query.contains_key("list-type");
     match fault {
         Fault::Flaky if number.is_multiple_of(3) => return error(StatusCode::SERVICE_UNAVAILABLE, "SlowDown"),
@@ -190,11 +196,6 @@ impl Bucket {
         match (parts.method.as_str(), query.contains_key("uploadId")) {
             (_, true) if !self.uploads.contains_key(&key) => error(StatusCode::NOT_FOUND, "NoSuchUpload"),
             _ if is_taken => error(StatusCode::PRECONDITION_FAILED, "PreconditionFailed"),
-            ("PUT", _) if self.is_locked && header("x-amz-checksum-sha256").is_none() => {
-                let message = "Content-MD5 OR x-amz-checksum- HTTP header is required";
-                let body = format!("<Error><Code>InvalidRequest</Code><Message>{message}</Message></Error>");
-                (StatusCode::BAD_REQUEST, body).into_response()
-            }
             ("GET", _) if key.is_empty() => self.list(query).into_response(),
             ("GET", _) if self.archived.contains(&key) => error(StatusCode::FORBIDDEN, "InvalidObjectState"),
             ("GET", _) => match self.objects.get(&key) {
