@@ -22,9 +22,10 @@ mod tier_repair;
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{FutureExt as _, Stream, TryFutureExt as _, future};
 use serde::Serialize;
 use thiserror::Error;
 use tokio::sync::watch;
@@ -98,6 +99,9 @@ pub struct ReplicaHash {
     /// 32 hexadecimal digits.
     pub hash: String,
 }
+
+/// How long a backup's response waits for its preparation. Until then, a failure has a status and a cause.
+const BACKUP_PATIENCE: Duration = Duration::from_secs(20);
 
 impl Admin {
     /// Must be called within a tokio runtime.
@@ -280,13 +284,16 @@ impl Admin {
         let known = self.manager.group(group).filter(|group| group.local().is_some());
         let unknown = || AdminError::Unknown(format!("there is no replica of group {group} on this node"));
         let known = known.ok_or_else(unknown)?;
-        self.prepare_backup(&known).await?;
-        let exported = known.export().await.map_err(|fault| {
-            AdminError::Unavailable(format!("the streams of group {group} cannot be copied now: {fault}"))
-        })?;
-        let export = exported.ok_or_else(|| {
-            AdminError::Impossible("only storage 'redb' can be copied while the node runs. With storage 'file', end it and copy its data directory".to_owned())
-        })?;
+        let mut export = tier_repair::export(Arc::clone(&known)).boxed();
+        let patience = if known.rules().has_bucket_state() {
+            BACKUP_PATIENCE
+        } else {
+            Duration::MAX
+        };
+        let export = match tokio::time::timeout(patience, &mut export).await {
+            Ok(export) => future::ok(export?).boxed(),
+            Err(_) => export.map_err(io::Error::other).boxed(),
+        };
         let state = self.state();
         let cluster = state.cluster().map(|cluster| cluster.id.to_string());
         Ok(backup::stream(

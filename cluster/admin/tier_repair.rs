@@ -7,8 +7,8 @@ use futures_util::future::try_join_all;
 use serde::Serialize;
 use weir_proto::control as pb;
 use weir_protocol::{Fault, Offset, StreamName};
-use weir_storage::RulesVersion;
 use weir_storage::tier::{self, ObjectId, Update};
+use weir_storage::{Export, RulesVersion};
 
 use super::{Admin, AdminError};
 use crate::backup::LostBlock;
@@ -243,22 +243,32 @@ impl Admin {
         try_join_all(self.manager.groups().into_iter().map(relocate)).await?;
         Ok(url)
     }
+}
 
-    /// Fails if a backup of the group would lack tiered data.
-    pub(super) async fn prepare_backup(&self, group: &Arc<Group>) -> Result<(), AdminError> {
-        let id = group.id();
-        if let Some(objects) = GroupTier::of(Arc::clone(group)) {
-            objects.prepare_backup().await.map_err(|error| failed(id, error))?;
-        }
-        let lost = losses(group).await.map_err(|fault| failed(id, fault))?;
-        let Some(first) = lost.named.into_iter().next().map(|first| LostStream::of(id, first)) else {
-            return Ok(());
-        };
-        Err(AdminError::Impossible(format!(
+/// A view of a group for a backup. Fails if it would lack tiered data.
+pub(super) async fn export(group: Arc<Group>) -> Result<Box<dyn Export>, AdminError> {
+    let id = group.id();
+    let prepared = match GroupTier::of(Arc::clone(&group)) {
+        Some(objects) => objects.prepare_backup().await,
+        None => Ok(()),
+    };
+    let lost = losses(&group).await.map_err(|fault| failed(id, fault))?;
+    if let Some(first) = lost.named.into_iter().next().map(|first| LostStream::of(id, first)) {
+        return Err(AdminError::Impossible(format!(
             "group {id} cannot be backed up, as {} of its streams have lost data. Stream {:?}: {}. To go on, {LOSS_ADVICE}",
             lost.streams,
             first.stream,
             first.describe()
-        )))
+        )));
     }
+    prepared.map_err(|error| failed(id, error))?;
+    let exported = group.export().await;
+    let exported = exported
+        .map_err(|fault| AdminError::Unavailable(format!("the streams of group {id} cannot be copied now: {fault}")))?;
+    exported.ok_or_else(|| {
+        let advice = "With storage 'file', end it and copy its data directory";
+        AdminError::Impossible(format!(
+            "only storage 'redb' can be copied while the node runs. {advice}"
+        ))
+    })
 }

@@ -4,17 +4,38 @@
 //! length (4, little-endian) | crc32c of the length and the body (4, little-endian) | body
 //! ```
 //!
-//! An empty frame is the end: a file without one was cut short.
+//! An empty frame is the end: a file without one was cut short. From cluster version 6 on, a body may be `0xfe` and a zstd frame
+//! with the real body. `0xfe` alone stands for nothing, and keeps a download from timing out.
 
 use std::io::{self, Read};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use weir_storage::compression::{Compressor, decompress};
 
 pub(super) const HEAD_BYTES: usize = 8;
+
+/// No other body begins with this: neither a title, nor a chunk, nor an object.
+const COMPRESSED: u8 = 0xfe;
+
+/// Far more than a chunk or an object has. It bounds what a wrong size makes a reader allocate.
+const MAX_BODY_BYTES: u64 = 1 << 30;
 
 /// A frame, with all that belongs to it.
 pub(super) fn frame(body: &[u8]) -> Bytes {
     frame_of(&[body])
+}
+
+/// As [`frame`], but compressed if that gains.
+pub(super) fn compressed_frame(body: &[u8]) -> Bytes {
+    match Compressor::default().compress(body) {
+        Some(compressed) => frame_of(&[&[COMPRESSED], &compressed]),
+        None => frame(body),
+    }
+}
+
+/// A frame that readers skip.
+pub(super) fn filler() -> Bytes {
+    frame(&[COMPRESSED])
 }
 
 /// A frame whose body is these parts.
@@ -65,6 +86,22 @@ impl<R: Read> Frames<R> {
 
     /// The next body; none at the end.
     pub(super) fn next(&mut self) -> Result<Option<Bytes>, Broken> {
+        loop {
+            let body = self.next_stored()?;
+            match body.as_deref() {
+                Some([COMPRESSED]) => {}
+                Some([COMPRESSED, compressed @ ..]) => {
+                    let body = decompress(compressed, MAX_BODY_BYTES);
+                    return body
+                        .map(Some)
+                        .ok_or_else(|| self.damaged("a part cannot be decompressed"));
+                }
+                _ => return Ok(body),
+            }
+        }
+    }
+
+    fn next_stored(&mut self) -> Result<Option<Bytes>, Broken> {
         let mut head = [0; HEAD_BYTES];
         self.read(&mut head)?;
         let (length, expected) = head.split_at(4);

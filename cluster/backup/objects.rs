@@ -8,18 +8,22 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
-use weir_storage::tier::{Command, Object, ObjectId};
+use weir_storage::tier::{Command, Object, ObjectId, index_bytes};
 
-use super::frames::frame_of;
+use super::frames::{compressed_frame, frame_of};
 use crate::blocking::blocking;
 use crate::group::Group;
 use crate::tier::{GroupTier, Tier};
 
 const MARK: u8 = 0xff;
+
+/// An erasure waits for the end of a hold.
+const MAX_HOLD: Duration = Duration::from_secs(60);
 
 /// The object in a frame's body; `None` for a chunk of the store.
 pub(super) fn parse(body: &Bytes) -> Option<(ObjectId, Bytes)> {
@@ -44,7 +48,18 @@ pub(super) async fn send(
             }
             return Err(io::Error::other(format!("the object {id} is missing or damaged")));
         };
-        let frame = blocking(move || frame_of(&[&[MARK], id.to_string().as_bytes(), &data])).await?;
+        // An object with an index has compressed blocks.
+        let compresses = group.rules().has_bucket_state() && index_bytes(&data).is_none();
+        let frame = blocking(move || {
+            let id = id.to_string();
+            let parts = [&[MARK], id.as_bytes(), &data];
+            if compresses {
+                compressed_frame(&parts.concat())
+            } else {
+                frame_of(&parts)
+            }
+        });
+        let frame = frame.await?;
         client.send(Ok(frame)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
     }
     Ok(())
@@ -53,7 +68,7 @@ pub(super) async fn send(
 /// Keeps the group from deleting objects until this is dropped, as a backup may take longer than their grace period. If that
 /// fails, the backup may fail too, but it never lacks anything.
 pub(super) async fn hold(tier: &Tier, group: &Arc<Group>) {
-    while let Some(grace) = tier.options.as_ref().map(|options| options.grace) {
+    while let Some(grace) = tier.options.as_ref().map(|options| options.grace.min(MAX_HOLD)) {
         let command = Command {
             hold_ms: grace.as_millis() as u64,
             ..Command::default()

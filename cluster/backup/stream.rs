@@ -12,13 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use weir_storage::Export;
 
-use super::frames::frame;
+use super::frames::{compressed_frame, filler, frame};
 use super::manifest::title;
 use super::objects;
 use crate::blocking::blocking;
@@ -28,25 +29,38 @@ use crate::group::{Group, NodeContext};
 /// About how many bytes a chunk has.
 const CHUNK_BYTES: usize = 1024 * 1024;
 
+/// The first chunk has the store's version, and is not compressed. So an earlier release can tell that the backup is newer.
+const FIRST_CHUNK_BYTES: usize = 4096;
+
+/// How often the client gets a filler while the export is being prepared.
+const FILLER_INTERVAL: Duration = Duration::from_secs(10);
+
 /// How often the export's staleness is checked while the client takes nothing.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The file of a group in a backup.
+/// The file of a group in a backup. Before cluster version 6, `export` must be ready.
 pub(crate) fn stream(
     cluster: &str,
     group: Arc<Group>,
-    export: Box<dyn Export>,
+    mut export: BoxFuture<'static, io::Result<Box<dyn Export>>>,
     context: &NodeContext,
 ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
     let (sender, receiver) = mpsc::channel(1);
     let (id, disk, tier) = (group.id(), Arc::clone(&context.disk), Arc::clone(&context.tier));
     tokio::spawn(async move {
         let sent = async {
+            let export = loop {
+                match timeout(FILLER_INTERVAL, &mut export).await {
+                    Ok(export) => break export?,
+                    Err(_) => sender.send(Ok(filler())).await.map_err(|_| io::ErrorKind::BrokenPipe)?,
+                }
+            };
             let (objects, export) = blocking(move || (export.objects(), export)).await?;
             let objects = objects.map_err(io::Error::other)?;
             let download = Download {
                 export: Some((export, Bytes::new())),
                 spool: None,
+                compresses: group.rules().has_bucket_state(),
                 disk,
             };
             let mut sent = pin!(async {
@@ -72,6 +86,7 @@ struct Download {
     export: Option<(Box<dyn Export>, Bytes)>,
     /// The temporary file, and its part that is not sent yet.
     spool: Option<(File, Range<u64>)>,
+    compresses: bool,
     disk: Arc<DiskSpace>,
 }
 
@@ -111,10 +126,18 @@ impl Download {
         let Some((export, cursor)) = self.export.take() else {
             return Ok(None);
         };
-        let (chunk, next) = export.piece(&cursor, CHUNK_BYTES).map_err(io::Error::other)?;
+        let is_first = cursor.is_empty();
+        let max_bytes = if is_first { FIRST_CHUNK_BYTES } else { CHUNK_BYTES };
+        let (chunk, next) = export.piece(&cursor, max_bytes).map_err(io::Error::other)?;
         self.export = next.map(|next| (export, next));
-        // An empty frame would be the end.
-        Ok(Some(if chunk.is_empty() { chunk } else { frame(&chunk) }))
+        Ok(Some(if chunk.is_empty() {
+            // An empty frame would be the end.
+            chunk
+        } else if self.compresses && !is_first {
+            compressed_frame(&chunk)
+        } else {
+            frame(&chunk)
+        }))
     }
 
     fn spool_frame(&mut self) -> io::Result<()> {

@@ -13,7 +13,7 @@ use weir_storage::tier::{Block, Blocks, Extent, Missing, ObjectId, TIERED};
 
 use super::Client;
 
-/// About the most that one request downloads.
+/// About the most that one request downloads. This and the other limits count blocks without compression.
 const SPAN_BYTES: u64 = 4 << 20;
 
 /// How far a read looks ahead, and with how many requests at most.
@@ -114,19 +114,23 @@ impl Slots {
     }
 }
 
+pub(super) fn decoded_bytes(extents: &[Extent]) -> u64 {
+    extents.iter().map(Extent::decoded_bytes).sum()
+}
+
 /// Splits extents into runs that one request can fetch.
 pub(super) fn spans(extents: impl IntoIterator<Item = Extent>) -> Vec<Vec<Extent>> {
-    let mut spans: Vec<Vec<Extent>> = Vec::new();
+    let (mut spans, mut span_bytes) = (Vec::<Vec<Extent>>::new(), 0);
     for extent in extents {
-        let continues = |span: &&mut Vec<Extent>| {
-            span.first().zip(span.last()).is_some_and(|(first, last)| {
-                (last.object, last.range().end) == key(&extent) && extent.offset - first.offset < SPAN_BYTES
-            })
-        };
-        match spans.last_mut().filter(continues) {
-            Some(span) => span.push(extent),
-            None => spans.push(vec![extent]),
+        let follows = |last: &Extent| (last.object, last.range().end) == key(&extent);
+        let continues = |span: &&mut Vec<Extent>| span_bytes < SPAN_BYTES && span.last().is_some_and(follows);
+        if let Some(span) = spans.last_mut().filter(continues) {
+            span.push(extent);
+        } else {
+            spans.push(vec![extent]);
+            span_bytes = 0;
         }
+        span_bytes += extent.decoded_bytes();
     }
     spans
 }
@@ -220,7 +224,7 @@ impl Cache {
                     break;
                 }
                 ahead_spans += usize::from(start >= needed_until);
-                ahead_bytes += span.iter().map(|extent| extent.bytes).sum::<u64>();
+                ahead_bytes += decoded_bytes(&span);
                 self.download(&mut slots, group, span);
             }
         }
@@ -242,7 +246,7 @@ impl Cache {
             senders.push(sender);
             let slot = Slot {
                 block: receiver.shared(),
-                bytes: extent.bytes + OVERHEAD_BYTES,
+                bytes: extent.decoded_bytes() + OVERHEAD_BYTES,
                 last_use: 0,
                 is_ahead: true,
             };
@@ -250,7 +254,7 @@ impl Cache {
         }
         let cache = Arc::clone(self);
         tokio::spawn(async move {
-            let bytes: u64 = span.iter().map(|extent| extent.bytes).sum();
+            let bytes = decoded_bytes(&span);
             let shares = (bytes * u64::from(CONCURRENT_DOWNLOADS)).div_ceil(cache.capacity_bytes);
             let permit = cache
                 .downloads

@@ -14,6 +14,7 @@ use weir_bucket::{Bucket, BucketError};
 use weir_proto::control as pb;
 use weir_storage::tier::{self, Block, Extent, Object, ObjectId};
 
+use super::cache::decoded_bytes;
 use crate::blocking::by_size;
 
 /// The time limit of one request with its retries. A whole object needs 140 KiB/s.
@@ -259,8 +260,9 @@ impl Client {
             match self.get_range(&key, base..last.range().end).await? {
                 Ok(data) => {
                     let part = extents[blocks.len()..][..count].to_vec();
+                    let bytes = decoded_bytes(&part);
                     let extract = move || Vec::from_iter(part.iter().map(|extent| Block::extract(extent, &data, base)));
-                    let part = by_size((last.range().end - base) as usize, extract).await;
+                    let part = by_size(bytes as usize, extract).await;
                     let part = part.map_err(|error| BucketError::Failed(error.to_string()))?;
                     self.note_verified(&key, part.iter().all(Option::is_some));
                     blocks.extend(part);

@@ -61,7 +61,7 @@ impl GroupTier {
                 }
                 let limits = (COMMAND_EXTENTS - chosen.len(), COMMAND_BYTES - bytes);
                 for extent in tier::last_extents(store, stream.id, stream.last_tiered.unwrap_or_default(), limits)? {
-                    bytes += extent.bytes;
+                    bytes += extent.decoded_bytes();
                     chosen.push((stream.name.to_string(), extent));
                 }
             }

@@ -8,6 +8,7 @@ use weir_proto::control::tier_report::Disk;
 use weir_protocol::{Fault, StreamName};
 use weir_storage::tier::{self, Candidate, OBJECT_BYTES, OBJECT_EXTENTS, Object, ObjectId, Pack, ScanPage};
 
+use super::cache::decoded_bytes;
 use super::lead::{Leader, Scanned};
 use super::{GroupTier, TierError};
 
@@ -180,6 +181,7 @@ impl GroupTier {
                 tier::extents_in(store, id)?.into_iter().filter_map(is_intact).collect()
             });
             let extents: Vec<_> = extents.await?;
+            let live_bytes = decoded_bytes(&extents);
             if !is_first && !pack.has_room(moved.len() + extents.len(), bytes + live_bytes) {
                 continue;
             }

@@ -21,9 +21,10 @@ pub(super) struct Canary {
 impl Canary {
     /// Creates one through a node. `None` if that keeps failing.
     pub(super) async fn create(stage: &mut Stage, id: u32, bytes: usize) -> Option<Self> {
-        let stream = format!("canary/{:08x}", stage.rng.u32(..));
-        let lines = (0_u64..).flat_map(|number| format!("<{stream} {number}>\n").into_bytes());
-        let content = Bytes::from_iter(lines.take(bytes));
+        let number = stage.rng.u32(..);
+        let (stream, mut rng) = (format!("canary/{number:08x}"), fastrand::Rng::with_seed(number.into()));
+        // Noise is stored without compression, so it can be found in objects.
+        let content = Bytes::from_iter(std::iter::repeat_with(|| rng.u8(..128)).take(bytes));
         let is_created = async || {
             let response = plain::send(stage.cluster.node(id), Method::PUT, &stream, &[], content.clone()).await;
             response.is_ok_and(|response| response.head.status.is_success())

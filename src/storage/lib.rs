@@ -24,6 +24,7 @@
 //! | `memory` | backend: maps in memory |
 //! | `file/` | backend: an append log per stream |
 //! | `redb/` | backend: a copy-on-write B-tree, with a memtable |
+//! | `compression` | zstd, for blocks and backups |
 //! | `memtable_budget` | the memory that the memtables of several stores share |
 //! | `read_buffers` | reuses the buffers of large reads |
 //! | `limits` | sizes that are not configurable |
@@ -40,6 +41,7 @@
 //! ([`Applied::changes`]), and the caller wakes the readers.
 
 mod command;
+pub mod compression;
 mod contract;
 mod damage;
 mod disk_usage;

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use super::operator::{append, assert_holds, client, command, create, delete, status, stores, stream};
+use super::operator::{append, assert_holds, client, command, create, delete, noise, status, stores, stream};
 use crate::harness::cluster::{Cluster, NODES};
 use crate::harness::proxy::{Fate, Proxy};
 use crate::harness::weir::program;
@@ -115,7 +115,7 @@ fn a_stalled_download_does_not_keep_the_store_growing_and_is_whole() {
     let (kept, passing, message) = (
         stream(&cluster, node, "kept"),
         stream(&cluster, node, "passing"),
-        "x".repeat(4 << 20),
+        noise("message", 4 << 20),
     );
     create(&kept, "");
     // More than the sockets' buffers take.

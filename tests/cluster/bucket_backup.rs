@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::Value;
 
-use super::operator::{append, assert_holds, command, create, metric, status, stream, text};
+use super::operator::{append, assert_holds, command, create, metric, noise, status, stream};
 use crate::harness::cluster::{Cluster, NODES, eventually};
 use crate::harness::proxy::Fate;
 use crate::harness::s3::{Fault, S3, SECRET_KEY};
@@ -19,7 +19,7 @@ const BACKED_UP: &str = "weir_backup_completed_timestamp_seconds";
 fn a_series_keeps_the_last_backups_and_starts_a_cluster_only_once() {
     let s3 = S3::start();
     let mut cluster = Cluster::start_with_variables(&["--groups", "2"], s3.variables());
-    let (series, large) = (s3.url("backups"), text(9 << 20));
+    let (series, large) = (s3.url("backups"), noise("large", 9 << 20));
     let back_up = |cluster: &Cluster| {
         let said = command(cluster, 0, &["backup", &series, "--keep", "2", "--json"])?;
         let mut said = serde_json::Deserializer::from_str(&said).into_iter::<Value>();

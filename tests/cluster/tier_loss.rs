@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::operator::{append, assert_holds, client, command, create, delete, metric, read_from, status, stream, text};
+use super::operator::{
+    append, assert_holds, client, command, create, delete, metric, noise, read_from, status, stream,
+};
 use super::tier::{fork, offset, restart_all, tier, usage, wait_until_tiered};
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES, eventually};
@@ -33,8 +35,9 @@ fn flip(mut object: Vec<u8>, at: usize) -> Option<Vec<u8>> {
     Some(object)
 }
 
+/// Tests can find its marker in an object, and know that object's size.
 pub(super) fn content(name: &str, bytes: usize) -> String {
-    format!("<{name}>{}", text(bytes))
+    format!("<{name}>{}", noise(name, bytes))
 }
 
 fn lost(cluster: &Cluster) -> Vec<String> {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
@@ -209,8 +210,8 @@ def extensions(node: Node) -> Iterator[Item]:
     requests = [Request(method, ROOT + name, headers, body) for method, name, headers, body in EXTENDED_REQUESTS]
     lists = [Request("GET", f"/v1/streams?{query}") for query in ("prefix=kept/&delimiter=/", "forked_from=kept/a")]
     yield from _single(_answered(node.client, [*requests, *lists], with_fields=True))
-    # With less, one of the tier's figures is null.
-    send(node.client, Request("PUT", f"{ROOT}cold", BYTES, bytes(1 << 20)))
+    # With less after compression, one of the tier's figures is null.
+    send(node.client, Request("PUT", f"{ROOT}cold", BYTES, os.urandom(1 << 20)))
     wait_until(lambda: _has_uploaded(node), "the figures of an upload")
     yield from _single(_answered(node.admin, [Request(*request) for request in EXTENDED_ADMIN_REQUESTS], True))
     beyond, policies = Request("POST", f"{ROOT}kept/a", TEXT, b"x" * 1000), Request("GET", "/v1/policies")

@@ -9,12 +9,13 @@
 //! Where a new block's rows are cut depends only on its messages, not on the rows that it was made of. So any copy of those
 //! messages yields the block again, and the checksum proves it.
 //!
-//! A length is below 2^17, so a block that begins with zstd's magic number is unambiguous. That is reserved for compressed
-//! blocks: [`Extent::bytes`] is the stored size, and the checksum is that of the rows.
+//! From version 6 on, a block is stored as one zstd frame of its rows if that is smaller. A length is below 2^17, so the frame's
+//! magic number is unambiguous. [`Extent::bytes`] is the stored size, and the checksum is that of the rows.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
 use super::Extent;
+use crate::compression::{decompress, is_compressed};
 use crate::row::{Packer, Row, RowHead, RowRef};
 
 /// The verified rows of an extent.
@@ -25,9 +26,13 @@ pub struct Block {
 }
 
 impl Block {
-    /// `None` unless `encoded` is what was written for this extent.
+    /// `None` unless `encoded` is what was written for this extent, compressed or not.
     #[must_use]
-    pub fn decode(extent: &Extent, encoded: Bytes) -> Option<Self> {
+    pub fn decode(extent: &Extent, mut encoded: Bytes) -> Option<Self> {
+        if is_compressed(&encoded) {
+            // A message's length takes no more bytes than the message.
+            encoded = decompress(&encoded, 3 * extent.end.saturating_sub(extent.start) + 64)?;
+        }
         if checksum(extent.stream_id, extent.start, &encoded) != extent.checksum {
             return None;
         }
@@ -62,7 +67,7 @@ impl Block {
         Self::decode(extent, encoded)
     }
 
-    /// The block as it is stored.
+    /// The block without compression.
     #[must_use]
     pub fn encoded(&self) -> &Bytes {
         &self.encoded

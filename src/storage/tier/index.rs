@@ -73,7 +73,7 @@ pub struct Extent {
     /// Where the block begins in the object.
     #[prost(uint64, tag = "5")]
     pub offset: u64,
-    /// The block's size.
+    /// The block's stored size.
     #[prost(uint64, tag = "6")]
     pub bytes: u64,
     /// The block's checksum.
@@ -86,6 +86,12 @@ impl Extent {
     #[must_use]
     pub fn range(&self) -> Range<u64> {
         self.offset..self.offset + self.bytes
+    }
+
+    /// About the block's size without compression. Limits on memory count this.
+    #[must_use]
+    pub fn decoded_bytes(&self) -> u64 {
+        self.bytes.max(self.end.saturating_sub(self.start))
     }
 
     pub(super) fn key(&self) -> String {

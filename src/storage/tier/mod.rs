@@ -22,7 +22,7 @@
 //! - An object is published only in the epoch that its id names. So one of an earlier epoch of the same lineage that the index
 //!   lacks is an orphan for good.
 //! - An object without extents never gets one again, so any node may delete it, unless another cluster may share it.
-//! - A block's checksum never changes, wherever the block moves.
+//! - A block's checksum never changes, wherever the block moves, and whether or not it is compressed there.
 
 mod block;
 pub(crate) mod boundary;

@@ -13,6 +13,7 @@
 use bytes::{Buf as _, BufMut as _};
 
 use super::{Extent, OBJECT_EXTENTS, ObjectId};
+use crate::compression::{frame_bytes, is_compressed};
 use crate::limits::MAX_ROW_BYTES;
 
 pub(super) const MAGIC: &[u8] = b"weirtier\x01";
@@ -78,11 +79,15 @@ pub fn read_index(object: ObjectId, data: &[u8]) -> Option<Vec<Extent>> {
     entries.map(decode).collect()
 }
 
-/// Where the rows of an object begin, and the last one ends. Needs no intact header.
+/// Where the rows and the compressed blocks of an object begin, and the last one ends. Needs no intact header.
 pub(super) fn row_starts(data: &[u8]) -> Vec<usize> {
     let rows_from = |first: usize| {
         let next = |at: &usize| {
-            let length = data.get(*at..)?.try_get_u32_le().ok()? as usize;
+            let mut rest = data.get(*at..)?;
+            if is_compressed(rest) {
+                return Some(at + frame_bytes(rest)?);
+            }
+            let length = rest.try_get_u32_le().ok()? as usize;
             Some(at + 4 + length).filter(|end| (1..=MAX_ROW_BYTES).contains(&length) && *end <= data.len())
         };
         Vec::from_iter(std::iter::successors(Some(first), next))

@@ -7,13 +7,14 @@ use bytes::Bytes;
 use super::block::{self, Block, Builder};
 use super::object::{MAGIC, encode_index, indexed_bytes};
 use super::{Candidate, Extent, ObjectId, Part, Publish};
+use crate::compression::Compressor;
 use crate::damage::continue_if;
 use crate::error::StorageError;
 use crate::limits::MAX_ROW_BYTES;
 use crate::retention::ranges;
 use crate::rows::Lookup;
 
-/// The size at which an object is full.
+/// The size at which an object is full, before compression.
 pub const OBJECT_BYTES: u64 = 8 << 20;
 
 /// The most extents in an object. Publishing writes an entry and a record for each.
@@ -49,7 +50,7 @@ impl Pack {
         }
     }
 
-    /// The same in format 2, which has an index. It needs [`crate::RulesVersion::has_bucket_state`].
+    /// The same in format 2, which has an index and compression. It needs [`crate::RulesVersion::has_bucket_state`].
     #[must_use]
     pub fn with_index(id: ObjectId, payload_bytes: u64) -> Self {
         Self {
@@ -95,6 +96,7 @@ impl Pack {
     #[must_use]
     pub fn finish(mut self) -> Option<(Bytes, Publish)> {
         let header_bytes = if self.has_index {
+            self.compress();
             indexed_bytes(self.parts.len())
         } else {
             MAGIC.len() as u64
@@ -115,6 +117,23 @@ impl Pack {
             parts: self.parts,
         };
         (!publish.parts.is_empty()).then(|| (self.data.into(), publish))
+    }
+
+    /// Each block on its own, so that a read fetches only those that it needs.
+    fn compress(&mut self) {
+        let (mut compressor, mut end) = (Compressor::default(), 0);
+        for Part { extent, .. } in &mut self.parts {
+            let block = extent.offset as usize..extent.range().end as usize;
+            if let Some(frame) = compressor.compress(&self.data[block.clone()]) {
+                self.data[end..end + frame.len()].copy_from_slice(&frame);
+                extent.bytes = frame.len() as u64;
+            } else {
+                self.data.copy_within(block, end);
+            }
+            extent.offset = end as u64;
+            end += extent.bytes as usize;
+        }
+        self.data.truncate(end);
     }
 
     /// Adds one block with the beginning of `positions`, and returns where it ends.

@@ -50,7 +50,8 @@ impl<R: Rows> Index<'_, '_, R> {
         if is_known || id.epoch != self.state.epoch {
             return Ok(());
         }
-        let is_small = publish.bytes < OBJECT_BYTES / SMALL_PART
+        let decoded_bytes: u64 = publish.parts.iter().map(|part| part.extent.decoded_bytes()).sum();
+        let is_small = publish.bytes.max(decoded_bytes) < OBJECT_BYTES / SMALL_PART
             && (publish.parts.len() as u64) < OBJECT_EXTENTS as u64 / SMALL_PART;
         let has_index =
             (publish.parts.first()).is_some_and(|part| part.extent.offset == indexed_bytes(publish.parts.len()));

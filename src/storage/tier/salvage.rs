@@ -117,7 +117,7 @@ impl Salvage {
         })
     }
 
-    /// The size of the blocks that were found, and not packed yet.
+    /// The size of the blocks that were found, and not packed yet, without compression.
     #[must_use]
     pub fn found_bytes(&self) -> u64 {
         self.found.iter().map(|(_, block)| block.encoded.len() as u64).sum()

@@ -1,0 +1,42 @@
+//! zstd, for the cold tier's blocks and for backups. Callers have checksums of their own.
+
+use bytes::Bytes;
+
+/// Begins every frame.
+const MAGIC: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
+
+/// Compresses several inputs, one after the other.
+pub struct Compressor(Option<zstd::bulk::Compressor<'static>>);
+
+impl Default for Compressor {
+    fn default() -> Self {
+        Self(zstd::bulk::Compressor::new(1).ok())
+    }
+}
+
+impl Compressor {
+    /// One frame. `None` unless that saves a fifth: less does not pay for decompressing it at every read.
+    pub fn compress(&mut self, data: &[u8]) -> Option<Vec<u8>> {
+        let frame = self.0.as_mut()?.compress(data).ok()?;
+        (frame.len() <= data.len() / 5 * 4).then_some(frame)
+    }
+}
+
+/// Whether `data` begins with a frame.
+#[must_use]
+pub fn is_compressed(data: &[u8]) -> bool {
+    data.starts_with(MAGIC)
+}
+
+/// The size of the frame that `data` begins with.
+pub(crate) fn frame_bytes(data: &[u8]) -> Option<usize> {
+    zstd::zstd_safe::find_frame_compressed_size(data).ok()
+}
+
+/// `None` if the frame is damaged, or has more than `max_bytes`.
+#[must_use]
+pub fn decompress(frame: &[u8], max_bytes: u64) -> Option<Bytes> {
+    let bytes = zstd::zstd_safe::get_frame_content_size(frame).ok()??;
+    let bytes = usize::try_from(bytes).ok().filter(|_| bytes <= max_bytes)?;
+    zstd::bulk::decompress(frame, bytes).ok().map(Bytes::from)
+}
