@@ -99,8 +99,9 @@ mod version;
 mod write;
 
 pub use admin::{
-    Admin, AdminError, ClusterStatus, GroupStatus, Health, LostPage, LostRange, LostStream, NodeScrub, NodeStatus,
-    NotReady, RepairReport, ReplicaHash, ReplicaLine, ReplicaProblem, SurveyedNode, TierCheck, TierStatus,
+    Admin, AdminError, ClusterStatus, ErasureProgress, GroupStatus, Health, LostPage, LostRange, LostStream,
+    NodeErasure, NodeScrub, NodeStatus, NotReady, RepairReport, ReplicaHash, ReplicaLine, ReplicaProblem, SurveyedNode,
+    TierCheck, TierStatus,
 };
 pub use background::Supervisor;
 pub use backup::{

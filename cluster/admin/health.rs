@@ -75,6 +75,10 @@ pub struct RepairReport {
     pub scrubbed_bytes: u64,
     /// How often it has returned as a new node since it started, because its files were damaged.
     pub rejoins: u64,
+    /// What its erasures have copied and uploaded since it started.
+    pub erasure_bytes: u64,
+    /// Whether it has failed to erase something within `erase_within`.
+    pub is_erasure_overdue: bool,
 }
 
 /// The progress of the last scrub that was requested from a node.
@@ -117,7 +121,10 @@ impl Admin {
         let dead = self.repairs.dead_nodes(&state).into_iter().map(|node| {
             format!("node {node} has been unreachable for longer than replace_after: its replicas move to spare nodes, if there are any")
         });
-        let warnings = dead.chain(zone_warnings(&state)).chain(size_warning(&state));
+        let warnings = dead
+            .chain(zone_warnings(&state))
+            .chain(size_warning(&state))
+            .chain(self.erasure_warnings());
         let tier_warnings = self.tier_warnings();
         Health {
             problems,
@@ -135,6 +142,8 @@ impl Admin {
             repaired,
             scrubbed_bytes,
             rejoins: self.repairs.has_rejoined().into(),
+            erasure_bytes: self.repairs.erasure_bytes(),
+            is_erasure_overdue: !self.repairs.erasure_report().overdue.is_empty(),
         }
     }
 
@@ -161,15 +170,7 @@ impl Admin {
     }
 
     async fn call_scrub_on(&self, node: u64, request: pb::ScrubRequest) -> NodeScrub {
-        let (address, body) = (
-            Address {
-                node,
-                group: 0,
-                from: 0,
-                to: 0,
-            },
-            request.encode_to_vec().into(),
-        );
+        let (address, body) = (Address::of_node(node), request.encode_to_vec().into());
         let call = self
             .peers
             .call(address, TrafficClass::Control, Method::Scrub, body, SCRUB_CALL_TIMEOUT);

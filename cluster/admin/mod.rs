@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `status` | the status of the cluster, its nodes and its groups |
 //! | `health` | unhealthy replicas, warnings, scrubs |
+//! | `erase` | erasing deleted data now |
 //! | `retention` | policies and usage |
 //! | `tier` | the cold tier's status; recalling its payload |
 //! | `tier_repair` | data that the bucket has lost, and objects that the cluster does not know |
@@ -11,6 +12,7 @@
 //! | `freshness` | whether this node's copy of the control plane's state is up to date |
 //! | `shutdown` | transferring leadership before this node ends |
 
+mod erase;
 mod freshness;
 mod health;
 mod readiness;
@@ -32,6 +34,7 @@ use tokio::sync::watch;
 use weir_meta::{GroupId, MetaCommand, MetaError, MetaOutcome, MetaState, NodeId, TOKENS_VERSION};
 use weir_subscription::{Code, Subscriptions};
 
+pub use erase::{ErasureProgress, NodeErasure};
 pub use health::{Health, NodeScrub, RepairReport, ReplicaProblem};
 pub use readiness::NotReady;
 pub use status::{ClusterStatus, GroupStatus, NodeStatus, ReplicaLine, SurveyedNode};

@@ -126,7 +126,7 @@ async fn detached<T: Send + 'static>(
 }
 
 impl Admin {
-    fn require_bucket_state(&self) -> Result<(), AdminError> {
+    pub(super) fn require_version_6(&self) -> Result<(), AdminError> {
         let rules = RulesVersion::new(self.state().cluster_version());
         if rules.is_ok_and(RulesVersion::has_bucket_state) {
             Ok(())
@@ -136,7 +136,7 @@ impl Admin {
     }
 
     fn local_group(&self, group: u64) -> Result<Arc<Group>, AdminError> {
-        self.require_bucket_state()?;
+        self.require_version_6()?;
         let known = self.manager.group(group).filter(|group| group.local().is_some());
         known.ok_or_else(|| AdminError::Unknown(format!("there is no replica of group {group} on this node")))
     }
@@ -226,7 +226,7 @@ impl Admin {
     /// # Errors
     /// Before cluster version 6, and if no such URL exists. Some groups may have switched; repeating the call is safe.
     pub async fn relocate_tier(&self) -> Result<String, AdminError> {
-        self.require_bucket_state()?;
+        self.require_version_6()?;
         let url = self.manager.context().tier.majority_url().await;
         let url = url.ok_or_else(|| AdminError::Impossible("most nodes must have the same tier_url".to_owned()))?;
         let mut update = Update::default();

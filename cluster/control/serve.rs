@@ -232,6 +232,11 @@ impl Dispatcher {
                 (None, _) => (Status::Unavailable, NOTHING),
                 (_, Err(_)) => (Status::Malformed, NOTHING),
             },
+            Method::Erase => match (self.member.get(), pb::EraseRequest::decode(frame.body)) {
+                (Some(parts), Ok(request)) => (Status::Done, parts.repairs.erase(request.id).encode_to_vec().into()),
+                (None, _) => (Status::Unavailable, NOTHING),
+                (_, Err(_)) => (Status::Malformed, NOTHING),
+            },
             Method::CompareBucket => match (self.member.get(), pb::CompareBucket::decode(frame.body)) {
                 (Some(parts), Ok(request)) => match parts.manager.context().tier.compare_bucket(request).await {
                     Some(reply) => (Status::Done, reply.encode_to_vec().into()),
@@ -363,6 +368,7 @@ impl Dispatcher {
             tier: asker
                 .and(self.member.get())
                 .and_then(|parts| parts.manager.context().tier.report()),
+            erasure: asker.and(self.member.get()).map(|parts| parts.repairs.erasure_report()),
             removed: asker.is_some_and(|asker| asker.state == NodeState::Removed),
             asker_address: asker.map_or_else(String::new, |asker| asker.addresses.peer.to_string()),
         }

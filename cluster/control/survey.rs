@@ -36,6 +36,7 @@ pub(crate) struct Surveyed {
     pub(crate) problems: Vec<pb::ReplicaProblem>,
     /// Its part of the cold tier.
     pub(crate) tier: Option<pb::TierReport>,
+    pub(crate) erasure: pb::ErasureReport,
     /// Whether its replicas have not caught up since it was started.
     is_starting: bool,
     /// Its steady clock, if that is set.
@@ -62,6 +63,7 @@ impl Surveyed {
             trouble: hello.trouble,
             problems: hello.problems,
             tier: hello.tier,
+            erasure: hello.erasure.unwrap_or_default(),
             is_starting: hello.starting,
             steady: (hello.steady != 0).then(|| Timestamp::from_millis(hello.steady)),
         }

@@ -90,6 +90,14 @@ impl Group {
         HOUSEKEEPING_INTERVAL
     }
 
+    /// Makes a checkpoint out of turn, which also purges the log. A failure is left to the periodic one.
+    pub(crate) async fn checkpoint(&self) {
+        if let Some(local) = self.local() {
+            let _flushing = local.flushing.lock().await;
+            let _ = local.replica.checkpoint(true).await;
+        }
+    }
+
     /// Flushes the local store's memtable, unless the store is being written. Returns whether it did.
     pub(crate) async fn flush(&self) -> bool {
         let Some(local) = self.local().filter(|local| !local.has_failed.load(Ordering::Relaxed)) else {

@@ -9,6 +9,7 @@
 //! | `inline_commit` | running the writer on a thread that is already awake, for a single caller |
 //! | `segment_gc` | freeing old segments, moving their live records forward |
 //! | `scrub` | verifying the segments of an open journal; retiring damaged ones |
+//! | `erase` | deleting the files that have purged entries |
 //! | `budget` | the size of new segments; which entries are over the budget |
 //! | `prepare` | creating and recycling segments ahead of need |
 //! | `recover/` | opening existing files: scan, checks, replay |
@@ -36,6 +37,7 @@ mod budget;
 mod cache;
 mod context;
 mod disk;
+mod erase;
 mod error;
 mod format;
 mod index;
@@ -57,6 +59,7 @@ mod watermark;
 mod writer;
 
 pub use disk::{Disk, DiskFile, RealDisk};
+pub use erase::Erasing;
 pub use error::{Damage, Failure, OpenError, ReadError, SubmitError};
 pub use journal::{Journal, Recovered, Stepper};
 pub use limits::{Identity, MAX_SEGMENT_BYTES, MAX_VOTE_BYTES, MIN_SEGMENT_BYTES, Options, WRITE_TIME_BOUNDS_US};

@@ -61,7 +61,7 @@ impl Preparer {
     }
 
     fn one_segment(&mut self) -> io::Result<Prepared> {
-        let (old, wanted, bytes, takes_any, retired) = {
+        let (old, wanted, bytes, takes_any, condemned) = {
             let mut queue = self.context.queue();
             if queue.failure().is_some() {
                 return Ok(Prepared::Stopped);
@@ -76,15 +76,15 @@ impl Preparer {
                 wanted,
                 queue.load.segment_bytes(),
                 queue.takes_any_segment(),
-                queue.retired(),
+                queue.condemned(),
             )
         };
         let fits = |old: &Segment| old.bytes == bytes || (takes_any && self.context.options.is_segment_size(old.bytes));
         let old_path = old.as_ref().map(|old| old.path.clone());
         let made = match old {
             None if !wanted => return Ok(Prepared::Idle),
-            // The file may be missing, too short, or on bad sectors.
-            Some(old) if old.number <= retired => {
+            // The file may be missing, too short, or on bad sectors, or have what must be erased.
+            Some(old) if old.number <= condemned => {
                 return match self.context.disk.remove(&old.path) {
                     Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
                     _ => Ok(Prepared::Worked),

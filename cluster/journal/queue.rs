@@ -82,6 +82,8 @@ pub(crate) struct Queue {
     ready: VecDeque<Arc<Segment>>,
     /// The last segment that a scrub found damaged, or 0. It and those before it are freed as soon as possible.
     retired: u32,
+    /// The last segment whose file an erasure deletes, or 0. Their live entries move on.
+    erased: u32,
     /// Segments to recycle or delete.
     free: Vec<Arc<Segment>>,
     /// The last attempt to make a segment found no space.
@@ -105,6 +107,7 @@ impl Queue {
             last_stamp: 0,
             current: 0,
             retired: 0,
+            erased: 0,
             current_bytes: 0,
             remaining: 0,
             ready: VecDeque::new(),
@@ -227,10 +230,10 @@ impl Queue {
         Some(next)
     }
 
-    /// Whether the writer should leave its segment early, to reach those of another size, or because it is retired. That
+    /// Whether the writer should leave its segment early, to reach those of another size, or because it is condemned. That
     /// never takes the reserve.
     fn should_skip(&self) -> bool {
-        let needed = SPARE_SEGMENTS + usize::from(self.current > self.retired);
+        let needed = SPARE_SEGMENTS + usize::from(self.current > self.condemned());
         self.ready.len() >= needed && self.queued_bytes <= self.ready[1].usable()
     }
 
@@ -301,8 +304,8 @@ impl Queue {
 
     /// How many freed segments wait for recycling.
     fn kept_segments(&self) -> usize {
-        let has_retired = self.free.iter().any(|segment| segment.number <= self.retired);
-        if self.wants_segment() || self.load.is_resting() || has_retired {
+        let has_condemned = self.free.iter().any(|segment| segment.number <= self.condemned());
+        if self.wants_segment() || self.load.is_resting() || has_condemned {
             0
         } else {
             KEPT_SEGMENTS
@@ -387,6 +390,21 @@ impl Queue {
 
     pub(crate) fn retired(&self) -> u32 {
         self.retired
+    }
+
+    /// Condemns all segments, and the one that the preparer may be recycling. Returns the last.
+    pub(crate) fn erase(&mut self) -> u32 {
+        self.erased = 1 + self.ready.back().map_or(self.current, |segment| segment.number);
+        self.erased
+    }
+
+    pub(crate) fn erased(&self) -> u32 {
+        self.erased
+    }
+
+    /// The last segment that the writer leaves at once, and that is never recycled.
+    pub(crate) fn condemned(&self) -> u32 {
+        self.retired.max(self.erased)
     }
 
     pub(crate) fn spare_segments(&self) -> u64 {

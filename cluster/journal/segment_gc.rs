@@ -88,15 +88,23 @@ impl Writer {
         // live entries, oldest first, frees more than it writes, and afterwards this condition is false: moving always
         // ends.
         let mostly_dead = live_entries.live_bytes * 2 <= closed - front;
-        let (short, room, is_resting) = {
+        let (short, room, is_resting, erased) = {
             let queue = self.context.queue();
-            (queue.is_short(), queue.free_bytes(), queue.load.is_resting())
+            (
+                queue.is_short(),
+                queue.free_bytes(),
+                queue.load.is_resting(),
+                queue.erased(),
+            )
         };
         if short {
             // A quarter more covers the overhead of frames and of segment ends.
             let needed = live_entries.front_bytes + live_entries.front_bytes / 4 + self.reserve();
             let gains = mostly_dead || live_entries.front_bytes * 2 <= front;
             return gains && needed <= room;
+        }
+        if self.oldest <= erased {
+            return self.current.number > erased;
         }
         let is_cheap = live_entries.front_bytes * 4 <= front;
         if is_resting {

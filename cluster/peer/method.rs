@@ -59,6 +59,8 @@ pub(crate) enum Method {
     LocalBoundary = 35,
     /// Ask what a node's bucket has. Needs cluster version 6.
     CompareBucket = 36,
+    /// Start an erasure, or get its progress. Needs cluster version 6.
+    Erase = 37,
     /// List one level of a group's streams. This and the next method need cluster version 5.
     ListLevel = 26,
     /// Get the names of a stream's forks.
@@ -96,6 +98,7 @@ impl Method {
             24 => Self::CurrentVote,
             35 => Self::LocalBoundary,
             36 => Self::CompareBucket,
+            37 => Self::Erase,
             26 => Self::ListLevel,
             27 => Self::ForkNames,
             30 => Self::Rejoin,

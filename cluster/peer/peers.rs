@@ -30,6 +30,18 @@ pub(crate) struct Address {
     pub(crate) to: u64,
 }
 
+impl Address {
+    /// For a request to the node itself.
+    pub(crate) fn of_node(node: u64) -> Self {
+        Self {
+            node,
+            group: 0,
+            from: 0,
+            to: 0,
+        }
+    }
+}
+
 /// Links to other nodes, opened on demand.
 pub(crate) struct Peers {
     introduction: Introduction,

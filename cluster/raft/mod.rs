@@ -2,7 +2,8 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `replica` | one replica: open, propose, leadership transfer, checkpoint, close |
+//! | `replica` | one replica: open, propose, leadership transfer, close |
+//! | `checkpoint` | making its state durable, and purging its log |
 //! | `rounds` | group commit: gathering the commands of busy leaders |
 //! | `backlog` | commit indexes that ride on the next entries |
 //! | `read_index` | confirming that a leader still leads, for linearizable reads |
@@ -25,6 +26,7 @@
 //! `README.md` explains what it takes to build on openraft.
 
 mod backlog;
+mod checkpoint;
 mod encode;
 mod gate;
 mod log_store;

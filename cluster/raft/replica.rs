@@ -1,4 +1,4 @@
-//! One replica: open, propose, leadership transfer, checkpoint, close.
+//! One replica: open, propose, leadership transfer, close.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,10 +13,11 @@ use openraft::raft::TransferLeaderRequest;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::vote::RaftLeaderId as _;
 use openraft::{Raft, RaftState};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use thiserror::Error;
 use weir_journal::{Journal, Leader, ReplicaKey};
 
+use super::checkpoint::RetainedLog;
 use super::encode;
 use super::gate::Gate;
 use super::log_store::LogStore;
@@ -36,9 +37,6 @@ use crate::peer::Peers;
 /// How often, and how far apart, a leader checks whether the target of a transfer is ready.
 const TRANSFER_ATTEMPTS: u32 = 10;
 const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
-
-/// The journal's budget for all replicas of a node, as a multiple of what one may keep.
-const LOGS_PER_JOURNAL: u64 = 8;
 
 pub(super) type WeirRaft = Raft<TypeConfig, StateMachine>;
 
@@ -141,13 +139,10 @@ pub(crate) struct Replica {
     pub(super) peers: Arc<Peers>,
     machine: Arc<dyn ReplicatedState>,
     receiving: Arc<Mutex<SnapshotReceiver>>,
-    keep_log_bytes: u64,
+    pub(super) retained: RetainedLog,
     settings: RaftSettings,
     /// Whether it had anything in its log when it was opened.
     has_begun: bool,
-    /// Recent checkpoints that are ahead of the purge point, each with the payload bytes applied since the previous
-    /// one.
-    checkpoints: Mutex<Vec<Checkpoint>>,
     /// The log is not purged while there are other references to this.
     pub(super) log_hold: Arc<()>,
 }
@@ -227,10 +222,9 @@ impl Replica {
             peers: options.peers,
             machine,
             receiving: Arc::default(),
-            keep_log_bytes: options.keep_log_bytes,
+            retained: RetainedLog::new(options.keep_log_bytes, opened_at),
             settings: options.settings,
             has_begun,
-            checkpoints: Mutex::new(vec![opened_at]),
             log_hold: Arc::default(),
         }))
     }
@@ -537,79 +531,6 @@ impl Replica {
     /// Whether [`Self::close`] has begun.
     pub(crate) fn is_closed(&self) -> bool {
         self.gate.is_closed()
-    }
-
-    /// Makes a checkpoint of the applied entries, if one is due or there are many, and then purges the log that is no
-    /// longer needed.
-    pub(crate) async fn checkpoint(&self, is_due: bool) -> Result<(), WriteError> {
-        let min_bytes = if is_due { 0 } else { self.keep_log_bytes / 4 };
-        let stopped = |error: String| WriteError::Stopped(error);
-        let (raft, gate) = (self.raft.clone(), self.gate.clone());
-        // A task of its own, as openraft logs an error if the caller is gone before the response, for example at
-        // shutdown.
-        let begun = tokio::spawn(async move {
-            let begin =
-                raft.with_state_machine(move |state| Box::pin(async move { state.begin_checkpoint(min_bytes).await }));
-            gate.pass(begin).await.flatten()
-        });
-        let begun = begun.await.map_err(|error| stopped(error.to_string()))?;
-        let begun = begun.map_err(|fatal| stopped(fatal.to_string()))?;
-        if let Some((checkpoint, pending)) = begun.map_err(|error: io::Error| stopped(error.to_string()))? {
-            // More entries are applied meanwhile.
-            let done = blocking(pending).await;
-            done.flatten().map_err(|error| stopped(error.to_string()))?;
-            self.checkpoints().push(checkpoint);
-        }
-        let Some(upto) = self.purgeable() else {
-            return Ok(());
-        };
-        let fatal = |fatal: openraft::errors::Fatal<TypeConfig>| stopped(fatal.to_string());
-        self.raft.trigger().snapshot().await.map_err(fatal)?;
-        self.raft.trigger().purge_log(upto).await.map_err(fatal)
-    }
-
-    fn checkpoints(&self) -> MutexGuard<'_, Vec<Checkpoint>> {
-        self.checkpoints.lock()
-    }
-
-    /// The index up to which the log may be purged, if it was not yet. Enough of it stays for followers that lag, unless
-    /// the disk or the journal's budget has no space for that: they get a snapshot then.
-    fn purgeable(&self) -> Option<u64> {
-        let mut checkpoints = self.checkpoints();
-        let is_new = |index: &u64| *index > self.log.bounds().0;
-        if self.log.is_short() {
-            return checkpoints.last().map(|checkpoint| checkpoint.index).filter(is_new);
-        }
-        if Arc::strong_count(&self.log_hold) > 1 {
-            return None;
-        }
-        let mut behind = 0_u64;
-        let mut keep_from = 0;
-        for (position, checkpoint) in checkpoints.iter().enumerate().rev() {
-            behind = behind.saturating_add(checkpoint.bytes);
-            if behind > self.keep_log_bytes {
-                keep_from = position;
-                break;
-            }
-        }
-        let before = keep_from.checked_sub(1).map(|position| checkpoints[position].index);
-        let budget_bytes = self.keep_log_bytes.saturating_mul(LOGS_PER_JOURNAL);
-        let durable = checkpoints.last().map(|checkpoint| checkpoint.index);
-        let upto = before.max(self.log.over_budget(budget_bytes, self.replicated()).min(durable));
-        let passed = checkpoints.partition_point(|checkpoint| Some(checkpoint.index) < upto);
-        checkpoints.drain(..keep_from.max(passed));
-        upto.filter(is_new)
-    }
-
-    /// The last index that all members have. A follower does not know it, and assumes that members keep up as long as
-    /// their nodes respond.
-    fn replicated(&self) -> Option<u64> {
-        let status = self.status();
-        if status.is_leader {
-            return status.matched.into_values().chain([status.applied]).min();
-        }
-        let responds = |node: &u64| self.peers.reachability().responds(*node);
-        status.members.values().all(responds).then_some(status.applied)
     }
 
     /// Stops the replica.

@@ -1,4 +1,4 @@
-//! Finds unhealthy replicas on this node, and repairs them.
+//! Finds unhealthy replicas on this node, and repairs them. Also erases what was deleted from its files.
 //!
 //! | file | contents |
 //! |---|---|
@@ -10,6 +10,8 @@
 //! | `rebuild` | replaces a store with a copy from a healthy replica |
 //! | `patch` | repairs a store in place, when no replica is healthy |
 //! | `source` | requests to the replica that is copied |
+//! | `erasure` | when a node erases deleted data: by its deadline, and on request |
+//! | `erase` | erases it from a store, the journal or the bucket |
 //! | `space` | whether a rebuild fits on the disk, and helps a full one |
 //!
 //! Invariants:
@@ -17,6 +19,8 @@
 //! - A damaged store is kept until its replacement has been read back and verified.
 
 mod bucket;
+mod erase;
+mod erasure;
 mod node_files;
 mod old_files;
 mod patch;
@@ -55,6 +59,8 @@ pub struct RepairOptions {
     pub scrub_interval: Duration,
     /// How long a node must be unreachable before its replicas are rebuilt on other nodes. Zero: never.
     pub replace_after: Duration,
+    /// How soon deleted data is erased from files and objects. Zero: only on request.
+    pub erase_within: Duration,
 }
 
 impl Default for RepairOptions {
@@ -62,6 +68,7 @@ impl Default for RepairOptions {
         Self {
             scrub_interval: Duration::from_secs(24 * 60 * 60),
             replace_after: Duration::from_secs(15 * 60),
+            erase_within: Duration::from_secs(7 * 24 * 60 * 60),
         }
     }
 }
@@ -96,6 +103,7 @@ pub(crate) struct Repairs {
     /// By group: the replica and ailment that were last logged.
     reported: Mutex<BTreeMap<u64, Option<(u64, Ailment)>>>,
     requested_scrub: scrub::RequestedScrub,
+    erasures: erasure::Erasures,
     repaired: AtomicU64,
     scrubbed_bytes: AtomicU64,
 }
@@ -111,6 +119,7 @@ impl Repairs {
             failures: Mutex::default(),
             reported: Mutex::default(),
             requested_scrub: scrub::RequestedScrub::default(),
+            erasures: erasure::Erasures::default(),
             repaired: AtomicU64::default(),
             scrubbed_bytes: AtomicU64::default(),
         }
@@ -128,6 +137,9 @@ impl Repairs {
     /// Starts the background work.
     pub(crate) fn spawn(self: &Arc<Self>, supervisor: &Supervisor) {
         supervisor.spawn("scrub", Arc::clone(self), async |repairs| repairs.run_scrubs().await);
+        supervisor.spawn("erasure", Arc::clone(self), async |repairs| {
+            repairs.run_erasures().await
+        });
         supervisor.spawn("health", Arc::clone(self), async |repairs| repairs.supervise().await);
         supervisor.spawn("node-files", Arc::clone(self), async |repairs| {
             repairs.tend_node_files().await

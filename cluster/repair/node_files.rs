@@ -29,8 +29,8 @@ const RETIREMENT_TIME: Duration = Duration::from_secs(60);
 
 /// A node's own files.
 pub(crate) struct NodeFiles {
-    dir: PathBuf,
-    disk: Arc<dyn Disk>,
+    pub(super) dir: PathBuf,
+    pub(super) disk: Arc<dyn Disk>,
     /// What the identity file should have. Locked while the file is read or written.
     identity: Mutex<Identity>,
     /// Whether this process has replaced a damaged node.

@@ -47,6 +47,12 @@ impl OldFiles {
         uuids.map(|uuid| Self::of(data_dir, uuid)).collect()
     }
 
+    /// The directory of all former nodes' files, if there are any.
+    pub(super) fn remaining(data_dir: &Path) -> Option<PathBuf> {
+        let dir = data_dir.join(DIR);
+        fs::read_dir(&dir).ok()?.next().map(|_| dir)
+    }
+
     /// Renames the files of all former nodes so that they are never deleted. A forced new cluster removes those nodes without a
     /// rebuild, so the files may be the last copy of a group.
     pub(crate) fn keep_all(data_dir: &Path) -> io::Result<()> {

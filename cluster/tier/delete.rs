@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -32,10 +33,10 @@ pub(crate) async fn begin_lineage(groups: Vec<Arc<Group>>, epoch: u64) -> Result
 
 impl GroupTier {
     /// The index forgets an object only after the bucket has, so a crash in between repeats the delete.
-    pub(super) async fn delete_dead(&self) -> Result<(), TierError> {
+    pub(super) async fn delete_dead(&self, grace: Duration) -> Result<(), TierError> {
         loop {
             let now = self.group.now().steady.as_millis();
-            let before = now.saturating_sub(self.options.grace.as_millis() as u64);
+            let before = now.saturating_sub(grace.as_millis() as u64);
             let dead = move |store: &dyn weir_storage::Storage| {
                 let (state, bucket) = states(store)?;
                 let is_held = state.held_until > now;
@@ -119,11 +120,7 @@ impl GroupTier {
         for id in self.unknown_among(self.list().await?).await? {
             let mut fate = self.fate(id).await?;
             if fate == Fate::Undecided && !std::mem::replace(&mut has_fenced, true) {
-                let command = Command {
-                    fence: true,
-                    ..Command::default()
-                };
-                self.group.propose_tier(command).await?;
+                self.fence().await?;
                 fate = self.fate(id).await?;
             }
             if fate == Fate::Orphan {

@@ -96,11 +96,11 @@ impl GroupTier {
         })
     }
 
-    /// Stores an object, reads it back, and publishes it. Fails if the log refuses it, as after a fence.
-    pub(super) async fn store(&self, pack: Pack) -> Result<(), TierError> {
+    /// Stores an object, reads it back, publishes it, and returns its size. Fails if the log refuses it, as after a fence.
+    pub(super) async fn store(&self, pack: Pack) -> Result<u64, TierError> {
         let finished = blocking(move || pack.finish()).await;
         let Some((data, publish)) = finished.map_err(|error| Fault::Storage(error.to_string()))? else {
-            return Ok(());
+            return Ok(0);
         };
         let (client, id) = (&self.tier.client, publish.id);
         let object = Object {
@@ -130,15 +130,21 @@ impl GroupTier {
             .group
             .read_after_barrier(move |store| tier::object(store, id))
             .await?;
-        Ok(published.map(drop).ok_or(Fault::Unavailable("the upload was fenced"))?)
+        Ok(published
+            .map(|object| object.bytes)
+            .ok_or(Fault::Unavailable("the upload was fenced"))?)
     }
 
-    /// Brings the index up to date with deletes and known damage, so that a backup needs only intact objects.
+    /// Brings the index up to date with deletes and known damage, so that a backup needs only intact objects, and none with
+    /// dropped payload.
     pub(crate) async fn prepare_backup(&self) -> Result<(), TierError> {
         if self.group.read_after_barrier(tier::state).await?.objects > 0 {
             self.collect().await?;
             self.require_location().await?;
             self.rewrite().await?;
+        }
+        if self.has_bucket_state() {
+            self.evacuate(&|_| {}).await?;
         }
         Ok(())
     }

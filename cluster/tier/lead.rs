@@ -124,7 +124,7 @@ impl Leader {
     }
 
     pub(super) async fn delete(&mut self) -> Result<(), TierError> {
-        self.tier.delete_dead().await?;
+        self.tier.delete_dead(self.tier.options.grace).await?;
         if Instant::now() >= self.sweep_at {
             self.tier.sweep().await?;
             self.sweep_at = Instant::now() + SWEEP_INTERVAL;

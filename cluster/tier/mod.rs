@@ -12,6 +12,7 @@
 //! | `lead` | what a group's leader does, and when |
 //! | `upload` | packs old payload into objects, and repacks them |
 //! | `delete` | deletes dead objects and orphans; a forced new cluster's, when an operator says so |
+//! | `erase` | rewrites the objects that have dropped payload |
 //! | `recall` | brings payload back |
 //! | `scrub` | compares the bucket with the index, and verifies its objects |
 //! | `examine` | decides whether an object that cannot be read is lost, and records that |
@@ -30,6 +31,7 @@
 mod cache;
 mod client;
 mod delete;
+mod erase;
 mod examine;
 mod group;
 mod lead;

@@ -249,14 +249,8 @@ fn parse(name: &pb::ObjectName) -> Option<Named> {
 }
 
 async fn ask(context: &NodeContext, node: u64, body: Bytes) -> Option<pb::CompareBucketReply> {
-    let address = Address {
-        node,
-        group: 0,
-        from: 0,
-        to: 0,
-    };
     let call = (context.peers).call(
-        address,
+        Address::of_node(node),
         TrafficClass::Control,
         Method::CompareBucket,
         body,

@@ -16,7 +16,7 @@ use super::{GroupTier, TierError};
 const MIN_OBJECT_BYTES: u64 = OBJECT_BYTES / 2;
 
 /// How many objects one new object absorbs at most.
-const REPACKED_OBJECTS: usize = 64;
+pub(super) const REPACKED_OBJECTS: usize = 64;
 
 /// The streams that the next objects take, in order.
 #[derive(Default)]
@@ -128,14 +128,7 @@ impl GroupTier {
         let queue = |store: &dyn weir_storage::Storage| tier::rewrite_queue(store, REPACKED_OBJECTS);
         let mut queued = self.group.read_store(queue).await?;
         while !queued.is_empty() {
-            let memory = self.tier.memory.acquire().await;
-            let mut pack = self
-                .new_pack(queued.iter().map(|object| object.live_bytes).sum())
-                .await?;
-            let (_, suspects) = self.add_objects(&mut pack, queued.clone()).await?;
-            self.store(pack).await?;
-            drop(memory);
-            self.examine(suspects).await?;
+            self.repack(queued.clone()).await?;
             let left = self.group.read_store(queue).await?;
             if left == queued {
                 return Err(TierError::Damaged("a damaged object cannot be rewritten".to_owned()));
@@ -143,6 +136,19 @@ impl GroupTier {
             queued = left;
         }
         Ok(())
+    }
+
+    /// Moves the intact blocks of those `objects` that fit to a new one, and returns its size.
+    pub(super) async fn repack(&self, objects: Vec<Object>) -> Result<u64, TierError> {
+        let memory = self.tier.memory.acquire().await;
+        let mut pack = self
+            .new_pack(objects.iter().map(|object| object.live_bytes).sum())
+            .await?;
+        let (_, suspects) = self.add_objects(&mut pack, objects).await?;
+        let bytes = self.store(pack).await?;
+        drop(memory);
+        self.examine(suspects).await?;
+        Ok(bytes)
     }
 
     async fn add_rows(&self, mut pack: Pack, due: &mut Due) -> Result<Pack, Fault> {

@@ -144,6 +144,14 @@ groups:
           summary: "no backup of this cluster has been completed"
           action: "Schedule weir cluster backup, or read the log of the job that runs it."
 
+      - alert: WeirErasureOverdue
+        expr: weir_erasure_overdue == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has not erased deleted data within erase_within"
+          action: "weir cluster status gives the cause, such as a disk without room for a copy of a store."
+
       - alert: WeirColdTierLostData
         expr: sum by (job) (weir_tier_lost_bytes) > 0
         labels: { severity: critical }

@@ -16,13 +16,14 @@ use crate::command::{Applied, Batch, Command, Op, Outcome};
 use crate::damage::{Damage, Phase, RowRange, ScrubCursor, Scrubbed};
 use crate::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 use crate::entry::{Entry, KeyRange};
+use crate::erasure::Erasure;
 use crate::error::StorageError;
 use crate::extended::ExtendedBatch;
 use crate::memtable_budget::MemtableBudget;
 use crate::moment::Moment;
 use crate::reference::{Fetched, ForkOf, Reference, ReferenceCursor, ReferencePage, RemoteRange};
 use crate::retention::{Usage, UsageQuery};
-use crate::tier::{Blocks, BoundaryQuery, Candidate, LocalBoundary, LostPage, Object, Pack, ScanPage};
+use crate::tier::{Blocks, BoundaryQuery, Candidate, CutPage, LocalBoundary, LostPage, Object, Pack, ScanPage};
 use crate::version::RulesVersion;
 
 /// Persistent streams.
@@ -154,6 +155,14 @@ pub trait Storage: Send + Sync + 'static {
     /// [`StorageError`].
     fn scan_lost(&self, _after: Option<&StreamName>) -> Result<LostPage, StorageError> {
         Ok(LostPage::default())
+    }
+
+    /// A page of the streams after `after`, as the extents of which a trim has freed only a part.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    fn scan_cuts(&self, _after: Option<&StreamName>) -> Result<CutPage, StorageError> {
+        Ok(CutPage::default())
     }
 
     /// Adds a stream's due rows to an object until that is full, and sets [`Candidate::due_bytes`] to the rest.
@@ -343,6 +352,16 @@ pub trait Storage: Send + Sync + 'static {
     /// [`StorageError`].
     fn shrink(&self) -> Result<bool, StorageError> {
         Ok(false)
+    }
+
+    /// Does a bounded step towards files without any payload that was deleted, expired or trimmed before the first step. Reads
+    /// and writes go on. The owner must go on making checkpoints, and call this until [`Erasure::result`] has one.
+    ///
+    /// # Errors
+    /// [`StorageError`]. The erasure must then begin again.
+    fn erase(&self, erasure: &mut Erasure) -> Result<(), StorageError> {
+        erasure.phase = crate::erasure::Phase::Done;
+        Ok(())
     }
 
     /// About how many bytes a copy of the store would have. Reads all records.

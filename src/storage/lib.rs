@@ -24,6 +24,7 @@
 //! | `memory` | backend: maps in memory |
 //! | `file/` | backend: an append log per stream |
 //! | `redb/` | backend: a copy-on-write B-tree, with a memtable |
+//! | `erasure` | the progress of removing dropped bytes from the files |
 //! | `compression` | zstd, for blocks and backups |
 //! | `memtable_budget` | the memory that the memtables of several stores share |
 //! | `read_buffers` | reuses the buffers of large reads |
@@ -46,6 +47,7 @@ mod contract;
 mod damage;
 mod disk_usage;
 mod entry;
+mod erasure;
 mod error;
 mod extended;
 mod file;
@@ -72,6 +74,7 @@ pub use contract::{Export, Import, Inherited, PendingCheckpoint, ProducerTable, 
 pub use damage::{Damage, RowRange, ScrubCursor, Scrubbed};
 pub use disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 pub use entry::{Entry, KeyRange};
+pub use erasure::{Dropped, Erasure};
 pub use error::StorageError;
 pub use extended::{ExtendedBatch, ExtendedOp};
 pub use file::{FileOptions, FileStorage};

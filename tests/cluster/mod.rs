@@ -16,6 +16,7 @@
 //! | `bucket_backup`, `tier` | Backups and the cold tier in an S3 server that fails |
 //! | `bad_network` | Backups and restores through proxies that fail, and backups that race |
 //! | `tier_loss`, `tier_location` | Objects that are lost, damaged or stalled; a wrong `tier_url`, and a forced new cluster |
+//! | `erasure` | Deleted data leaves all files, objects and new backups |
 //! | `operator` | Commands and requests that those share |
 //! | `full_disk` | A disk that fills up under a node |
 //! | `quorum` | The loss of two of three nodes |
@@ -31,6 +32,7 @@ mod bucket_backup;
 mod damage;
 mod encrypted;
 mod ends;
+mod erasure;
 mod faults;
 mod full_disk;
 mod full_follower;

@@ -5,6 +5,7 @@
 mod budget;
 mod crash;
 mod damage;
+mod erase;
 mod inline_commit;
 mod model;
 mod reads;

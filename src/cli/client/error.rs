@@ -73,7 +73,7 @@ pub(crate) enum ClientError {
     /// Replicas hold different things, or it cannot be said whether they do.
     #[error("{0}")]
     NotEqual(String),
-    /// A scrub left replicas damaged or unverified.
+    /// A scrub left replicas damaged or unverified, or an erasure left data.
     #[error("{0}")]
     Unhealthy(String),
     /// The input cannot be read.

@@ -12,6 +12,7 @@
 //! | `tier_repair` | `tier lost`, `repair`, `prune` and `relocate` |
 //! | `sources` | trying one node after the other |
 //! | `hash` | `groups --hash`: comparing replicas |
+//! | `erase` | erasing deleted data now |
 //! | `scrub`, `verify` | verifying the cluster's stores, and a backup |
 //! | `wait` | `--wait` |
 
@@ -20,6 +21,7 @@ pub(crate) mod api;
 mod backup;
 mod backups;
 mod download;
+mod erase;
 mod hash;
 mod orders;
 mod restore;
@@ -39,6 +41,7 @@ pub(crate) use admin_url::{AdminArgs, DEFAULT as DEFAULT_ADMIN_URL};
 
 use backup::BackupArgs;
 use backups::BackupsArgs;
+use erase::EraseArgs;
 use orders::{MoveArgs, NodeArgs, ReplaceArgs, TransferArgs, WaitNodeArgs};
 use restore::RestoreArgs;
 use show::{GroupsArgs, StatusArgs};
@@ -83,6 +86,8 @@ enum Operation {
     Replace(ReplaceArgs),
     /// Verify all stored data now, and wait until damaged replicas are repaired
     Scrub,
+    /// Erase deleted, trimmed and expired data from all files and objects now
+    Erase(EraseArgs),
     /// Copy what the running cluster holds to a directory or a bucket
     Backup(BackupArgs),
     /// List the backups in a directory or a bucket; needs no server
@@ -119,6 +124,7 @@ impl ClusterArgs {
             Operation::Backup(args) => backup::backup(client, args, json).await,
             Operation::Backups(args) => backups::backups(args, json),
             Operation::Scrub => scrub::scrub(client, json).await,
+            Operation::Erase(args) => erase::erase(client, args, json).await,
             Operation::Tier(args) => tier::tier(client, args, json).await,
             Operation::Verify(args) => verify::verify(args, json),
             Operation::Restore(args) => restore::restore(args, json),

@@ -73,6 +73,10 @@ impl Lines {
         self.counter("weir_repairs_total", "Replicas that were repaired.", report.repaired);
         let help = "1 if this process found its files damaged, and returned as a new node.";
         self.counter("weir_rejoins_total", help, report.rejoins);
+        let help = "Bytes that were copied or uploaded again to erase deleted data.";
+        self.counter("weir_erasure_rewritten_bytes_total", help, report.erasure_bytes);
+        let help = "1 if this node has failed to erase deleted data within erase_within.";
+        self.gauge("weir_erasure_overdue", help, report.is_erasure_overdue);
         self.head(
             "weir_replica_problem",
             "gauge",

@@ -31,6 +31,7 @@ pub(super) fn routes() -> Router<Admin> {
     Router::new()
         .route("/v1/cluster/upgrade", post(upgrade))
         .route("/v1/cluster/scrub", post(scrub))
+        .route("/v1/cluster/erase", post(erase))
         .route("/v1/cluster/groups/{group}/transfer", post(transfer))
         .route("/v1/cluster/groups/{group}/move", post(move_replica))
         .route("/v1/cluster/nodes/{node}/decommission", post(decommission))
@@ -135,6 +136,18 @@ async fn scrub(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Re
         StatusCode::ACCEPTED,
         &json!({ "nodes": node(&admin)?.start_scrub().await }),
     ))
+}
+
+/// An erasure that has begun, or none for a new one.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Erase {
+    id: Option<u64>,
+}
+
+async fn erase(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
+    let Erase { id } = parse(&headers, body).await?;
+    Ok(response(StatusCode::ACCEPTED, &json!(node(&admin)?.erase(id).await?)))
 }
 
 async fn decommission(

@@ -226,6 +226,15 @@ pub(crate) const KEYS: &[Key] = &[
         help: "How often each store, and the cold tier, is verified in the background; 0s leaves that to `weir cluster scrub`",
     },
     Key {
+        name: "erase_within",
+        kind: Kind::Duration {
+            min: Duration::ZERO,
+            max: Duration::from_secs(30 * 24 * 3600),
+        },
+        default: "7d",
+        help: "How soon deleted, trimmed and expired data is erased from files and objects; 0s leaves that to `weir cluster erase`",
+    },
+    Key {
         name: "replace_after",
         kind: Kind::Duration {
             min: Duration::ZERO,

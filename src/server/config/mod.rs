@@ -174,6 +174,8 @@ pub struct Config {
     #[serde(deserialize_with = "length_of_time")]
     scrub_interval: Duration,
     #[serde(deserialize_with = "length_of_time")]
+    erase_within: Duration,
+    #[serde(deserialize_with = "length_of_time")]
     replace_after: Duration,
     #[serde(deserialize_with = "length_of_time")]
     pub(crate) upgrade_after: Duration,
@@ -423,6 +425,7 @@ impl Config {
     pub(crate) fn repairs(&self) -> weir_cluster::RepairOptions {
         let mut options = weir_cluster::RepairOptions::default();
         (options.scrub_interval, options.replace_after) = (self.scrub_interval, self.replace_after);
+        options.erase_within = self.erase_within;
         options
     }
 

@@ -8,6 +8,7 @@ use super::frame::{self, Kind};
 use super::log::{Frames, Log, damaged};
 use super::writer::{Writer, read, write};
 use super::{FileStorage, disk};
+use crate::erasure::{Erasure, Phase};
 use crate::error::StorageError;
 use crate::record::StreamRecord;
 use crate::row::Packer;
@@ -32,6 +33,31 @@ impl FileStorage {
             other => other?,
         }
         Ok(more_trash || !read(&self.tables)?.wasteful.is_empty())
+    }
+
+    /// See [`crate::Storage::erase`]. Copies the logs of trimmed streams, one per step.
+    pub(super) fn erase_step(&self, erasure: &mut Erasure) -> Result<(), StorageError> {
+        let _only_one = self.maintenance.lock().map_err(|_| StorageError::panicked())?;
+        match &mut erasure.phase {
+            Phase::Counting => erasure.count(&self.view(&*read(&self.tables)?))?,
+            Phase::Due | Phase::Collecting | Phase::Copying(_) => {
+                // This empties the redo log, and moves the logs of removed streams to the trash.
+                self.write(|writer| writer.reset(&self.tables, &self.files))?;
+                let tables = read(&self.tables)?;
+                let trimmed = (tables.meta.streams.iter()).filter(|(_, record)| record.history.freed_bytes > 0);
+                erasure.phase = Phase::Logs(trimmed.map(|(name, record)| (record.id, name.clone())).collect());
+            }
+            Phase::Logs(logs) => {
+                if let Some((id, name)) = logs.pop() {
+                    self.copy_log(id, &name)?;
+                    erasure.rewritten_bytes += read(&self.tables)?.logs.get(&id).map_or(0, |log| log.end);
+                } else if !self.files.empty_trash(FREED_PER_PIECE)? {
+                    erasure.phase = Phase::Done;
+                }
+            }
+            Phase::Done => {}
+        }
+        Ok(())
     }
 
     /// Replaces a log by a copy without obsolete frames. What the log has now is copied while others write; only the

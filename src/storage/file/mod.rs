@@ -46,6 +46,7 @@ use crate::command::{Applied, Batch};
 use crate::contract::Storage;
 use crate::damage::{Damage, Phase, ScrubCursor, Scrubbed, StreamCursor};
 use crate::entry::{Entry, KeyRange};
+use crate::erasure::Erasure;
 use crate::error::StorageError;
 use crate::extended::ExtendedBatch;
 use crate::moment::Moment;
@@ -263,5 +264,9 @@ impl Storage for FileStorage {
 
     fn maintain(&self) -> Result<bool, StorageError> {
         self.maintain_piece()
+    }
+
+    fn erase(&self, erasure: &mut Erasure) -> Result<(), StorageError> {
+        self.erase_step(erasure)
     }
 }

@@ -140,7 +140,7 @@ impl ExportVerifier {
         Ok(())
     }
 
-    /// Returns what is needed of the record. Exports can include rows of removed streams, and trimmed bytes.
+    /// Returns what is needed of the record. Exports of earlier releases can include rows of removed streams, and trimmed bytes.
     pub(super) fn admit(&mut self, Record { table, key, value }: &Record) -> Result<Needed, StorageError> {
         match *table {
             _ if weir_mutant::is(Mutant::SkipRowInSnapshot) => {}

@@ -16,8 +16,8 @@ use super::freed::Freed;
 use super::scrub::stream_name;
 use super::store::Open;
 use super::tables::{
-    ENTRIES, EXPIRY, FORKS, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS, decode_entry, decode_record, row_key,
-    row_stream,
+    ENTRIES, EXPIRY, FORKS, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS, decode_entry, decode_record, decode_row,
+    row_head, row_key, row_start, row_stream,
 };
 use crate::contract::{Export, ProducerTable};
 use crate::damage::Damage;
@@ -79,7 +79,7 @@ impl RedbExport {
 
     fn chunk(&self, cursor: &Bytes, max_bytes: usize) -> Result<(Bytes, Option<Bytes>), StorageError> {
         let mut piece = BytesMut::new();
-        let mut last = cursor.clone();
+        let (mut last, freed) = (cursor.clone(), Freed::open(&self.transaction)?);
         let (table, after) = match cursor.split_first() {
             Some((table, key)) => (*table, Some(key)),
             None => (0, None),
@@ -97,11 +97,11 @@ impl RedbExport {
                     is_full = true;
                     return ControlFlow::Break(());
                 }
-                verified = self.verify(table, key, value);
+                verified =
+                    (self.verify(table, key, value)).and_then(|()| put_live(&mut piece, &freed, (table, key, value)));
                 if verified.is_err() {
                     return ControlFlow::Break(());
                 }
-                put(&mut piece, table, key, value);
                 let mut cursor = BytesMut::with_capacity(1 + key.len());
                 cursor.put_u8(table);
                 cursor.put_slice(key);
@@ -115,6 +115,22 @@ impl RedbExport {
         }
         Ok((piece.freeze(), None))
     }
+}
+
+/// Adds a record to a chunk, but of a row only the parts that are not freed. A backup must not have trimmed bytes.
+fn put_live(piece: &mut BytesMut, freed: &Freed, (table, key, value): (u8, &[u8], &[u8])) -> Result<(), StorageError> {
+    if let (ROWS_TABLE, Ok(key)) = (table, key.try_into()) {
+        let (id, holes) = (row_stream(key), freed.after(row_stream(key), row_start(key))?);
+        if !holes.is_empty() {
+            for part in decode_row(key, value)?.without(&holes) {
+                let key = row_key(id, part.start);
+                put(piece, table, &key, &[&row_head(&key, &part), &*part.payload].concat());
+            }
+            return Ok(());
+        }
+    }
+    put(piece, table, key, value);
+    Ok(())
 }
 
 impl Export for RedbExport {

@@ -36,6 +36,14 @@ impl Freed {
         self.0.is_none()
     }
 
+    /// The ranges of a stream that end after `position`, sorted by their start.
+    pub(super) fn after(&self, id: u64, position: u64) -> Result<Vec<Range<u64>>, StorageError> {
+        let Some(table) = &self.0 else { return Ok(Vec::new()) };
+        let queued = table.range((id, position.saturating_add(1))..=(id, u64::MAX));
+        let queued = (queued.map_err(fault)?).map(|entry| entry.map(|(key, start)| start.value()..key.value().1));
+        Ok(ranges::normalized(queued.collect::<Result<_, _>>().map_err(fault)?))
+    }
+
     /// If the row at `key` is certainly dead, a later key up to which all rows are. Decodes no row, as it may be damaged.
     pub(super) fn dead_until(
         &self,

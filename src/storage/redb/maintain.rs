@@ -30,6 +30,9 @@ pub(super) const COMPACTED_BYTES: usize = 16 << 20;
 ///
 /// Returns whether there is more to do, and how many bytes it removed.
 pub(super) fn maintain(database: &Database, file: &mut File, room: Headroom) -> Result<(bool, u64), StorageError> {
+    if file.mirror.strong_count() > 0 {
+        return Ok((false, 0));
+    }
     let File {
         candidates, is_dirty, ..
     } = file;
@@ -71,6 +74,11 @@ pub(super) fn maintain(database: &Database, file: &mut File, room: Headroom) -> 
     // room, one step must do until then.
     let more = room == Headroom::Plenty && (more_garbage || (compacts && !candidates.is_empty()));
     Ok((more, freed_bytes))
+}
+
+/// Whether the file has rows of removed streams, or of freed ranges.
+pub(super) fn has_dead_rows(database: &Database) -> Result<bool, StorageError> {
+    Ok(has_garbage(database)? || !Freed::open(&database.begin_read().map_err(fault)?)?.is_empty())
 }
 
 fn has_garbage(database: &Database) -> Result<bool, StorageError> {

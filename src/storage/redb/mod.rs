@@ -13,6 +13,7 @@
 //! | `freed` | trimmed or tiered ranges whose rows are still in the file |
 //! | `reclaim`, `allocator`, `page_set` | returning free pages to the file system; finding them |
 //! | `shrink` | copying the store into a smaller file |
+//! | `erase` | copying it without what was dropped, while writes go on |
 //! | `space` | checking the disk's free space before writes |
 //! | `deferred` | writes that wait in memory while the disk is full |
 //! | `export`, `import`, `chunk` | copying a whole store in chunks; their format and verification |
@@ -34,6 +35,7 @@ mod compaction_candidates;
 mod containment;
 mod deferred;
 mod digest;
+mod erase;
 mod export;
 mod files;
 mod freed;
@@ -73,6 +75,7 @@ pub use self::chunk::ExportVerifier;
 pub(crate) use self::chunk::{visit_exported_entries, visit_exported_rows};
 use self::commit::End;
 use self::containment::contain;
+pub(crate) use self::erase::Copying;
 use self::export::RedbExport;
 pub use self::files::{RealFiles, SparseFile, StoreFiles};
 use self::import::RedbImport;
@@ -85,6 +88,7 @@ use crate::contract::{Export, Import, Inherited, PendingCheckpoint, Storage};
 use crate::damage::{Damage, Phase, RowRange, ScrubCursor, Scrubbed};
 use crate::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 use crate::entry::{Entry, KeyRange};
+use crate::erasure::Erasure;
 use crate::error::StorageError;
 use crate::extended::ExtendedBatch;
 use crate::memtable_budget::MemtableBudget;
@@ -94,7 +98,7 @@ use crate::retention::{Usage, UsageQuery, ranges, usage};
 use crate::rows::{Mutations, Rows as _};
 use crate::rules;
 use crate::tier::read::WithBlocks;
-use crate::tier::{self, Blocks, BoundaryQuery, Candidate, LocalBoundary, LostPage, Pack, ScanPage};
+use crate::tier::{self, Blocks, BoundaryQuery, Candidate, CutPage, LocalBoundary, LostPage, Pack, ScanPage};
 use crate::version::RulesVersion;
 
 /// About how much a stream takes besides its name and payload.
@@ -387,6 +391,10 @@ impl Storage for RedbStorage {
         self.with_view(|view| tier::lost::scan(view, after))
     }
 
+    fn scan_cuts(&self, after: Option<&StreamName>) -> Result<CutPage, StorageError> {
+        self.with_view(|view| tier::cut::scan(view, after))
+    }
+
     fn pack(&self, pack: &mut Pack, stream: &mut Candidate) -> Result<(), StorageError> {
         self.with_view(|view| tier::pack::pack(view, pack, stream))
     }
@@ -508,6 +516,10 @@ impl Storage for RedbStorage {
 
     fn shrink(&self) -> Result<bool, StorageError> {
         self.housekeeping(|| self.store.shrink(&self.options, &self.files))
+    }
+
+    fn erase(&self, erasure: &mut Erasure) -> Result<(), StorageError> {
+        self.erase_step(erasure)
     }
 
     fn copy_bytes(&self) -> Result<u64, StorageError> {

@@ -1,6 +1,7 @@
 //! Replaces damaged rows with the same payload from another replica, whose rows may be cut differently.
 
 use std::ops::ControlFlow;
+use std::sync::Weak;
 
 use bytes::{Bytes, BytesMut};
 
@@ -63,7 +64,7 @@ impl Store {
             ));
         }
         drop(rows);
-        file.is_maintained = true;
+        (file.is_maintained, file.mirror) = (true, Weak::new());
         transaction.commit().map_err(fault)
     }
 }

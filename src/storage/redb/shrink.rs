@@ -5,16 +5,17 @@
 //! checkpoint made durable, so a crash finds the same in either file. Nobody waits while the store's content is measured.
 
 use std::ops::Bound;
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
 
 use ::redb::{Database, ReadableDatabase as _};
 use bytes::Bytes;
 
+use super::erase::mirror_path;
 use super::export::RedbExport;
 use super::files::{self, StoreFiles};
 use super::import::RedbImport;
-use super::store::{Open, Store};
+use super::store::{File, Open, Store};
 use super::tables::ROWS;
 use super::{RedbOptions, backend, fault};
 use crate::contract::{Export as _, Import as _};
@@ -76,27 +77,37 @@ impl Store {
                 other => other,
             };
         }
-        let control = backend::Control::of(&**files, &copy)?;
+        self.install(&mut file, options, &**files, &copy)?;
+        tracing::info!(
+            from_bytes = open.control.file_bytes(),
+            to_bytes = self.open().control.file_bytes(),
+            "a store gave its disk back what deleted streams held"
+        );
+        Ok(true)
+    }
+
+    /// Goes on in a durable `copy` of the file.
+    pub(super) fn install(
+        &self,
+        file: &mut File,
+        options: &RedbOptions,
+        files: &dyn StoreFiles,
+        copy: &Path,
+    ) -> Result<(), StorageError> {
+        let (old, control) = (self.open(), backend::Control::of(files, copy)?);
         let mut builder = Database::builder();
         builder.set_cache_size(options.cache_bytes);
-        let database = backend::open(&builder, files.open(&copy)?, &control)?;
+        let database = backend::open(&builder, files.open(copy)?, &control)?;
         if options.waits_for_space {
             control.wait_for_space();
         }
         control.set_live_bytes(control.disk_bytes()?)?;
-        files.replace(&copy, &options.path)?;
-        let to_bytes = control.file_bytes();
+        files.replace(copy, &options.path)?;
         self.go_on_in(Open { database, control });
         // It is nobody's any more, once those who read it have ended.
-        open.control.abandon();
-        file.freed_at_copy = Some(self.freed_bytes());
-        file.look = None;
-        tracing::info!(
-            from_bytes = open.control.file_bytes(),
-            to_bytes,
-            "a store gave its disk back what deleted streams held"
-        );
-        Ok(true)
+        old.control.abandon();
+        (file.freed_at_copy, file.look, file.mirror) = (Some(self.freed_bytes()), None, Weak::new());
+        Ok(())
     }
 
     /// Whether a copy would be much smaller, and fits on the disk.
@@ -140,11 +151,12 @@ fn copy_of(options: &RedbOptions) -> PathBuf {
     PathBuf::from(copy)
 }
 
-/// Removes a copy that was not finished.
+/// Removes copies that were not finished.
 pub(super) fn clean(options: &RedbOptions, files: &dyn StoreFiles) -> Result<(), StorageError> {
-    let copy = copy_of(options);
-    if files.exists(&copy)? {
-        files::remove_any(files, &copy)?;
+    for copy in [copy_of(options), mirror_path(options)] {
+        if files.exists(&copy)? {
+            files::remove_any(files, &copy)?;
+        }
     }
     Ok(())
 }
@@ -174,7 +186,7 @@ fn live_bytes(database: &Database) -> Result<u64, StorageError> {
 fn fill(
     open: &Arc<Open>,
     options: &RedbOptions,
-    copy: &std::path::Path,
+    copy: &Path,
     files: &Arc<dyn StoreFiles>,
     has_room: impl Fn() -> Result<bool, StorageError>,
 ) -> Result<bool, StorageError> {

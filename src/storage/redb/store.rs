@@ -7,7 +7,7 @@
 //! merge a batch or to take a view.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockWriteGuard, Weak};
 
 use ::redb::{Database, ReadTransaction, ReadableDatabase as _};
 
@@ -15,6 +15,7 @@ use super::backend::Control;
 use super::cached_read::{CachedReads, CachedView};
 use super::commit::{self, End};
 use super::compaction_candidates::CompactionCandidates;
+use super::erase::Mirror;
 use super::memtable::Memtable;
 use super::merged_view::MergedView;
 use super::shrink::Look;
@@ -102,6 +103,8 @@ pub(super) struct File {
     pub(super) look: Option<Look>,
     /// The count of freed bytes when the store was last copied.
     pub(super) freed_at_copy: Option<u64>,
+    /// The copy that an erasure is making. Whoever changes the file without a memtable must clear this.
+    pub(super) mirror: Weak<Mirror>,
 }
 
 #[derive(Default)]
@@ -393,6 +396,7 @@ impl Store {
             return Ok(());
         };
         commit::commit(&self.open().database, &memtable, end).map_err(latched)?;
+        file.write_to_mirror(&memtable);
         file.candidates.note(&memtable);
         let written = memtable.payload_bytes();
         let left = |reusable: u64| Some(reusable.saturating_sub(written));

@@ -11,7 +11,7 @@ use weir_storage::tier::{
     self, Block, Blocks, BoundaryQuery, Command, Extent, ObjectId, Pack, Publish, Recall, Salvage, TIERED, Update,
 };
 use weir_storage::{
-    Boundary, ExportVerifier, ExtendedBatch, ExtendedOp, Moment, Op, Outcome, ResolvedOrigin, RulesVersion,
+    Boundary, Erasure, ExportVerifier, ExtendedBatch, ExtendedOp, Moment, Op, Outcome, ResolvedOrigin, RulesVersion,
 };
 
 use crate::support::*;
@@ -142,6 +142,25 @@ impl Tiered {
         self.put(pack)
     }
 
+    /// Stores an object with what trims have left of blocks.
+    pub(crate) fn cut(&mut self) -> Option<Publish> {
+        let mut pack = self.new_pack();
+        for cut in self.store.storage().scan_cuts(None).unwrap().cuts {
+            pack.add_cut(&cut, &self.block(&cut.extent));
+        }
+        self.put(pack)
+    }
+
+    /// Moves all blocks of an object to a new one.
+    pub(crate) fn repack(&mut self, id: ObjectId) {
+        let mut pack = self.new_pack();
+        for extent in tier::extents_in(&**self.store.storage(), id).unwrap() {
+            pack.add_block(&extent, &self.block(&extent));
+        }
+        let publish = self.put(pack);
+        self.publish(publish);
+    }
+
     pub(crate) fn offload(&mut self) {
         let publish = self.upload(1000);
         self.publish(publish);
@@ -256,6 +275,10 @@ enum Step {
     Collect(u32),
     /// The extents of an object are lost, and then some are found again and the others put back.
     LoseAndRepair(usize),
+    /// Blocks are cut, and published now or by a later step.
+    Cut(bool),
+    /// So many steps of an erasure, with a checkpoint or without.
+    Erase(usize, bool),
     Checkpoint,
     Maintain,
 }
@@ -275,6 +298,8 @@ fn step() -> impl Strategy<Value = Step> {
         4 => Just(Step::Resume),
         2 => (1..4_u32).prop_map(Step::Collect),
         2 => (0..100_usize).prop_map(Step::LoseAndRepair),
+        3 => any::<bool>().prop_map(Step::Cut),
+        5 => (1..4_usize, any::<bool>()).prop_map(|(steps, is_durable)| Step::Erase(steps, is_durable)),
         1 => Just(Step::Checkpoint),
         1 => Just(Step::Maintain),
     ]
@@ -311,6 +336,7 @@ fn run(rules: RulesVersion, steps: Vec<Step>) {
     plain.apply(vec![Op::Upgrade(rules)]);
     let both = |tiered: &mut Tiered, op: Op| assert_eq!(plain.apply(vec![op.clone()]).outcomes, [tiered.apply(op)]);
     past_streams().for_each(|op| both(&mut tiered, op));
+    let mut erasure = Erasure::default();
     for (number, step) in steps.into_iter().enumerate() {
         match step {
             Step::Append(stream, sizes) => {
@@ -342,12 +368,27 @@ fn run(rules: RulesVersion, steps: Vec<Step>) {
             Step::Upload(permille) => uploaded.extend(tiered.upload(permille)),
             Step::Publish => tiered.publish(uploaded.pop()),
             Step::LoseAndRepair(choice) if rules.has_bucket_state() => lose_and_repair(&mut tiered, choice),
-            Step::LoseAndRepair(_) => {}
+            Step::Cut(true) if rules.has_bucket_state() => {
+                let publish = tiered.cut();
+                tiered.publish(publish);
+                assert_eq!(tiered.store.storage().scan_cuts(None).unwrap().cuts, []);
+            }
+            Step::Cut(false) if rules.has_bucket_state() => uploaded.extend(tiered.cut()),
+            Step::LoseAndRepair(_) | Step::Cut(_) => {}
+            Step::Erase(steps, is_durable) => {
+                let storage = tiered.store.storage();
+                is_durable.then(|| storage.checkpoint().unwrap());
+                (0..steps).for_each(|_| storage.erase(&mut erasure).unwrap());
+                if let Some(dropped) = erasure.result() {
+                    erasure = Erasure::after(dropped);
+                }
+            }
             Step::Offload => tiered.offload(),
             Step::Recall(extents) => tiered.recall(extents),
             Step::Resume => tiered.command(|command| command.set_recalls = Some(false)),
             Step::Collect(extents) => tiered.collect(extents),
             Step::Checkpoint => {
+                erasure = Erasure::default();
                 tiered.store.storage().checkpoint().unwrap();
                 assert_healthy(&**tiered.store.storage());
                 tiered.store.reopen();
@@ -370,6 +411,8 @@ fn run(rules: RulesVersion, steps: Vec<Step>) {
             }
         }
     }
+
+    drop(erasure);
 
     // A replica that applies the log in one batch, as after a restart.
     let replica = Store::new(Kind::Redb);

@@ -33,6 +33,9 @@ pub struct BucketState {
     /// The object at which the verification of checksums continues. `None` after the last.
     #[prost(message, optional, tag = "6")]
     pub verify_from: Option<ObjectId>,
+    /// Nothing that was dropped before this time is in the objects, in milliseconds of the wall clock. 0 without a location.
+    #[prost(uint64, tag = "7")]
+    pub erased_at: u64,
     /// Some objects that a node cannot read, and could not record as lost.
     #[prost(message, repeated, tag = "8")]
     pub suspects: Vec<ObjectId>,
@@ -42,6 +45,7 @@ impl BucketState {
     /// A group without objects may use any bucket.
     pub(super) fn forget_location(&mut self) {
         (self.location, self.scrubbed_at, self.verify_from) = (String::new(), 0, None);
+        self.erased_at = 0;
         self.suspects.clear();
     }
 }
@@ -86,6 +90,9 @@ pub struct Update {
     /// Clears it.
     #[prost(bool, tag = "12")]
     pub end_scrub: bool,
+    /// Sets [`BucketState::erased_at`].
+    #[prost(uint64, optional, tag = "13")]
+    pub erased_at: Option<u64>,
     /// Removed from [`BucketState::suspects`].
     #[prost(message, repeated, tag = "14")]
     pub cleared: Vec<ObjectId>,
@@ -103,6 +110,9 @@ pub(crate) fn update(overlay: &mut Overlay<'_, impl Rows>, update: Update, at: M
         bucket.is_shared &= !update.unshare;
         if update.relocate || state.objects == 0 {
             (bucket.location, bucket.scrubbed_at) = (update.location, index.now);
+            if bucket.erased_at == 0 {
+                bucket.erased_at = at.wall.as_millis();
+            }
         } else if bucket.location != update.location {
             return Ok(());
         }
@@ -118,6 +128,7 @@ pub(crate) fn update(overlay: &mut Overlay<'_, impl Rows>, update: Update, at: M
         update.damaged.into_iter().try_for_each(|id| index.set_damaged(id))?;
         let bucket = &mut index.bucket;
         bucket.unknown_objects = update.unknown_objects.unwrap_or(bucket.unknown_objects);
+        bucket.erased_at = update.erased_at.unwrap_or(bucket.erased_at);
         (bucket.suspects).retain(|id| !update.cleared.contains(id) && !update.suspected.contains(id));
         bucket.suspects.extend(update.suspected);
         bucket.suspects.truncate(MAX_SUSPECTS);

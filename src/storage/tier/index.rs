@@ -330,6 +330,16 @@ pub fn repack_queue(storage: &dyn Storage, limit: usize) -> Result<Vec<Object>, 
     queue(storage, Key::repacks(), limit)
 }
 
+/// The extent with the same block, wherever that is now.
+///
+/// # Errors
+/// If the store cannot be read.
+pub fn current_extent(storage: &dyn Storage, extent: &Extent) -> Result<Option<Extent>, StorageError> {
+    let (stream_id, end) = (extent.stream_id, extent.end);
+    let current: Option<Extent> = get(storage, Key::Extent { stream_id, end })?;
+    Ok(current.filter(|current| current.start == extent.start))
+}
+
 /// The extents that refer to an object, in its order.
 ///
 /// # Errors

@@ -11,6 +11,7 @@
 //! | `pack` | builds an object |
 //! | `publish` | adds an uploaded object to the index, and frees the rows that it replaces |
 //! | `collect` | drops the extents of trimmed and removed streams, and forgets deleted objects |
+//! | `cut` | cuts blocks to what a trim has left |
 //! | `recall` | turns extents into rows again |
 //! | `lost` | extents that the bucket has lost, and the streams that they belong to |
 //! | `salvage` | rebuilds lost blocks from other objects and from backups |
@@ -28,6 +29,7 @@ mod block;
 pub(crate) mod boundary;
 mod bucket;
 mod collect;
+pub(crate) mod cut;
 mod index;
 mod key;
 pub(crate) mod lost;
@@ -45,9 +47,10 @@ pub(crate) use self::bucket::update;
 pub use self::bucket::{BucketState, Update, bucket_state};
 pub use self::collect::{dead_objects, has_dead_ranges};
 pub(crate) use self::collect::{freed, removed};
+pub use self::cut::{Cut, CutPage};
 pub(crate) use self::index::Indexed;
 pub use self::index::{
-    Extent, Object, ObjectId, State, contents, extents_in, live_objects, live_objects_from, object,
+    Extent, Object, ObjectId, State, contents, current_extent, extents_in, live_objects, live_objects_from, object,
     objects_with_dead_blocks, published_with, repack_queue, rewrite_queue, state,
 };
 pub(crate) use self::key::Key;

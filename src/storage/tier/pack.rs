@@ -3,10 +3,11 @@
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
+use weir_protocol::StreamName;
 
 use super::block::{self, Block, Builder};
 use super::object::{MAGIC, encode_index, indexed_bytes};
-use super::{Candidate, Extent, ObjectId, Part, Publish};
+use super::{Candidate, Cut, Extent, ObjectId, Part, Publish};
 use crate::compression::Compressor;
 use crate::damage::continue_if;
 use crate::error::StorageError;
@@ -92,6 +93,23 @@ impl Pack {
         self.data.extend_from_slice(&block.encoded);
     }
 
+    /// Adds what a trim has left of a block. Needs format 2.
+    pub fn add_cut(&mut self, cut: &Cut, block: &Block) {
+        for kept in &cut.kept {
+            let mut builder = Builder::default();
+            for row in block
+                .rows
+                .iter()
+                .filter(|row| row.start < kept.end && kept.start < row.end())
+            {
+                let part = row.as_ref().slice(row.start.max(kept.start)..row.end().min(kept.end));
+                builder.push(&part.as_ref());
+            }
+            let stream = (cut.extent.stream_id, &cut.name);
+            self.add_built(builder, stream, kept.clone(), Some(cut.extent.object));
+        }
+    }
+
     /// The object, and the command that publishes it; `None` if it is empty.
     #[must_use]
     pub fn finish(mut self) -> Option<(Bytes, Publish)> {
@@ -138,7 +156,7 @@ impl Pack {
 
     /// Adds one block with the beginning of `positions`, and returns where it ends.
     fn add_rows(&mut self, view: &impl Lookup, stream: &Candidate, positions: Range<u64>) -> Result<u64, StorageError> {
-        let (offset, mut at, mut builder) = (self.data.len(), positions.start, Builder::default());
+        let (mut at, mut builder) = (positions.start, Builder::default());
         view.rows(stream.id, at, &mut |row| {
             if row.start > at {
                 return ControlFlow::Break(());
@@ -156,23 +174,34 @@ impl Pack {
         if at == positions.start {
             return Err(StorageError::Damaged(format!("a stream has no bytes at position {at}")));
         }
+        self.add_built(builder, (stream.id, &stream.name), positions.start..at, None);
+        Ok(at)
+    }
+
+    fn add_built(
+        &mut self,
+        builder: Builder,
+        (stream_id, name): (u64, &StreamName),
+        positions: Range<u64>,
+        from: Option<ObjectId>,
+    ) {
+        let offset = self.data.len();
         builder.encode(&mut self.data);
         let encoded = &self.data[offset..];
         self.parts.push(Part {
             extent: Extent {
-                stream_id: stream.id,
+                stream_id,
                 start: positions.start,
-                end: at,
+                end: positions.end,
                 object: self.id,
                 offset: offset as u64,
                 bytes: encoded.len() as u64,
-                checksum: block::checksum(stream.id, positions.start, encoded),
+                checksum: block::checksum(stream_id, positions.start, encoded),
             },
-            stream: stream.name.to_string(),
-            from: None,
+            stream: name.to_string(),
+            from,
         });
-        self.name_bytes += stream.name.as_str().len();
-        Ok(at)
+        self.name_bytes += name.as_str().len();
     }
 }
 

@@ -35,10 +35,10 @@ pub struct Part {
     /// The new extent.
     #[prost(message, required, tag = "1")]
     pub extent: Extent,
-    /// The stream whose rows it replaces, unless it is moved.
+    /// The stream whose rows it replaces, or whose block it is cut from. Empty if it is moved.
     #[prost(string, tag = "2")]
     pub stream: String,
-    /// The object from which it is moved.
+    /// The object from which it is moved or cut.
     #[prost(message, optional, tag = "3")]
     pub from: Option<ObjectId>,
 }
@@ -64,12 +64,16 @@ impl<R: Rows> Index<'_, '_, R> {
             ..Condition::default()
         };
         let (mut contents, mut live_bytes) = (Contents::default(), 0);
-        for Part { extent, stream, from } in publish.parts {
-            let is_taken = match from {
-                Some(from) => self.take_from(from, &extent)?,
-                None => self.offload(&stream, &extent)?,
+        let mut parts = &publish.parts[..];
+        while let Some(Part { extent, stream, from }) = parts.first() {
+            let whole = |is_taken: bool| (1, Vec::from_iter(is_taken.then_some(*extent)));
+            let (count, taken) = match *from {
+                Some(from) if !stream.is_empty() && self.overlay.rules().has_bucket_state() => self.cut(from, parts)?,
+                Some(from) => whole(self.take_from(from, extent)?),
+                None => whole(self.offload(stream, extent)?),
             };
-            if is_taken {
+            parts = &parts[count..];
+            for extent in taken {
                 self.overlay.put_entry(extent.key(), entry::encode(&extent));
                 contents.stream_ids.push(extent.stream_id);
                 contents.ends.push(extent.end);

@@ -236,6 +236,7 @@ fn the_admin_port_matches_its_document() {
         "/v1/subscriptions/rotate-key",
         "/v1/cluster/upgrade",
         "/v1/cluster/scrub",
+        "/v1/cluster/erase",
         "/v1/cluster/nodes/{node}/decommission",
         "/v1/cluster/nodes/{node}/activate",
     ] {

@@ -1,0 +1,35 @@
+//! Erases purged entries. They stay in a segment until it is overwritten, and a recycled one keeps its old content.
+//!
+//! The writer leaves all segments that exist, live entries move to new ones, and the old files are deleted.
+
+use std::io;
+
+use crate::{journal::Journal, segment::parse_name};
+
+/// An erasure that has begun. It does not outlast the journal's handle.
+#[derive(Debug, Clone, Copy)]
+pub struct Erasing {
+    last_segment: u32,
+}
+
+impl Journal {
+    /// Begins to erase the entries that are purged, truncated or removed now. That needs space for a few new segments.
+    pub fn erase(&self) -> Erasing {
+        let last_segment = self.context.queue().erase();
+        self.context.wake_all();
+        Erasing { last_segment }
+    }
+
+    /// Whether no file has those entries any more. Blocks.
+    ///
+    /// # Errors
+    /// If the directory cannot be read or synced.
+    pub fn is_erased(&self, erasing: Erasing) -> io::Result<bool> {
+        let (disk, dir) = (&self.context.disk, &self.context.dir);
+        let mut numbers = disk.list(dir)?.into_iter().filter_map(|name| parse_name(&name));
+        if numbers.any(|number| number <= erasing.last_segment) {
+            return Ok(false);
+        }
+        disk.sync_dir(dir).map(|()| true)
+    }
+}

@@ -1,0 +1,118 @@
+//! Makes a replica's state durable, and purges the log behind it.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::replica::{Replica, WriteError};
+use super::state_machine::Checkpoint;
+use super::types::TypeConfig;
+use crate::blocking::blocking;
+
+/// The journal's budget for all replicas of a node, as a multiple of what one may keep.
+const LOGS_PER_JOURNAL: u64 = 8;
+
+/// How much of its log a replica keeps for followers that lag.
+pub(super) struct RetainedLog {
+    /// The payload of the entries that stay after a checkpoint.
+    bytes: u64,
+    /// Recent checkpoints that are ahead of the purge point, each with the payload bytes applied since the previous one.
+    checkpoints: Mutex<Vec<Checkpoint>>,
+    /// Entries up to this index stay for nobody.
+    erased: AtomicU64,
+}
+
+impl RetainedLog {
+    pub(super) fn new(bytes: u64, opened_at: Checkpoint) -> Self {
+        Self {
+            bytes,
+            checkpoints: Mutex::new(vec![opened_at]),
+            erased: AtomicU64::default(),
+        }
+    }
+}
+
+impl Replica {
+    /// Makes a checkpoint of the applied entries, if one is due or there are many, and then purges the log that is no
+    /// longer needed.
+    pub(crate) async fn checkpoint(&self, is_due: bool) -> Result<(), WriteError> {
+        let min_bytes = if is_due { 0 } else { self.retained.bytes / 4 };
+        let stopped = |error: String| WriteError::Stopped(error);
+        let (raft, gate) = (self.raft().clone(), self.gate.clone());
+        // A task of its own, as openraft logs an error if the caller is gone before the response, for example at
+        // shutdown.
+        let begun = tokio::spawn(async move {
+            let begin =
+                raft.with_state_machine(move |state| Box::pin(async move { state.begin_checkpoint(min_bytes).await }));
+            gate.pass(begin).await.flatten()
+        });
+        let begun = begun.await.map_err(|error| stopped(error.to_string()))?;
+        let begun = begun.map_err(|fatal| stopped(fatal.to_string()))?;
+        if let Some((checkpoint, pending)) = begun.map_err(|error: io::Error| stopped(error.to_string()))? {
+            // More entries are applied meanwhile.
+            let done = blocking(pending).await;
+            done.flatten().map_err(|error| stopped(error.to_string()))?;
+            self.checkpoints().push(checkpoint);
+        }
+        let Some(upto) = self.purgeable() else {
+            return Ok(());
+        };
+        let fatal = |fatal: openraft::errors::Fatal<TypeConfig>| stopped(fatal.to_string());
+        self.raft().trigger().snapshot().await.map_err(fatal)?;
+        self.raft().trigger().purge_log(upto).await.map_err(fatal)
+    }
+
+    fn checkpoints(&self) -> MutexGuard<'_, Vec<Checkpoint>> {
+        self.retained.checkpoints.lock()
+    }
+
+    /// The index up to which the log may be purged, if it was not yet. Enough of it stays for followers that lag, unless
+    /// the disk or the journal's budget has no space for that: they get a snapshot then.
+    fn purgeable(&self) -> Option<u64> {
+        let mut checkpoints = self.checkpoints();
+        let is_new = |index: &u64| *index > self.log().bounds().0;
+        if self.log().is_short() {
+            return checkpoints.last().map(|checkpoint| checkpoint.index).filter(is_new);
+        }
+        if Arc::strong_count(&self.log_hold) > 1 {
+            return None;
+        }
+        let mut behind = 0_u64;
+        let mut keep_from = 0;
+        for (position, checkpoint) in checkpoints.iter().enumerate().rev() {
+            behind = behind.saturating_add(checkpoint.bytes);
+            if behind > self.retained.bytes {
+                keep_from = position;
+                break;
+            }
+        }
+        let before = keep_from.checked_sub(1).map(|position| checkpoints[position].index);
+        let budget_bytes = self.retained.bytes.saturating_mul(LOGS_PER_JOURNAL);
+        let durable = checkpoints.last().map(|checkpoint| checkpoint.index);
+        let erased = Some(self.retained.erased.load(Ordering::Relaxed)).filter(is_new);
+        let excess = self.log().over_budget(budget_bytes, self.replicated()).max(erased);
+        let upto = before.max(excess.min(durable));
+        let passed = checkpoints.partition_point(|checkpoint| Some(checkpoint.index) < upto);
+        checkpoints.drain(..keep_from.max(passed));
+        upto.filter(is_new)
+    }
+
+    /// The last index that all members have. A follower does not know it, and assumes that members keep up as long as
+    /// their nodes respond.
+    pub(crate) fn replicated(&self) -> Option<u64> {
+        let status = self.status();
+        if status.is_leader {
+            return status.matched.into_values().chain([status.applied]).min();
+        }
+        let responds = |node: &u64| self.peers.reachability().responds(*node);
+        status.members.values().all(responds).then_some(status.applied)
+    }
+
+    /// Has the next checkpoints purge the log up to `index`, whoever lacks it. Returns whether it is purged that far.
+    pub(crate) fn purge_until(&self, index: u64) -> bool {
+        self.retained.erased.fetch_max(index, Ordering::Relaxed);
+        self.log().bounds().0 >= index
+    }
+}

@@ -1,0 +1,100 @@
+//! The progress of [`Storage::erase`](crate::Storage::erase).
+
+use weir_protocol::StreamName;
+
+use crate::damage::continue_if;
+use crate::error::StorageError;
+use crate::rows::Rows;
+
+/// How many records one step counts.
+const PAGE_STREAMS: usize = 1024;
+
+/// What a store has dropped in its life. It changes with every delete, expiry and trim, and with nothing else.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Dropped {
+    /// The streams that were removed.
+    pub streams: u64,
+    /// The bytes that trims have freed in the others.
+    pub bytes: u64,
+}
+
+/// An erasure of one store. Dropping it abandons what is unfinished.
+#[derive(Default)]
+pub struct Erasure {
+    erased: Dropped,
+    count: Count,
+    pub(crate) phase: Phase,
+    pub(crate) rewritten_bytes: u64,
+}
+
+#[derive(Default)]
+struct Count {
+    /// Later streams are not counted.
+    next_id: Option<u64>,
+    after: Option<StreamName>,
+    streams: u64,
+    freed_bytes: u64,
+}
+
+#[derive(Default)]
+pub(crate) enum Phase {
+    #[default]
+    Counting,
+    /// Something was dropped since the last erasure.
+    Due,
+    /// redb removes the rows of what was dropped.
+    Collecting,
+    Copying(crate::redb::Copying),
+    /// The file backend copies these logs.
+    Logs(Vec<(u64, StreamName)>),
+    Done,
+}
+
+impl Erasure {
+    /// Begins an erasure. It writes nothing if the store has dropped no more than `erased`, the result of an earlier one.
+    #[must_use]
+    pub fn after(erased: Dropped) -> Self {
+        Self {
+            erased,
+            ..Self::default()
+        }
+    }
+
+    /// What is erased now. `None` until the last step.
+    #[must_use]
+    pub fn result(&self) -> Option<Dropped> {
+        matches!(self.phase, Phase::Done).then_some(self.erased)
+    }
+
+    /// How much it has copied so far.
+    #[must_use]
+    pub fn rewritten_bytes(&self) -> u64 {
+        self.rewritten_bytes
+    }
+
+    /// A step of [`Phase::Counting`]. Pages need no common view: both counts only grow, and the erasure follows them.
+    pub(crate) fn count(&mut self, view: &impl Rows) -> Result<(), StorageError> {
+        let count = &mut self.count;
+        let next_id = *count.next_id.get_or_insert(view.next_id()?);
+        let (after, mut visited) = (count.after.take(), 0);
+        view.streams("", after.as_ref().map(StreamName::as_str), &mut |name, record| {
+            if record.id < next_id {
+                count.streams += 1;
+                count.freed_bytes += record.history.freed_bytes;
+            }
+            visited += 1;
+            count.after = (visited == PAGE_STREAMS).then_some(name);
+            continue_if(count.after.is_none())
+        })?;
+        if count.after.is_none() {
+            let dropped = Dropped {
+                streams: next_id.saturating_sub(1 + count.streams),
+                bytes: count.freed_bytes,
+            };
+            let is_erased = std::mem::replace(&mut self.erased, dropped) == dropped;
+            self.phase = if is_erased { Phase::Done } else { Phase::Due };
+        }
+        Ok(())
+    }
+}

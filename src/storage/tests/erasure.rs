@@ -1,0 +1,192 @@
+//! Dropped bytes leave the files, the exports and the objects, and all others stay.
+
+use bytes::Bytes;
+use weir_protocol::{Lifetime, ReadFrom};
+use weir_storage::tier::{self, Block, Salvage};
+use weir_storage::{Dropped, Erasure, Op, RulesVersion};
+
+use crate::support::*;
+use crate::tier::{Tiered, with_text};
+
+const GONE: &str = "<gone>";
+
+fn has(data: &[u8], marker: &str) -> bool {
+    String::from_utf8_lossy(data).contains(marker)
+}
+
+fn is_in_files(store: &Store, marker: &str) -> bool {
+    store.files().iter().any(|(_, data)| has(data, marker))
+}
+
+/// Returns the result and the rewritten bytes. `meanwhile` runs after each step.
+fn erase(store: &Store, erased: Dropped, mut meanwhile: impl FnMut()) -> (Dropped, u64) {
+    let mut erasure = Erasure::after(erased);
+    loop {
+        store.storage().erase(&mut erasure).unwrap();
+        if let Some(dropped) = erasure.result() {
+            return (dropped, erasure.rewritten_bytes());
+        }
+        meanwhile();
+        store.storage().checkpoint().unwrap();
+    }
+}
+
+#[test]
+fn what_is_deleted_trimmed_or_expired_leaves_the_files() {
+    for kind in [Kind::File, Kind::Redb] {
+        let mut store = Store::new(kind);
+        store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
+        // Small rows share pages with those that stay.
+        for number in 0..60 {
+            let text = if number % 3 == 0 { "<kept>" } else { GONE };
+            store.created(&format!("s{number}"), text_stream().with(message(text)));
+        }
+        store.created("large", text_stream().with(message(&"x".repeat(3 << 20))));
+        store.created("trimmed", text_stream().with(message(GONE)));
+        store.append("trimmed", text("<rest>")).unwrap();
+        store.created("expired", text_stream().with(message(GONE)).lasting(Lifetime::Ttl(1)));
+        store.reopen();
+        (0..60)
+            .filter(|number| number % 3 > 0)
+            .for_each(|number| store.delete(&format!("s{number}")).unwrap());
+        store.apply(vec![Op::Trim(name("trimmed"), offset(GONE.len() as u64))]);
+        store.pass_seconds(10);
+        store.storage().cleanup_expired_streams(store.at()).unwrap();
+        assert!(is_in_files(&store, GONE));
+
+        let mut appended = Vec::new();
+        let (dropped, bytes) = erase(&store, Dropped::default(), || {
+            appended.push(appended.len().to_string());
+            let message = appended.last().unwrap();
+            store.apply(
+                ["s0", "s57"]
+                    .map(|stream| Op::Append(name(stream), text(message)))
+                    .into(),
+            );
+        });
+        assert!(!is_in_files(&store, GONE) && bytes > 0, "{kind:?}");
+        store.reopen();
+        assert_healthy(&**store.storage());
+        for stream in ["s0", "s57"] {
+            assert_eq!(store.texts(stream), [&["<kept>".to_owned()], &appended[..]].concat());
+        }
+        assert_eq!(
+            (store.texts("trimmed"), store.texts("large")[0].len()),
+            (vec!["<rest>".to_owned()], 3 << 20)
+        );
+
+        store.created("new", text_stream().with(message(GONE)));
+        assert_eq!(erase(&store, dropped, || {}), (dropped, 0), "nothing was dropped since");
+        store.delete("new").unwrap();
+        erase(&store, dropped, || {});
+        assert!(!is_in_files(&store, GONE), "{kind:?}");
+    }
+}
+
+#[test]
+fn an_erasure_that_is_abandoned_or_overtaken_leaves_no_copy() {
+    let store = Store::new(Kind::Redb);
+    store.created("large", text_stream().with(message(&"x".repeat(3 << 20))));
+    store.apply(past_streams().collect());
+    store.storage().checkpoint().unwrap();
+    for is_overtaken in [false, true] {
+        let mut erasure = Erasure::default();
+        while erasure.rewritten_bytes() == 0 {
+            store.storage().erase(&mut erasure).unwrap();
+        }
+        assert_eq!(store.files().len(), 2);
+        if is_overtaken {
+            assert!(store.storage().rewrite().unwrap());
+            store.storage().erase(&mut erasure).unwrap_err();
+        }
+        drop(erasure);
+        assert_eq!((store.files().len(), store.texts("large")[0].len()), (1, 3 << 20));
+    }
+}
+
+#[test]
+fn an_export_has_no_trimmed_bytes() {
+    let mut tiered = with_text(&[("a", GONE)]);
+    tiered.apply(Op::Append(name("a"), text("<rest>")));
+    tiered.store.reopen();
+    tiered.apply(Op::Trim(name("a"), offset(GONE.len() as u64)));
+    let export = tiered.store.storage().export().unwrap().unwrap();
+    let (chunk, _) = export.piece(&Bytes::new(), usize::MAX).unwrap();
+    assert!(has(&chunk, "<rest>") && !has(&chunk, GONE));
+}
+
+fn is_in_objects(tiered: &Tiered, marker: &str) -> bool {
+    tiered.bucket.iter().any(|(id, object)| {
+        let extents = tier::read_index(*id, object).unwrap();
+        (extents.iter()).any(|extent| has(Block::extract(extent, object, 0).unwrap().encoded(), marker))
+    })
+}
+
+#[test]
+fn a_block_is_cut_to_what_its_stream_and_a_fork_need() {
+    let mut tiered = with_text(&[("a", "<forked>"), ("deleted", GONE), ("other", "<other>")]);
+    tiered.apply(Op::Create(name("fork"), fork("a", None, 0)));
+    tiered.apply(Op::Append(name("a"), text(GONE)));
+    tiered.apply(Op::Append(name("a"), text("<rest>")));
+    tiered.offload();
+    let (first, original) = tiered.bucket.clone().pop_first().unwrap();
+    let dirty = |tiered: &Tiered| tier::objects_with_dead_blocks(&**tiered.store.storage()).unwrap();
+    assert_eq!(dirty(&tiered), []);
+    tiered.apply(Op::Trim(name("a"), offset(14)));
+    tiered.apply(Op::Delete(name("deleted")));
+    let publish = tiered.cut();
+    tiered.publish(publish);
+    tiered.collect(100);
+    assert_eq!(dirty(&tiered), [first]);
+    tiered.repack(first);
+    tiered.collect(100);
+    assert!(dirty(&tiered).is_empty() && !is_in_objects(&tiered, GONE));
+    assert_eq!(tiered.state().payload_bytes, 8 + 6 + 7);
+
+    // A backup from before the cut repairs its pieces.
+    let lost = tiered.extents();
+    tiered.update(|update| update.lost.clone_from(&lost));
+    tiered.bucket.clear();
+    let mut salvage = Salvage::new(lost);
+    salvage.offer_object(first, &original);
+    tiered.put_back(&mut salvage);
+    for (stream, expected) in [("a", "<rest>"), ("fork", "<forked>"), ("other", "<other>")] {
+        assert_eq!(
+            texts(&tiered.read(&name(stream), ReadFrom::Start, ALL).unwrap()),
+            [expected]
+        );
+    }
+}
+
+#[test]
+fn token_deltas_shrink_fivefold_and_are_found_without_the_objects_index() {
+    let words = Vec::from_iter(include_str!("../contract.rs").split_whitespace());
+    let mut tiered = Tiered::new(RulesVersion::NEWEST);
+    for (number, reply) in words.chunks_exact(300).enumerate() {
+        let delta = |word| {
+            format!(
+                r#"{{"type":"text-delta","id":"msg_{number:08x}","delta":{:?}}}"#,
+                format!(" {word}")
+            )
+        };
+        let deltas = Vec::from_iter(reply.iter().map(delta));
+        let stream = name(&format!("chat-{number}"));
+        tiered.apply(Op::Create(stream.clone(), json_stream()));
+        tiered.apply(Op::Append(
+            stream,
+            json(&Vec::from_iter(deltas.iter().map(String::as_str))),
+        ));
+    }
+    tiered.offload();
+    let state = tiered.state();
+    assert!(
+        state.payload_bytes > 5 * state.object_bytes && state.object_bytes > 0,
+        "{state:?}"
+    );
+
+    let mut object = tiered.bucket.values().next().unwrap().to_vec();
+    object[20] ^= 1;
+    let mut salvage = Salvage::new(tiered.extents());
+    salvage.offer_unindexed(&object.into());
+    assert!(salvage.is_complete());
+}

@@ -1,0 +1,191 @@
+//! Deleted, trimmed and expired bytes leave all files, objects and new backups.
+
+use std::fs;
+use std::io::BufRead as _;
+use std::path::{Path, PathBuf};
+
+use weir_storage::compression::decompress;
+use weir_storage::tier::{self, Block, ObjectId};
+
+use super::operator::{append, assert_holds, client, command, create, delete, metric, status, stream, text};
+use super::tier::{offset, wait_until_tiered};
+use crate::harness::alarms::{Injected, declare};
+use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::s3::{Fault, S3};
+use crate::harness::scratch;
+
+const GONE: &str = "<gone>";
+
+/// Much faster than a loop over windows in an unoptimised build, and journals are large.
+fn has_marker(mut data: &[u8]) -> bool {
+    while data.skip_until(b'<').unwrap() > 0 {
+        if data.starts_with(&GONE.as_bytes()[1..]) {
+            return true;
+        }
+    }
+    false
+}
+
+/// A file may be deleted meanwhile.
+fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let paths = fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
+    let read = |path: PathBuf| match fs::read(&path) {
+        Ok(data) => vec![(path, data)],
+        Err(_) => files(&path),
+    };
+    paths.flat_map(read).collect()
+}
+
+fn object_has_marker(object: &[u8]) -> bool {
+    let data = object.to_vec().into();
+    let blocks = tier::read_index(ObjectId::default(), object)
+        .unwrap_or_default()
+        .into_iter();
+    has_marker(object)
+        || (blocks.map(|extent| Block::extract(&extent, &data, 0).unwrap())).any(|block| has_marker(block.encoded()))
+}
+
+/// The files and objects that have the marker.
+fn places(cluster: &Cluster, s3: &S3) -> Vec<String> {
+    let files = (0..NODES).flat_map(|node| files(cluster.data_dir(node)));
+    let files = files
+        .filter(|(_, data)| has_marker(data))
+        .map(|(path, _)| path.display().to_string());
+    let objects = s3.bucket().objects.clone().into_iter();
+    let objects = objects.filter(|(_, object)| object_has_marker(object));
+    files.chain(objects.map(|(key, _)| format!("object {key}"))).collect()
+}
+
+/// Takes a backup, and returns its size and whether any of its decoded frames has the marker.
+fn back_up(cluster: &Cluster, dir: &Path) -> (usize, bool) {
+    command(cluster, 1, &["backup", dir.to_str().unwrap()]).unwrap();
+    let (mut bytes, mut is_found) = (0, false);
+    for (path, data) in files(dir) {
+        let mut rest = if path.extension().is_none() { &data[..] } else { &[] };
+        bytes += rest.len();
+        while let Some((head, tail)) = rest.split_first_chunk::<8>() {
+            let body;
+            (body, rest) = tail.split_at(u32::from_le_bytes(head[..4].try_into().unwrap()) as usize);
+            is_found |= match body {
+                [0xfe, compressed @ ..] if !compressed.is_empty() => {
+                    has_marker(&decompress(compressed, u64::MAX).unwrap())
+                }
+                [0xff, object @ ..] => object_has_marker(&object[ObjectId::DIGITS..]),
+                _ => has_marker(body),
+            };
+        }
+    }
+    (bytes, is_found)
+}
+
+/// Writes streams that stay, and others that [`drop_data`] deletes or trims.
+fn write_data(cluster: &Cluster, prefix: &str) {
+    let url = |name: &str| stream(cluster, 0, &format!("{prefix}-{name}"));
+    for number in 0..4 {
+        create(&url(&format!("kept-{number}")), &text(100_000));
+        create(&url(&format!("deleted-{number}")), GONE);
+    }
+    create(&url("trimmed"), GONE);
+    append(&url("trimmed"), "rest");
+}
+
+fn drop_data(cluster: &Cluster, prefix: &str) {
+    let url = |name: &str| stream(cluster, 0, &format!("{prefix}-{name}"));
+    (0..4).for_each(|number| delete(&url(&format!("deleted-{number}"))));
+    let trim = client()
+        .post(url("trimmed"))
+        .header("weir-trim-before", offset(GONE.len()));
+    assert_eq!(trim.send().unwrap().status(), 204);
+}
+
+fn assert_kept(cluster: &Cluster, prefix: &str) {
+    for node in 0..NODES {
+        let url = |name: &str| stream(cluster, node, &format!("{prefix}-{name}"));
+        (0..4).for_each(|number| assert_holds(&url(&format!("kept-{number}")), &text(100_000)));
+        assert_holds(&url("trimmed"), "rest");
+    }
+}
+
+#[test]
+fn a_command_erases_it_now_or_fails_and_no_later_backup_has_it() {
+    let (s3, backups) = (S3::start(), scratch());
+    let flags = ["--groups", "2", "--tier-url", &s3.url("tier"), "--tier-after", "2s"];
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
+    write_data(&cluster, "old");
+    wait_until_tiered(&cluster);
+    let (bytes, is_found) = back_up(&cluster, &backups.path().join("before"));
+    assert!(is_found && bytes < 200_000, "{bytes}");
+    for place in ["journal", "object"] {
+        assert!(
+            places(&cluster, &s3).iter().any(|found| found.contains(place)),
+            "{place}"
+        );
+    }
+
+    write_data(&cluster, "new");
+    ["old", "new"].iter().for_each(|prefix| drop_data(&cluster, prefix));
+    let after = backups.path().join("after");
+    assert!(!back_up(&cluster, &after).1);
+    command(&cluster, 0, &["verify", after.to_str().unwrap()]).unwrap();
+
+    let expiring = client().put(stream(&cluster, 0, "expired")).header("stream-ttl", "1");
+    assert_eq!(expiring.body(GONE).send().unwrap().status(), 201);
+    eventually("it has expired", || {
+        client().head(stream(&cluster, 0, "expired")).send().unwrap().status() == 404
+    });
+    let said = command(&cluster, 2, &["erase", "--wait"]).unwrap();
+    assert!(said.contains("3 of 3 nodes"), "{said}");
+    assert_eq!(places(&cluster, &s3), [""; 0]);
+    cluster.stop_all();
+    cluster.start_all();
+    ["old", "new"].iter().for_each(|prefix| assert_kept(&cluster, prefix));
+
+    // Neither a bucket that keeps objects nor a node that is down passes for success.
+    declare(Injected::Fault);
+    write_data(&cluster, "last");
+    wait_until_tiered(&cluster);
+    s3.bucket().fault = Fault::KeepsObjects;
+    drop_data(&cluster, "last");
+    cluster.stop(1);
+    let said = command(&cluster, 0, &["erase", "--wait"]).unwrap_err();
+    assert!(
+        said.contains("AccessDenied") && said.contains("it is unreachable"),
+        "{said}"
+    );
+}
+
+#[test]
+fn an_idle_cluster_erases_it_by_the_deadline_or_says_why_not() {
+    declare(Injected::Fault);
+    let s3 = S3::start();
+    let flags = [
+        "--groups",
+        "1",
+        "--tier-url",
+        &s3.url("tier"),
+        "--tier-after",
+        "1s",
+        "--erase-within",
+        "8s",
+    ];
+    let cluster = Cluster::start_with_variables(&flags, s3.variables());
+    write_data(&cluster, "a");
+    wait_until_tiered(&cluster);
+    s3.bucket().fault = Fault::OverQuota;
+    drop_data(&cluster, "a");
+    let is_overdue = || (0..NODES).any(|node| metric(&cluster, node, "weir_erasure_overdue") == 1);
+    eventually("the status warns", || {
+        status(&cluster, 0)["warnings"]
+            .to_string()
+            .contains("within erase_within: the objects of group 1")
+    });
+    assert!(is_overdue());
+    s3.bucket().fault = Fault::None;
+    eventually("it is erased", || !is_overdue() && places(&cluster, &s3).is_empty());
+    assert_kept(&cluster, "a");
+    assert!((0..NODES).all(|node| metric(&cluster, node, "weir_erasure_rewritten_bytes_total") > 0));
+}
