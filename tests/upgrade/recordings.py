@@ -59,6 +59,7 @@ class Comparer:
     def __init__(self, name: str) -> None:
         self.name = name
         self.told: dict[str, list[Recorded]] = json.loads((DATA / f"{name}.json").read_text())
+        tier.correct_torn_trim(self.told)
         if RECORDINGS[name].is_backup:
             # A restore begins new wakes, with random ids.
             self.told["webhook"] = lasting(self.told["webhook"], ("wake_id", "callback_token"))

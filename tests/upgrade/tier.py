@@ -6,10 +6,11 @@ import json
 import re
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from copy import deepcopy
 from typing import Any
 
 from bucket import TIER_URL, Bucket
-from exchanges import USAGE, Probe
+from exchanges import USAGE, Probe, Recorded
 from nodes import Failure, Node, Request, send, wait_until
 from retention import FORKS, MESSAGES, read
 from story import BYTES, JSON, ROOT, TEXT, Write, delete, fork, long_text, post, put, trim
@@ -124,6 +125,18 @@ def writes() -> Iterator[Probe]:
         *(post(f"cold/shared-{number}", TEXT, b"written on\n") for number in range(SHARED)),
     ):
         yield write.request, None
+
+
+def correct_torn_trim(told: dict[str, list[Recorded]]) -> None:
+    """Version 5 tore the only message of `cold/large` in `writes`. The right result is that this trim drops nothing."""
+    target = f"{ROOT}cold/large"
+    before = {exchange["ask"]: exchange["answer"] for exchange in told["stored"]}
+    for trimmed in (exchange for exchange in told["writes"] if exchange["ask"] == f"POST {target}"):
+        earliest = before[f"HEAD {target}"]["headers"]["stream-earliest-offset"]
+        trimmed["answer"]["headers"]["stream-earliest-offset"] = earliest
+        for exchange in told["stored still"]:
+            if target in exchange["ask"]:
+                exchange["answer"] = deepcopy(before[exchange["ask"]])
 
 
 def stored_still() -> Iterator[Probe]:
