@@ -62,6 +62,8 @@ pub(super) struct Leader {
     aged_at: Instant,
     scanned: Option<Scanned>,
     sweep_at: Instant,
+    /// The term of the last round.
+    term: Option<u64>,
 }
 
 /// The last scan for payload to upload.
@@ -75,13 +77,12 @@ pub(super) struct Scanned {
 
 impl Leader {
     fn new(tier: GroupTier) -> Self {
-        // Nodes on another server may have taken over while this one was paused or cut off.
-        tier.tier.doubt_server();
         let now = Instant::now();
         Self {
             age: tier.options.after,
             aged_at: now,
             scanned: None,
+            term: None,
             // The previous leader may have left orphans.
             sweep_at: now + tier.options.grace,
             tier,
@@ -112,6 +113,11 @@ impl Leader {
     }
 
     async fn round(&mut self) -> Result<(), TierError> {
+        let term = self.tier.group.local().and_then(|local| local.replica.leads_in());
+        if std::mem::replace(&mut self.term, term) != term {
+            // Nodes on another server may have taken over while this one was paused or cut off.
+            self.tier.tier.doubt_server();
+        }
         self.tier.require_location().await?;
         // A bucket that refuses deletes, or an object that cannot be read, must not stop uploads.
         let tidied = self.delete().await.and(self.tier.rewrite().await);
