@@ -323,6 +323,10 @@ fn remove(backup: &Folder) -> io::Result<bool> {
     if !backup.is_bucket() && Target::is_locked(backup.path()) {
         return Ok(false);
     }
+    // An operator has moved that one elsewhere, so it only leaves the series.
+    if !backup.is_bucket() && backup.path().is_symlink() {
+        return fs::remove_file(backup.path()).map(|()| true);
+    }
     for name in backup.list()?.iter().filter(|name| is_of_weir(name)) {
         backup.remove(name)?;
     }
@@ -453,6 +457,16 @@ mod tests {
 
         fs::write(home.path(&newest).join(FILE), "{").unwrap();
         assert!(matches!(home.series().find_latest(), Err(BackupError::Damaged { .. })));
+    }
+
+    #[test]
+    fn a_linked_backup_leaves_the_series_and_stays_where_it_is() {
+        let (home, elsewhere) = (Home::new(), Home::new());
+        let [old, new] = [1, 2].map(|at| home.back_up(day(at)));
+        fs::rename(home.path(&old), elsewhere.path(&old)).unwrap();
+        std::os::unix::fs::symlink(elsewhere.path(&old), home.path(&old)).unwrap();
+        assert_eq!(home.series().prune(&new, 1).unwrap(), [&*old]);
+        assert_eq!((home.names(), elsewhere.names()), (vec![new], vec![old]));
     }
 
     #[test]
