@@ -47,7 +47,7 @@ use crate::control::{
     CommandError, Commands, MetaGroupState, ReplicaManager, UpgradeError, Upgrader, transfer_leadership,
 };
 use crate::failure_detector::FailureDetector;
-use crate::group::Ailment;
+use crate::group::{Ailment, Group};
 use crate::peer::Peers;
 use crate::raft::ReplicatedState;
 use crate::repair::Repairs;
@@ -287,6 +287,7 @@ impl Admin {
         let known = self.manager.group(group).filter(|group| group.local().is_some());
         let unknown = || AdminError::Unknown(format!("there is no replica of group {group} on this node"));
         let known = known.ok_or_else(unknown)?;
+        Group::await_releases(self.manager.groups()).await;
         let mut export = tier_repair::export(Arc::clone(&known)).boxed();
         let patience = if known.rules().has_bucket_state() {
             BACKUP_PATIENCE

@@ -248,6 +248,9 @@ impl Admin {
 /// A view of a group for a backup. Fails if it would lack tiered data.
 pub(super) async fn export(group: Arc<Group>) -> Result<Box<dyn Export>, AdminError> {
     let id = group.id();
+    let unavailable =
+        |fault| AdminError::Unavailable(format!("the streams of group {id} cannot be copied now: {fault}"));
+    group.free_unpinned().await.map_err(unavailable)?;
     let prepared = match GroupTier::of(Arc::clone(&group)) {
         Some(objects) => objects.prepare_backup().await,
         None => Ok(()),
@@ -262,9 +265,7 @@ pub(super) async fn export(group: Arc<Group>) -> Result<Box<dyn Export>, AdminEr
         )));
     }
     prepared.map_err(|error| failed(id, error))?;
-    let exported = group.export().await;
-    let exported = exported
-        .map_err(|fault| AdminError::Unavailable(format!("the streams of group {id} cannot be copied now: {fault}")))?;
+    let exported = group.export().await.map_err(unavailable)?;
     exported.ok_or_else(|| {
         let advice = "With storage 'file', end it and copy its data directory";
         AdminError::Impossible(format!(

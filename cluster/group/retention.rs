@@ -1,17 +1,27 @@
 //! Commands and reads of policies and usage in one group.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::Bytes;
+use futures_util::future::join_all;
 use prost::Message as _;
+use tokio::time::{sleep, timeout};
 use weir_protocol::{Consistency, Fault, StreamName, Timestamp};
-use weir_storage::retention::{self, Command, GroupPolicies, Usage, UsageQuery};
+use weir_storage::retention::{self, Command, GroupPolicies, Sweep, Usage, UsageQuery};
 use weir_storage::{Op, Outcome, Storage, StorageError};
 
 use super::failover::{NOT_SERVING, plain_reply};
 use super::{Group, mixed_up};
 use crate::codec::Malformed;
-use crate::limits::READ_TIMEOUT;
+use crate::limits::{READ_TIMEOUT, SWEPT_PER_COMMAND};
 use crate::peer::{Method, Status};
 use crate::write::SWITCHING;
+
+const AWAITED_RELEASES: usize = 1 << 16;
+const RELEASE_PAUSE: Duration = Duration::from_millis(50);
+const RELEASE_PATIENCE: Duration = Duration::from_secs(10);
 
 impl Group {
     /// Proposes a command. Returns whether it installed policies.
@@ -20,6 +30,45 @@ impl Group {
             Outcome::Retention { installed } => Ok(installed),
             Outcome::If(Err(_)) => Err(SWITCHING),
             other => Err(mixed_up(&other)),
+        }
+    }
+
+    /// Waits until the sources in other groups know of the forks that are deleted in these. Gives up after a while: a source
+    /// whose group cannot be told can be neither erased nor backed up.
+    pub(crate) async fn await_releases(groups: Vec<Arc<Self>>) {
+        let outbox = |store: &dyn Storage| store.outbox(AWAITED_RELEASES);
+        let delivered = groups.into_iter().map(|group| async move {
+            let mut left = group.read_after_barrier(outbox).await.unwrap_or_default();
+            while !left.is_empty() {
+                sleep(RELEASE_PAUSE).await;
+                let queued = group.read_store(outbox).await.unwrap_or_default();
+                let queued = BTreeSet::from_iter(queued.iter().map(|release| release.fork_id));
+                left.retain(|release| queued.contains(&release.fork_id));
+            }
+        });
+        let _ = timeout(RELEASE_PATIENCE, join_all(Vec::from_iter(delivered))).await;
+    }
+
+    /// Frees now what only deleted forks had kept. A delete leaves that to the next sweep, by queueing it for the time 0.
+    pub(crate) async fn free_unpinned(&self) -> Result<(), Fault> {
+        let due = |store: &dyn Storage| retention::due(store, Timestamp::default(), SWEPT_PER_COMMAND as usize);
+        loop {
+            let names = self.read_after_barrier(due).await?;
+            let sweep = |name: &StreamName| Sweep {
+                stream: name.to_string(),
+                ..Sweep::default()
+            };
+            let command = Command {
+                install: None,
+                scan: 0,
+                sweeps: names.iter().map(sweep).collect(),
+            };
+            if !names.is_empty() {
+                self.propose_retention(command).await?;
+            }
+            if names.len() < SWEPT_PER_COMMAND as usize {
+                return Ok(());
+            }
         }
     }
 

@@ -64,6 +64,7 @@ async fn catch_up(group: &Group) -> Result<u64, EraseError> {
         }
         sleep(POLL_INTERVAL).await;
     }
+    group.free_unpinned().await?;
     group.read_after_barrier(|_| Ok(())).await?;
     Ok(group.applied())
 }

@@ -174,7 +174,9 @@ impl Repairs {
     /// Erases the parts whose last erasure has this age. One that fails does not hold up the others.
     async fn erase_older(&self, stamps: &mut Stamps, age: Duration) -> pb::EraseReply {
         let (mut reply, now) = (pb::EraseReply::default(), self.wall_ms());
-        // First, as a recall would bring trimmed bytes back into the journal.
+        if is_older(stamps.journal_at, now, age) {
+            Group::await_releases(self.manager.groups()).await;
+        }
         let mut due = self.led_buckets().await;
         due.retain(|(_, at)| age.is_zero() || at.is_some_and(|at| is_older(at, now, age)));
         let due = due

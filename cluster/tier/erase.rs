@@ -1,5 +1,6 @@
 //! Erases dropped payload from the bucket: what lives beside it moves to new objects, and the old ones are deleted.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -17,6 +18,9 @@ const ATTEMPTS: u32 = 5;
 /// How long objects may stay although they are dead. It is longer than the hold of a backup that has ended.
 const PATIENCE: Duration = Duration::from_secs(90);
 
+const UNREADABLE: &str =
+    "an object with deleted data has other data that is lost or cannot be read: see `weir cluster status`";
+
 impl GroupTier {
     /// Returns once no object has what was dropped before the call, and records that. Needs cluster version 6. Only the leader
     /// knows when the last upload that a fence has made an orphan is over. `on_upload` gets the size of each new object.
@@ -29,7 +33,7 @@ impl GroupTier {
                 .await?
                 .require_one_server()?;
         }
-        let (mut left, mut progressed_at) = (self.evacuate(on_upload).await?, Instant::now());
+        let ((mut left, rest), mut progressed_at) = (self.evacuate(on_upload).await?, Instant::now());
         while !left.is_empty() {
             // A reader that finds an object gone looks up where its blocks are now, and tries again.
             self.delete_dead(MIN_GRACE.min(self.options.grace)).await?;
@@ -49,20 +53,29 @@ impl GroupTier {
             sleep(HOUSEKEEPING_INTERVAL / 4).await;
         }
         drop(self.tier.memory.acquire_many(CONCURRENT_OBJECTS as u32).await);
+        rest?;
         self.sweep().await?;
         Ok(self.update(|update| update.erased_at = Some(began)).await?)
     }
 
-    /// Moves all that lives out of the objects that have dropped payload, and returns them.
-    pub(super) async fn evacuate(&self, on_upload: &(dyn Fn(u64) + Sync)) -> Result<Vec<ObjectId>, TierError> {
+    /// Moves all that lives out of the objects that have dropped payload, and returns them. The inner error is for
+    /// those that stay, as what lives in them cannot be read.
+    pub(super) async fn evacuate(
+        &self,
+        on_upload: &(dyn Fn(u64) + Sync),
+    ) -> Result<(Vec<ObjectId>, Result<(), TierError>), TierError> {
         // An upload in flight may have been packed before the drop.
         self.fence().await?;
         self.collect().await?;
         self.require_location().await?;
-        if self.cut_blocks(on_upload).await? {
+        let mut rest = Ok(());
+        if self.cut_blocks(on_upload, &mut rest).await? {
             self.fence().await?;
         }
-        let found = self.group.read_store(tier::objects_with_dead_blocks).await?;
+        let (found, mut staying) = (
+            self.group.read_store(tier::objects_with_dead_blocks).await?,
+            BTreeSet::new(),
+        );
         for ids in found.chunks(REPACKED_OBJECTS) {
             let mut attempts = Attempts::default();
             loop {
@@ -72,11 +85,15 @@ impl GroupTier {
                 if live.is_empty() {
                     break;
                 }
-                attempts.begin(live.len())?;
+                if !attempts.begin(live.len())? {
+                    rest = Err(TierError::Damaged(UNREADABLE.to_owned()));
+                    staying.extend(live.iter().map(|object| object.id));
+                    break;
+                }
                 attempts.end(self.repack(live).await.map(on_upload))?;
             }
         }
-        Ok(found)
+        Ok((found.into_iter().filter(|id| !staying.contains(id)).collect(), rest))
     }
 
     pub(super) async fn fence(&self) -> Result<(), Fault> {
@@ -89,7 +106,11 @@ impl GroupTier {
     }
 
     /// Replaces the blocks that trims have freed in part. Returns whether there were any.
-    async fn cut_blocks(&self, on_upload: &(dyn Fn(u64) + Sync)) -> Result<bool, TierError> {
+    async fn cut_blocks(
+        &self,
+        on_upload: &(dyn Fn(u64) + Sync),
+        rest: &mut Result<(), TierError>,
+    ) -> Result<bool, TierError> {
         let (mut after, mut has_cut) = (None, false);
         loop {
             let scan = || {
@@ -100,7 +121,10 @@ impl GroupTier {
             let mut cuts = page.cuts;
             while !cuts.is_empty() {
                 has_cut = true;
-                attempts.begin(cuts.len())?;
+                if !attempts.begin(cuts.len())? {
+                    *rest = Err(TierError::Damaged(UNREADABLE.to_owned()));
+                    break;
+                }
                 attempts.end(self.store_cuts(&cuts).await.map(on_upload))?;
                 cuts = self.uncut(cuts).await?;
             }
@@ -142,7 +166,7 @@ impl GroupTier {
                 .pop()
                 .flatten()
             {
-                Some(block) => pack.add_cut(cut, &block),
+                Some(block) => pack.add_cut(cut, &[block]),
                 None => suspects.push(cut.extent.object),
             }
         }
@@ -169,28 +193,24 @@ struct Attempts {
 }
 
 impl Attempts {
-    fn begin(&mut self, work: usize) -> Result<(), TierError> {
+    /// Returns whether another one is worth it. Fails if the last one has.
+    fn begin(&mut self, work: usize) -> Result<bool, TierError> {
         self.count = if std::mem::replace(&mut self.work, work) == work {
             self.count + 1
         } else {
             1
         };
-        if self.count <= ATTEMPTS {
-            return Ok(());
-        }
-        let cause =
-            "an object with deleted data has other data that is lost or cannot be read, see `weir cluster status`";
-        Err(self
-            .failure
-            .take()
-            .unwrap_or_else(|| TierError::Damaged(cause.to_owned())))
+        let is_over = self.count > ATTEMPTS;
+        self.failure.take().filter(|_| is_over).map_or(Ok(!is_over), Err)
     }
 
     /// Only a failure of the group is worth another attempt. The client has repeated its own requests.
     fn end(&mut self, result: Result<(), TierError>) -> Result<(), TierError> {
         match result {
             Err(error @ TierError::Group(_)) => self.failure = Some(error),
-            result => self.failure = result.map(|()| None)?,
+            // Another object's damage is reported, and the next attempt shows whether this work is stuck.
+            Ok(()) | Err(TierError::Damaged(_)) => {}
+            Err(error) => return Err(error),
         }
         Ok(())
     }

@@ -144,7 +144,7 @@ impl GroupTier {
             self.rewrite().await?;
         }
         if self.has_bucket_state() {
-            self.evacuate(&|_| {}).await?;
+            self.evacuate(&|_| {}).await?.1?;
         }
         Ok(())
     }

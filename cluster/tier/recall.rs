@@ -4,7 +4,7 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use weir_bucket::BucketError;
 use weir_proto::control::tier_report::Disk;
 use weir_protocol::Fault;
-use weir_storage::tier::{self, Candidate, Command, Extent, Recall};
+use weir_storage::tier::{self, Candidate, Command, Cut, Extent, Recall};
 
 use super::cache::spans;
 use super::{GroupTier, TierError};
@@ -37,7 +37,16 @@ impl GroupTier {
                 }
                 continue;
             };
-            match self.recall_some(tiered).await {
+            let page = after.clone();
+            let cuts = self
+                .group
+                .read_store(move |store| store.scan_cuts(page.as_ref()))
+                .await?
+                .cuts;
+            match self
+                .recall_some(tiered, if self.has_bucket_state() { &cuts } else { &[] })
+                .await
+            {
                 Err(error @ (TierError::Bucket(_) | TierError::Damaged(_))) if !self.tier.client.is_down() => {
                     // From now on streams go one by one, so that each failure has its stream.
                     if result.is_err() {
@@ -50,8 +59,8 @@ impl GroupTier {
         }
     }
 
-    /// Recalls the last extents of the first of these streams.
-    async fn recall_some(&self, streams: Vec<Candidate>) -> Result<(), TierError> {
+    /// Recalls the last extents of the first of these streams, without the freed bytes of the `cuts`.
+    async fn recall_some(&self, streams: Vec<Candidate>, cuts: &[Cut]) -> Result<(), TierError> {
         let memory = self.tier.memory.acquire().await;
         let chosen = self.group.read_store(move |store| {
             let (mut chosen, mut bytes) = (Vec::new(), 0);
@@ -90,10 +99,11 @@ impl GroupTier {
         }
         let recalls = chosen.into_iter().filter_map(|(stream, extent)| {
             let (_, block) = blocks.iter().find(|(fetched, _)| *fetched == extent)?;
+            let (block, cut) = (block.as_ref()?, cuts.iter().find(|cut| cut.extent == extent));
             Some(Recall {
                 stream,
                 end: extent.end,
-                block: block.as_ref()?.encoded().clone(),
+                block: cut.map_or_else(|| block.encoded().clone(), |cut| block.masked(&extent, &cut.kept)),
             })
         });
         let command = Command {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use weir_protocol::Fault;
-use weir_storage::tier::{self, Extent, OBJECT_BYTES, ObjectId, Salvage};
+use weir_storage::tier::{self, Extent, MAX_BLOCK_BYTES, OBJECT_BYTES, ObjectId, Salvage};
 
 use super::cache::spans;
 use super::client::CONFIRMATIONS;
@@ -71,7 +71,45 @@ impl GroupTier {
             drop(memory);
             self.store_found(&mut salvage, OBJECT_BYTES).await?;
         }
-        self.store_found(&mut salvage, 1).await
+        self.store_found(&mut salvage, 1).await?;
+        let pieces = Vec::from_iter(known.into_iter().filter(|extent| salvage.wants(extent)));
+        self.salvage_pieces(&pieces, &salvage).await
+    }
+
+    /// Replaces wanted blocks that a trim has freed in part with their `pieces`, which another cluster has cut. No checksum links
+    /// the two, but within one lineage a position of a stream has only ever had one content.
+    async fn salvage_pieces(&self, pieces: &[Extent], salvage: &Salvage) -> Result<(), TierError> {
+        let mut after = Some(None).filter(|_| !pieces.is_empty());
+        while let Some(name) = after {
+            let page = self
+                .group
+                .read_store(move |store| store.scan_cuts(name.as_ref()))
+                .await?;
+            for cut in page.cuts.iter().filter(|cut| salvage.wants(&cut.extent)) {
+                let Extent {
+                    stream_id,
+                    start,
+                    end,
+                    object,
+                    ..
+                } = cut.extent;
+                let is_piece = |piece: &&Extent| {
+                    (piece.stream_id, piece.object.lineage()) == (stream_id, object.lineage())
+                        && (start <= piece.start && piece.end <= end)
+                };
+                let (_memory, mut blocks) = (self.tier.memory.acquire().await, Vec::new());
+                for piece in pieces.iter().filter(is_piece) {
+                    blocks.extend(self.tier.client.get_blocks(self.id(), &[*piece]).await?.pop().flatten());
+                }
+                if !blocks.is_empty() {
+                    let mut pack = self.new_pack(end - start).await?;
+                    pack.add_cut(cut, &blocks);
+                    self.store(pack).await?;
+                }
+            }
+            after = page.next.map(Some);
+        }
+        Ok(())
     }
 
     /// Searches for all extents that are recorded as lost.
@@ -152,7 +190,10 @@ impl GroupTier {
         let holders = self.group.read_store(move |store| {
             let mut holders = Vec::new();
             for id in former {
-                let has_moved = |key: &(u64, u64)| places.get(key).is_some_and(|place| *place != id);
+                let has_moved = |&(stream_id, end): &(u64, u64)| {
+                    let mut near = places.range((stream_id, end.saturating_sub(MAX_BLOCK_BYTES))..=(stream_id, end));
+                    near.any(|(_, place)| *place != id)
+                };
                 holders.extend(tier::contents(store, id)?.iter().any(has_moved).then_some(id));
             }
             Ok(holders)

@@ -8,7 +8,7 @@ use weir_storage::compression::decompress;
 use weir_storage::tier::{self, Block, ObjectId};
 
 use super::operator::{append, assert_holds, client, command, create, delete, metric, status, stream, text};
-use super::tier::{offset, wait_until_tiered};
+use super::tier::{fork, offset, wait_until_tiered};
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES, eventually};
 use crate::harness::s3::{Fault, S3};
@@ -91,6 +91,8 @@ fn write_data(cluster: &Cluster, prefix: &str) {
     }
     create(&url("trimmed"), GONE);
     append(&url("trimmed"), "rest");
+    // This fork keeps the trimmed bytes until it is deleted.
+    fork(&url("fork"), &format!("{prefix}-trimmed"), GONE.len(), 0);
 }
 
 fn drop_data(cluster: &Cluster, prefix: &str) {
@@ -100,6 +102,7 @@ fn drop_data(cluster: &Cluster, prefix: &str) {
         .post(url("trimmed"))
         .header("weir-trim-before", offset(GONE.len()));
     assert_eq!(trim.send().unwrap().status(), 204);
+    delete(&url("fork"));
 }
 
 fn assert_kept(cluster: &Cluster, prefix: &str) {

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
-use ::redb::{ReadTransaction, ReadableTable as _, TableDefinition};
+use ::redb::{ReadOnlyTable, ReadTransaction, ReadableTable as _, TableDefinition};
 use bytes::{BufMut, Bytes, BytesMut};
 use weir_mutant::Mutant;
 use weir_protocol::StreamName;
 use weir_protocol::producer::ProducerState;
 
-use super::chunk::{self, ROWS_TABLE, number, pair, put};
+use super::chunk::{self, PRODUCERS_TABLE, ROWS_TABLE, number, pair, put};
 use super::fault;
 use super::freed::Freed;
 use super::scrub::stream_name;
@@ -79,7 +79,7 @@ impl RedbExport {
 
     fn chunk(&self, cursor: &Bytes, max_bytes: usize) -> Result<(Bytes, Option<Bytes>), StorageError> {
         let mut piece = BytesMut::new();
-        let (mut last, freed) = (cursor.clone(), Freed::open(&self.transaction)?);
+        let (mut last, dead) = (cursor.clone(), Dead::open(&self.transaction)?);
         let (table, after) = match cursor.split_first() {
             Some((table, key)) => (*table, Some(key)),
             None => (0, None),
@@ -98,7 +98,7 @@ impl RedbExport {
                     return ControlFlow::Break(());
                 }
                 verified =
-                    (self.verify(table, key, value)).and_then(|()| put_live(&mut piece, &freed, (table, key, value)));
+                    (self.verify(table, key, value)).and_then(|()| dead.put_live(&mut piece, (table, key, value)));
                 if verified.is_err() {
                     return ControlFlow::Break(());
                 }
@@ -117,20 +117,38 @@ impl RedbExport {
     }
 }
 
-/// Adds a record to a chunk, but of a row only the parts that are not freed. A backup must not have trimmed bytes.
-fn put_live(piece: &mut BytesMut, freed: &Freed, (table, key, value): (u8, &[u8], &[u8])) -> Result<(), StorageError> {
-    if let (ROWS_TABLE, Ok(key)) = (table, key.try_into()) {
-        let (id, holes) = (row_stream(key), freed.after(row_stream(key), row_start(key))?);
-        if !holes.is_empty() {
-            for part in decode_row(key, value)?.without(&holes) {
-                let key = row_key(id, part.start);
-                put(piece, table, &key, &[&row_head(&key, &part), &*part.payload].concat());
-            }
+/// What was dropped, and is still in the file. A backup must not have it.
+struct Dead {
+    freed: Freed,
+    garbage: ReadOnlyTable<u64, ()>,
+}
+
+impl Dead {
+    fn open(transaction: &ReadTransaction) -> Result<Self, StorageError> {
+        Ok(Self {
+            freed: Freed::open(transaction)?,
+            garbage: transaction.open_table(GARBAGE).map_err(fault)?,
+        })
+    }
+
+    /// Adds a record to a chunk, but no producer of a removed stream, and of a row only the parts that are not freed.
+    fn put_live(&self, piece: &mut BytesMut, (table, key, value): (u8, &[u8], &[u8])) -> Result<(), StorageError> {
+        if table == PRODUCERS_TABLE && self.garbage.get(pair(key)?.0).map_err(fault)?.is_some() {
             return Ok(());
         }
+        if let (ROWS_TABLE, Ok(key)) = (table, key.try_into()) {
+            let (id, holes) = (row_stream(key), self.freed.after(row_stream(key), row_start(key))?);
+            if !holes.is_empty() {
+                for part in decode_row(key, value)?.without(&holes) {
+                    let key = row_key(id, part.start);
+                    put(piece, table, &key, &[&row_head(&key, &part), &*part.payload].concat());
+                }
+                return Ok(());
+            }
+        }
+        put(piece, table, key, value);
+        Ok(())
     }
-    put(piece, table, key, value);
-    Ok(())
 }
 
 impl Export for RedbExport {

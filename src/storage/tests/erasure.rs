@@ -105,11 +105,13 @@ fn an_erasure_that_is_abandoned_or_overtaken_leaves_no_copy() {
 }
 
 #[test]
-fn an_export_has_no_trimmed_bytes() {
-    let mut tiered = with_text(&[("a", GONE)]);
+fn an_export_has_nothing_that_was_dropped() {
+    let mut tiered = with_text(&[("a", GONE), ("deleted", GONE)]);
+    tiered.apply(Op::Append(name("deleted"), text("more").by(GONE, 0, 0)));
     tiered.apply(Op::Append(name("a"), text("<rest>")));
     tiered.store.reopen();
     tiered.apply(Op::Trim(name("a"), offset(GONE.len() as u64)));
+    tiered.apply(Op::Delete(name("deleted")));
     let export = tiered.store.storage().export().unwrap().unwrap();
     let (chunk, _) = export.piece(&Bytes::new(), usize::MAX).unwrap();
     assert!(has(&chunk, "<rest>") && !has(&chunk, GONE));
@@ -134,10 +136,18 @@ fn a_block_is_cut_to_what_its_stream_and_a_fork_need() {
     assert_eq!(dirty(&tiered), []);
     tiered.apply(Op::Trim(name("a"), offset(14)));
     tiered.apply(Op::Delete(name("deleted")));
+    let cut = tiered.store.storage().scan_cuts(None).unwrap().cuts.remove(0);
+    let recalled = Block::extract(&cut.extent, &original, 0)
+        .unwrap()
+        .masked(&cut.extent, &cut.kept);
+    assert!(has(&recalled, "<forked>") && has(&recalled, "<rest>") && !has(&recalled, GONE));
     let publish = tiered.cut();
     tiered.publish(publish);
     tiered.collect(100);
     assert_eq!(dirty(&tiered), [first]);
+    let mut successors = tier::published_with(&**tiered.store.storage(), first).unwrap();
+    successors.retain(|extent| extent.object != first);
+    assert_eq!(successors.len(), 2, "both pieces");
     tiered.repack(first);
     tiered.collect(100);
     assert!(dirty(&tiered).is_empty() && !is_in_objects(&tiered, GONE));

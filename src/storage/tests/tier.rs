@@ -146,7 +146,7 @@ impl Tiered {
     pub(crate) fn cut(&mut self) -> Option<Publish> {
         let mut pack = self.new_pack();
         for cut in self.store.storage().scan_cuts(None).unwrap().cuts {
-            pack.add_cut(&cut, &self.block(&cut.extent));
+            pack.add_cut(&cut, &[self.block(&cut.extent)]);
         }
         self.put(pack)
     }
@@ -167,14 +167,17 @@ impl Tiered {
     }
 
     pub(crate) fn recall(&mut self, extents: usize) {
-        let mut recalls = Vec::new();
+        let (mut recalls, cuts) = (Vec::new(), self.store.storage().scan_cuts(None).unwrap().cuts);
         for stream in self.candidates(Duration::ZERO) {
             let Some(tiered) = stream.last_tiered else { continue };
             for extent in tier::last_extents(&**self.store.storage(), stream.id, tiered, (extents, 4 << 20)).unwrap() {
                 recalls.push(Recall {
                     stream: stream.name.to_string(),
                     end: extent.end,
-                    block: self.block(&extent).encoded().clone(),
+                    block: match cuts.iter().find(|cut| cut.extent == extent) {
+                        Some(cut) if self.has_bucket_state() => self.block(&extent).masked(&extent, &cut.kept),
+                        _ => self.block(&extent).encoded().clone(),
+                    },
                 });
             }
         }

@@ -12,11 +12,17 @@
 //! From version 6 on, a block is stored as one zstd frame of its rows if that is smaller. A length is below 2^17, so the frame's
 //! magic number is unambiguous. [`Extent::bytes`] is the stored size, and the checksum is that of the rows.
 
+use std::ops::Range;
+
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
 use super::Extent;
 use crate::compression::{decompress, is_compressed};
+use crate::retention::ranges;
 use crate::row::{Packer, Row, RowHead, RowRef};
+
+/// Begins a masked block. Its own checksum and its rows follow. No row has this length.
+const MASKED: &[u8] = &[0xff; 4];
 
 /// The verified rows of an extent.
 #[derive(Debug)]
@@ -65,6 +71,37 @@ impl Block {
             Bytes::copy_from_slice(block)
         };
         Self::decode(extent, encoded)
+    }
+
+    /// The block for a [`super::Recall`], with zeros in the place of all payload but the `kept` ranges. The log would keep
+    /// trimmed bytes that an erasure has passed already.
+    #[must_use]
+    pub fn masked(&self, extent: &Extent, kept: &[Range<u64>]) -> Bytes {
+        let mut rows = Vec::with_capacity(self.encoded.len());
+        for row in &self.rows {
+            put_row(&mut rows, row);
+            let payload = rows.len() - row.payload.len();
+            for hole in ranges::without(row.start..row.end(), kept) {
+                rows[payload..][(hole.start - row.start) as usize..(hole.end - row.start) as usize].fill(0);
+            }
+        }
+        let sum = checksum(extent.stream_id, extent.start, &rows).to_le_bytes();
+        [MASKED, &sum, &rows].concat().into()
+    }
+
+    /// As [`Block::decode`], and also takes the result of [`Block::masked`].
+    pub(super) fn decode_recalled(extent: &Extent, encoded: Bytes) -> Option<Self> {
+        let Some(mut rest) = encoded.strip_prefix(MASKED) else {
+            return Self::decode(extent, encoded);
+        };
+        let checksum = rest.try_get_u32_le().ok()?;
+        Self::decode(&Extent { checksum, ..*extent }, encoded.slice_ref(rest))
+    }
+
+    /// Whether it has all of these positions.
+    pub(super) fn covers(&self, positions: &Range<u64>) -> bool {
+        let ends = self.rows.first().zip(self.rows.last());
+        ends.is_some_and(|(first, last)| first.start <= positions.start && positions.end <= last.end())
     }
 
     /// The block without compression.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::object::{MAGIC, indexed_bytes};
-use super::{Index, Key};
+use super::{Index, Key, MAX_BLOCK_BYTES};
 use crate::contract::Storage;
 use crate::entry::{self, KeyRange};
 use crate::error::StorageError;
@@ -345,18 +345,27 @@ pub fn current_extent(storage: &dyn Storage, extent: &Extent) -> Result<Option<E
 /// # Errors
 /// [`StorageError`].
 pub fn extents_in(storage: &dyn Storage, id: ObjectId) -> Result<Vec<Extent>, StorageError> {
-    let mut extents = published_with(storage, id)?;
+    let current = |(stream_id, end)| get(storage, Key::Extent { stream_id, end }).transpose();
+    let mut extents: Vec<Extent> = contents(storage, id)?
+        .into_iter()
+        .filter_map(current)
+        .collect::<Result<_, _>>()?;
     extents.retain(|extent| extent.object == id);
     Ok(extents)
 }
 
-/// The current extents of the blocks that an object was published with. Those that have moved refer to other objects.
+/// The current extents whose bytes an object may have been published with. The index keeps only where its blocks ended, and a
+/// piece of a cut block ends earlier.
 ///
 /// # Errors
 /// If the store cannot be read.
 pub fn published_with(storage: &dyn Storage, id: ObjectId) -> Result<Vec<Extent>, StorageError> {
-    let current = |(stream_id, end)| get(storage, Key::Extent { stream_id, end }).transpose();
-    contents(storage, id)?.into_iter().filter_map(current).collect()
+    let mut extents = Vec::new();
+    for (stream_id, end) in contents(storage, id)? {
+        let keys = Key::extents(stream_id, end.saturating_sub(MAX_BLOCK_BYTES)..end);
+        extents.extend(list::<Extent>(storage, keys, usize::MAX)?);
+    }
+    Ok(extents)
 }
 
 /// The stream ids and ends of the blocks that an object was published with.

@@ -56,7 +56,7 @@ pub use self::index::{
 pub(crate) use self::key::Key;
 pub use self::lost::{LostPage, LostStream, is_lost, lost_extents};
 pub use self::object::{HEADER_BYTES, index_bytes, read_index};
-pub use self::pack::{OBJECT_BYTES, OBJECT_EXTENTS, Pack};
+pub use self::pack::{MAX_BLOCK_BYTES, OBJECT_BYTES, OBJECT_EXTENTS, Pack};
 pub use self::publish::{Part, Publish};
 pub use self::read::{Blocks, Missing, TIERED};
 pub use self::recall::{Recall, last_extents};

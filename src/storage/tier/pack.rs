@@ -27,6 +27,9 @@ const NAME_BYTES: usize = 512 * 1024;
 /// The memory at which a decoded block is full. A read fetches and verifies at least one block.
 const BLOCK_BYTES: usize = 1 << 20;
 
+/// No block has more payload.
+pub const MAX_BLOCK_BYTES: u64 = (BLOCK_BYTES + MAX_ROW_BYTES) as u64;
+
 /// An object that is being built.
 #[derive(Debug)]
 pub struct Pack {
@@ -93,9 +96,11 @@ impl Pack {
         self.data.extend_from_slice(&block.encoded);
     }
 
-    /// Adds what a trim has left of a block. Needs format 2.
-    pub fn add_cut(&mut self, cut: &Cut, block: &Block) {
-        for kept in &cut.kept {
+    /// Adds what a trim has left of a block, if each of those ranges is in one of the `blocks`. Needs format 2.
+    pub fn add_cut(&mut self, cut: &Cut, blocks: &[Block]) {
+        let source = |kept| Some((kept, blocks.iter().find(|block| block.covers(kept))?));
+        let sources: Option<Vec<_>> = cut.kept.iter().map(source).collect();
+        for (kept, block) in sources.unwrap_or_default() {
             let mut builder = Builder::default();
             for row in block
                 .rows

@@ -24,7 +24,7 @@ pub struct Recall {
     /// See [`Extent::end`].
     #[prost(uint64, tag = "2")]
     pub end: u64,
-    /// See [`Block::encoded`].
+    /// See [`Block::encoded`], and from version 6 on [`Block::masked`].
     #[prost(bytes = "bytes", tag = "3")]
     pub block: Bytes,
 }
@@ -46,7 +46,7 @@ impl<R: Rows> Index<'_, '_, R> {
         };
         let Some((extent, block)) = extent
             .filter(is_last)
-            .and_then(|extent| Some((extent, Block::decode(&extent, block)?)))
+            .and_then(|extent| Some((extent, Block::decode_recalled(&extent, block)?)))
         else {
             return Ok(());
         };
