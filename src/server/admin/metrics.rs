@@ -366,6 +366,8 @@ mod tests {
             "weir_repairs_total",
             // tests/cluster/rejoin.rs checks this.
             "weir_rejoins_total",
+            // tests/cluster/erasure.rs checks this.
+            "weir_erasure_overdue",
             // tests/cluster/retention.rs checks this.
             "weir_quotas_exceeded",
         ];

@@ -230,10 +230,7 @@ fn exports_and_hashes_do_not_depend_on_the_removal_of_rows() {
         )
     };
     let (digest, chunk) = export(&**store.storage());
-    assert!(
-        (100_000..300_000).contains(&chunk.len()),
-        "only the two rows at the ends are exported"
-    );
+    assert!((50_000..51_000).contains(&chunk.len()), "no trimmed byte is exported");
     let options = RedbOptions {
         path: store.dir.path().join("copy"),
         cache_bytes: 1 << 20,
