@@ -144,6 +144,8 @@ impl GroupTier {
             suspects = self.inspect_all(suspects, |_| true).await;
             let mut doubters = Vec::new();
             if suspects.iter().any(Suspect::is_news) {
+                // First, as all that follows may fail, for example in a full bucket.
+                self.record_doubts(&[], &suspects).await?;
                 doubters = self.doubters(&suspects).await?;
                 for _ in 0..CONFIRMATIONS {
                     suspects = self.inspect_all(suspects, Suspect::is_news).await;
@@ -161,23 +163,20 @@ impl GroupTier {
         unreadable.map_or(Ok(()), |text| Err(TierError::Damaged(text)))
     }
 
-    /// Tells all nodes which objects of a batch wait for a verdict, so that none deletes the objects that they came from.
+    /// Tells all nodes which objects wait for a verdict, so that none deletes the objects that they came from. The others of the
+    /// `batch` have one.
     async fn record_doubts(&self, batch: &[ObjectId], unrecorded: &[Suspect]) -> Result<(), Fault> {
         let known = self.states().await?.1.suspects;
-        let doubted = unrecorded
-            .iter()
-            .filter(|suspect| suspect.is_news() && suspect.refusal.is_none());
-        let mut suspected = Vec::from_iter(doubted.map(|suspect| suspect.object.id));
-        let cleared = Vec::from_iter(
-            batch
-                .iter()
-                .copied()
-                .filter(|id| known.contains(id) && !suspected.contains(id)),
-        );
-        suspected.retain(|id| !known.contains(id));
+        let doubted = || unrecorded.iter().filter(|suspect| suspect.is_news());
+        // A refused read neither raises a doubt nor ends one.
+        let is_cleared = |id: &&ObjectId| known.contains(id) && !doubted().any(|suspect| suspect.object.id == **id);
+        let cleared = Vec::from_iter(batch.iter().filter(is_cleared).copied());
+        let new = doubted().filter(|suspect| suspect.refusal.is_none() && !known.contains(&suspect.object.id));
+        let suspected = Vec::from_iter(new.map(|suspect| suspect.object.id));
         if self.has_bucket_state() && !(cleared.is_empty() && suspected.is_empty()) {
             self.update(|update| (update.cleared, update.suspected) = (cleared, suspected))
                 .await?;
+            self.group.read_after_barrier(|_| Ok(())).await?;
         }
         Ok(())
     }

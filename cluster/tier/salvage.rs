@@ -157,7 +157,7 @@ impl GroupTier {
 
     /// Examines the live objects that have bytes of which these `unknown` ones have a copy.
     pub(super) async fn verify_overlapped(&self, unknown: Vec<ObjectId>) -> Result<(), TierError> {
-        let Indexes(copies, _) = self.read_indexes(unknown, Indexes::default()).await?;
+        let Indexes(copies, _) = self.read_indexes(unknown).await?;
         let overlapped = self.group.read_store(move |store| {
             let mut objects = BTreeSet::new();
             for Extent {
@@ -176,7 +176,7 @@ impl GroupTier {
     async fn sources(&self, wanted: &[Extent], catalog: &mut Catalog) -> Result<Indexes, TierError> {
         if catalog.unknown.is_none() {
             let unknown = self.unknown_among(self.list().await?).await?;
-            catalog.unknown = Some(self.read_indexes(unknown, Indexes::default()).await?);
+            catalog.unknown = Some(self.read_indexes(unknown).await?);
         }
         if catalog.former.is_none() {
             catalog.former = Some(self.group.read_store(tier::objects_with_dead_blocks).await?);
@@ -194,15 +194,29 @@ impl GroupTier {
                     let mut near = places.range((stream_id, end.saturating_sub(MAX_BLOCK_BYTES))..=(stream_id, end));
                     near.any(|(_, place)| *place != id)
                 };
-                holders.extend(tier::contents(store, id)?.iter().any(has_moved).then_some(id));
+                if tier::contents(store, id)?.iter().any(has_moved) {
+                    holders.extend(tier::object(store, id)?);
+                }
             }
             Ok(holders)
         });
-        let unknown = catalog.unknown.clone().unwrap_or_default();
-        self.read_indexes(holders.await?, unknown).await
+        let mut indexes = catalog.unknown.clone().unwrap_or_default();
+        for holder in holders.await? {
+            match self.read_indexes(vec![holder.id]).await {
+                Ok(Indexes(extents, unindexed)) => {
+                    indexes.0.extend(extents);
+                    indexes.1.extend(unindexed);
+                }
+                // It may be archived. While it lives it is not deleted, so a later search can try again.
+                Err(_) if holder.dead_at.is_none() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(indexes)
     }
 
-    async fn read_indexes(&self, objects: Vec<ObjectId>, mut indexes: Indexes) -> Result<Indexes, TierError> {
+    async fn read_indexes(&self, objects: Vec<ObjectId>) -> Result<Indexes, TierError> {
+        let mut indexes = Indexes::default();
         for id in objects {
             match self.tier.client.get_index(self.id(), id).await? {
                 Some(index) => indexes.0.extend(index),

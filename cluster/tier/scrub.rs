@@ -238,7 +238,7 @@ impl GroupTier {
         let is_due = is_periodic && Duration::from_millis(since_ms) >= interval;
         let is_in_doubt = match *recheck_at {
             None => state.objects > 0 || bucket.is_shared || bucket.unknown_objects > 0,
-            Some(at) => began >= at && (bucket.lost_bytes > 0 || !bucket.suspects.is_empty()),
+            Some(at) => (began >= at && bucket.lost_bytes > 0) || !bucket.suspects.is_empty(),
         };
         if is_due || is_in_doubt {
             let may_find = bucket.lost_bytes > 0 && bucket.unknown_objects > 0;
