@@ -2,24 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use weir_auth::is_public_key;
 use weir_auth::jwt::{KeyError, Keys, MIN_SECRET_BYTES};
 use weir_auth::token::SecretHash;
-use weir_tls::decode_text;
+use weir_tls::{POLL_INTERVAL, decode_text, read_if_changed};
 
 use crate::config::Config;
 use crate::logins::LoginsError;
 
 /// The shortest operator's token, in characters.
 pub(crate) const MIN_TOKEN_CHARS: usize = 32;
-
-/// How often the files are read.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-/// A file may be read while it is written. So changed files are read again after this pause, until they stay the same.
-const SETTLE_PAUSE: Duration = Duration::from_millis(300);
 
 /// Where the files are, if there are any.
 #[derive(Debug, Clone)]
@@ -66,24 +61,15 @@ impl SecretFiles {
         })
     }
 
-    /// Returns when the files have changed and stay as they are, or cannot be read any more.
+    /// Waits until the files have changed or become unreadable. `last` is `None` if they were unreadable before.
     pub(crate) async fn changed(&self, last: Option<&Texts>) -> Result<Texts, LoginsError> {
         loop {
-            sleep(LOOK_INTERVAL).await;
-            let mut texts = self.read();
-            while let Ok(now) = &texts
-                && Some(now) != last
-            {
-                sleep(SETTLE_PAUSE).await;
-                let again = self.read();
-                if again.as_ref().is_ok_and(|again| again == now) {
-                    return again;
-                }
-                texts = again;
-            }
-            // Without a last text, the files could not be read before either.
-            if texts.is_err() && last.is_some() {
-                return texts;
+            sleep(POLL_INTERVAL).await;
+            let (files, known) = (self.clone(), last.cloned());
+            match spawn_blocking(move || read_if_changed(known.as_ref(), || files.read())).await {
+                Ok(Ok(Some(texts))) => return Ok(texts),
+                Ok(Err(error)) if last.is_some() => return Err(error),
+                _ => {}
             }
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `watch` | Polls files for changes; also used for the secrets of authentication |
 //! | `reload` | A configuration loaded from files, and loaded again when they change |
 //! | `pem`, `text` | Reading and parsing the files |
 //! | `certificate` | The fields that decide whether a certificate suits a purpose |
@@ -36,6 +37,7 @@ mod server_verifier;
 mod tests;
 mod text;
 mod trust;
+mod watch;
 
 use std::sync::Arc;
 
@@ -51,6 +53,7 @@ pub use members::{MemberFiles, MembersTls, begins_tls};
 pub use pem::{Purpose, purpose};
 pub use text::decode_text;
 pub use trust::ClientFiles;
+pub use watch::{POLL_INTERVAL, read_if_changed};
 
 /// Makes ring the provider of the whole process, for libraries that bring none. Call this once, at the start.
 pub fn install_provider() {

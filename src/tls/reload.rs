@@ -15,13 +15,7 @@ use crate::certificate::Role;
 use crate::error::TlsError;
 use crate::identity::Identity;
 use crate::pem;
-
-/// How often the files are read.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-
-/// A program may replace a certificate and its key one after the other. So changed files count only if they are still the same
-/// after this pause.
-const SETTLE_PAUSE: Duration = Duration::from_millis(300);
+use crate::watch::{POLL_INTERVAL, read_if_changed};
 
 /// The longest time between two checks of an open connection. The wall clock may jump, and timers do not follow it.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
@@ -111,17 +105,9 @@ impl<T: Loaded> Reloading<T> {
     /// Refused files are tried again each time, as a certificate may become valid.
     fn reload(&self) -> Result<(), TlsError> {
         let mut in_force = self.in_force.lock();
-        let mut contents = read(&self.paths)?;
-        if contents == *in_force {
+        let Some(contents) = read_if_changed(Some(&*in_force), || read(&self.paths))? else {
             return Ok(());
-        }
-        loop {
-            std::thread::sleep(SETTLE_PAUSE);
-            let before = std::mem::replace(&mut contents, read(&self.paths)?);
-            if before == contents {
-                break;
-            }
-        }
+        };
         let (new, current, now) = ((self.load)(&contents)?, self.current(), UnixTime::now());
         if let Err(error) = new.check(Some(&current), now) {
             // Clients evidently put up with a defect that the files in force have, too. It must not block renewals.
@@ -194,7 +180,7 @@ fn read(paths: &[PathBuf]) -> Result<Contents, TlsError> {
 /// Looks at the files until the configuration is dropped.
 async fn follow<T: Loaded>(reloading: Weak<Reloading<T>>) {
     loop {
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
         let Some(reloading) = reloading.upgrade() else {
             return;
         };
