@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use weir_tls::ClientFiles;
+use weir_tls::{ClientFiles, describe_http_error};
 
-use crate::http_client::{client, describe};
+use crate::http_client::client;
 
 /// How often it is read again.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -56,9 +56,9 @@ impl KeySet {
         let response = client.get(url).send().await;
         let mut response = response
             .and_then(reqwest::Response::error_for_status)
-            .map_err(describe)?;
+            .map_err(describe_http_error)?;
         let mut text = Vec::new();
-        while let Some(piece) = response.chunk().await.map_err(describe)? {
+        while let Some(piece) = response.chunk().await.map_err(describe_http_error)? {
             text.extend_from_slice(&piece);
             if text.len() > MAX_BYTES {
                 return Err(format!("it has more than {MAX_BYTES} bytes"));

@@ -1,30 +1,44 @@
-//! HTTP clients for the services that the operator has configured.
+//! The common setup of outgoing HTTP clients.
 
+use std::error::Error as _;
+use std::iter::successors;
 use std::net::IpAddr;
 
 use reqwest::{Client, ClientBuilder, Url};
+use rustls::ClientConfig;
 
 use crate::error::TlsError;
 use crate::trust::ClientFiles;
 use crate::trust_nobody;
 
-/// Begins a client for the server at `url`, which is `None` if a library chooses it. A server on this machine is reached
-/// without a proxy.
-///
-/// # Errors
-/// [`TlsError`].
+/// Returns a client builder with Weir's user agent and the given TLS configuration.
+pub fn http_client_with(tls: ClientConfig) -> ClientBuilder {
+    Client::builder()
+        // Firewalls in front of some providers refuse requests without it.
+        .user_agent(concat!("weir/", env!("CARGO_PKG_VERSION")))
+        .tls_backend_preconfigured(tls)
+}
+
+/// Returns a client builder for the server at `url`, which is `None` if a library chooses it. A server on this machine
+/// is reached without a proxy.
 pub fn http_client(url: Option<&Url>, files: &ClientFiles, protocols: &[&str]) -> Result<ClientBuilder, TlsError> {
     let tls = match files.config(protocols) {
         // A plain address needs no CA, unless it redirects to an encrypted one.
         Err(TlsError::NoSystemRoots) if url.is_some_and(|url| url.scheme() != "https") => trust_nobody(),
         tls => tls?,
     };
-    let builder = Client::builder()
-        // Firewalls in front of some providers refuse requests without it.
-        .user_agent(concat!("weir/", env!("CARGO_PKG_VERSION")))
-        .tls_backend_preconfigured(tls);
-    let is_here = url.is_some_and(is_this_machine);
-    Ok(if is_here { builder.no_proxy() } else { builder })
+    let builder = http_client_with(tls);
+    let is_local = url.is_some_and(is_this_machine);
+    Ok(if is_local { builder.no_proxy() } else { builder })
+}
+
+/// Formats an error with all its causes, since reqwest's own message is the same for a bad certificate and an
+/// unreachable server. Omits the URL, which may contain a secret.
+#[must_use]
+pub fn describe_http_error(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let causes = successors(error.source(), |&cause| cause.source());
+    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
 /// Whether the address means this machine.

@@ -10,7 +10,7 @@
 //! | `authorities` | Trusted CAs, and for how long they vouch for a certificate |
 //! | `clients` | The server's side for clients and operators |
 //! | `trust`, `server_verifier` | The client's side, for commands |
-//! | `http_client` | HTTP clients for the services that the operator has configured |
+//! | `http_client` | The common setup of outgoing HTTP clients |
 //! | `handshake` | The server's side of a handshake |
 //! | `members` | Mutual TLS between nodes |
 //! | `member_verifier` | Which certificates belong to members of the cluster |
@@ -48,7 +48,7 @@ use rustls::{ClientConfig, RootCertStore};
 pub use authorities::read_authorities;
 pub use clients::{ClientsTls, ServerFiles};
 pub use error::{TlsError, explain};
-pub use http_client::{http_client, is_this_machine};
+pub use http_client::{describe_http_error, http_client, http_client_with, is_this_machine};
 pub use members::{MemberFiles, MembersTls, begins_tls};
 pub use pem::{Purpose, purpose};
 pub use text::decode_text;

@@ -1,14 +1,12 @@
-//! Posts the webhooks of subscriptions, and nowhere else than they may go.
+//! Posts webhooks, and refuses destinations outside the allowed networks.
 //!
-//! | file | what it holds |
+//! | file | contents |
 //! |---|---|
-//! | `resolve` | host names, judged by all addresses to which they lead |
-//! | `post` | one request: no redirect, no proxy, a bounded answer |
+//! | `resolve` | DNS resolution that checks every address of a host |
+//! | `post` | one request: no redirects, no proxy, a size limit on the response |
 //!
-//! Invariant: every connection goes to an address that was judged for it. Names are looked up once per connection, and what was
-//! judged is what is connected to.
-//!
-//! Not reqwest: its TLS needs either a second library for cryptography or a setting in every process that uses it.
+//! Invariant: a connection only goes to an address that was checked. The check is part of the connection's own DNS
+//! lookup, so DNS rebinding cannot bypass it.
 
 mod post;
 mod resolve;

@@ -1,95 +1,93 @@
-//! One request: no redirect, no proxy, a bounded answer.
+//! Sends one webhook request: no redirects, no proxy, a size limit on the response.
 
-use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::Bytes;
-use http::header::{CONTENT_TYPE, USER_AGENT};
-use http::{HeaderName, HeaderValue, Request, Uri};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use reqwest::header::{CONTENT_TYPE, HeaderValue};
+use reqwest::{Client, Response, redirect};
 use rustls::{ClientConfig, RootCertStore};
 use weir_subscription::{Code, Headers, MAX_RESPONSE_BYTES, Networks, Refusal, Target, Transport, Webhook};
+use weir_tls::{describe_http_error, http_client_with};
 
-use crate::resolve::{Judge, Resolver};
+use crate::resolve::{CheckedResolver, RESOLVE_TIMEOUT, Resolver};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Covers the DNS lookup, the TCP connection and the TLS handshake.
+const CONNECT_TIMEOUT: Duration = RESOLVE_TIMEOUT.saturating_add(Duration::from_secs(5));
 
-/// How long a connection waits for the next webhook.
+/// How long an idle connection is kept for the next webhook.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Posts webhooks.
 pub struct Poster {
-    client: Client<HttpsConnector<HttpConnector<Judge>>, Full<Bytes>>,
-    judge: Judge,
+    client: Client,
+    resolver: CheckedResolver,
 }
 
 impl Poster {
-    /// One that reaches `networks` only. The system's certificates are read once, here.
+    /// Creates a poster that only reaches `networks`. Reads the system's CAs once.
     ///
     /// # Errors
-    /// When the library for TLS does not work.
+    /// If the HTTPS client cannot be set up.
     pub fn new(networks: Networks, resolver: Arc<dyn Resolver>) -> Result<Self, rustls::Error> {
         Self::trusting(networks, resolver, RootCertStore::empty())
     }
 
-    /// As [`Poster::new`], and trusts the `extra` CAs besides the system's.
-    ///
-    /// # Errors
-    /// As [`Poster::new`].
+    /// Like [`Poster::new`], and also trusts the `extra` CAs.
     pub fn trusting(
         networks: Networks,
         resolver: Arc<dyn Resolver>,
         extra: RootCertStore,
     ) -> Result<Self, rustls::Error> {
-        let judge = Judge { resolver, networks };
-        let mut http = HttpConnector::new_with_resolver(judge.clone());
-        http.enforce_http(false);
-        http.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls(extra)?)
-            .https_or_http()
-            .enable_http1()
-            .wrap_connector(http);
-        let mut builder = Client::builder(TokioExecutor::new());
-        builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
-        Ok(Self {
-            client: builder.build(connector),
-            judge,
-        })
+        let resolver = CheckedResolver { resolver, networks };
+        let client = http_client_with(tls(extra)?)
+            .dns_resolver(resolver.clone())
+            // A proxy or a redirect could reach an address that was never checked.
+            .no_proxy()
+            .redirect(redirect::Policy::none())
+            .http1_only()
+            .connect_timeout(CONNECT_TIMEOUT)
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .build()
+            .map_err(|error| rustls::Error::General(describe_http_error(error)))?;
+        Ok(Self { client, resolver })
     }
 
-    /// Notes the status in `answered`, as soon as there is one.
-    async fn exchange(&self, webhook: Webhook, headers: &Headers, answered: &mut u32) -> Result<Vec<u8>, String> {
-        let target = Target::parse(&webhook.url, self.judge.networks).map_err(|refusal| refusal.to_string())?;
-        let uri: Uri = target.url.as_str().parse().map_err(|error| format!("{error}"))?;
-        let request = Request::post(uri)
+    /// Sets `status` as soon as it is known, so that the caller has it even if the body times out.
+    async fn exchange(&self, webhook: Webhook, headers: &Headers, status: &mut u32) -> Result<Vec<u8>, String> {
+        // This also checks IP literals, which never reach the resolver.
+        let target = Target::parse(&webhook.url, self.resolver.networks).map_err(|refusal| refusal.to_string())?;
+        let mut request = self
+            .client
+            .post(target.url)
             .header(CONTENT_TYPE, "application/json")
-            .header(USER_AGENT, concat!("weir/", env!("CARGO_PKG_VERSION")))
             .header("webhook-signature", webhook.signature)
-            .body(Full::from(webhook.body));
-        let mut request = request.map_err(|error| error.to_string())?;
+            .body(webhook.body);
         for (name, value) in headers.iter() {
-            let name = HeaderName::try_from(name).map_err(|error| error.to_string())?;
             let mut value = HeaderValue::try_from(value).map_err(|error| error.to_string())?;
             value.set_sensitive(true);
-            request.headers_mut().insert(name, value);
+            request = request.header(name, value);
         }
-        let response = self.client.request(request).await.map_err(|error| causes(&error))?;
-        let status = response.status();
-        *answered = status.as_u16().into();
-        if !status.is_success() {
-            return Err(format!("the receiver answered {status}"));
+        let response = request.send().await.map_err(describe_http_error)?;
+        *status = response.status().as_u16().into();
+        if !response.status().is_success() {
+            return Err(format!("the receiver answered {}", response.status()));
         }
-        // A longer one says nothing that is asked for.
-        let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
-        Ok(body.map(|body| body.to_bytes().to_vec()).unwrap_or_default())
+        // The status has accepted the wake. An oversized or broken body only means that the work is not reported done.
+        Ok(read_body(response).await.unwrap_or_default())
     }
+}
+
+/// Returns `None` if the body is incomplete or larger than [`MAX_RESPONSE_BYTES`].
+async fn read_body(mut response: Response) -> Option<Vec<u8>> {
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.ok()? {
+        if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
+            return None;
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Some(body)
 }
 
 /// Trusts `roots` and the system's CAs.
@@ -97,27 +95,21 @@ fn tls(mut roots: RootCertStore) -> Result<ClientConfig, rustls::Error> {
     let found = rustls_native_certs::load_native_certs();
     roots.add_parsable_certificates(found.certs);
     if roots.is_empty() {
-        tracing::warn!(errors = ?found.errors, "this system has no certificates: webhooks by HTTPS will fail");
+        tracing::warn!(errors = ?found.errors, "no system CA certificates found; HTTPS webhooks will fail");
     }
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(config.with_root_certificates(roots).with_no_client_auth())
 }
 
-/// An error with what led to it.
-fn causes(error: &dyn Error) -> String {
-    let causes = std::iter::successors(error.source(), |error| (*error).source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
-}
-
 #[async_trait]
 impl Transport for Poster {
     async fn check(&self, url: &str) -> Result<(), Refusal> {
-        let target = Target::parse(url, self.judge.networks)?;
+        let target = Target::parse(url, self.resolver.networks)?;
         if !target.has_name() {
             return Ok(());
         }
-        let addresses = self.judge.addresses(&target).await;
+        let addresses = self.resolver.addresses(&target).await;
         addresses
             .map(drop)
             .map_err(|why| Refusal::new(Code::WebhookUrlRejected, why))
@@ -133,9 +125,9 @@ impl Transport for Poster {
 
     async fn post_with_headers(&self, webhook: Webhook, headers: &Headers) -> (u32, Result<Vec<u8>, String>) {
         let (timeout, mut status) = (webhook.timeout, 0);
-        let answered = tokio::time::timeout(timeout, self.exchange(webhook, headers, &mut status)).await;
-        let answered = answered.unwrap_or_else(|_| Err(format!("the receiver did not answer within {timeout:?}")));
-        (status, answered)
+        let result = tokio::time::timeout(timeout, self.exchange(webhook, headers, &mut status)).await;
+        let result = result.unwrap_or_else(|_| Err(format!("the receiver did not answer within {timeout:?}")));
+        (status, result)
     }
 }
 
@@ -143,6 +135,7 @@ impl Transport for Poster {
 mod tests {
     use std::io;
     use std::net::IpAddr;
+    use std::process::Command;
 
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
@@ -150,7 +143,7 @@ mod tests {
 
     use super::*;
 
-    /// Leads every name to these, and no look-up leaves the process.
+    /// Resolves every name to these addresses, without a real lookup.
     struct Fixed(Vec<IpAddr>);
 
     #[async_trait]
@@ -165,11 +158,12 @@ mod tests {
         Poster::new(Networks::Loopback, Arc::new(Fixed(addresses))).unwrap()
     }
 
-    /// Gives one answer, and returns the request.
-    async fn receiver(response: &'static str) -> (u16, JoinHandle<String>) {
+    /// Sends one response, and returns the request.
+    async fn receiver(response: &str) -> (u16, JoinHandle<String>) {
+        let response = response.to_owned();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let answering = async move {
+        let serve = async move {
             let (mut socket, _) = listener.accept().await.unwrap();
             let mut request = Vec::new();
             while !request.ends_with(b"{}") {
@@ -178,7 +172,7 @@ mod tests {
             socket.write_all(response.as_bytes()).await.unwrap();
             String::from_utf8(request).unwrap()
         };
-        (port, tokio::spawn(answering))
+        (port, tokio::spawn(serve))
     }
 
     fn webhook(url: String) -> Webhook {
@@ -226,5 +220,47 @@ mod tests {
         let failure = inwards.post(webhook(url.to_owned())).await.unwrap_err();
         assert!(failure.contains("may not reach"), "{failure}");
         assert!(poster(&["1.1.1.1"]).check(url).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn an_oversized_response_body_is_dropped() {
+        for (sent, kept) in [(MAX_RESPONSE_BYTES, MAX_RESPONSE_BYTES), (MAX_RESPONSE_BYTES + 1, 0)] {
+            let body = "x".repeat(sent);
+            let (port, _request) = receiver(&format!("HTTP/1.1 200 OK\r\ncontent-length: {sent}\r\n\r\n{body}")).await;
+            let response = poster(&[]).post(webhook(format!("http://127.0.0.1:{port}/"))).await;
+            assert_eq!(response.unwrap().len(), kept);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_subscription_can_replace_the_default_headers() {
+        let (port, request) = receiver("HTTP/1.1 204 No Content\r\n\r\n").await;
+        let mut headers = Headers::default();
+        headers.insert("User-Agent", "mine").unwrap();
+        let webhook = webhook(format!("http://127.0.0.1:{port}/"));
+        assert_eq!(poster(&[]).post_with_headers(webhook, &headers).await.0, 204);
+        let request = request.await.unwrap();
+        let agents: Vec<_> = request.lines().filter(|line| line.starts_with("user-agent")).collect();
+        assert_eq!(agents, ["user-agent: mine"]);
+    }
+
+    /// Runs itself in a child process, because a test cannot change its own environment safely.
+    #[tokio::test]
+    async fn a_proxy_in_the_environment_is_ignored() {
+        const CHILD: &str = "WEBHOOK_TEST_HAS_PROXY";
+        if std::env::var_os(CHILD).is_some() {
+            let (port, _request) = receiver("HTTP/1.1 200 OK\r\ncontent-length: 6\r\n\r\ndirect").await;
+            let response = poster(&[]).post(webhook(format!("http://127.0.0.1:{port}/"))).await;
+            assert_eq!(response, Ok(b"direct".to_vec()));
+            return;
+        }
+        let (proxy, _request) = receiver("HTTP/1.1 502 Bad Gateway\r\ncontent-length: 0\r\n\r\n").await;
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        child.arg("a_proxy_in_the_environment_is_ignored").env(CHILD, "1");
+        child.envs(["HTTP_PROXY", "http_proxy"].map(|name| (name, format!("http://127.0.0.1:{proxy}"))));
+        child.env_remove("NO_PROXY").env_remove("no_proxy");
+        let output = tokio::task::spawn_blocking(move || child.output()).await;
+        let report = String::from_utf8(output.unwrap().unwrap().stdout).unwrap();
+        assert!(report.contains("ok. 1 passed"), "{report}");
     }
 }

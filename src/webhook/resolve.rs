@@ -1,21 +1,17 @@
-//! Host names, judged by all addresses to which they lead.
+//! DNS resolution that checks every address of a host.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use hyper_util::client::legacy::connect::dns::Name;
-use tower::Service;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use weir_subscription::{Networks, Refusal, Target};
 
-/// How long a look-up may take.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What looks names up.
+/// Resolves host names.
 #[async_trait]
 pub trait Resolver: Send + Sync + 'static {
     /// All addresses of a host.
@@ -34,14 +30,14 @@ impl Resolver for SystemResolver {
     }
 }
 
-/// A resolver that gives out addresses only if webhooks may reach all of them.
+/// A resolver that fails unless webhooks may reach all addresses of the host.
 #[derive(Clone)]
-pub(crate) struct Judge {
+pub(crate) struct CheckedResolver {
     pub(crate) resolver: Arc<dyn Resolver>,
     pub(crate) networks: Networks,
 }
 
-impl Judge {
+impl CheckedResolver {
     /// The addresses of a target's host.
     pub(crate) async fn addresses(&self, target: &Target) -> Result<Vec<IpAddr>, String> {
         let host = target.url.host_str().unwrap_or_default();
@@ -57,24 +53,15 @@ impl Judge {
     }
 }
 
-impl Service<Name> for Judge {
-    type Response = std::vec::IntoIter<SocketAddr>;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, name: Name) -> Self::Future {
-        let judge = self.clone();
+impl Resolve for CheckedResolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        let resolver = self.clone();
         Box::pin(async move {
-            // Only the host counts here: the rest of the URL was judged before.
-            let target = Target::parse(&format!("https://{name}/"), judge.networks);
-            let target = target.map_err(io::Error::other)?;
-            let addresses = judge.addresses(&target).await.map_err(io::Error::other)?;
-            let sockets: Vec<SocketAddr> = addresses.into_iter().map(|ip| (ip, 0).into()).collect();
-            Ok(sockets.into_iter())
+            // Only the host matters here: the rest of the URL was checked before the request.
+            let target = Target::parse(&format!("https://{}/", name.as_str()), resolver.networks)?;
+            let addresses = resolver.addresses(&target).await?;
+            let sockets: Addrs = Box::new(addresses.into_iter().map(|ip| SocketAddr::from((ip, 0))));
+            Ok(sockets)
         })
     }
 }

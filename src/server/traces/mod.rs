@@ -178,7 +178,7 @@ impl HttpClient for Collector {
             Ok((response, rejection))
         };
         let response = self.runtime.spawn(exchange).await?;
-        let (response, rejection) = response.map_err(|error| self.failed(http_client::describe(error)))?;
+        let (response, rejection) = response.map_err(|error| self.failed(weir_tls::describe_http_error(error)))?;
         if !response.status().is_success() {
             self.failed(format!("the collector responded with {}", response.status()));
         } else if let Some(rejection) = rejection {
