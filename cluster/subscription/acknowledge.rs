@@ -21,33 +21,35 @@ impl Service {
         &self,
         id: &str,
         token: &str,
-        said: Acknowledgement,
+        report: Acknowledgement,
         is_callback: bool,
     ) -> Result<bool, Refusal> {
-        let token = self.authenticate_report(id, token, &said).await?;
+        let token = self.authenticate_report(id, token, &report).await?;
         // A short-lived JWT may expire during the work. Its worker can finish, but not extend the lease.
-        if !said.done && token.expires_at.is_some_and(|end| self.wall_seconds() >= end) {
+        if !report.done && token.expires_at.is_some_and(|end| self.wall_seconds() >= end) {
             return Err(Refusal::new(
                 Code::TokenInvalid,
-                "the login that claimed the wake has expired",
+                "the token or JWT that claimed the wake has expired",
             ));
         }
         let ack = |(stream, offset): &(StreamName, Offset)| Ack {
             stream: stream.to_string(),
             position: offset.position(),
         };
-        let (fence, acks): (_, Vec<Ack>) = (token.fence, said.acks.iter().map(ack).collect());
+        let (fence, acks): (_, Vec<Ack>) = (token.fence, report.acks.iter().map(ack).collect());
         let known = self.load_acked(id, &acks).await?;
         known.check_worker(&fence, is_callback)?;
         self.require_active(&known)?;
-        // Before any stream is read: the refusal must not depend on streams that the worker has no right to.
+        // Check this before reading any stream, so that the error reveals nothing about streams the worker may not
+        // read.
         if let Some(ack) = acks.iter().find(|ack| !known.links.contains_key(&ack.stream)) {
             let text = format!("'{}' is not linked to the subscription", ack.stream);
             return Err(Refusal::new(Code::InvalidOffset, text));
         }
-        // A worker may have read beyond the known tail, and the end of its wake asks whether there is more.
+        // The worker may have read beyond the known tail, and ending the wake needs to know whether more data is
+        // pending.
         let mut streams: BTreeSet<String> = acks.iter().map(|ack| ack.stream.clone()).collect();
-        if said.done {
+        if report.done {
             streams.extend(unwatched(&known));
         }
         let seen = self
@@ -57,7 +59,7 @@ impl Service {
         let acknowledge = Acknowledge {
             fence,
             acks,
-            done: said.done,
+            done: report.done,
             seen,
             is_callback,
         };
@@ -67,8 +69,8 @@ impl Service {
         }
     }
 
-    pub(super) async fn release(&self, id: &str, token: &str, said: Acknowledgement) -> Result<(), Refusal> {
-        let fence = self.authenticate_report(id, token, &said).await?.fence;
+    pub(super) async fn release(&self, id: &str, token: &str, report: Acknowledgement) -> Result<(), Refusal> {
+        let fence = self.authenticate_report(id, token, &report).await?.fence;
         let known = self.load(id, Links::Active).await?;
         known.check_worker(&fence, false)?;
         let now = self.router().control_group(id)?.reported_now().steady.as_millis();
@@ -78,15 +80,15 @@ impl Service {
             self.recheck(&known, Before::WakeEnds).await;
         }
         match self.command(id, Action::Release(fence)).await {
-            // A stream that was created anew has ended the wake just now.
+            // Recreating a stream has just ended the wake.
             Err(refusal) if is_current && refusal.code == Code::Fenced => Ok(()),
             released => released.map(drop),
         }
     }
 
-    async fn authenticate_report(&self, id: &str, token: &str, said: &Acknowledgement) -> Result<WakeToken, Refusal> {
+    async fn authenticate_report(&self, id: &str, token: &str, report: &Acknowledgement) -> Result<WakeToken, Refusal> {
         let token = self.authenticate(id, token).await?;
-        if token.fence.generation != said.generation || token.fence.wake_id != said.wake_id {
+        if token.fence.generation != report.generation || token.fence.wake_id != report.wake_id {
             return Err(Refusal::new(Code::Fenced, "the token belongs to another wake"));
         }
         Ok(token)
@@ -100,7 +102,7 @@ impl Service {
         if acks.len() > limit {
             return Err(Refusal::new(
                 Code::InvalidRequest,
-                format!("acks may have {limit} items"),
+                format!("acks may have at most {limit} items"),
             ));
         }
         let streams = acks.iter().map(|ack| &ack.stream);
@@ -110,7 +112,7 @@ impl Service {
         self.load(id, Links::Named(streams.cloned().collect())).await
     }
 
-    /// Refuses acks of what is no offset, or lies in the middle of a JSON message: nobody could read on from there.
+    /// Rejects acks whose offset is malformed or inside a JSON message, since reading could not resume there.
     async fn check_boundaries(
         &self,
         known: &Subscription,
@@ -118,7 +120,7 @@ impl Service {
         seen: &StreamPositions,
     ) -> Result<(), Refusal> {
         let refused = |ack: &Ack| {
-            let text = format!("the offset of '{}' is none that the stream returned", ack.stream);
+            let text = format!("the offset for '{}' was not returned by that stream", ack.stream);
             Refusal::new(Code::InvalidOffset, text)
         };
         if let Some(ack) = acks.iter().find(|ack| ack.position == Offset::MAX.position()) {
@@ -134,7 +136,7 @@ impl Service {
             .filter(is_same)
             .map(|(stream, seen)| (stream, seen.tail))
             .collect();
-        // The two ends need no look.
+        // The start and the tail are always message boundaries.
         let is_inside = |ack: &&Ack| {
             tails
                 .get(&ack.stream)

@@ -10,7 +10,7 @@ use super::{Service, counters};
 use crate::write;
 
 impl Service {
-    /// Appends the event to the wake stream. The producer's numbers make a repetition no second event.
+    /// Appends the event to the wake stream. Producer headers make retries idempotent.
     pub(super) async fn announce(&self, subscription: &Subscription, wake: &Wake) -> Result<(), Refusal> {
         let failure = match self.suspended(subscription) {
             Some(reason) => Some(reason),
@@ -21,7 +21,11 @@ impl Service {
             },
         };
         if let Some(failure) = &failure {
-            tracing::info!(subscription = subscription.id, failure, "a wake is announced later");
+            tracing::info!(
+                subscription = subscription.id,
+                failure,
+                "announcing a wake failed; will retry"
+            );
         }
         let delivery = match failure {
             None => Delivery::Accepted,
@@ -46,10 +50,11 @@ impl Service {
         let mut seq = u64::from(wake.deliveries);
         loop {
             let is_json = content_type.as_ref().is_some_and(ContentType::is_json);
-            let payload = match is_json {
-                true => json::split(&event).ok(),
-                // Appends are not told apart there.
-                false => Payload::single(Bytes::from_iter(event.iter().copied().chain(*b"\n"))),
+            let payload = if is_json {
+                json::split(&event).ok()
+            } else {
+                // Other content types have no message boundaries, so end the event with a newline.
+                Payload::single(Bytes::from_iter(event.iter().copied().chain(*b"\n")))
             };
             let append = Append {
                 content_type: content_type.clone(),
@@ -67,7 +72,7 @@ impl Service {
             let written = self.router().write(&name, op, Precondition::default(), write::appended);
             match written.await.map_err(write::unconditional) {
                 Ok(_) | Err(AppendError::EpochFenced { .. }) => return Ok(()),
-                // An attempt before did not come through, or the wake stream is a new one.
+                // An earlier attempt was not applied, or the wake stream was recreated.
                 Err(AppendError::SequenceGap { expected, .. }) if expected < seq => seq = expected,
                 Err(AppendError::EpochMustStartAtZero) if seq > 0 => seq = 0,
                 Err(AppendError::ContentTypeMismatch(other)) if is_json => content_type = Some(other),

@@ -15,7 +15,7 @@ fn fingerprint(token: &TokenInfo) -> Vec<u8> {
 }
 
 impl Service {
-    /// The part of a claim's token that binds it to the worker's login.
+    /// Returns the part of a wake token that binds it to the worker's credentials.
     pub(super) fn bind(&self, login: Option<Owner>, expires_at: Option<u64>) -> WakeToken {
         let state = self.states.borrow();
         let name = login.as_ref().and_then(|login| login.token.as_ref());
@@ -37,7 +37,8 @@ impl Service {
         }
     }
 
-    /// Verifies a token. A forged one costs no read of a subscription, so its refusal cannot depend on one.
+    /// Verifies a token. A forged one is rejected without reading the subscription, so the error reveals nothing about
+    /// it.
     pub(super) async fn authenticate(&self, id: &str, text: &str) -> Result<WakeToken, Refusal> {
         self.check(id)?;
         let key = self.token_key().await?;

@@ -1,7 +1,7 @@
 //! Chooses the address in `callback_url` and `jwks_url`.
 //!
-//! The operator's `public_url` comes first. Otherwise it is the address of the latest PUT. If that names a node which is
-//! down, has moved, or belongs to the cluster that a backup came from, this node stands in.
+//! The operator's `public_url` takes precedence, then the address of the latest PUT. If that names a node which is
+//! down, has moved, or belongs to the cluster that a backup came from, this node's address is used.
 
 use weir_meta::NodeInfo;
 use weir_protocol::name::STREAM_ROOT;
@@ -11,12 +11,12 @@ use super::Service;
 use super::in_flight::{LOOPBACK, host};
 
 impl Service {
-    /// Sets the public root of all streams. The first one stays.
+    /// Sets the public base URL of all streams. Only the first call has an effect.
     pub(crate) fn name_root(&self, base_url: String) {
         let _ = self.base_url.set(base_url);
     }
 
-    /// Sets the scheme of this node's port for clients. The first one stays.
+    /// Sets the scheme of this node's client port. Only the first call has an effect.
     pub(crate) fn set_client_scheme(&self, scheme: &'static str) {
         let _ = self.client_scheme.set(scheme);
     }
@@ -41,8 +41,8 @@ impl Service {
             .max_by_key(|(_, in_use)| *in_use)
     }
 
-    /// Replaces the stored address by the one that clients and receivers get.
-    pub(super) fn correct_root(&self, subscription: &mut Subscription) {
+    /// Replaces the stored base URL with the one that clients and receivers should use.
+    pub(super) fn resolve_base_url(&self, subscription: &mut Subscription) {
         if let Some(base_url) = self.base_url.get().cloned().or_else(|| self.node_url(subscription)) {
             subscription.base_url = base_url;
         }

@@ -31,25 +31,26 @@ impl Service {
             // The claim is going to be refused.
             StreamPositions::default()
         } else if is_pending {
-            // Nobody watches streams during a wake. The worker can begin without those that do not respond.
+            // Pending streams are not watched during a wake. The worker can start without those whose group is
+            // unavailable.
             self.positions(unwatched(&known), Some(&known), Policy::BestEffort)
                 .await?
         } else {
             self.barrier(id).await?
         };
-        // A worker that gets an error must not hold the wake, so the key is read first.
+        // Read the key first: a failure after the claim would leave the wake held by a worker that got an error.
         let token_key = self.token_key().await?;
         let claim = async |seen| {
             let worker = worker.clone();
             self.command(id, Action::Claim(Claim { worker, seen })).await
         };
         let claimed = match claim(seen).await {
-            // What was pending is gone, and nobody has looked at the other streams.
+            // The pending streams are gone, and the others have not been checked yet.
             Err(refusal) if is_pending && refusal.code == Code::NoPendingWork => claim(self.barrier(id).await?).await?,
             claimed => claimed?,
         };
         let mut subscription = subscription_of(claimed)?;
-        // If this read fails, the worker does without the streams that have nothing pending.
+        // If this read fails, the response omits the streams without pending data.
         if names_quiet_links(&subscription)
             && let Ok(whole) = self.load(id, Links::All).await
             && whole.number == subscription.number

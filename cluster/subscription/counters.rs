@@ -9,22 +9,16 @@ const FAILING: &str = "weir_subscription_steps_failing";
 
 /// Describes the metrics to the recorder.
 pub(super) fn describe() {
-    metrics::describe_counter!(
-        WAKES,
-        "wakes that were delivered, or tried to be, by type of subscription"
-    );
-    metrics::describe_counter!(
-        DELIVERIES,
-        "attempts to deliver wakes by type of subscription and result"
-    );
-    metrics::describe_counter!(EXPIRED, "wakes whose worker was silent for longer than its lease");
+    metrics::describe_counter!(WAKES, "wakes with at least one delivery attempt, by subscription type");
+    metrics::describe_counter!(DELIVERIES, "attempts to deliver wakes, by subscription type and result");
+    metrics::describe_counter!(EXPIRED, "wakes whose lease expired");
     metrics::describe_gauge!(
         FAILING,
-        "groups whose subscriptions cannot be told of changes, and subscriptions that cannot be looked after"
+        "groups that cannot be notified of changes, plus subscriptions whose background work fails"
     );
 }
 
-/// An attempt to deliver a wake has ended.
+/// Counts a finished delivery attempt.
 pub(super) fn delivered(kind: &'static str, wake: &Wake, delivery: Delivery) {
     let result = match delivery {
         Delivery::Failed => "failed",
@@ -37,13 +31,13 @@ pub(super) fn delivered(kind: &'static str, wake: &Wake, delivery: Delivery) {
     metrics::counter!(DELIVERIES, "type" => kind, "result" => result).increment(1);
 }
 
-/// Sets how many steps fail at present.
+/// Sets the number of steps that are currently failing.
 pub(super) fn failing(steps: usize) {
     let steps = u32::try_from(steps).unwrap_or(u32::MAX);
     metrics::gauge!(FAILING).set(f64::from(steps));
 }
 
-/// A lease has ended without a word.
+/// Counts an expired lease.
 pub(super) fn expired() {
     metrics::counter!(EXPIRED).increment(1);
 }

@@ -26,13 +26,13 @@ impl Service {
             self.require_version(EXTENDED_FROM, "pending_only and webhook.headers")?;
         }
         let base_url = self.base_url_to_store(base_url, known.as_ref());
-        // A create with the same configuration, by somebody with the rights, resumes a suspended subscription.
+        // Repeating the create with sufficient permissions resumes a suspended subscription.
         let takes_over = known.as_ref().is_some_and(|known| self.suspended(known).is_some());
         let seen = match known {
             Some(_) => StreamPositions::default(),
             None => self.positions(config.streams.clone(), None, Policy::Required).await?,
         };
-        let draws = uuid::Uuid::new_v4().as_u64_pair();
+        let random = uuid::Uuid::new_v4().as_u64_pair();
         let create = Create {
             config,
             base_url_is_node: self.node_at(&base_url).is_some(),
@@ -43,14 +43,14 @@ impl Service {
             spellings,
         };
         let group = self.router().control_group(id)?;
-        let mut subscription = subscription_of(group.command_drawn(id, Action::Create(create), draws).await?)?;
-        let is_new = subscription.number == draws.0;
-        // Also after an attempt that was cut short: what comes after the answer must not be missed.
+        let mut subscription = subscription_of(group.command_drawn(id, Action::Create(create), random).await?)?;
+        let is_new = subscription.number == random.0;
+        // This also finishes an interrupted create, so that no stream created after the response is missed.
         if subscription.match_at.is_some() {
-            self.spread(&subscription).await?;
+            self.register_pattern(&subscription).await?;
             subscription = self.load(id, Links::All).await?;
         }
-        self.correct_root(&mut subscription);
+        self.resolve_base_url(&mut subscription);
         subscription.warnings = lints.into_warnings();
         Ok(Created { is_new, subscription })
     }

@@ -14,7 +14,7 @@ impl Service {
             Err(refusal) if refusal.code != Code::NotFound => return Err(refusal),
             _ => {}
         }
-        self.withdraw(&subscription).await;
+        self.unregister_pattern(&subscription).await;
         let watched = subscription.links.iter().filter(|(_, link)| link.watched);
         let watched = watched.map(|(stream, link)| (stream.clone(), link.seen)).collect();
         self.unwatch(&subscription, watched).await;

@@ -39,9 +39,9 @@ pub(crate) fn spawn(service: &Arc<Service>, supervisor: &Supervisor) {
 
 async fn count_failures(service: Arc<Service>) {
     loop {
-        // Counting also forgets old pauses.
-        service.unseen_groups.count();
-        counters::failing(service.silent_groups.count() + service.held_up.count());
+        // Counting also prunes old entries.
+        service.position_backoffs.count();
+        counters::failing(service.notify_backoffs.count() + service.upkeep_backoffs.count());
         sleep(SUBSCRIPTION_INTERVAL).await;
     }
 }
@@ -55,13 +55,13 @@ impl Service {
             Task::Webhooks => self.post_due(&group).await,
         };
         done.unwrap_or_else(|refusal| {
-            tracing::debug!(group = group.id(), ?task, %refusal, "a round of subscription work failed");
+            tracing::debug!(group = group.id(), ?task, %refusal, "subscription background task failed");
             SUBSCRIPTION_PAUSE
         })
     }
 }
 
-/// How long it is until `at`, by the steady clock.
+/// The time until `at` on the steady clock.
 pub(super) fn until(at: u64, now: u64) -> Duration {
     Duration::from_millis(at.saturating_sub(now))
 }

@@ -47,12 +47,12 @@ impl Service {
         Ok(all)
     }
 
-    /// Finds out what is not stored: whether a subscription is suspended, and how far streams have grown during a wake,
-    /// as their subscription is told only after it.
+    /// Fills in what is not stored: whether a subscription is suspended, and the current tails of streams, whose
+    /// changes are not reported during a wake.
     async fn describe(&self, subscriptions: &mut [Subscription], consistency: Consistency) {
         for subscription in &mut *subscriptions {
             subscription.suspended = self.suspended(subscription);
-            self.correct_root(subscription);
+            self.resolve_base_url(subscription);
         }
         // The positions of streams need a quorum.
         if consistency == Consistency::Eventual {
@@ -61,7 +61,7 @@ impl Service {
         let links = subscriptions.iter().flat_map(|subscription| &subscription.links);
         let stale = links.filter(|(_, link)| link.seen.exists() && !link.watched);
         let stale: BTreeSet<String> = stale.map(|(stream, _)| stream.clone()).collect();
-        // While a group is away, what is known is better than nothing.
+        // If a group is unavailable, keep the stored positions.
         let Ok(now) = self
             .positions(stale.into_iter().collect(), None, Policy::Required)
             .await

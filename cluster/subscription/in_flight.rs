@@ -83,7 +83,7 @@ struct Posts {
     subscriptions: BTreeSet<String>,
     quick: Pool<WEBHOOKS_UNDER_WAY, WEBHOOKS_PER_HOST>,
     slow: Pool<SLOW_WEBHOOKS, SLOW_WEBHOOKS_PER_HOST>,
-    /// Webhooks that found no room. Their subscriptions are not read again until there is some.
+    /// Webhooks that got no slot. Their subscriptions are not read again until one is free.
     waiting: BTreeMap<QueueEntry, Lane>,
 }
 
@@ -96,7 +96,7 @@ pub(super) struct Permit {
 }
 
 impl InFlight {
-    /// Whether a webhook is neither in flight nor known to lack room.
+    /// Whether a webhook is neither in flight nor still waiting for a slot.
     pub(super) fn may_begin(&self, entry: &QueueEntry) -> bool {
         let posts = self.0.lock();
         let has_room = posts.waiting.get(entry).is_none_or(|lane| posts.quick.has_room(lane));
@@ -111,7 +111,7 @@ impl InFlight {
         }
         if !posts.quick.has_room(&lane) {
             if posts.waiting.len() >= WEBHOOKS_WAITING {
-                // Some may have been deleted, or are another node's now.
+                // Some entries may belong to deleted subscriptions, or to groups that another node leads now.
                 posts.waiting.clear();
             }
             posts.waiting.insert(entry.clone(), lane);
@@ -130,7 +130,7 @@ impl InFlight {
 }
 
 impl Permit {
-    /// Moves the webhook to the pool of slow ones. Returns false if that has no room: the webhook has to end.
+    /// Moves the webhook to the slow pool. Returns false if that is full, in which case the caller must abort it.
     pub(super) fn slow_down(&mut self) -> bool {
         let mut posts = self.of.0.lock();
         if !self.is_slow && posts.slow.has_room(&self.lane) {
@@ -157,7 +157,7 @@ impl Drop for Permit {
 /// Stands for all names of this machine in [`host`].
 pub(super) const LOOPBACK: &str = "127.0.0.1";
 
-/// The host and port to which a URL leads, however they are written.
+/// The normalised host and port of a URL.
 pub(super) fn host(url: &str) -> Arc<str> {
     let Ok(url) = Url::parse(url) else {
         return url.into();
@@ -227,9 +227,9 @@ mod tests {
     #[test]
     fn a_busy_host_hides_no_other() {
         let in_flight = Arc::new(InFlight::default());
-        let place = |number: usize| (7, format!("{number:06}"));
+        let entry = |number: usize| (7, format!("{number:06}"));
         let (slow, other) = (lane("a", "slow"), lane("a", "other"));
-        let begin = |number, lane: &Lane| in_flight.begin(&place(number), lane.clone());
+        let begin = |number, lane: &Lane| in_flight.begin(&entry(number), lane.clone());
         let mut permits: Vec<Permit> = (0..WEBHOOKS_PER_HOST)
             .filter_map(|number| begin(number, &slow))
             .collect();
@@ -237,18 +237,18 @@ mod tests {
         assert!(begin(0, &slow).is_none());
         assert!(begin(100, &slow).is_none());
         assert_eq!(
-            [0, 100, 101].map(|number| in_flight.may_begin(&place(number))),
+            [0, 100, 101].map(|number| in_flight.may_begin(&entry(number))),
             [false, false, true]
         );
         permits.extend(begin(101, &other));
-        assert!(!in_flight.may_begin(&place(101)));
-        // Once one has ended, another may begin.
+        assert!(!in_flight.may_begin(&entry(101)));
+        // A freed slot admits the next webhook.
         drop(permits.remove(0));
-        assert!(in_flight.may_begin(&place(100)));
+        assert!(in_flight.may_begin(&entry(100)));
         assert!(begin(100, &slow).is_some());
     }
     #[test]
-    fn a_slow_webhook_leaves_its_place_to_others() {
+    fn a_slow_webhook_leaves_its_slot_to_others() {
         let in_flight = Arc::new(InFlight::default());
         let slow = lane("a", "slow");
         let mut begun = 0;
@@ -262,7 +262,7 @@ mod tests {
             assert!(permit.slow_down());
             permits.push(permit);
         }
-        // No more of them: these keep their places until they are given up.
+        // The slow pool is full, so these keep their slots until they are aborted.
         for _ in 0..WEBHOOKS_PER_HOST {
             let mut permit = begin().unwrap();
             assert!(!permit.slow_down());

@@ -1,4 +1,4 @@
-//! This node's copy of the cluster's secrets, and replacing the key that signs webhooks.
+//! Caches the cluster's secrets on this node, and rotates the webhook signing key.
 
 use std::sync::Arc;
 
@@ -10,30 +10,30 @@ use weir_subscription::{Action, Code, Refusal, Secrets, Seed, TokenKey};
 use super::Service;
 use crate::limits::KEYS_REREAD_AFTER;
 
-/// The first cluster version that can replace the key of webhooks' signatures.
+/// The first cluster version that can rotate the signing key.
 const ROTATED_FROM: u32 = 4;
 
-/// A copy of the secrets. The key of tokens never changes; the keys of signatures are read again once the copy is old.
+/// Cached secrets. The token key never changes; the signing keys are read again when the cache is stale.
 #[derive(Default)]
-pub(super) struct SecretsCopy(Mutex<Option<(Arc<Secrets>, Instant)>>);
+pub(super) struct SecretsCache(Mutex<Option<(Arc<Secrets>, Instant)>>);
 
-/// A new key for webhooks' signatures, which is published and will sign.
+/// A new webhook signing key that is published but not yet in use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NextKey {
-    /// Names it in the published set.
+    /// Its id in the JWKS.
     pub id: String,
-    /// How long it is until it signs, in milliseconds.
+    /// The time until it starts signing, in milliseconds.
     pub signs_in_ms: u64,
 }
 
-fn draw() -> Result<[u8; 32], Refusal> {
+fn random_key() -> Result<[u8; 32], Refusal> {
     let mut bytes = [0; 32];
-    let drawn = SystemRandom::new().fill(&mut bytes);
-    let failed = |_| Refusal::new(Code::Internal, "the system has no random numbers");
-    drawn.map(|()| bytes).map_err(failed)
+    let generated = SystemRandom::new().fill(&mut bytes);
+    let failed = |_| Refusal::new(Code::Internal, "the system's random number generator failed");
+    generated.map(|()| bytes).map_err(failed)
 }
 
-impl SecretsCopy {
+impl SecretsCache {
     fn get(&self) -> Option<(Arc<Secrets>, Instant)> {
         self.0.lock().clone()
     }
@@ -45,7 +45,7 @@ impl SecretsCopy {
 }
 
 impl Service {
-    /// Makes and checks workers' tokens.
+    /// The key that signs and verifies wake tokens.
     pub(super) async fn token_key(&self) -> Result<TokenKey, Refusal> {
         let secrets = match self.secrets.get() {
             Some((secrets, _)) => secrets,
@@ -54,8 +54,8 @@ impl Service {
         Ok(secrets.token_key())
     }
 
-    /// The secrets with the keys of webhooks' signatures as they are now. While their group does not respond, nobody can
-    /// replace a key there, and the copy is used.
+    /// Returns the secrets with the current signing keys. Falls back to the cache while their group is unavailable, as
+    /// no key can be rotated then.
     pub(super) async fn current_secrets(&self) -> Result<Arc<Secrets>, Refusal> {
         let copy = match self.secrets.get() {
             Some((secrets, read_at)) if read_at.elapsed() < KEYS_REREAD_AFTER => return Ok(secrets),
@@ -63,7 +63,7 @@ impl Service {
         };
         match (self.read_secrets().await, copy) {
             (Err(_), Some((secrets, _))) => {
-                // The next request need not wait for the group, too.
+                // Refresh the timestamp, so that the next request does not wait for the group as well.
                 self.secrets.set(&secrets);
                 Ok(secrets)
             }
@@ -71,33 +71,33 @@ impl Service {
         }
     }
 
-    /// Reads the secrets. They are drawn when they are first asked for.
+    /// Reads the secrets, and generates them on first use.
     async fn read_secrets(&self) -> Result<Arc<Secrets>, Refusal> {
         let group = self.router().control_group("")?;
         let mut found = group.secrets().await?;
         if found.is_none() {
-            let drawn = Secrets::new(draw()?, draw()?);
-            group.command("", Action::KeepSecrets(drawn)).await?;
-            // Another node may have been first.
+            let generated = Secrets::new(random_key()?, random_key()?);
+            group.command("", Action::KeepSecrets(generated)).await?;
+            // Another node may have stored its secrets first.
             found = group.secrets().await?;
         }
-        let missing = || Refusal::new(Code::Unavailable, "the cluster's keys are not there yet");
+        let missing = || Refusal::new(Code::Unavailable, "the cluster's keys have not been generated yet");
         let secrets = Arc::new(found.ok_or_else(missing)?);
         self.secrets.set(&secrets);
         Ok(secrets)
     }
 
-    /// Publishes a new key for webhooks' signatures. It signs once every receiver can know it. If a new key waits for that
-    /// already, there is no other one.
+    /// Publishes a new signing key, which is used once all receivers have had time to fetch it. If one is already
+    /// pending, returns that one.
     pub(crate) async fn rotate_key(&self) -> Result<NextKey, Refusal> {
-        self.require_version(ROTATED_FROM, "new keys for the signatures of webhooks")?;
+        self.require_version(ROTATED_FROM, "signing key rotations")?;
         self.read_secrets().await?;
         let group = self.router().control_group("")?;
-        group.command("", Action::RotateKey(Seed::new(draw()?))).await?;
+        group.command("", Action::RotateKey(Seed::new(random_key()?))).await?;
         let secrets = self.read_secrets().await?;
         let (key, signs_at) = secrets
             .next_key()
-            .ok_or_else(|| Refusal::new(Code::Internal, "the new key is not there"))?;
+            .ok_or_else(|| Refusal::new(Code::Internal, "the new signing key was not stored"))?;
         let now = group.reported_now().steady.as_millis();
         Ok(NextKey {
             id: key.id().to_owned(),

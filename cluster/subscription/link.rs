@@ -23,8 +23,8 @@ impl Service {
             stream: stream.to_string(),
         };
         self.command(id, Action::Unlink(unlink)).await?;
-        // Others are removed when their stream changes, but this one may never come back. A later link does not know
-        // its old life, so that watch stays.
+        // Other watches are removed at the stream's next change, but a deleted stream may never change again. This is
+        // safe: a later link does not know the old incarnation, so its watch does not match.
         let link = known.links.get(stream.as_str());
         if let Some(link) = link.filter(|link| link.watched && link.seen.incarnation > 0 && link.seen.gone) {
             self.unwatch(&known, vec![(stream.to_string(), link.seen)]).await;

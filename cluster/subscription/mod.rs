@@ -1,11 +1,11 @@
-//! Subscriptions between groups: a subscription lives in the group of its id, its streams in theirs.
+//! Subscriptions across groups: a subscription lives in the group of its id, and each stream in its own.
 //!
-//! | file | what it holds |
+//! | file | contents |
 //! |---|---|
 //! | `service` | shared state; the trait `Subscriptions` |
 //! | `create`, `get`, `update`, `delete`, `link` | operations of clients |
 //! | `claim`, `authenticate`, `acknowledge` | operations of workers |
-//! | `duties`, `pauses` | rounds of background work for the groups that this node leads; backoff of failed steps |
+//! | `duties`, `backoffs` | rounds of background work for the groups that this node leads; backoff of failed steps |
 //! | `relay` | round: delivers change notifications to subscriptions |
 //! | `upkeep` | round: sets watches, announces wakes, ends leases |
 //! | `webhook`, `in_flight` | round: posts webhooks; limits on concurrent ones |
@@ -13,18 +13,19 @@
 //! | `announce` | appends events to wake streams |
 //! | `positions`, `recheck` | fetches the positions of streams; updates them during a wake |
 //! | `base_url` | the address at which receivers reach the cluster |
-//! | `keys` | the cluster's secrets, and replacing the key that signs webhooks |
-//! | `owner` | whether the rights of a subscription's creator still cover it |
+//! | `keys` | the cluster's secrets, and rotation of the signing key |
+//! | `owner` | whether the permissions of a subscription's creator still cover it |
 //! | `counters` | metrics of wakes |
 //!
 //! Invariants:
-//! - Pending work is stored, and the group's leader does it. A crash loses none.
-//! - Every step may be done twice.
-//! - A slow receiver holds up nobody else, and a group that does not respond only those who need it.
+//! - Pending work is stored and done by the group's leader, so a crash loses none.
+//! - Every step is idempotent.
+//! - A slow receiver delays no other, and an unavailable group delays only the subscriptions that need it.
 
 mod acknowledge;
 mod announce;
 mod authenticate;
+mod backoffs;
 mod base_url;
 mod claim;
 mod counters;
@@ -37,7 +38,6 @@ mod keys;
 mod link;
 mod owner;
 mod pattern;
-mod pauses;
 mod positions;
 mod recheck;
 mod relay;

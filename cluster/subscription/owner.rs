@@ -1,4 +1,4 @@
-//! Suspends subscriptions whose creator has lost the rights to them.
+//! Suspends subscriptions whose creator has lost the necessary permissions.
 
 use weir_auth::{Grants, Right};
 use weir_subscription::{Code, Reach, Refusal, Subscription};
@@ -12,8 +12,8 @@ impl Service {
         self.suspended(subscription).map(refusal).map_or(Ok(()), Err)
     }
 
-    /// Why a subscription is suspended, if it is. Then nobody is woken for it, and nobody can claim its wakes. Judges
-    /// the links that were read.
+    /// Returns why a subscription is suspended, if it is. Its wakes are then neither delivered nor claimable. Only the
+    /// loaded links are checked.
     pub(super) fn suspended(&self, subscription: &Subscription) -> Option<String> {
         let name = subscription.owner.as_ref()?.token.as_ref()?;
         let state = self.states.borrow();
@@ -24,7 +24,7 @@ impl Service {
         if token.expires_at.is_some_and(|end| now >= end) {
             return Some(format!("the token '{name}' that created it has expired"));
         }
-        // Somebody may have created the token anew, with other rights.
+        // The token may have been recreated with other permissions.
         let grants = Grants::of_stored(token.grants.iter().map(String::as_str));
         let lacks = |reach: &Reach| match reach {
             Reach::Itself => !grants.allow(Right::Subscribe, &subscription.id),
@@ -32,7 +32,7 @@ impl Service {
             Reach::Below(path) => !grants.allow_below(Right::Read, path),
             Reach::WakeStream(stream) => !grants.allow(Right::Append, stream),
         };
-        // Links that were added later count as the owner's.
+        // The owner also needs permission for links that were added later.
         let named = subscription.links.iter().filter(|(_, link)| link.explicit);
         let lacks_link = named
             .map(|(stream, _)| stream)

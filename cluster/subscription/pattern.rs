@@ -1,4 +1,4 @@
-//! Telling every group of a pattern, and finding the streams that match already.
+//! Registers a pattern in every group, and links the existing streams that match it.
 
 use futures_util::future::try_join_all;
 use weir_protocol::{Consistency, ListError, ListRequest, Streams as _};
@@ -18,16 +18,16 @@ pub(super) fn pattern_of(subscription: &Subscription) -> Option<Pattern> {
 }
 
 impl Service {
-    /// Has every group link new streams first, and links those that are there after that: none falls in between.
-    pub(super) async fn spread(&self, subscription: &Subscription) -> Result<(), Refusal> {
+    /// Registers the pattern before listing the existing streams, so that no stream created in between is missed.
+    pub(super) async fn register_pattern(&self, subscription: &Subscription) -> Result<(), Refusal> {
         let Some((pattern, glob)) = pattern_of(subscription).zip(subscription.config.glob()) else {
             return Ok(());
         };
         let groups = self.router().groups();
-        let told = groups
+        let commands = groups
             .iter()
             .map(|group| group.command("", Action::SetPattern(pattern.clone())));
-        try_join_all(told).await?;
+        try_join_all(commands).await?;
         let mut request = ListRequest {
             prefix: glob.prefix(),
             after: None,
@@ -59,22 +59,22 @@ impl Service {
         }
     }
 
-    /// Has every group forget the pattern of a subscription that is gone. A group that does not hear of it does so when it
-    /// tells the subscription of a stream next.
-    pub(super) async fn withdraw(&self, subscription: &Subscription) {
+    /// Removes a deleted subscription's pattern from every group. A group that misses this removes it when its next
+    /// notification finds the subscription gone.
+    pub(super) async fn unregister_pattern(&self, subscription: &Subscription) {
         if let Some(pattern) = pattern_of(subscription) {
             let groups = self.router().groups();
-            let told = groups
+            let commands = groups
                 .iter()
                 .map(|group| group.command("", Action::DropPattern(pattern.clone())));
-            if let Err(refusal) = try_join_all(told).await {
-                tracing::debug!(%refusal, "a pattern is withdrawn later");
+            if let Err(refusal) = try_join_all(commands).await {
+                tracing::debug!(%refusal, "removing a pattern failed; its next match will remove it");
             }
         }
     }
 }
 
-/// Whether a subscription is not there any more, or never was.
+/// Whether the error means that the subscription does not exist.
 pub(super) fn is_gone(refusal: &Refusal) -> bool {
     refusal.code == Code::NotFound
 }

@@ -30,8 +30,8 @@ pub(super) enum Policy {
     Background,
 }
 
-/// The streams whose changes the subscription may not be notified of. A pending link counts: its watch
-/// may be spent.
+/// The streams whose changes the subscription may not be notified of. This includes pending links, whose watch may have
+/// fired already.
 pub(super) fn unwatched(subscription: &Subscription) -> Vec<String> {
     let links = subscription
         .links
@@ -58,10 +58,10 @@ impl Service {
             streams.retain(|stream| {
                 !self
                     .group_of(stream)
-                    .is_some_and(|group| self.unseen_groups.has(&group))
+                    .is_some_and(|group| self.position_backoffs.is_waiting(&group))
             });
         }
-        let mut silent: BTreeSet<u64> = streams.iter().filter_map(|stream| self.group_of(stream)).collect();
+        let mut timed_out: BTreeSet<u64> = streams.iter().filter_map(|stream| self.group_of(stream)).collect();
         let fetched = stream::iter(streams)
             .map(fetch)
             .buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY);
@@ -71,15 +71,15 @@ impl Service {
             .await;
         let positions: StreamPositions = fetched.into_iter().flatten().collect();
         for group in positions.streams.iter().filter_map(|stream| self.group_of(stream)) {
-            self.unseen_groups.end(&group);
-            silent.remove(&group);
+            self.position_backoffs.clear(&group);
+            timed_out.remove(&group);
         }
         let timeout = Refusal::new(
             Code::Unavailable,
             "a group did not return the positions of its streams in time",
         );
-        for group in silent {
-            self.unseen_groups.begin(group, &timeout);
+        for group in timed_out {
+            self.position_backoffs.fail(group, &timeout);
         }
         Ok(positions)
     }
@@ -110,7 +110,7 @@ impl Service {
     }
 }
 
-/// A name that was checked when it came in.
+/// Parses a name that was validated on input.
 pub(super) fn name_of(stream: &str) -> Result<StreamName, Refusal> {
     StreamName::new(stream).map_err(|error| Refusal::new(Code::Internal, format!("{stream:?}: {error}")))
 }

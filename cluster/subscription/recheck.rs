@@ -43,7 +43,7 @@ impl Service {
         }
         let updated = self.command(&subscription.id, Action::Watching(watching)).await;
         if let Err(refusal) = &updated {
-            tracing::debug!(subscription = subscription.id, %refusal, "a wake keeps its old positions");
+            tracing::debug!(subscription = subscription.id, %refusal, "updating a wake's stream positions failed");
         }
         updated.is_ok()
     }

@@ -1,4 +1,4 @@
-//! Telling subscriptions of streams that have changed. A note stays until everybody was told.
+//! Delivers change notifications to subscriptions. A notification is kept until all its watchers have received it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,73 +12,86 @@ use crate::group::Group;
 use crate::limits::{NOTES_PER_ROUND, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, WATCHERS_PER_NOTE};
 
 impl Service {
-    /// Delivers the group's notes, except to groups that did not respond just now. Returns how long it is until the
-    /// next round.
+    /// Delivers the group's notifications, except to groups that are backing off. Returns the delay until the next
+    /// round.
     pub(super) async fn relay(&self, group: &Group) -> Result<Duration, Refusal> {
-        let (routing, silent) = (self.router().context().routing.now(), Arc::clone(&self.silent_groups));
-        let may_be_told = move |id: &str| !routing.control_group(id).is_some_and(|group| silent.has(&group));
-        let notes = group.notes(NOTES_PER_ROUND, WATCHERS_PER_NOTE, may_be_told).await?;
-        let is_full = |note: &Notification| note.watchers.len() == WATCHERS_PER_NOTE;
-        let more = notes.len() == NOTES_PER_ROUND || notes.iter().any(is_full);
-        let told = notes.into_iter().map(|note| self.tell(group, note));
-        let told: Vec<bool> = join_all(told).await.into_iter().collect::<Result<_, _>>()?;
-        Ok(match more {
-            true => Duration::ZERO,
-            false if told.contains(&false) => SUBSCRIPTION_PAUSE,
-            false => SUBSCRIPTION_INTERVAL,
+        let (routing, backoffs) = (self.router().context().routing.now(), Arc::clone(&self.notify_backoffs));
+        let may_notify = move |id: &str| {
+            !routing
+                .control_group(id)
+                .is_some_and(|group| backoffs.is_waiting(&group))
+        };
+        let notifications = group.notes(NOTES_PER_ROUND, WATCHERS_PER_NOTE, may_notify).await?;
+        let is_full = |notification: &Notification| notification.watchers.len() == WATCHERS_PER_NOTE;
+        let more = notifications.len() == NOTES_PER_ROUND || notifications.iter().any(is_full);
+        let results = notifications
+            .into_iter()
+            .map(|notification| self.fan_out(group, notification));
+        let results: Vec<bool> = join_all(results).await.into_iter().collect::<Result<_, _>>()?;
+        Ok(if more {
+            Duration::ZERO
+        } else if results.contains(&false) {
+            SUBSCRIPTION_PAUSE
+        } else {
+            SUBSCRIPTION_INTERVAL
         })
     }
 
-    /// Tells one subscription at once, wherever the streams are: who asks for it must not miss an answered append.
+    /// Delivers one subscription's outstanding notifications from all groups, so that a claim sees every acknowledged
+    /// append.
     pub(super) async fn catch_up(&self, id: &str) -> Result<(), Refusal> {
         let groups = self.router().groups();
-        let told = groups.iter().map(async |group| {
-            for note in group.notes_for(id).await?.unwrap_or_default().notes {
-                for watcher in &note.watchers {
-                    self.notify(group, &note, watcher).await?;
+        let results = groups.iter().map(async |group| {
+            for notification in group.notes_for(id).await?.unwrap_or_default().notes {
+                for watcher in &notification.watchers {
+                    self.notify(group, &notification, watcher).await?;
                 }
             }
             Ok::<(), Refusal>(())
         });
-        try_join_all(told).await.map(drop)
+        try_join_all(results).await.map(drop)
     }
 
-    /// Tells the note's watchers, and removes the watches of those who were told. Returns whether all were.
-    async fn tell(&self, group: &Group, mut note: Notification) -> Result<bool, Refusal> {
+    /// Notifies the watchers, and removes the watches of those that were reached. Returns whether all were.
+    async fn fan_out(&self, group: &Group, mut notification: Notification) -> Result<bool, Refusal> {
         if weir_mutant::is(weir_mutant::Mutant::ForgetNoteEarly) {
-            group.command(&note.stream, Action::Settle(note.clone())).await?;
+            group
+                .command(&notification.stream, Action::Settle(notification.clone()))
+                .await?;
         }
-        let told = note.watchers.iter().map(async |watcher| {
-            let told = self.notify(group, &note, watcher).await;
+        let results = notification.watchers.iter().map(async |watcher| {
+            let result = self.notify(group, &notification, watcher).await;
             let subscriptions = self.router().control_group(&watcher.id)?.id();
-            match &told {
-                Ok(()) => self.silent_groups.end(&subscriptions),
-                Err(refusal) => self.silent_groups.begin(subscriptions, refusal),
+            match &result {
+                Ok(()) => self.notify_backoffs.clear(&subscriptions),
+                Err(refusal) => self.notify_backoffs.fail(subscriptions, refusal),
             }
-            told
+            result
         });
-        let mut told = join_all(told).await.into_iter();
-        let count = note.watchers.len();
-        note.watchers.retain(|_| told.next().is_some_and(|told| told.is_ok()));
-        let are_all_told = note.watchers.len() == count;
-        note.is_whole &= are_all_told;
-        if note.is_whole || !note.watchers.is_empty() {
-            let stream = note.stream.clone();
-            group.command(&stream, Action::Settle(note)).await?;
+        let mut results = join_all(results).await.into_iter();
+        let count = notification.watchers.len();
+        notification
+            .watchers
+            .retain(|_| results.next().is_some_and(|result| result.is_ok()));
+        let all_notified = notification.watchers.len() == count;
+        notification.is_whole &= all_notified;
+        if notification.is_whole || !notification.watchers.is_empty() {
+            let stream = notification.stream.clone();
+            group.command(&stream, Action::Settle(notification)).await?;
         }
-        Ok(are_all_told)
+        Ok(all_notified)
     }
 
-    async fn notify(&self, group: &Group, note: &Notification, watcher: &Watcher) -> Result<(), Refusal> {
+    async fn notify(&self, group: &Group, notification: &Notification, watcher: &Watcher) -> Result<(), Refusal> {
         let change = Notify {
             number: watcher.number,
-            stream: note.stream.clone(),
-            seen: note.seen,
+            stream: notification.stream.clone(),
+            seen: notification.seen,
             is_match: watcher.matched.is_some(),
         };
         match self.command(&watcher.id, Action::Notify(change)).await {
             Err(refusal) if is_gone(&refusal) => match &watcher.matched {
-                // Its pattern should have gone with it.
+                // The subscription was deleted, but its pattern was left behind.
                 Some(pattern) => {
                     let pattern = Pattern {
                         id: watcher.id.clone(),

@@ -13,38 +13,38 @@ use weir_subscription::{
     StreamPositions, Subscription, Subscriptions, Transport, Update,
 };
 
+use super::backoffs::Backoffs;
 use super::counters;
 use super::in_flight::InFlight;
-use super::keys::SecretsCopy;
-use super::pauses::Pauses;
+use super::keys::SecretsCache;
 use crate::limits::{LONGEST_GROUP_PAUSE, LONGEST_SUBSCRIPTION_PAUSE};
 use crate::router::Router;
 use crate::streams::ClusterStreams;
 
-/// The cluster version that brought subscriptions.
+/// The first cluster version with subscriptions.
 const SUPPORTED_FROM: u32 = 3;
 
-/// The cluster version that brought fenced watches, tokens that name a login, and the options of deliveries.
+/// The first cluster version with fenced watches, wake tokens bound to credentials, and delivery options.
 pub(super) const EXTENDED_FROM: u32 = 5;
 
-/// Subscriptions of the whole cluster, as one node serves them and looks after them.
+/// Serves requests for the cluster's subscriptions, and runs their background work on this node.
 pub(crate) struct Service {
     streams: Arc<ClusterStreams>,
     transport: OnceLock<Arc<dyn Transport>>,
-    /// The root of all streams as clients know it, if the operator says so.
+    /// The public base URL of all streams, if configured.
     pub(super) base_url: OnceLock<String>,
     /// The scheme of this node's port for clients.
     pub(super) client_scheme: OnceLock<&'static str>,
     /// The control plane's state, which has the tokens.
     pub(super) states: watch::Receiver<Arc<MetaState>>,
-    pub(super) secrets: SecretsCopy,
+    pub(super) secrets: SecretsCache,
     pub(super) in_flight: Arc<InFlight>,
-    /// Groups whose subscriptions could not be told of changes.
-    pub(super) silent_groups: Arc<Pauses<u64>>,
-    /// Groups that did not say in time how their streams are.
-    pub(super) unseen_groups: Pauses<u64>,
-    /// Subscriptions that could not be looked after.
-    pub(super) held_up: Arc<Pauses<String>>,
+    /// Groups whose subscriptions could not be notified.
+    pub(super) notify_backoffs: Arc<Backoffs<u64>>,
+    /// Groups that did not return stream positions in time.
+    pub(super) position_backoffs: Backoffs<u64>,
+    /// Subscriptions whose upkeep failed.
+    pub(super) upkeep_backoffs: Arc<Backoffs<String>>,
 }
 
 pub(super) fn subscription_of(response: Response) -> Result<Subscription, Refusal> {
@@ -57,7 +57,7 @@ pub(super) fn subscription_of(response: Response) -> Result<Subscription, Refusa
 pub(super) fn unexpected(response: &Response) -> Refusal {
     Refusal::new(
         Code::Internal,
-        format!("a command had another command's answer: {response:?}"),
+        format!("unexpected response to a command: {response:?}"),
     )
 }
 
@@ -74,14 +74,11 @@ impl Service {
             base_url: OnceLock::new(),
             client_scheme: OnceLock::new(),
             states,
-            secrets: SecretsCopy::default(),
+            secrets: SecretsCache::default(),
             in_flight: Arc::default(),
-            silent_groups: Arc::new(Pauses::new(
-                "telling a group's subscriptions of changes",
-                LONGEST_GROUP_PAUSE,
-            )),
-            unseen_groups: Pauses::new("looking at a group's streams", LONGEST_SUBSCRIPTION_PAUSE),
-            held_up: Arc::new(Pauses::new("looking after a subscription", LONGEST_SUBSCRIPTION_PAUSE)),
+            notify_backoffs: Arc::new(Backoffs::new("notifying a group's subscriptions", LONGEST_GROUP_PAUSE)),
+            position_backoffs: Backoffs::new("reading a group's stream positions", LONGEST_SUBSCRIPTION_PAUSE),
+            upkeep_backoffs: Arc::new(Backoffs::new("subscription upkeep", LONGEST_SUBSCRIPTION_PAUSE)),
         }
     }
 
@@ -93,9 +90,8 @@ impl Service {
         &self.streams.router
     }
 
-    /// Has webhooks posted by `transport` from now on.
+    /// Sets the transport for webhooks. Only the first call has an effect.
     pub(crate) fn post_by(&self, transport: Arc<dyn Transport>) {
-        // The first one stays.
         let _ = self.transport.set(transport);
     }
 
@@ -108,41 +104,41 @@ impl Service {
         self.transport.get()
     }
 
-    /// Whether the cluster's version knows subscriptions.
+    /// Whether the cluster version supports subscriptions.
     pub(super) fn is_supported(&self) -> bool {
         self.router().context().versions.running() >= SUPPORTED_FROM
     }
 
-    /// Whether all nodes know what came with [`EXTENDED_FROM`].
+    /// Whether the cluster version is at least [`EXTENDED_FROM`].
     pub(super) fn is_extended(&self) -> bool {
         self.router().context().versions.running() >= EXTENDED_FROM
     }
 
-    /// Refuses what this cluster's version does not know yet.
+    /// Fails if the cluster version is below `needed`.
     pub(super) fn require_version(&self, needed: u32, what: &str) -> Result<(), Refusal> {
         let running = self.router().context().versions.running();
         if running >= needed {
             return Ok(());
         }
         let text = format!(
-            "{what} come with cluster version {needed}, and this cluster has version {running}: it rises when all nodes have \
-             a newer Weir"
+            "{what} need cluster version {needed}, but this cluster has version {running}; upgrade all nodes first"
         );
         Err(Refusal::new(Code::NotSupported, text))
     }
 
     pub(super) fn check(&self, id: &str) -> Result<(), Refusal> {
         self.require_version(SUPPORTED_FROM, "subscriptions")?;
-        match id.is_empty() || id.len() > MAX_ID_BYTES || id.chars().any(char::is_control) {
-            true => Err(Refusal::new(
+        if id.is_empty() || id.len() > MAX_ID_BYTES || id.chars().any(char::is_control) {
+            Err(Refusal::new(
                 Code::InvalidRequest,
-                format!("a subscription's id has 1 to {MAX_ID_BYTES} bytes and no control characters"),
-            )),
-            false => Ok(()),
+                format!("a subscription id must have 1 to {MAX_ID_BYTES} bytes and no control characters"),
+            ))
+        } else {
+            Ok(())
         }
     }
 
-    /// Has a command applied in the group of a subscription.
+    /// Proposes a command to the subscription's group, and returns its result.
     pub(super) async fn command(&self, id: &str, action: Action) -> Result<Response, Refusal> {
         self.router().control_group(id)?.command(id, action).await
     }
@@ -245,14 +241,14 @@ impl Subscriptions for Service {
         &self,
         id: &str,
         token: &str,
-        said: Acknowledgement,
+        report: Acknowledgement,
         is_callback: bool,
     ) -> Result<bool, Refusal> {
-        self.acknowledge(id, token, said, is_callback).await
+        self.acknowledge(id, token, report, is_callback).await
     }
 
-    async fn release(&self, id: &str, token: &str, said: Acknowledgement) -> Result<(), Refusal> {
-        self.release(id, token, said).await
+    async fn release(&self, id: &str, token: &str, report: Acknowledgement) -> Result<(), Refusal> {
+        self.release(id, token, report).await
     }
 
     async fn keys(&self) -> Result<Vec<Value>, Refusal> {

@@ -1,4 +1,4 @@
-//! The duties of a subscription's leader: it sets watches, appends events and ends leases.
+//! The leader's periodic work for subscriptions: setting watches, announcing wakes and expiring leases.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,33 +16,33 @@ use crate::group::Group;
 use crate::limits::{SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, UPKEEP_PER_ROUND, WATCHES_PER_ROUND};
 
 impl Service {
-    /// Looks after the subscriptions that are due. Returns how long it is until the next one is.
+    /// Processes the subscriptions that are due. Returns the delay until the next one is.
     pub(super) async fn upkeep(&self, group: &Group) -> Result<Duration, Refusal> {
-        let held_up = Arc::clone(&self.held_up);
-        let is_free = move |(_, id): &QueueEntry| !held_up.has(id);
-        let queue = group.queued(Queue::Upkeep, UPKEEP_PER_ROUND, is_free).await?;
+        let upkeep_backoffs = Arc::clone(&self.upkeep_backoffs);
+        let is_ready = move |(_, id): &QueueEntry| !upkeep_backoffs.is_waiting(id);
+        let queue = group.queued(Queue::Upkeep, UPKEEP_PER_ROUND, is_ready).await?;
         let now = group.now().steady.as_millis();
         let (due, later): (Vec<_>, Vec<_>) = queue.into_iter().partition(|(at, _)| *at <= now);
-        let looked_after = due.iter().map(|(_, id)| self.look_after(group, id, now));
-        let mut pause = match later.first() {
+        let results = due.iter().map(|(_, id)| self.run_upkeep(group, id, now));
+        let mut delay = match later.first() {
             Some((at, _)) => until(*at, now),
             None if due.len() == UPKEEP_PER_ROUND => Duration::ZERO,
             None => SUBSCRIPTION_INTERVAL,
         };
-        for ((_, id), result) in due.iter().zip(join_all(looked_after).await) {
+        for ((_, id), result) in due.iter().zip(join_all(results).await) {
             match result {
                 Err(refusal) if !is_gone(&refusal) && refusal.code != Code::Fenced => {
-                    tracing::debug!(subscription = id, %refusal, "a subscription is looked after later");
-                    self.held_up.begin(id.clone(), &refusal);
-                    pause = pause.min(SUBSCRIPTION_PAUSE);
+                    tracing::debug!(subscription = id, %refusal, "subscription upkeep failed; will retry");
+                    self.upkeep_backoffs.fail(id.clone(), &refusal);
+                    delay = delay.min(SUBSCRIPTION_PAUSE);
                 }
-                _ => self.held_up.end(id),
+                _ => self.upkeep_backoffs.clear(id),
             }
         }
-        Ok(pause)
+        Ok(delay)
     }
 
-    async fn look_after(&self, group: &Group, id: &str, now: u64) -> Result<(), Refusal> {
+    async fn run_upkeep(&self, group: &Group, id: &str, now: u64) -> Result<(), Refusal> {
         if id.is_empty() {
             return group.command("", Action::TurnKeys(Nothing {})).await.map(drop);
         }
@@ -59,15 +59,15 @@ impl Service {
             counters::expired();
             return Ok(());
         }
-        // Each may need a group that does not respond, and the others can be done all the same.
+        // One step may fail on an unavailable group; the others still run.
         let matched = if duties.matches {
-            self.spread(&subscription).await
+            self.register_pattern(&subscription).await
         } else {
             Ok(())
         };
-        // The others follow in the next rounds.
-        let some = duties.watches.into_iter().take(WATCHES_PER_ROUND).collect();
-        let watched = self.watch(&subscription, some).await;
+        // The remaining watches are set in later rounds.
+        let batch = duties.watches.into_iter().take(WATCHES_PER_ROUND).collect();
+        let watched = self.watch(&subscription, batch).await;
         let announced = match &subscription.wake {
             Some(wake) if duties.event && !self.recheck(&subscription, Before::Delivery).await => {
                 self.announce(&subscription, wake).await

@@ -60,7 +60,7 @@ impl Service {
         recorded.and(failure)
     }
 
-    /// Sets one watch. If the stream has left the `known` position already, returns its current one instead.
+    /// Sets one watch. If the stream has already moved past `known`, returns its current position instead.
     pub(super) async fn watch_one(
         &self,
         subscription: &Subscription,
@@ -74,8 +74,8 @@ impl Service {
         })
     }
 
-    /// Removes watches, if their groups respond. The subscription must not watch the same positions again, as those
-    /// watches could be removed, too.
+    /// Removes watches on a best-effort basis. The subscription must not watch the same positions again, as the new
+    /// watches could be removed too.
     pub(super) async fn unwatch(&self, subscription: &Subscription, streams: Vec<(String, StreamPosition)>) {
         let removed =
             stream::iter(streams).for_each_concurrent(SUBSCRIPTION_STEPS_UNDER_WAY, async |(stream, seen)| {
@@ -83,17 +83,17 @@ impl Service {
                     stream: stream.clone(),
                     seen,
                     watchers: vec![watcher(subscription, seen)],
-                    // Others may watch it.
+                    // Other subscriptions may be watching the stream.
                     is_whole: false,
                 };
                 if let Err(refusal) = self.stream_command(&stream, Action::Settle(notification)).await {
-                    tracing::debug!(%refusal, "a watch stays until its stream changes");
+                    tracing::debug!(%refusal, "removing a watch failed; the stream's next change will remove it");
                 }
             });
         if tokio::time::timeout(UNWATCH_TIMEOUT, removed).await.is_err() {
             tracing::debug!(
                 subscription = subscription.id,
-                "some watches stay until their streams change"
+                "removing watches timed out; their streams' next changes will remove them"
             );
         }
     }

@@ -38,11 +38,14 @@ impl Service {
         match (url, self.transport()) {
             (None, _) => Ok(()),
             (Some(url), Some(transport)) => transport.check(url).await,
-            (Some(_), None) => Err(Refusal::new(Code::WebhookUrlRejected, "this server posts no webhooks")),
+            (Some(_), None) => Err(Refusal::new(
+                Code::WebhookUrlRejected,
+                "this server does not support webhooks",
+            )),
         }
     }
 
-    /// Starts the webhooks that are due. Returns how long it is until the next one is.
+    /// Starts the webhooks that are due. Returns the delay until the next one is.
     pub(super) async fn post_due(self: &Arc<Self>, group: &Arc<Group>) -> Result<Duration, Refusal> {
         let now = group.now().steady.as_millis();
         let in_flight = Arc::clone(&self.in_flight);
@@ -69,7 +72,7 @@ impl Service {
             && refusal.code != Code::Fenced
             && !is_gone(&refusal)
         {
-            tracing::debug!(subscription = head.id, %refusal, "the result of a webhook is not recorded");
+            tracing::debug!(subscription = head.id, %refusal, "recording a webhook's result failed");
             // Without a majority, this would fail and start again in a tight loop.
             tokio::time::sleep(SUBSCRIPTION_PAUSE).await;
         }
@@ -84,14 +87,14 @@ impl Service {
         } else {
             Links::All
         };
-        // `head` may be older than the result of the attempt that had the permit before.
+        // `head` may predate the result of the previous attempt.
         let current = group.subscription(&head.id, links, Consistency::Eventual).await?;
         let now = group.now().steady.as_millis();
         let is_due = |current: &Subscription| current.generation == head.generation && current.duties(now).webhook;
         let Some(mut subscription) = current.filter(is_due) else {
             return Ok(());
         };
-        self.correct_root(&mut subscription);
+        self.resolve_base_url(&mut subscription);
         let Some(wake) = &subscription.wake else {
             return Ok(());
         };
@@ -105,7 +108,7 @@ impl Service {
             Attempt::Cancelled => return Ok(()),
         };
         if delivery == Delivery::Failed {
-            tracing::info!(subscription = head.id, failure, "a webhook is posted again later");
+            tracing::info!(subscription = head.id, failure, "webhook delivery failed; will retry");
         }
         counters::delivered("webhook", wake, delivery);
         let deliver = Deliver {
@@ -177,11 +180,12 @@ impl Service {
     }
 }
 
-/// Reads from the receiver's answer whether the work is done.
+/// Whether the receiver's response reports the work as done.
 fn outcome(response: &[u8]) -> Delivery {
     let response: Option<serde_json::Value> = serde_json::from_slice(response).ok();
-    match response.is_some_and(|response| response["done"] == true) {
-        true => Delivery::Done,
-        false => Delivery::Accepted,
+    if response.is_some_and(|response| response["done"] == true) {
+        Delivery::Done
+    } else {
+        Delivery::Accepted
     }
 }

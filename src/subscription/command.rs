@@ -1,5 +1,5 @@
-//! Commands and replies, as they travel through the log. Protobuf: fields can be added, and an action that a cluster's version
-//! does not know is never proposed.
+//! Commands and replies in the Raft log. They are protobuf, so fields can be added. An action is only proposed once the
+//! cluster version supports it.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +10,13 @@ use crate::secrets::{Secrets, Seed};
 use crate::state::{Owner, Subscription};
 use crate::watch::{Notification, Pattern, StreamPosition, Watcher};
 
-/// Something to be done for subscriptions, in one group.
+/// A subscription command for one group.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Command {
-    /// The subscription's id, or the stream's name where a stream's group does it.
+    /// The subscription's id, or the stream's name for actions in a stream's group.
     #[prost(string, tag = "1")]
     pub key: String,
-    /// Drawn at random by the proposer, as the rules are deterministic. It makes the ids of wakes impossible to guess.
+    /// A random number from the proposer, since the rules must be deterministic. It makes wake ids unguessable.
     #[prost(fixed64, tag = "2")]
     pub draw: u64,
     /// See `draw`.
@@ -33,10 +33,10 @@ pub struct Command {
 /// The action of a command.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub enum Action {
-    /// Create a subscription, or confirm that it is as wanted.
+    /// Create a subscription, or confirm an identical one.
     #[prost(message, tag = "4")]
     Create(Create),
-    /// Remove it.
+    /// Delete the subscription.
     #[prost(message, tag = "5")]
     Delete(Nothing),
     /// Link named streams.
@@ -45,7 +45,7 @@ pub enum Action {
     /// Unlink a named stream.
     #[prost(message, tag = "7")]
     Unlink(Unlink),
-    /// Link streams that were there and match the pattern.
+    /// Link existing streams that match the pattern.
     #[prost(message, tag = "8")]
     Match(Match),
     /// A stream has changed.
@@ -54,46 +54,46 @@ pub enum Action {
     /// Watches were set.
     #[prost(message, tag = "10")]
     Watching(Watching),
-    /// A worker wants the wake.
+    /// A worker claims the wake.
     #[prost(message, tag = "11")]
     Claim(Claim),
-    /// A worker says how far it is, or that it is done.
+    /// A worker reports progress, or that it is done.
     #[prost(message, tag = "12")]
     Acknowledge(Acknowledge),
-    /// A worker gives the wake back.
+    /// A worker releases the wake.
     #[prost(message, tag = "13")]
     Release(Fence),
     /// An attempt to deliver the wake has ended.
     #[prost(message, tag = "14")]
     Deliver(Deliver),
-    /// A lease may have ended.
+    /// End the wake if its lease has expired.
     #[prost(message, tag = "15")]
     Expire(Nothing),
-    /// In a stream's group: tell this subscription of the next change.
+    /// In a stream's group: notify this subscription of the next change.
     #[prost(message, tag = "16")]
     Watch(Watcher),
-    /// In a stream's group: these were told.
+    /// In a stream's group: remove the watches that were notified.
     #[prost(message, tag = "17")]
     Settle(Notification),
     /// In every group: link new streams that match.
     #[prost(message, tag = "18")]
     SetPattern(Pattern),
-    /// In every group: no longer.
+    /// In every group: stop linking streams that match.
     #[prost(message, tag = "19")]
     DropPattern(Pattern),
-    /// Keep the cluster's secrets, unless it has some. They are never part of a reply.
+    /// Store the cluster's secrets, unless it has some. They are never part of a reply.
     #[prost(message, tag = "20")]
     KeepSecrets(Secrets),
-    /// Publish a new key for webhooks' signatures, which signs later. From cluster version 4 on, as `TurnKeys`.
+    /// Publish a new webhook signing key, to be used later. This and `TurnKeys` need cluster version 4.
     #[prost(message, tag = "21")]
     RotateKey(Seed),
     /// Take the step of the rotation that is due.
     #[prost(message, tag = "22")]
     TurnKeys(Nothing),
-    /// Linked streams are so in a restored backup. Never in a log: only the restoring program runs it.
+    /// Reset links to their positions in a restored backup. Never in a log: only the restore runs it.
     #[prost(message, tag = "23")]
     Restore(StreamPositions),
-    /// Replaces `Watching`. From cluster version 5 on, as all below.
+    /// Replaces `Watching`. This and all later actions need cluster version 5.
     #[prost(message, tag = "24")]
     Watched(Watched),
     /// Repair the next page of the group's subscriptions, after the upgrade to version 5.
@@ -121,9 +121,9 @@ impl Action {
                 watching.set.streams.iter().chain(&watching.moved.streams).collect()
             }
             Self::Claim(claim) => claim.seen.streams.iter().collect(),
-            Self::Acknowledge(said) => {
-                let acked = said.acks.iter().map(|ack| &ack.stream);
-                acked.chain(&said.seen.streams).collect()
+            Self::Acknowledge(report) => {
+                let acked = report.acks.iter().map(|ack| &ack.stream);
+                acked.chain(&report.seen.streams).collect()
             }
             _ => Vec::new(),
         }
@@ -149,7 +149,7 @@ pub struct Create {
     /// See [`Subscription::owner`].
     #[prost(message, optional, tag = "4")]
     pub owner: Option<Owner>,
-    /// Whether a subscription that is there already gets this owner.
+    /// Whether an existing subscription gets this owner.
     #[prost(bool, tag = "5")]
     pub takes_over: bool,
     /// See [`StreamPositions::spellings`].
@@ -160,17 +160,17 @@ pub struct Create {
     pub base_url_is_node: bool,
 }
 
-/// Names of streams, and their states as they were seen.
+/// Stream names and their observed positions.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct StreamPositions {
     /// The names.
     #[prost(string, repeated, tag = "1")]
     pub streams: Vec<String>,
-    /// The states, in the same order.
+    /// The positions, in the same order.
     #[prost(message, repeated, tag = "2")]
     pub seen: Vec<StreamPosition>,
-    /// How clients wrote names, where that is a URL's path but not the usual one: workers look for the very text. From cluster
-    /// version 4 on.
+    /// The client's spelling of each name, if it is a valid URL path but not the canonical one. Workers compare names
+    /// as text. From cluster version 4 on.
     #[prost(btree_map = "string, string", tag = "3")]
     pub spellings: BTreeMap<String, String>,
 }
@@ -187,7 +187,7 @@ pub struct Update {
     /// See [`Config::pending_only`].
     #[prost(bool, optional, tag = "3")]
     pub pending_only: Option<bool>,
-    /// The request's login. It becomes the owner if the URL changes, so that revoking it stops those webhooks.
+    /// The caller. It becomes the owner if the URL changes, so that revoking its token stops those webhooks.
     #[prost(message, optional, tag = "4")]
     pub login: Option<Owner>,
 }
@@ -203,13 +203,13 @@ pub struct Unlink {
 /// See [`Action::Match`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Match {
-    /// The subscription that looked for them.
+    /// The number of the subscription that started the scan.
     #[prost(uint64, tag = "1")]
     pub number: u64,
     /// The streams that match.
     #[prost(message, required, tag = "2")]
     pub found: StreamPositions,
-    /// Whether all were looked at.
+    /// Whether this is the scan's last page.
     #[prost(bool, tag = "3")]
     pub is_last: bool,
 }
@@ -237,10 +237,10 @@ pub struct Watching {
     /// The subscription for which they were set.
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// The streams as they are watched: the next change will be told.
+    /// The streams that are now watched, at these positions.
     #[prost(message, required, tag = "2")]
     pub set: StreamPositions,
-    /// The streams that had changed before.
+    /// The streams that had already changed, at their new positions.
     #[prost(message, required, tag = "3")]
     pub moved: StreamPositions,
 }
@@ -251,7 +251,8 @@ pub struct Watched {
     /// The results of the watch commands.
     #[prost(message, required, tag = "1")]
     pub watching: Watching,
-    /// [`Subscription::unlinks`] before they were sent. A stream that was unlinked and linked again may have spent its watch.
+    /// [`Subscription::unlinks`] before the commands were sent. The watch of a stream that was unlinked and linked
+    /// again may have fired already.
     #[prost(uint64, tag = "2")]
     pub unlinks: u64,
 }
@@ -273,12 +274,12 @@ pub struct Claim {
     /// The worker's name.
     #[prost(string, tag = "1")]
     pub worker: String,
-    /// Linked streams, as they were when the worker asked.
+    /// The positions of linked streams at the time of the claim.
     #[prost(message, required, tag = "2")]
     pub seen: StreamPositions,
 }
 
-/// Identifies a wake. Only the worker that has it can name it.
+/// Identifies a wake. Only its holder knows these values.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Fence {
     /// The subscription's number, from the token.
@@ -292,13 +293,13 @@ pub struct Fence {
     pub wake_id: String,
 }
 
-/// Everything before `position` is done.
+/// Acknowledges everything before `position`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Ack {
     /// The stream.
     #[prost(string, tag = "1")]
     pub stream: String,
-    /// In the stream.
+    /// The position in the stream.
     #[prost(uint64, tag = "2")]
     pub position: u64,
 }
@@ -309,13 +310,13 @@ pub struct Acknowledge {
     /// The wake that the worker has.
     #[prost(message, required, tag = "1")]
     pub fence: Fence,
-    /// The worker's acks. All of them count, or none.
+    /// The worker's acks. They are applied atomically.
     #[prost(message, repeated, tag = "2")]
     pub acks: Vec<Ack>,
     /// Whether the wake is over.
     #[prost(bool, tag = "3")]
     pub done: bool,
-    /// Linked streams as they were when the request came.
+    /// The positions of linked streams at the time of the request.
     #[prost(message, required, tag = "4")]
     pub seen: StreamPositions,
     /// Whether the request came as a webhook's callback.
@@ -329,9 +330,9 @@ pub struct Acknowledge {
 pub enum Delivery {
     /// The attempt failed, and another one follows.
     Failed = 0,
-    /// The receiver has it, or the event is in the stream.
+    /// The receiver accepted the webhook, or the event was appended.
     Accepted = 1,
-    /// The receiver has done all that it was sent.
+    /// The receiver reported all work as done.
     Done = 2,
 }
 
@@ -347,7 +348,7 @@ pub struct Deliver {
     /// Why it failed.
     #[prost(string, tag = "3")]
     pub failure: String,
-    /// The status of the webhook's answer: see [`crate::Answer::status`]. `None` if the webhook was not posted.
+    /// The status of the webhook's response: see [`crate::Answer::status`]. `None` if the webhook was not posted.
     #[prost(uint32, optional, tag = "4")]
     pub status: Option<u32>,
 }
@@ -363,7 +364,7 @@ pub struct Reply {
 /// See [`Reply`].
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub enum Response {
-    /// The command was done.
+    /// The command succeeded.
     #[prost(message, tag = "1")]
     Done(Nothing),
     /// The command was refused.
@@ -375,12 +376,12 @@ pub enum Response {
     /// Whether another wake follows an acknowledgement.
     #[prost(bool, tag = "4")]
     NextWake(bool),
-    /// The stream has changed since its watcher looked, so no watch was set.
+    /// The stream has changed since the watcher's position, so no watch was set.
     #[prost(message, tag = "5")]
     Moved(StreamPosition),
 }
 
-/// A [`Refusal`] as it travels.
+/// The wire format of a [`Refusal`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Refused {
     #[prost(uint32, tag = "1")]
@@ -424,7 +425,7 @@ impl Reply {
     /// The response, or the refusal.
     ///
     /// # Errors
-    /// [`Refusal`] of the command; also when the reply says nothing that is known here.
+    /// The command's [`Refusal`], or an internal one if the reply is of an unknown kind.
     pub fn into_result(self) -> Result<Response, Refusal> {
         match self.response {
             Some(Response::Refused(refused)) => Err(Refusal {
@@ -439,7 +440,7 @@ impl Reply {
 }
 
 impl StreamPositions {
-    /// Names with what was seen of the streams.
+    /// Iterates over names and positions.
     pub fn pairs(&self) -> impl Iterator<Item = (&String, &StreamPosition)> {
         self.streams.iter().zip(&self.seen)
     }

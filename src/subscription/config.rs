@@ -9,7 +9,7 @@ use crate::request::Lints;
 /// A subscription's configuration. Links that are added or removed later do not change it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Config {
-    /// Where wakes are posted. Without it workers are told through `wake_stream`.
+    /// Where wakes are posted. Without it, wakes are announced in `wake_stream`.
     #[prost(string, optional, tag = "1")]
     pub webhook_url: Option<String>,
     /// The stream that gets wake events.
@@ -18,19 +18,19 @@ pub struct Config {
     /// As the client wrote it, without slashes at its ends.
     #[prost(string, optional, tag = "3")]
     pub pattern: Option<String>,
-    /// Names, sorted, each once.
+    /// Stream names, sorted and unique.
     #[prost(string, repeated, tag = "4")]
     pub streams: Vec<String>,
-    /// How long a worker may be silent, in milliseconds.
+    /// How long a lease lasts without a heartbeat, in milliseconds.
     #[prost(uint64, tag = "5")]
     pub lease_ttl_ms: u64,
-    /// For people.
+    /// Free text.
     #[prost(string, optional, tag = "6")]
     pub description: Option<String>,
     /// See [`crate::StreamPositions::spellings`]. Links keep them, so a stored configuration has none.
     #[prost(btree_map = "string, string", tag = "7")]
     pub spellings: BTreeMap<String, String>,
-    /// Whether wakes name only the streams with pending data. From cluster version 5 on, as the headers.
+    /// Whether wakes name only the streams with pending data. This and the headers need cluster version 5.
     #[prost(bool, tag = "8")]
     pub pending_only: bool,
     /// Sent with every webhook. Never empty.
@@ -41,8 +41,8 @@ pub struct Config {
     pub lints: Option<Box<Lints>>,
 }
 
-/// Something that a subscription reaches. Its owner must be able to reach it, too: otherwise it would tell of streams, or write
-/// to them, that the owner's login does not cover.
+/// A resource that a subscription accesses. Its owner needs permission for it; otherwise the subscription could reveal
+/// or write to streams that the owner cannot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reach {
     /// The subscription.
@@ -62,10 +62,10 @@ impl Config {
         self.webhook_url.is_some()
     }
 
-    /// What a subscription with this configuration reaches.
+    /// The resources that a subscription with this configuration accesses.
     #[must_use]
     pub fn reach(&self) -> Vec<Reach> {
-        // Without a glob, nobody knows what the pattern matches.
+        // A pattern that cannot be parsed is assumed to match everything.
         let prefix = |_| self.glob().map(|glob| glob.prefix()).unwrap_or_default();
         let below = self.pattern.as_ref().map(prefix).map(Reach::Below);
         let streams = self.streams.iter().cloned().map(Reach::Stream);

@@ -6,18 +6,18 @@ use crate::watch::StreamPosition;
 /// When the next duties are due, in milliseconds of the steady clock; `None`: not before the next command.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Due {
-    /// For its leader: watches to set, events to append, leases that end.
+    /// For setting watches, announcing wakes and expiring leases.
     pub upkeep: Option<u64>,
-    /// For its receiver. Apart, because a slow receiver must not hold up what others wait for.
+    /// For posting the webhook. This has its own queue, so that a slow receiver does not delay upkeep.
     pub webhook: Option<u64>,
 }
 
 /// The duties at one moment.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Duties {
-    /// Look for streams that match the pattern.
+    /// Scan for streams that match the pattern.
     pub matches: bool,
-    /// Have these streams watched.
+    /// Watch these streams.
     pub watches: Vec<(String, StreamPosition)>,
     /// Append the event to the wake stream.
     pub event: bool,
@@ -28,19 +28,20 @@ pub struct Duties {
 }
 
 impl Subscription {
-    /// Pending streams are not watched during a wake, so a busy stream costs one notification per wake. The others must
-    /// be: one wake may follow another without end.
+    /// Pending streams are not watched during a wake, so a busy stream costs one notification per wake. Idle ones must
+    /// be, since wakes may follow each other indefinitely.
     fn needs_watch(&self, link: &Linked) -> bool {
         !link.watched && (self.wake.is_none() || (self.watches_during_wakes && link.is_idle()))
     }
 
-    /// When its leader has to look at it.
+    /// When the leader next has work for this subscription.
     #[must_use]
     pub fn due(&self) -> Due {
         let deliver_at = self.wake.as_ref().and_then(|wake| wake.deliver_at);
-        let (webhook, event) = match self.config.is_webhook() {
-            true => (deliver_at, None),
-            false => (None, deliver_at),
+        let (webhook, event) = if self.config.is_webhook() {
+            (deliver_at, None)
+        } else {
+            (None, deliver_at)
         };
         let lease = self.wake.as_ref().and_then(|wake| wake.lease_until);
         let is_unwatched = self.links.values().any(|link| self.needs_watch(link));
@@ -51,7 +52,7 @@ impl Subscription {
         }
     }
 
-    /// What its leader has to do at `now`.
+    /// The work that is due at `now`.
     #[must_use]
     pub fn duties(&self, now: u64) -> Duties {
         let is_due = |at: Option<u64>| at.is_some_and(|at| at <= now);

@@ -18,13 +18,13 @@ macro_rules! codes {
                 match self { $(Self::$variant => $status,)+ }
             }
 
-            /// As clients see it.
+            /// The code's name in responses.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name,)+ }
             }
 
-            /// As it is stored and sent between nodes.
+            /// The code's number on disk and between nodes.
             #[must_use]
             pub const fn number(self) -> u32 {
                 match self { $(Self::$variant => $number,)+ }
@@ -40,35 +40,35 @@ macro_rules! codes {
 }
 
 codes! {
-    /// The request is not understood.
+    /// The request is malformed.
     InvalidRequest = 1 400 "INVALID_REQUEST";
-    /// The webhook's URL may not be called.
+    /// The webhook's URL is not allowed.
     WebhookUrlRejected = 2 400 "WEBHOOK_URL_REJECTED";
-    /// The token is missing, or was not given out for this subscription.
+    /// The token is missing, or was not issued for this subscription.
     TokenInvalid = 3 401 "TOKEN_INVALID";
     /// There is no such subscription.
     NotFound = 4 404 "SUBSCRIPTION_NOT_FOUND";
     /// A different subscription has this id.
     Exists = 5 409 "SUBSCRIPTION_ALREADY_EXISTS";
-    /// The wake is over, or another worker's.
+    /// The wake has ended, or belongs to another worker.
     Fenced = 6 409 "FENCED";
     /// Another worker holds the lease.
     AlreadyClaimed = 7 409 "ALREADY_CLAIMED";
-    /// Nothing lies behind the cursors.
+    /// No linked stream has pending data.
     NoPendingWork = 8 409 "NO_PENDING_WORK";
     /// An ack names no link of the subscription, or an offset that cannot be acknowledged.
     InvalidOffset = 9 409 "INVALID_OFFSET";
-    /// The path below `__ds` is none of the protocol's.
+    /// The path below `__ds` is unknown.
     UnknownPath = 10 404 "NOT_FOUND";
-    /// The path has other methods.
+    /// The path does not support the method.
     MethodNotAllowed = 11 405 "METHOD_NOT_ALLOWED";
-    /// The cluster's version does not know subscriptions yet.
+    /// The cluster version does not support the request yet.
     NotSupported = 12 501 "SUBSCRIPTIONS_NOT_SUPPORTED";
     /// Nothing was done; try again later.
     Unavailable = 13 503 "UNAVAILABLE";
-    /// It may have been done.
+    /// The request may or may not have been applied.
     OutcomeUnknown = 14 503 "OUTCOME_UNKNOWN";
-    /// Too much waits.
+    /// Too many requests are queued.
     Overloaded = 15 429 "OVERLOADED";
     /// The disk is full.
     StorageFull = 16 507 "STORAGE_FULL";
@@ -76,34 +76,34 @@ codes! {
     TooLarge = 17 413 "TOO_LARGE";
     /// The server failed.
     Internal = 18 500 "INTERNAL";
-    /// The request has no valid login.
+    /// The request has no valid credentials.
     LoginNeeded = 19 401 "LOGIN_NEEDED";
-    /// The login lacks a right.
+    /// The token lacks a permission.
     Forbidden = 20 403 "FORBIDDEN";
     /// The client has reached one of its limits.
     LimitReached = 21 429 "LIMIT_REACHED";
-    /// There are as many subscriptions, or links, as there may be.
+    /// The limit of subscriptions or links is reached.
     TooMany = 22 409 "TOO_MANY";
     /// The request depends on a condition that the server cannot check together with the change.
     UnsupportedCondition = 23 400 "UNSUPPORTED_CONDITION";
-    /// The subscription had to be new, and is not.
+    /// The request required a new subscription, but it exists.
     PreconditionFailed = 24 412 "PRECONDITION_FAILED";
 }
 
-/// A refusal.
+/// The error of a subscription request.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{message}")]
 pub struct Refusal {
-    /// Why.
+    /// The machine-readable reason.
     pub code: Code,
-    /// What is wrong, for people.
+    /// A human-readable description.
     pub message: String,
-    /// Of [`Code::AlreadyClaimed`]: who holds the lease, and the generation.
+    /// For [`Code::AlreadyClaimed`]: the lease's holder, and the generation.
     pub holder: Option<(String, u64)>,
 }
 
 impl Refusal {
-    /// A refusal with a text for the person who reads it.
+    /// Creates a refusal.
     #[must_use]
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         Self {

@@ -20,11 +20,11 @@ impl Glob {
     /// Parses a pattern without slashes at its ends.
     ///
     /// # Errors
-    /// [`Refusal`] unless it could match a stream's name.
+    /// If it is too long, or could never match a stream's name.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         if text.len() > MAX_PATTERN_BYTES || text.split('/').count() > MAX_PATTERN_SEGMENTS {
             return Err(Refusal::invalid(format!(
-                "pattern may have {MAX_PATTERN_BYTES} bytes and {MAX_PATTERN_SEGMENTS} segments"
+                "pattern may have at most {MAX_PATTERN_BYTES} bytes and {MAX_PATTERN_SEGMENTS} segments"
             )));
         }
         let segments = text.split('/').map(|segment| match segment {
@@ -60,14 +60,14 @@ impl Glob {
         reached.last().copied().unwrap_or_default()
     }
 
-    /// `**` may stand for nothing.
+    /// Lets `**` match zero segments.
     fn skip_any(&self, reached: &mut [bool]) {
         for (at, segment) in self.0.iter().enumerate() {
             reached[at + 1] |= reached[at] && *segment == Segment::Any;
         }
     }
 
-    /// The literal segments at the beginning, joined: every name that matches is this, or begins with it and a slash.
+    /// The leading literal segments, joined. Every matching name equals this, or starts with it and a slash.
     #[must_use]
     pub fn prefix(&self) -> String {
         let literals = self.0.iter().map_while(|segment| match segment {

@@ -49,7 +49,7 @@ impl Headers {
         let bytes: usize = self.iter().map(|(name, value)| name.len() + value.len()).sum();
         let problem = if name.is_empty() || !name.bytes().all(is_token) {
             // It may be a whole header line, with its secret.
-            "a name may have up to 100 letters, digits and signs such as -".to_owned()
+            "a name may have up to 100 letters, digits and symbols such as -".to_owned()
         } else if RESERVED.contains(&name.as_str()) {
             format!("{name} is reserved for the server")
         } else if self.iter().any(|(known, _)| known == name) {
@@ -57,7 +57,7 @@ impl Headers {
         } else if !value.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~')) {
             format!("the value of {name} must be one line of ASCII")
         } else if bytes + name.len() + value.len() > MAX_HEADER_BYTES {
-            format!("they may have {MAX_HEADER_BYTES} bytes in all")
+            format!("names and values may have at most {MAX_HEADER_BYTES} bytes in total")
         } else {
             self.values.insert(name, value.to_owned());
             return Ok(());

@@ -1,34 +1,34 @@
 //! Subscriptions (protocol sections 6 and 7) as pure rules and types: no I/O, no clock, no randomness.
 //!
-//! A subscription is a durable set of cursors, one per linked stream. While data lies behind a cursor, one wake is under way:
-//! one worker at a time holds its lease, acknowledges offsets, and ends it.
+//! A subscription is a durable set of cursors, one per linked stream. While a stream has data after its cursor, a
+//! *wake* is in progress: one worker at a time holds its lease, acknowledges offsets, and ends it.
 //!
-//! | file | what it holds |
+//! | file | contents |
 //! |---|---|
-//! | `config` | what a client asks for, normalised |
+//! | `config` | the normalised configuration |
 //! | `request/` | parses the bodies of requests |
 //! | `headers` | a subscription's own headers for its webhooks |
 //! | `glob` | patterns of stream names |
-//! | `state` | what is stored of a subscription: links, wake, lease |
-//! | `command` | commands and replies, as they travel through the log |
+//! | `state` | the stored state: links, wake, lease |
+//! | `command` | commands and replies in the Raft log |
 //! | `apply/` | the state machine: one file per group of commands |
 //! | `rules` | the versions of its rules |
-//! | `duty` | what a subscription's leader owes it next, and when |
-//! | `watch` | what a stream's group keeps for subscriptions |
-//! | `secrets` | the cluster's keys, as they are stored; replacing the one that signs |
+//! | `duty` | the leader's next work for a subscription, and when it is due |
+//! | `watch` | watches, patterns and notifications in a stream's group |
+//! | `secrets` | the cluster's keys, and rotation of the signing key |
 //! | `token` | tokens that fence every worker but the current one |
 //! | `signing` | the signature of webhooks, and the key set that verifies it |
 //! | `target` | which URLs may be called |
 //! | `render` | the JSON that clients and receivers get |
-//! | `service` | the trait between the front end and whatever keeps subscriptions |
+//! | `service` | the traits `Subscriptions` and `Transport` |
 //! | `error` | refusals, with the protocol's codes |
-//! | `limits` | sizes and times that nobody may set |
+//! | `limits` | fixed limits and intervals |
 //!
 //! Invariants:
 //! - A generation has one holder: every takeover raises it.
-//! - A cursor never goes back, except with its stream: a new life of a stream is read from its beginning.
-//! - A request's acks count all or none, and never beyond a tail that was seen. Those of re-created streams never count.
-//! - Whatever is pending has a wake, or a duty that leads to one.
+//! - A cursor never moves back, except that a re-created stream is read from its start.
+//! - A request's acks are applied atomically, and never beyond a known tail. Acks of re-created streams are dropped.
+//! - Pending data always has a wake, or scheduled work that leads to one.
 
 mod apply;
 mod command;

@@ -9,12 +9,12 @@ use crate::error::{Code, Refusal};
 use crate::limits::MAX_TOLD;
 use crate::state::{Answer, Linked, Owner, Subscription, Wake};
 
-/// A stream as it is named in bodies: what is put behind the root of all streams in a URL.
+/// A stream's name in bodies: its URL path relative to the base URL.
 fn path(stream: &str) -> String {
     StreamName::new(stream).map_or_else(|_| stream.to_owned(), |name| name.to_url_path())
 }
 
-/// A linked stream, as its client wrote it if that can stand in a URL.
+/// A linked stream's name, in the client's spelling if that is a valid URL path.
 fn linked_path(subscription: &Subscription, stream: &str) -> String {
     let link = subscription.links.get(stream);
     let spelling = link.and_then(|link| link.spelling.clone());
@@ -190,18 +190,19 @@ fn extensions(
     }
 }
 
-/// The streams of a wake, with the tail that `tail` says of each. Where there are too many, those without news are left out.
+/// The streams of a wake, each with the tail that `tail` returns. Above the limit, those without pending data are
+/// omitted.
 fn streams(subscription: &Subscription, mut tail: impl FnMut(&Linked) -> Option<u64>) -> Value {
     let links = subscription.links.iter();
     let links = links.filter_map(|(stream, link)| Some((stream, link, tail(link)?.max(link.position()))));
     let links: Vec<_> = links.collect();
-    let has_news = |(_, link, tail): &(&String, &Linked, u64)| *tail > link.position();
+    let has_pending = |(_, link, tail): &(&String, &Linked, u64)| *tail > link.position();
     let limit = if subscription.is_pending_only() { 0 } else { MAX_TOLD };
-    let mut room = limit.saturating_sub(links.iter().filter(|link| has_news(link)).count());
-    let is_told = |link: &(&String, &Linked, u64)| {
-        let is_told = has_news(link) || room > 0;
-        room -= usize::from(is_told && !has_news(link));
-        is_told
+    let mut room = limit.saturating_sub(links.iter().filter(|link| has_pending(link)).count());
+    let is_listed = |link: &(&String, &Linked, u64)| {
+        let is_listed = has_pending(link) || room > 0;
+        room -= usize::from(is_listed && !has_pending(link));
+        is_listed
     };
     let line = |(stream, link, tail): (&String, &Linked, u64)| {
         let fields = json!({
@@ -213,7 +214,7 @@ fn streams(subscription: &Subscription, mut tail: impl FnMut(&Linked) -> Option<
         });
         with_trimmed_bytes(fields, link)
     };
-    links.into_iter().filter(is_told).map(line).collect()
+    links.into_iter().filter(is_listed).map(line).collect()
 }
 
 /// The body of a webhook: the same for all attempts to deliver one wake.
@@ -230,11 +231,11 @@ pub fn webhook_body(subscription: &Subscription, wake: &Wake, token: &str) -> Va
     })
 }
 
-/// The answer to a claim.
+/// The response to a claim.
 #[must_use]
 pub fn claimed(subscription: &Subscription, wake: &Wake, token: &str) -> Value {
     let mut room = MAX_TOLD;
-    // The next wake tells of the others.
+    // The remaining streams go into the next wake.
     let tail = |link: &Linked| {
         room = room.checked_sub(usize::from(link.is_pending()))?;
         Some(if link.seen.gone {
@@ -278,9 +279,12 @@ pub fn refused(refusal: &Refusal) -> Value {
 /// A path segment, percent-encoded as JavaScript's `encodeURIComponent` does.
 fn encoded(segment: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.!~*'()".contains(&byte);
-    let encode = |byte: u8| match plain(byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
+    let encode = |byte: u8| {
+        if plain(byte) {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
     };
     segment.bytes().map(encode).collect()
 }

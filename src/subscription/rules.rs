@@ -1,20 +1,20 @@
-//! By which rules commands are applied.
+//! The versions of the rules by which commands are applied.
 
-/// The rules of a cluster version, as far as they concern subscriptions. Those of a released version never change, and what
-/// they store does not either.
+/// The subscription rules of a cluster version. Neither the rules of a released version nor what they store ever
+/// change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rules {
     /// Cluster version 3.
     V3,
-    /// Cluster version 4: the number of links is limited, and quiet ones are stored apart; a subscription knows its owner, and
-    /// its webhook's last answer. An expired stream can be watched until it is removed.
+    /// Cluster version 4: the number of links is limited, and quiet ones are stored separately. A subscription records
+    /// its owner and its webhook's last response. An expired stream can be watched until it is removed.
     V4,
-    /// Cluster version 5: see the methods that ask for it.
+    /// Cluster version 5: see the methods that test for it.
     V5,
 }
 
 impl Rules {
-    /// Whether a subscription records the login that created it.
+    /// Whether a subscription records who created it.
     pub(crate) fn records_owners(self) -> bool {
         self >= Self::V4
     }
@@ -50,7 +50,7 @@ impl Rules {
         self >= Self::V4
     }
 
-    /// Whether pauses depend on a wake's announcements and progress, not only on its attempts.
+    /// Whether backoff depends on a wake's announcements and progress, not only on its attempts.
     pub(crate) fn tracks_progress(self) -> bool {
         self >= Self::V4
     }

@@ -1,14 +1,14 @@
-//! The cluster's keys: drawn once, replicated, and shown to nobody. The key that signs can be replaced by a new one.
+//! The cluster's keys: generated once, replicated, and never exposed. The webhook signing key can be rotated.
 //!
-//! | | signs | is published, too |
+//! | | signs | is also published |
 //! |---|---|---|
 //! | before | the old key | |
 //! | [`Secrets::rotate`] | the old key | the new one |
 //! | [`LEAD_MS`] later | the new key | the old one |
 //! | [`TRAIL_MS`] later | the new key | |
 //!
-//! Receivers keep the published keys for up to five minutes, and accept signatures of up to five minutes before and after
-//! their own time. So each of them has the key of every signature that it accepts.
+//! Receivers cache the published keys for up to five minutes, and accept signatures within five minutes of their own
+//! time. With these delays they have the key of every signature that they accept.
 
 use std::fmt;
 
@@ -18,25 +18,25 @@ use crate::token::TokenKey;
 /// How long a key is published before it signs, in milliseconds: a minute longer than receivers keep the published keys.
 pub(crate) const LEAD_MS: u64 = 6 * 60_000;
 
-/// How long a key is published after it has signed for the last time: a minute longer than the oldest signature can be
-/// accepted by a receiver whose clock is as late as it may be.
+/// How long a key stays published after its last signature: a minute longer than a receiver with the slowest allowed
+/// clock accepts that signature.
 pub(crate) const TRAIL_MS: u64 = 11 * 60_000;
 
-/// Keys that are published at most, besides the one that signs next. The others have signed nothing for longer than
+/// The maximum number of published keys, besides the next one. Older keys have signed nothing for longer than
 /// [`TRAIL_MS`].
-const MOST_KEYS: usize = 3;
+const MAX_KEYS: usize = 3;
 
-/// All of them.
+/// The token key and the signing keys.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 #[prost(skip_debug)]
 pub struct Secrets {
-    /// 32 random bytes, from which tokens are made.
+    /// 32 random bytes: the key of wake tokens.
     #[prost(bytes = "vec", tag = "1")]
     token_key: Vec<u8>,
     /// Seeds of the signing keys, 32 bytes each. The first signs; all are published.
     #[prost(bytes = "vec", repeated, tag = "2")]
     signing_seeds: Vec<Vec<u8>>,
-    /// The seed of the key that signs next. It is published already. From cluster version 4 on, as `step_at`.
+    /// The seed of the next signing key, which is already published. This and `step_at` need cluster version 4.
     #[prost(bytes = "vec", optional, tag = "3")]
     next_seed: Option<Vec<u8>>,
     /// When the next step of the rotation is due, in milliseconds of the steady clock.
@@ -85,13 +85,13 @@ impl Secrets {
         }
     }
 
-    /// Makes and checks tokens.
+    /// The key that signs and verifies wake tokens.
     #[must_use]
     pub fn token_key(&self) -> TokenKey {
         TokenKey::new(&self.token_key)
     }
 
-    /// The keys of webhooks' signatures, as they are published. The first one signs.
+    /// The published signing keys. The first one is in use.
     #[must_use]
     pub fn signing_keys(&self) -> Vec<SigningKey> {
         let seeds = self.signing_seeds.iter().chain(&self.next_seed);
@@ -104,13 +104,13 @@ impl Secrets {
         SigningKey::new(self.next_seed.as_ref()?).zip(self.step_at)
     }
 
-    /// When [`Secrets::turn`] has something to do, in milliseconds of the steady clock.
+    /// When the next [`Secrets::turn`] is due, in milliseconds of the steady clock.
     #[must_use]
     pub fn turns_at(&self) -> Option<u64> {
         self.step_at
     }
 
-    /// Publishes a new key, which signs later. Changes nothing while another one waits for that.
+    /// Publishes a new key, to be used later. Does nothing while another one is pending.
     pub fn rotate(&mut self, seed: Seed, now: u64) {
         if self.next_seed.is_none() {
             self.next_seed = Some(seed.bytes);
@@ -126,7 +126,7 @@ impl Secrets {
         match self.next_seed.take() {
             Some(next) => {
                 self.signing_seeds.insert(0, next);
-                self.signing_seeds.truncate(MOST_KEYS);
+                self.signing_seeds.truncate(MAX_KEYS);
                 self.step_at = Some(now + TRAIL_MS);
             }
             None => {

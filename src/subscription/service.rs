@@ -38,7 +38,7 @@ pub struct Acknowledgement {
     pub wake_id: String,
     /// The wake's generation.
     pub generation: u64,
-    /// Offsets before which everything is done. Invalid ones became [`Offset::MAX`], which is refused.
+    /// The acknowledged offsets. Malformed ones are parsed as [`Offset::MAX`], which is rejected later.
     pub acks: Vec<(StreamName, Offset)>,
     /// Whether the wake is over.
     pub done: bool,
@@ -57,7 +57,8 @@ pub struct ListOptions {
 /// All operations on subscriptions.
 #[async_trait]
 pub trait Subscriptions: Send + Sync + 'static {
-    /// Creates a subscription, or confirms that it is as wanted. `base_url` is the root of all streams as the client knows it.
+    /// Creates a subscription, or confirms an identical one. `base_url` is the base URL of all streams as the client
+    /// sees it.
     async fn create(&self, id: &str, config: Config, base_url: &str) -> Result<Created, Refusal> {
         self.create_for(None, id, config, base_url).await
     }
@@ -85,17 +86,17 @@ pub trait Subscriptions: Send + Sync + 'static {
     /// Removes a subscription.
     async fn delete(&self, id: &str) -> Result<(), Refusal>;
 
-    /// Links streams by name. `named` says nothing of how they are.
+    /// Links streams by name. The positions in `named` are ignored.
     async fn link(&self, id: &str, named: StreamPositions) -> Result<(), Refusal>;
 
-    /// Takes such a link back.
+    /// Removes an explicit link.
     async fn unlink(&self, id: &str, stream: &StreamName) -> Result<(), Refusal>;
 
     /// Gives the wake to a worker.
     async fn claim(&self, id: &str, worker: String) -> Result<Claimed, Refusal>;
 
-    /// Gives the wake to a worker that keeps it only while `login` is valid. That expires at `expires_at`, in seconds since
-    /// 1970.
+    /// Gives the wake to a worker, which keeps it only while its credentials `login` are valid. They expire at
+    /// `expires_at`, in seconds since 1970.
     async fn claim_for(
         &self,
         _login: Option<Owner>,
@@ -106,23 +107,23 @@ pub trait Subscriptions: Send + Sync + 'static {
         self.claim(id, worker).await
     }
 
-    /// Verifies a wake's token, so that the front end can refuse a request before it reads the body. Returns the login
-    /// whose limits the request counts against. The refusal does not reveal whether the subscription exists.
+    /// Verifies a wake token, so that the front end can reject a request before it reads the body. Returns the client
+    /// whose limits apply to the request. The error does not reveal whether the subscription exists.
     async fn authenticate(&self, _id: &str, _token: &str) -> Result<Option<Owner>, Refusal> {
         Ok(None)
     }
 
-    /// Moves cursors, and begins the lease anew or ends the wake. Says whether another wake follows.
+    /// Advances cursors, then renews the lease or ends the wake. Returns whether another wake follows.
     async fn acknowledge(
         &self,
         id: &str,
         token: &str,
-        said: Acknowledgement,
+        report: Acknowledgement,
         is_callback: bool,
     ) -> Result<bool, Refusal>;
 
-    /// Gives the wake back.
-    async fn release(&self, id: &str, token: &str, said: Acknowledgement) -> Result<(), Refusal>;
+    /// Releases the wake without acknowledging anything.
+    async fn release(&self, id: &str, token: &str, report: Acknowledgement) -> Result<(), Refusal>;
 
     /// Up to `limit` subscriptions after the id `after` that begin with `prefix`, in the order of their ids.
     async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, Refusal>;
@@ -168,23 +169,23 @@ pub struct Webhook {
     pub body: Vec<u8>,
     /// The header `Webhook-Signature`.
     pub signature: String,
-    /// How long the receiver may take to answer.
+    /// How long the receiver may take to respond.
     pub timeout: Duration,
 }
 
 /// Posts webhooks.
 #[async_trait]
 pub trait Transport: Send + Sync + 'static {
-    /// Judges a URL when a subscription is created with it.
+    /// Validates a subscription's webhook URL.
     async fn check(&self, url: &str) -> Result<(), Refusal>;
 
-    /// Posts a webhook, and returns what the receiver answered with a status from 200 to 299.
+    /// Posts a webhook, and returns the body of a 2xx response.
     ///
     /// # Errors
-    /// The reason why the attempt failed, for people.
+    /// A human-readable reason for the failure.
     async fn post(&self, webhook: Webhook) -> Result<Vec<u8>, String>;
 
-    /// Posts a webhook, and returns the status of the answer, too; 0 if there was none.
+    /// Like [`Transport::post`], and also returns the response's status, or 0 without a response.
     async fn post_for_status(&self, webhook: Webhook) -> (u32, Result<Vec<u8>, String>) {
         (0, self.post(webhook).await)
     }

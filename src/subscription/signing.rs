@@ -25,7 +25,7 @@ impl SigningKey {
         Some(Self { pair, id })
     }
 
-    /// Names it in the key set.
+    /// The key's id in the JWKS.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.id

@@ -1,4 +1,4 @@
-//! The stored state of a subscription. Protobuf, so that fields can be added; names were checked when they came in.
+//! The stored state of a subscription. It is protobuf, so fields can be added. Names were validated on input.
 
 use std::collections::BTreeMap;
 
@@ -20,46 +20,46 @@ pub struct Subscription {
     /// The configuration of the create.
     #[prost(message, required, tag = "3")]
     pub config: Config,
-    /// Scheme, host and path under which its creator knew the server. An operator's `public_url` takes precedence.
+    /// The scheme, host and path at which its creator reached the server. The operator's `public_url` takes precedence.
     #[prost(string, tag = "4")]
     pub base_url: String,
     /// Milliseconds since 1970, by the wall clock.
     #[prost(uint64, tag = "5")]
     pub created_at: u64,
-    /// Counts wakes, and takeovers.
+    /// Incremented by every wake and takeover.
     #[prost(uint64, tag = "6")]
     pub generation: u64,
-    /// The wake under way.
+    /// The current wake.
     #[prost(message, optional, tag = "7")]
     pub wake: Option<Wake>,
-    /// Deliveries that failed since the last one that did not.
+    /// The number of consecutive failed deliveries.
     #[prost(uint32, tag = "8")]
     pub failures: u32,
     /// The reason why the last of them failed.
     #[prost(string, tag = "9")]
     pub last_failure: String,
-    /// Wakes in a row that ended without progress: the more, the longer the pause before the next delivery.
+    /// The number of consecutive wakes that ended without progress. It sets the backoff before the next delivery.
     #[prost(uint32, tag = "10")]
     pub releases: u32,
-    /// When its leader looks for streams that match the pattern; nothing once that is done.
+    /// When the leader scans for streams that match the pattern; `None` once the scan is done.
     #[prost(uint64, optional, tag = "11")]
     pub match_at: Option<u64>,
     /// The linked streams, by name.
     #[prost(btree_map = "string, message", tag = "12")]
     pub links: BTreeMap<String, Linked>,
-    /// The last answer of its webhook. From cluster version 4 on, as everything below.
+    /// The webhook's last response. This and all later fields need cluster version 4.
     #[prost(message, optional, tag = "13")]
     pub last_answer: Option<Answer>,
-    /// Who created it, if that took a login.
+    /// Its creator, if authenticated.
     #[prost(message, optional, tag = "14")]
     pub owner: Option<Owner>,
     /// Whether streams that match the pattern were left out, as there were [`crate::MAX_LINKS`] already.
     #[prost(bool, tag = "15")]
     pub is_full: bool,
-    /// Whether its leader looks for streams that were left out. Nobody was told of them, so they are read from their beginnings.
+    /// Whether the scan is for streams that were left out. No wake has named them, so they are read from their start.
     #[prost(bool, tag = "18")]
     pub catches_up: bool,
-    /// How many links are not in `links`. The store keeps quiet links apart, so that a command reads those that it needs: see
+    /// The number of links that are not in `links`. The store loads quiet links only on demand: see
     /// [`Linked::is_quiet`].
     #[prost(uint64, tag = "17")]
     pub links_apart: u64,
@@ -82,7 +82,7 @@ pub struct Subscription {
     /// Whether `base_url` names one node, for which any other can stand in, and not a proxy.
     #[prost(bool, tag = "23")]
     pub base_url_is_node: bool,
-    /// Findings about the request that is being answered. Never stored.
+    /// Warnings about the current request. Never stored.
     #[prost(string, repeated, tag = "24")]
     pub warnings: Vec<String>,
 }
@@ -101,30 +101,30 @@ pub struct Answer {
     pub failure: String,
 }
 
-/// Whose login created a subscription.
+/// The authenticated client that created a subscription.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Owner {
     /// The name of a simple token. The subscription is suspended while that token does not allow it.
     #[prost(string, optional, tag = "1")]
     pub token: Option<String>,
-    /// The subject of a JWT, for people to see.
+    /// The subject of a JWT, for information.
     #[prost(string, optional, tag = "2")]
     pub subject: Option<String>,
 }
 
-/// A wake: made, delivered, worked on, ended. Times are the steady clock's, in milliseconds.
+/// A request for a worker to process the pending data. Times are in milliseconds of the steady clock.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Wake {
-    /// A unique id that nobody can guess.
+    /// A unique, unguessable id.
     #[prost(string, tag = "1")]
     pub id: String,
     /// The stream that caused it.
     #[prost(string, tag = "2")]
     pub stream: String,
-    /// When it is delivered next; nothing once a worker has it.
+    /// When it is delivered next; `None` once a worker holds it.
     #[prost(uint64, optional, tag = "3")]
     pub deliver_at: Option<u64>,
-    /// How many attempts to deliver it have ended, in whatever way. Numbers the events for the wake stream.
+    /// The number of finished delivery attempts. Also the producer sequence of the next event in the wake stream.
     #[prost(uint32, tag = "4")]
     pub deliveries: u32,
     /// When its worker's lease ends.
@@ -150,16 +150,17 @@ pub struct Linked {
     /// Whether the stream matched the pattern.
     #[prost(bool, tag = "2")]
     pub glob: bool,
-    /// Everything before this position is done; nothing is before the first ack of a stream that is read from its beginning.
+    /// Everything before this position is acknowledged. `None` until the first ack of a stream that is read from its
+    /// start.
     #[prost(uint64, optional, tag = "3")]
     pub cursor: Option<u64>,
-    /// The stream as it was seen last.
+    /// The stream's last known position.
     #[prost(message, required, tag = "4")]
     pub seen: StreamPosition,
-    /// The tail that the webhook of the last wake tells; nothing of a stream that was linked after it.
+    /// The tail named by the last wake's webhook; `None` if the stream was linked after it.
     #[prost(uint64, optional, tag = "5")]
     pub sent: Option<u64>,
-    /// Whether the stream's group tells of the next change.
+    /// Whether the stream's group will send a notification of the next change.
     #[prost(bool, tag = "6")]
     pub watched: bool,
     /// See [`crate::StreamPositions::spellings`].
@@ -176,9 +177,9 @@ pub struct Linked {
 /// The condition of a subscription, for operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
-    /// No wake is under way.
+    /// No wake is in progress.
     Idle,
-    /// A worker has the wake, or is being told of it.
+    /// A worker holds the wake, or it is being delivered.
     Awake,
     /// The wake was announced more than once, and no worker has claimed it.
     Unclaimed,
@@ -187,10 +188,10 @@ pub enum Condition {
 }
 
 impl Condition {
-    /// All of them.
+    /// All conditions.
     pub const ALL: [Self; 4] = [Self::Idle, Self::Awake, Self::Unclaimed, Self::Failing];
 
-    /// As the API and metrics have it.
+    /// The name in the API and in metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -251,7 +252,8 @@ impl Wake {
 }
 
 impl Linked {
-    /// Takes note of a later position of the same incarnation. A cursor that a trim has overtaken moves to what remains.
+    /// Records a later position of the same incarnation. A cursor that a trim has overtaken moves to the earliest
+    /// offset.
     pub fn advance(&mut self, now: &StreamPosition) {
         self.seen.tail = self.seen.tail.max(now.tail);
         if self.is_overtaken(now) {
@@ -266,12 +268,13 @@ impl Linked {
         now.incarnation == self.seen.incarnation && now.base > self.seen.base.max(self.position())
     }
 
-    /// How much data lies behind the cursor.
+    /// The number of bytes after the cursor.
     #[must_use]
     pub fn pending_bytes(&self) -> u64 {
-        match self.is_pending() {
-            true => self.seen.tail - self.position(),
-            false => 0,
+        if self.is_pending() {
+            self.seen.tail - self.position()
+        } else {
+            0
         }
     }
 
@@ -300,7 +303,7 @@ impl Linked {
         !self.is_pending() && (self.explicit || !self.seen.gone)
     }
 
-    /// Whether data lies behind the cursor.
+    /// Whether the stream has data after the cursor.
     #[must_use]
     pub fn is_pending(&self) -> bool {
         self.seen.exists() && self.seen.tail > self.position()

@@ -1,7 +1,7 @@
-//! Which URLs may be called: a webhook must not reach into the network that the server stands in.
+//! Decides which URLs webhooks may call, so that they cannot reach the server's internal network (SSRF).
 //!
-//! A URL is judged when it is given, and again with the addresses of its host before each attempt: a name may lead elsewhere
-//! by then. The connection goes to the addresses that were judged.
+//! A URL is checked when it is set. Its host's addresses are checked again for each connection, since DNS records may
+//! change. The connection uses exactly the checked addresses.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -17,11 +17,11 @@ pub enum Networks {
     Public,
     /// The same, and this machine by plain HTTP: for development.
     Loopback,
-    /// Any but those where clouds tell about the machine, also by plain HTTP, where the creators of subscriptions are trusted.
+    /// Every address except cloud metadata services, also by plain HTTP. For trusted creators of subscriptions.
     Private,
 }
 
-/// A URL that may be called, as long as its host's addresses may.
+/// A URL that is allowed, provided that its host's addresses are.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
     /// The URL.
@@ -36,7 +36,7 @@ fn rejected(why: &str) -> Refusal {
 }
 
 impl Target {
-    /// Judges what the URL itself says.
+    /// Parses a URL, and checks what can be checked without DNS.
     ///
     /// # Errors
     /// [`Refusal`] with the code `WEBHOOK_URL_REJECTED`.
@@ -72,34 +72,34 @@ impl Target {
         Ok(target)
     }
 
-    /// Whether the host is a name, which may lead anywhere.
+    /// Whether the host is a DNS name, whose addresses still need a check.
     #[must_use]
     pub fn has_name(&self) -> bool {
         matches!(self.url.host(), Some(Host::Domain(_)))
     }
 
-    /// Judges all addresses to which the host leads.
+    /// Checks all addresses of the host.
     ///
     /// # Errors
-    /// As [`Target::parse`], also when there is none.
+    /// If one of them is not allowed, or there are none.
     pub fn check(&self, addresses: impl IntoIterator<Item = IpAddr>) -> Result<(), Refusal> {
         let mut addresses = addresses.into_iter().peekable();
         if addresses.peek().is_none() {
             return Err(rejected("has a host without addresses"));
         }
-        let may_be = |address: IpAddr| match self.networks {
+        let is_allowed = |address: IpAddr| match self.networks {
             Networks::Private => !is_metadata(address),
             Networks::Loopback if self.is_local => address.to_canonical().is_loopback(),
             Networks::Loopback | Networks::Public => is_public(address),
         };
-        match addresses.find(|address| !may_be(*address)) {
+        match addresses.find(|address| !is_allowed(*address)) {
             Some(_) => Err(rejected("leads to an address that webhooks may not reach")),
             None => Ok(()),
         }
     }
 }
 
-/// Whether clouds may answer questions about the machine itself there, credentials included.
+/// Whether the address may be a cloud's metadata service, which hands out the machine's credentials.
 fn is_metadata(address: IpAddr) -> bool {
     address.to_canonical().is_unspecified()
         || match address.to_canonical() {
@@ -111,14 +111,14 @@ fn is_metadata(address: IpAddr) -> bool {
         }
 }
 
-/// Of Alibaba, Azure and Oracle. Most others are link-local.
+/// The metadata services of Alibaba, Azure and Oracle. Most others are link-local.
 const METADATA_V4: [Ipv4Addr; 3] = [
     Ipv4Addr::new(100, 100, 100, 200),
     Ipv4Addr::new(168, 63, 129, 16),
     Ipv4Addr::new(192, 0, 0, 192),
 ];
 
-/// Of Google and Scaleway. Amazon has a whole network.
+/// The metadata services of Google and Scaleway. Amazon's has a whole network.
 const METADATA_V6: [Ipv6Addr; 2] = [
     Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254),
     Ipv6Addr::new(0xfd00, 0x42, 0, 0, 0, 0, 0, 0x42),
@@ -133,10 +133,10 @@ fn is_metadata_v4(address: Ipv4Addr) -> bool {
 fn embedded(address: Ipv6Addr) -> Vec<Ipv4Addr> {
     const LAST: [usize; 4] = [12, 13, 14, 15];
     let bytes = address.octets();
-    let at = |places: [usize; 4]| Ipv4Addr::from(places.map(|place| bytes[place]));
+    let at = |indices: [usize; 4]| Ipv4Addr::from(indices.map(|index| bytes[index]));
     match address.segments() {
         [0x64, 0xff9b, 0, 0, 0, 0, ..] | [0, 0, 0, 0, 0, 0, ..] => vec![at(LAST)],
-        // How long the prefix is, only the network's operator knows.
+        // Only the network's operator knows the prefix length, so try all.
         [0x64, 0xff9b, 1, ..] => [[6, 7, 9, 10], [7, 9, 10, 11], [9, 10, 11, 12], LAST].map(at).into(),
         [0x2002, ..] => vec![at([2, 3, 4, 5])],
         _ => Vec::new(),
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn only_public_https_is_called_unless_somebody_says_otherwise() {
+    fn only_public_https_is_called_by_default() {
         let cases = [
             ("https://example.org/in", [true; 3]),
             ("https://1.1.1.1/", [true; 3]),
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_judged_by_all_its_addresses() {
+    fn a_name_is_checked_with_all_its_addresses() {
         let target = Target::parse("https://example.org/", Networks::Loopback).unwrap();
         let check = |addresses: &[&str]| target.check(addresses.iter().map(|text| text.parse().unwrap())).is_ok();
         assert!(check(&["1.1.1.1", "2606:4700::1111", "64:ff9b::101:101"]));
@@ -270,9 +270,9 @@ mod tests {
     }
 
     #[test]
-    fn no_network_leads_to_what_clouds_tell_of_the_machine() {
+    fn metadata_services_are_always_refused() {
         let target = Target::parse("http://hooks.example/", Networks::Private).unwrap();
-        let may_be = |address: &str| target.check([address.parse().unwrap()]).is_ok();
+        let is_allowed = |address: &str| target.check([address.parse().unwrap()]).is_ok();
         for refused in [
             "169.254.169.254",
             "100.100.100.200",
@@ -292,7 +292,7 @@ mod tests {
             "::",
             "0.0.0.0",
         ] {
-            assert!(!may_be(refused), "{refused}");
+            assert!(!is_allowed(refused), "{refused}");
         }
         for fine in [
             "10.0.0.1",
@@ -303,7 +303,7 @@ mod tests {
             "64:ff9b:1::a00:1",
             "1.1.1.1",
         ] {
-            assert!(may_be(fine), "{fine}");
+            assert!(is_allowed(fine), "{fine}");
         }
     }
 }

@@ -16,19 +16,19 @@ use crate::state::Owner;
 /// The content of a token.
 pub type Claims = Fence;
 
-/// A token that also names a login, so that a node can check it without reading the subscription.
+/// A token that also names its client, so that a node can verify it without reading the subscription.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct WakeToken {
     /// The wake.
     #[prost(message, required, tag = "1")]
     pub fence: Fence,
-    /// The login that claimed the wake, or the owner of a webhook.
+    /// The client that claimed the wake, or the owner of a webhook.
     #[prost(message, optional, tag = "2")]
     pub login: Option<Owner>,
-    /// When the claim's login expires, in seconds since 1970.
+    /// When the claim's credentials expire, in seconds since 1970.
     #[prost(uint64, optional, tag = "3")]
     pub expires_at: Option<u64>,
-    /// Tells the simple token of the claim from others that had or will have its name.
+    /// Distinguishes the claim's simple token from earlier or later ones with the same name.
     #[prost(bytes = "vec", optional, tag = "4")]
     pub fingerprint: Option<Vec<u8>>,
     /// The version of the control plane's state that had this simple token.
@@ -81,7 +81,7 @@ impl TokenKey {
         self.seal(&body)
     }
 
-    /// The content of a token; `None` unless this key signed it. Takes the same time wherever a false token differs.
+    /// The content of a token; `None` unless this key signed it. The comparison takes constant time.
     #[must_use]
     pub fn verify(&self, token: &str) -> Option<Claims> {
         let body = self.unseal(token)?;

@@ -1,20 +1,20 @@
-//! The records that a stream's group keeps for subscriptions: watches, patterns, and notes on their way.
+//! The records that a stream's group keeps for subscriptions: watches, patterns and undelivered notifications.
 //!
-//! A watch is durable and works once: the first change after it was set leaves a note, in the same transaction. The group's
-//! leader delivers the note to every subscription that watched, and then removes it with their watches.
+//! A watch is durable and fires once: the next change stores a notification, in the same transaction. The group's
+//! leader delivers it to every watching subscription, and then removes it together with their watches.
 
 use crate::limits::MAX_TOLD;
 
-/// A stream at one moment, as a subscription needs to know it.
+/// A stream's incarnation and extent at one moment.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct StreamPosition {
-    /// The number of the stream's life: 1 for the first, 0 if there was none yet.
+    /// The stream's incarnation: 1 for the first, 0 if it has never existed.
     #[prost(uint64, tag = "1")]
     pub incarnation: u64,
     /// Where the stream ends.
     #[prost(uint64, tag = "2")]
     pub tail: u64,
-    /// Whether the stream is gone, and its life over.
+    /// Whether this incarnation was deleted or has expired.
     #[prost(bool, tag = "3")]
     pub gone: bool,
     /// Where its own data begins: a fork's boundary, or the earliest offset after a trim.
@@ -23,7 +23,7 @@ pub struct StreamPosition {
 }
 
 impl StreamPosition {
-    /// Whether there is a stream.
+    /// Whether the stream exists.
     #[must_use]
     pub fn exists(&self) -> bool {
         self.incarnation != 0 && !self.gone
@@ -40,7 +40,7 @@ impl StreamPosition {
     }
 }
 
-/// A subscription that is to be told of a stream's next change.
+/// A subscription to notify of a stream's next change.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Watcher {
     /// The subscription's id.
@@ -52,12 +52,12 @@ pub struct Watcher {
     /// The stream as the subscription knows it.
     #[prost(message, required, tag = "3")]
     pub seen: StreamPosition,
-    /// Set where a pattern matched the new stream: that pattern.
+    /// The pattern that matched the new stream, if any.
     #[prost(string, optional, tag = "4")]
     pub matched: Option<String>,
 }
 
-/// A stream has changed, and these are to be told.
+/// A stream's change, and the subscriptions to notify.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Notification {
     /// The stream.
@@ -66,15 +66,15 @@ pub struct Notification {
     /// The stream after the change.
     #[prost(message, required, tag = "2")]
     pub seen: StreamPosition,
-    /// The subscriptions to tell.
+    /// The subscriptions to notify.
     #[prost(message, repeated, tag = "3")]
     pub watchers: Vec<Watcher>,
-    /// Whether `watchers` has all of them.
+    /// Whether `watchers` is complete.
     #[prost(bool, tag = "4")]
     pub is_whole: bool,
 }
 
-/// Several notes.
+/// A list of notifications.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Notifications {
     /// In the order of streams.
@@ -94,10 +94,10 @@ pub struct Page {
 }
 
 impl Page {
-    /// One page of what several groups have, each of which gave up to `limit` subscriptions, or fewer with very many links.
+    /// Merges the pages of several groups. Each has up to `limit` subscriptions, or fewer if they have very many links.
     #[must_use]
     pub fn merged(pages: Vec<Self>, limit: usize) -> Self {
-        // Behind the end of a page that others follow, its group may have more than is known here.
+        // A group with more pages may have subscriptions after its page's end, so the merged page stops there.
         let ends = pages.iter().filter(|page| page.more);
         let ends = ends.filter_map(|page| page.subscriptions.last());
         let end = ends.map(|last| last.id.clone()).min();
@@ -106,23 +106,23 @@ impl Page {
         subscriptions.sort_by(|left, right| left.id.cmp(&right.id));
         let count = subscriptions.len();
         let mut links = 0;
-        let mut is_told = |subscription: &crate::Subscription| {
+        let mut is_listed = |subscription: &crate::Subscription| {
             let has_room = links < MAX_TOLD;
             links += subscription.links.len();
             has_room && end.as_ref().is_none_or(|end| subscription.id <= *end)
         };
-        let told = subscriptions
+        let listed = subscriptions
             .iter()
             .take(limit)
-            .take_while(|each| is_told(each))
+            .take_while(|each| is_listed(each))
             .count();
-        subscriptions.truncate(told);
-        more |= told < count;
+        subscriptions.truncate(listed);
+        more |= listed < count;
         Self { subscriptions, more }
     }
 }
 
-/// A subscription's pattern, as every group has it.
+/// A subscription's pattern, as stored in every group.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Pattern {
     /// The subscription's id.
@@ -134,7 +134,7 @@ pub struct Pattern {
     /// As in [`crate::Config::pattern`].
     #[prost(string, tag = "3")]
     pub pattern: String,
-    /// Never matches: events about itself would wake the subscription for ever.
+    /// Excluded from the pattern, since its events would wake the subscription forever.
     #[prost(string, optional, tag = "4")]
     pub wake_stream: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! Commands of subscriptions: the state machine of `weir_subscription` over the store's entries.
+//! Applies subscription commands: runs the state machine of `weir_subscription` on the store's entries.
 
 use weir_subscription::{Action, Change, Code, Command, MAX_SUBSCRIPTIONS, Now, Refusal, Reply, Subscription};
 
@@ -26,7 +26,7 @@ pub(crate) fn apply<R: Rows>(
     };
     Ok(match action {
         Action::Watch(watcher) => watch::watch(overlay, &key, watcher, at, rules)?.into(),
-        Action::Settle(note) => watch::settle(overlay, &note)?.into(),
+        Action::Settle(notification) => watch::settle(overlay, &notification)?.into(),
         Action::SetPattern(pattern) => watch::set_pattern(overlay, &pattern)?.into(),
         Action::DropPattern(pattern) => watch::drop_pattern(overlay, &pattern)?.into(),
         Action::KeepSecrets(new) => secrets::keep(overlay, &new)?.into(),
@@ -69,8 +69,7 @@ pub(crate) fn apply<R: Rows>(
 /// How many entries are read at once to count the subscriptions.
 const PAGE: usize = 256;
 
-/// Keeps count of the group's subscriptions, and refuses one too many. A store that had some before it counted them looks at
-/// all of them once.
+/// Updates the group's subscription count, and enforces its limit. A store without a stored count computes it once.
 fn count<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     exists: bool,
@@ -94,7 +93,7 @@ fn count<R: Rows>(
     Ok(None)
 }
 
-/// Counts the subscriptions, page by page, as there may be a million, with many links each.
+/// Counts the subscriptions page by page, as there may be a million with many links each.
 fn count_all<R: Rows>(overlay: &Overlay<'_, R>) -> Result<u64, StorageError> {
     let (mut from, until) = Kind::Subscription.range();
     let mut count = 0;

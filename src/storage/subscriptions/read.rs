@@ -1,4 +1,4 @@
-//! Reads of subscriptions' records, for their leaders and for requests.
+//! Reads subscription records, for requests and for the leader's background work.
 
 use weir_subscription::{
     Condition, MAX_TOLD, Notification, Notifications, Page, Secrets, StreamPosition, Subscription, Watcher,
@@ -16,7 +16,7 @@ use crate::limits::WATCHERS_PER_READ;
 pub enum Links {
     /// None.
     None,
-    /// Those that are not quiet: see [`weir_subscription::Linked::is_quiet`].
+    /// Links that are not quiet: see [`weir_subscription::Linked::is_quiet`].
     Active,
     /// The active ones, and those of these streams.
     Named(Vec<String>),
@@ -29,9 +29,6 @@ fn scan(storage: &dyn Storage, (from, until): &KeyRange, limit: usize) -> Result
 }
 
 /// Reads a subscription.
-///
-/// # Errors
-/// [`StorageError`].
 pub fn load(storage: &dyn Storage, id: &str, links: &Links) -> Result<Option<Subscription>, StorageError> {
     let active = Kind::Subscription.range_of(id);
     assemble(match links {
@@ -59,25 +56,16 @@ fn load_named(storage: &dyn Storage, id: &str, streams: &[String]) -> Result<Opt
 }
 
 /// [`load`] with [`Links::All`].
-///
-/// # Errors
-/// [`StorageError`].
 pub fn get(storage: &dyn Storage, id: &str) -> Result<Option<Subscription>, StorageError> {
     load(storage, id, &Links::All)
 }
 
 /// [`load`] with [`Links::Active`].
-///
-/// # Errors
-/// [`StorageError`].
 pub fn without_quiet_links(storage: &dyn Storage, id: &str) -> Result<Option<Subscription>, StorageError> {
     load(storage, id, &Links::Active)
 }
 
 /// The names of all streams that a subscription is linked to.
-///
-/// # Errors
-/// [`StorageError`].
 pub fn linked(storage: &dyn Storage, id: &str) -> Result<Vec<String>, StorageError> {
     let mut names = Vec::new();
     for kind in [Kind::Subscription, Kind::QuietLink] {
@@ -91,9 +79,6 @@ pub fn linked(storage: &dyn Storage, id: &str) -> Result<Vec<String>, StorageErr
 }
 
 /// Up to `limit` subscriptions after the id `after` that begin with `prefix`; fewer if they have very many links.
-///
-/// # Errors
-/// [`StorageError`].
 pub fn list(storage: &dyn Storage, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, StorageError> {
     list_linked(storage, prefix, after, limit, None)
 }
@@ -104,10 +89,7 @@ fn is_linked(storage: &dyn Storage, id: &str, stream: &str) -> Result<bool, Stor
     Ok(!storage.entries_of(&active, &quiet, 1)?.is_empty())
 }
 
-/// As [`list`], and with `stream` only those that are linked to it. That takes a lookup for each subscription.
-///
-/// # Errors
-/// [`StorageError`].
+/// Like [`list`]; with `stream`, only subscriptions linked to it. That costs one lookup per subscription.
 pub fn list_linked(
     storage: &dyn Storage,
     prefix: &str,
@@ -121,7 +103,7 @@ pub fn list_linked(
     };
     let mut page = Page::default();
     let mut links = 0;
-    // Their links lie between them.
+    // Seek from one subscription to the next, to skip the links in between.
     while let Some((key, _)) = storage.entries(&from, &Kind::Subscription.range().1, 1)?.pop() {
         let id = match EntryKey::decode(&key)? {
             EntryKey::Subscription { id } | EntryKey::ActiveLink { id, .. } if id.starts_with(prefix) => id,
@@ -145,11 +127,8 @@ pub fn list_linked(
     Ok(page)
 }
 
-/// Conditions of the subscriptions among up to `limit` entries from the key `from` on, and the key to go on from, if any. It
-/// begins with the empty key.
-///
-/// # Errors
-/// [`StorageError`].
+/// Scans up to `limit` entries from the key `from`, which is empty at first. Returns the conditions of the
+/// subscriptions among them, and the key to continue from, if any.
 pub fn conditions(
     storage: &dyn Storage,
     from: &str,
@@ -167,9 +146,6 @@ pub fn conditions(
 }
 
 /// The cluster's secrets, if this store has them.
-///
-/// # Errors
-/// [`StorageError`].
 pub fn secrets(storage: &dyn Storage) -> Result<Option<Secrets>, StorageError> {
     let found = scan(storage, &EntryKey::Secrets.range(), 1)?;
     found.first().map(|(_, value)| entry::decode(value)).transpose()
@@ -182,9 +158,6 @@ pub type QueueEntry = (u64, String);
 pub type Place = QueueEntry;
 
 /// The first `limit` entries of a queue that are `wanted`.
-///
-/// # Errors
-/// [`StorageError`].
 pub fn queued(
     storage: &dyn Storage,
     queue: Queue,
@@ -211,9 +184,6 @@ pub fn queued(
 }
 
 /// Notifications that a subscription has not received yet.
-///
-/// # Errors
-/// [`StorageError`].
 pub fn notes_for(storage: &dyn Storage, id: &str) -> Result<Option<Notifications>, StorageError> {
     let (from, until) = Kind::Notification.range();
     let mut notes = Vec::new();
@@ -239,19 +209,13 @@ pub fn notes_for(storage: &dyn Storage, id: &str) -> Result<Option<Notifications
     Ok((!notes.is_empty()).then_some(Notifications { notes }))
 }
 
-/// How many watches there are.
-///
-/// # Errors
-/// [`StorageError`].
+/// Counts the watches.
 pub fn watches(storage: &dyn Storage) -> Result<usize, StorageError> {
     let (from, until) = Kind::Watch.range();
     Ok(storage.entries(&from, &until, usize::MAX)?.len())
 }
 
-/// Whether anything is queued or to be told.
-///
-/// # Errors
-/// [`StorageError`].
+/// Whether any queue entry or notification is outstanding.
 pub fn has_work(storage: &dyn Storage) -> Result<bool, StorageError> {
     for kind in Kind::WORK {
         let (from, until) = kind.range();
@@ -262,16 +226,13 @@ pub fn has_work(storage: &dyn Storage) -> Result<bool, StorageError> {
     Ok(false)
 }
 
-/// Up to `limit` streams that have changed, each with `watchers` of those who are to be told at most. Subscriptions that may
-/// not be told now are passed over, and so are streams that concern no others.
-///
-/// # Errors
-/// [`StorageError`].
+/// Up to `limit` notifications, each with at most `watchers` watchers. Skips subscriptions that `may_notify` rejects,
+/// and notifications that have only such watchers.
 pub fn notes(
     storage: &dyn Storage,
     limit: usize,
     watchers: usize,
-    may_be_told: impl Fn(&str) -> bool,
+    may_notify: impl Fn(&str) -> bool,
 ) -> Result<Vec<Notification>, StorageError> {
     let (mut from, until) = Kind::Notification.range();
     let mut notes = Vec::new();
@@ -281,9 +242,9 @@ pub fn notes(
             let EntryKey::Notification { stream } = EntryKey::decode(key)? else {
                 continue;
             };
-            let note = notification(storage, stream, entry::decode(value)?, watchers, &may_be_told)?;
-            if note.is_whole || !note.watchers.is_empty() {
-                notes.push(note);
+            let notification = notification(storage, stream, entry::decode(value)?, watchers, &may_notify)?;
+            if notification.is_whole || !notification.watchers.is_empty() {
+                notes.push(notification);
             }
             if notes.len() == limit {
                 return Ok(notes);
@@ -296,53 +257,55 @@ pub fn notes(
     }
 }
 
-/// Reads what is to be told of a note: `limit` watchers at most, and only those whose ids `may_be_told`.
+/// Builds a notification with at most `limit` watchers, all of which `may_notify` accepts.
 fn notification(
     storage: &dyn Storage,
     stream: &str,
     seen: StreamPosition,
     limit: usize,
-    may_be_told: impl Fn(&str) -> bool,
+    may_notify: impl Fn(&str) -> bool,
 ) -> Result<Notification, StorageError> {
-    let mut note = Notification {
+    let mut notification = Notification {
         stream: stream.to_owned(),
         seen,
         ..Notification::default()
     };
     let (mut from, until) = Kind::Watch.range_of(stream);
     let mut is_whole = true;
-    // Those who were told watch what comes next, before those who were not.
+    // Watchers that were notified may already have set a new watch, so keep paging past them.
     loop {
         let page = storage.entries(&from, &until, WATCHERS_PER_READ)?;
         for (_, value) in &page {
             let watcher: Watcher = entry::decode(value)?;
-            if !is_news(&note.seen, &watcher) {
+            if !needs_notification(&notification.seen, &watcher) {
                 continue;
             }
-            if !may_be_told(&watcher.id) {
+            if !may_notify(&watcher.id) {
                 is_whole = false;
                 continue;
             }
-            if note.watchers.len() == limit {
-                return Ok(note);
+            if notification.watchers.len() == limit {
+                return Ok(notification);
             }
-            note.watchers.push(watcher);
+            notification.watchers.push(watcher);
         }
         match page.last().filter(|_| page.len() == WATCHERS_PER_READ) {
             Some((last, _)) => from = entry::successor(last),
             None => break,
         }
     }
-    note.is_whole = is_whole;
-    Ok(note)
+    notification.is_whole = is_whole;
+    Ok(notification)
 }
 
-/// Whether a watcher is to be told that the stream was so. One that knows a later state waits for another note.
-fn is_news(seen: &StreamPosition, watcher: &Watcher) -> bool {
+/// Whether a watcher needs the notification for `seen`. One that knows a later position waits for the next
+/// notification.
+fn needs_notification(seen: &StreamPosition, watcher: &Watcher) -> bool {
     let known = &watcher.seen;
-    let is_later = match known.incarnation == seen.incarnation {
-        true => (known.gone, known.tail) > (seen.gone, seen.tail),
-        false => known.incarnation > seen.incarnation,
+    let is_later = if known.incarnation == seen.incarnation {
+        (known.gone, known.tail) > (seen.gone, seen.tail)
+    } else {
+        known.incarnation > seen.incarnation
     };
     watcher.matched.is_some() || (known.differs(seen) && !is_later)
 }

@@ -1,4 +1,4 @@
-//! The cluster's secrets in the store, and the queue's place for the next step of a rotation.
+//! Stores the cluster's secrets, and queues the next step of a key rotation.
 
 use weir_subscription::{Due, Response, Secrets};
 
@@ -10,7 +10,7 @@ use crate::error::StorageError;
 use crate::overlay::Overlay;
 use crate::rows::Rows;
 
-/// Keeps the first secrets that are drawn.
+/// Stores the secrets, unless there are some already.
 pub(super) fn keep<R: Rows>(overlay: &mut Overlay<'_, R>, secrets: &Secrets) -> Result<Response, StorageError> {
     if load(overlay)?.is_none() {
         overlay.put_entry(EntryKey::Secrets.encode(), entry::encode(secrets));

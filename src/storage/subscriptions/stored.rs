@@ -1,5 +1,5 @@
-//! How a subscription is stored: an entry without its links, and one per link. From version 4 on, links that only commands
-//! about their stream need are kept apart, so that other commands need not read thousands of them.
+//! Stores a subscription as one entry plus one per link. From version 4 on, quiet links have their own key range, so
+//! that a command does not read thousands of links that it does not need.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +11,10 @@ use crate::error::StorageError;
 use crate::overlay::Overlay;
 use crate::rows::Rows;
 
-/// A subscription as it was before a command, with the links that the command needs. There may be none.
+/// A subscription before a command, if it exists, with the links that the command needs.
 pub(super) struct Stored {
     subscription: Option<Subscription>,
-    /// Which of the links were kept apart.
+    /// The loaded links that were stored as quiet.
     quiet: BTreeSet<String>,
 }
 
@@ -32,7 +32,7 @@ impl Stored {
             let found = match action {
                 Action::Create(_) | Action::Delete(_) => {
                     let (from, until) = Kind::QuietLink.range_of(id);
-                    // A create only tells of them.
+                    // A create only lists them in its response.
                     let is_delete = matches!(action, Action::Delete(_));
                     overlay.entries(&from, &until, if is_delete { usize::MAX } else { MAX_TOLD })?
                 }
@@ -60,7 +60,7 @@ impl Stored {
         self.subscription.clone()
     }
 
-    /// Writes what has changed: one link of thousands is one entry.
+    /// Writes only the entries that have changed.
     pub(super) fn replace<R: Rows>(self, overlay: &mut Overlay<'_, R>, after: Option<Subscription>, rules: Rules) {
         let Self {
             subscription: before,
@@ -109,7 +109,7 @@ fn key(id: &str, stream: &str, is_quiet: bool) -> String {
     }
 }
 
-/// A subscription from its entries: the first has all but its links.
+/// Assembles a subscription from its entries: the first is the subscription itself, the others are links.
 pub(super) fn assemble(entries: Vec<Entry>) -> Result<Option<Subscription>, StorageError> {
     let mut entries = entries.into_iter();
     let Some((_, head)) = entries.next() else {
@@ -149,7 +149,7 @@ pub(super) fn value<M: prost::Message + Default>(
     overlay.entry(&key.encode())
 }
 
-/// Takes the links out of a subscription, of which `quiet` are stored apart.
+/// Separates a subscription from its links, of which `quiet` are stored as quiet.
 fn split(subscription: Option<Subscription>, quiet: usize) -> (Option<Subscription>, BTreeMap<String, Linked>) {
     match subscription {
         Some(mut subscription) => {
@@ -166,7 +166,7 @@ pub(super) fn move_in_queues<R: Rows>(overlay: &mut Overlay<'_, R>, id: &str, wa
         (Queue::Upkeep, was.upkeep, is.upkeep),
         (Queue::Webhooks, was.webhook, is.webhook),
     ] {
-        // An entry that stays due at once is written again, which wakes the leader for the remaining work.
+        // An entry that is still due immediately is rewritten, which wakes the leader for the remaining work.
         if was == is && is != Some(0) {
             continue;
         }

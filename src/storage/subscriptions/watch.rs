@@ -1,4 +1,4 @@
-//! What a stream's group does for subscriptions: tells them once when the stream changes, in the transaction that changes it.
+//! Watches in a stream's group. The transaction that changes a watched stream also stores one notification.
 
 use weir_mutant::Mutant;
 use weir_protocol::StreamName;
@@ -26,7 +26,7 @@ fn seen(record: &StreamRecord) -> StreamPosition {
     }
 }
 
-/// Has a subscription told of the next change, unless the stream has changed already.
+/// Sets a watch for the next change, unless the stream has already changed.
 pub(crate) fn watch<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     stream: &str,
@@ -36,7 +36,7 @@ pub(crate) fn watch<R: Rows>(
 ) -> Result<Response, StorageError> {
     let name = StreamName::new(stream).map_err(|error| StorageError::Damaged(error.to_string()))?;
     let record = overlay.load(&name)?;
-    // A read from before the end of its TTL may still renew an expired stream. If none does, its removal is told.
+    // A read that began before the TTL ended may still renew an expired stream. Otherwise its removal fires the watch.
     let is_over = |record: &StreamRecord| !rules.watches_expired_streams() && record.is_expired(at);
     let record = record.filter(|record| record.state == State::Live && !is_over(record));
     let now = match &record {
@@ -54,7 +54,7 @@ pub(crate) fn watch<R: Rows>(
         && let Some(notified) = value::<StreamPosition>(overlay, EntryKey::Notification { stream })?
         && notified.incarnation > watcher.seen.incarnation
     {
-        // That incarnation is gone. Its notification is no news to this watch, and must not settle it.
+        // That incarnation is gone, so its notification must neither fire nor settle this watch.
         watcher.seen = StreamPosition { gone: true, ..notified };
     }
     put_watch(overlay, stream, &watcher)?;
@@ -65,25 +65,25 @@ pub(crate) fn watch<R: Rows>(
     Ok(done())
 }
 
-/// After an append: leaves a note for those who watch. Costs nothing where nobody does.
+/// Stores a notification after an append to a watched stream. An unwatched stream costs only a flag check.
 pub(crate) fn appended<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, record: &mut StreamRecord) {
     if std::mem::take(&mut record.is_watched) {
-        leave_note(overlay, name, seen(record));
+        store_notification(overlay, name, seen(record));
     }
 }
 
-/// After a stream has gone.
+/// Stores a notification after a watched stream was deleted or has expired.
 pub(crate) fn gone<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, record: &mut StreamRecord) {
     if std::mem::take(&mut record.is_watched) {
         let gone = StreamPosition {
             gone: true,
             ..seen(record)
         };
-        leave_note(overlay, name, gone);
+        store_notification(overlay, name, gone);
     }
 }
 
-/// After a create: links the stream to the subscriptions whose pattern it matches, and tells those who waited for it.
+/// Stores a notification for a new stream, if a pattern matches it or a subscription waits for it.
 pub(crate) fn created<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     name: &StreamName,
@@ -105,38 +105,42 @@ pub(crate) fn created<R: Rows>(
         put_watch(overlay, name.as_str(), &watcher)?;
     }
     if is_awaited {
-        leave_note(overlay, name, seen(record));
+        store_notification(overlay, name, seen(record));
     }
     Ok(())
 }
 
-fn leave_note<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, seen: StreamPosition) {
+fn store_notification<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, seen: StreamPosition) {
     let stream = name.as_str();
     overlay.put_entry(EntryKey::Notification { stream }.encode(), entry::encode(&seen));
 }
 
-/// Removes the watches of those who were told, and the note after the last of them, unless there is news again.
-pub(crate) fn settle<R: Rows>(overlay: &mut Overlay<'_, R>, note: &Notification) -> Result<Response, StorageError> {
-    let stream = &note.stream;
+/// Removes the watches that were notified. Removes the notification after the last of them, unless the stream has
+/// changed again.
+pub(crate) fn settle<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    notification: &Notification,
+) -> Result<Response, StorageError> {
+    let stream = &notification.stream;
     let stored: Option<StreamPosition> = value(overlay, EntryKey::Notification { stream })?;
     let is_outdated = fences_watches(overlay)
-        && stored.is_none_or(|stored| stored.incarnation != note.seen.incarnation)
+        && stored.is_none_or(|stored| stored.incarnation != notification.seen.incarnation)
         && !weir_mutant::is(Mutant::SettleAnyIncarnation);
-    for watcher in &note.watchers {
+    for watcher in &notification.watchers {
         // A watch for a stream's creation is the same for every incarnation, so only the latest one settles it. Settling a
         // watch at its own position cancels it.
-        if is_outdated && !watcher.seen.exists() && watcher.seen != note.seen {
+        if is_outdated && !watcher.seen.exists() && watcher.seen != notification.seen {
             continue;
         }
         let id = &watcher.id;
         for number in [None, Some(watcher.number)] {
-            // It may have been set anew meanwhile.
+            // The watch may have been set again in the meantime.
             remove_if(overlay, EntryKey::Watch { stream, id, number }, |known: Watcher| {
                 known == *watcher
             })?;
         }
     }
-    if note.is_whole && stored == Some(note.seen) {
+    if notification.is_whole && stored == Some(notification.seen) {
         overlay.put_entry(EntryKey::Notification { stream }.encode(), None);
     }
     Ok(done())
@@ -183,7 +187,7 @@ pub(crate) fn set_pattern<R: Rows>(overlay: &mut Overlay<'_, R>, pattern: &Patte
     Ok(done())
 }
 
-/// Removes a pattern, unless another subscription with the same id has one there.
+/// Removes a pattern, unless it belongs to another subscription with the same id.
 pub(crate) fn drop_pattern<R: Rows>(overlay: &mut Overlay<'_, R>, pattern: &Pattern) -> Result<Response, StorageError> {
     let (prefix, id) = (&prefix(pattern), &pattern.id);
     for number in [None, Some(pattern.number)] {
@@ -193,7 +197,7 @@ pub(crate) fn drop_pattern<R: Rows>(overlay: &mut Overlay<'_, R>, pattern: &Patt
     Ok(done())
 }
 
-/// The patterns that a name matches. Only those are looked at whose literal beginning is one of the name's.
+/// The patterns that match a name. Only patterns whose literal prefix is a prefix of the name are read.
 fn matching<R: Rows>(overlay: &Overlay<'_, R>, name: &str) -> Result<Vec<Pattern>, StorageError> {
     let mut found = Vec::new();
     let (first, last) = Kind::Pattern.range();

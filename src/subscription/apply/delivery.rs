@@ -1,7 +1,7 @@
 //! The results of posting webhooks, and of appending events to wake streams.
 
 use super::Context;
-use super::wake::pause_ms;
+use super::wake::backoff_ms;
 use crate::command::{Deliver, Delivery};
 use crate::error::Refusal;
 use crate::limits::{LONGEST_RETRY_MS, MAX_TOLD};
@@ -10,10 +10,9 @@ use crate::state::{Answer, Subscription};
 const CONTENT_TOO_LARGE: u32 = 413;
 
 impl Subscription {
-    /// An attempt to deliver a wake has ended. The result counts for that very wake only: another one had another
-    /// snapshot.
+    /// Records the result of a delivery attempt. It applies only to the same wake, since another one names other tails.
     pub(super) fn delivered(&mut self, deliver: Deliver, context: &Context) -> Result<(), Refusal> {
-        self.note_answer(&deliver, context);
+        self.record_response(&deliver, context);
         self.check_fence(&deliver.fence, context.now)?;
         if deliver.status == Some(CONTENT_TOO_LARGE) && self.shrink_wake(context) {
             return Ok(());
@@ -24,24 +23,24 @@ impl Subscription {
         };
         wake.deliveries = wake.deliveries.saturating_add(1);
         if deliver.delivery() == Delivery::Failed {
-            // A worker that has called back has it all the same.
+            // A worker that has called back holds the wake, even though the request failed.
             if wake.lease_until.is_none() {
                 self.failures = self.failures.saturating_add(1);
-                let pause = pause_ms(self.failures, LONGEST_RETRY_MS);
-                wake.deliver_at = Some(context.now + jittered(pause, context.draws.1));
+                let backoff = backoff_ms(self.failures, LONGEST_RETRY_MS);
+                wake.deliver_at = Some(context.now + jittered(backoff, context.random.1));
                 self.last_failure = deliver.failure;
             }
-            // A stream that it tells of may have gone during the attempt.
+            // A stream of the wake may have been deleted during the attempt.
             self.revise_wake(context);
             return Ok(());
         }
         self.failures = 0;
         self.last_failure.clear();
         if !self.config.is_webhook() {
-            // Nobody may have read the event who still lives: it is told again, with growing pauses.
+            // The event's reader may have died: announce again, with backoff.
             wake.announced += u32::from(context.rules.tracks_progress());
-            let pause = lease.saturating_mul(1 << (wake.announcements() - 1).min(6));
-            wake.deliver_at = wake.deliver_at.map(|_| context.now + pause);
+            let backoff = lease.saturating_mul(1 << (wake.announcements() - 1).min(6));
+            wake.deliver_at = wake.deliver_at.map(|_| context.now + backoff);
             if wake.holder.is_none() && self.pending().is_none() {
                 self.end_wake();
             }
@@ -76,8 +75,8 @@ impl Subscription {
         true
     }
 
-    /// Keeps what the webhook answered, also where its worker has ended the wake before that.
-    fn note_answer(&mut self, deliver: &Deliver, context: &Context) {
+    /// Records the webhook's response, even if its worker has already ended the wake.
+    fn record_response(&mut self, deliver: &Deliver, context: &Context) {
         if let Some(status) = deliver.status
             && context.rules.records_answers()
             && deliver.fence.number == self.number
@@ -91,7 +90,7 @@ impl Subscription {
     }
 }
 
-/// A pause, a fifth longer or shorter, so that what failed together does not come again together.
-fn jittered(pause_ms: u64, draw: u64) -> u64 {
-    pause_ms * 4 / 5 + draw % (pause_ms * 2 / 5 + 1)
+/// Adds a jitter of 20 % either way, so that deliveries that failed together are not retried together.
+fn jittered(backoff_ms: u64, random: u64) -> u64 {
+    backoff_ms * 4 / 5 + random % (backoff_ms * 2 / 5 + 1)
 }

@@ -1,4 +1,4 @@
-//! Streams that come, grow and go.
+//! Links streams, and tracks their creation, growth and deletion.
 
 use super::{Context, wakes_itself};
 use crate::command::{Match, Notify, Rewatch, StreamPositions, Watched, Watching};
@@ -9,7 +9,7 @@ use crate::state::{Linked, Subscription};
 use crate::watch::StreamPosition;
 
 impl Subscription {
-    /// Links named streams: from their tails on, or from their beginnings if they are not there yet.
+    /// Links named streams. Existing ones are read from their tail, later ones from their start.
     pub(super) fn link(&mut self, mut named: StreamPositions, rules: Rules) {
         for (stream, seen) in named.streams.into_iter().zip(named.seen) {
             let spelling = named.spellings.remove(&stream).filter(|_| rules.keeps_spellings());
@@ -37,14 +37,14 @@ impl Subscription {
         Ok(())
     }
 
-    /// Tells whether the pattern links a stream.
+    /// Returns a predicate for the streams that the pattern links.
     fn matcher(&self, context: &Context) -> impl Fn(&str) -> bool + use<> {
         let glob = self.config.glob().filter(|_| context.rules.derives_glob_links());
         let own = self.config.wake_stream.clone();
         move |stream| own.as_deref() != Some(stream) && glob.as_ref().is_some_and(|glob| glob.matches(stream))
     }
 
-    /// Checks named streams. Those that are linked already may stay.
+    /// Validates named streams. Those that are already linked are exempt.
     fn check_new(&self, streams: &[String]) -> Result<(), Refusal> {
         let new = || streams.iter().filter(|stream| !self.links.contains_key(*stream));
         if !self.config.is_webhook() && new().any(|stream| self.config.wake_stream.as_ref() == Some(stream)) {
@@ -58,7 +58,7 @@ impl Subscription {
         Ok(())
     }
 
-    /// Whether a stream that matches the pattern can be linked. If not, people can see that something is left out.
+    /// Whether a stream that matches the pattern can be linked. If not, sets `is_full`, which operators can see.
     fn has_room(&mut self, stream: &str, context: &Context) -> bool {
         let has_room =
             !context.rules.limits_growth() || self.link_count() < MAX_LINKS || self.links.contains_key(stream);
@@ -66,7 +66,7 @@ impl Subscription {
         has_room
     }
 
-    /// Has the leader look for streams that were left out, once there is room for some of them.
+    /// Schedules a scan for the streams that were left out, once there is room again.
     pub(super) fn use_room(&mut self, context: &Context) {
         if self.is_full && self.match_at.is_none() && self.link_count() < MAX_LINKS {
             self.is_full = false;
@@ -75,8 +75,8 @@ impl Subscription {
         }
     }
 
-    /// Takes back that a stream was named. Where the pattern matches, the link and its cursor stay as long as the
-    /// stream.
+    /// Removes an explicit link. If the pattern also matches, the link and its cursor stay for as long as the stream
+    /// exists.
     pub(super) fn unlink(&mut self, stream: &str, context: &Context) {
         let matches = self.matcher(context);
         if let Some(link) = self.links.get_mut(stream) {
@@ -89,22 +89,19 @@ impl Subscription {
         }
     }
 
-    /// Links streams that were there when the pattern came.
+    /// Links the streams that existed when the pattern was registered.
     pub(super) fn link_matching(&mut self, found: Match, context: &Context) -> Result<(), Refusal> {
         self.check_number(found.number)?;
         if context.rules.ignores_late_matches() && self.match_at.is_none() {
-            // Somebody else has found all of them. Streams that came later are read from their beginnings, and their notes may
-            // still be on their way.
+            // Another scan has finished. Streams created since then are read from their start, and their notifications
+            // may still be in flight.
             return Ok(());
         }
         for (stream, seen) in found.found.pairs() {
             if !self.has_room(stream, context) {
                 continue;
             }
-            let begin = match self.catches_up {
-                true => begin_at_base,
-                false => begin_at_tail,
-            };
+            let begin = if self.catches_up { begin_at_base } else { begin_at_tail };
             let link = self.links.entry(stream.clone()).or_insert_with(|| begin(*seen));
             link.glob = true;
         }
@@ -114,7 +111,7 @@ impl Subscription {
         Ok(())
     }
 
-    /// A watched stream has changed, or a new one matches the pattern.
+    /// Handles a change of a watched stream, or a new stream that matches the pattern.
     pub(super) fn notified(&mut self, change: Notify, context: &Context) -> Result<(), Refusal> {
         self.check_number(change.number)?;
         if change.is_match && self.has_room(&change.stream, context) {
@@ -124,17 +121,17 @@ impl Subscription {
         if let Some(link) = self.links.get_mut(&change.stream) {
             link.watched = false;
         }
-        self.see(&change.stream, change.seen, context);
+        self.observe(&change.stream, change.seen, context);
         self.revise_wake(context);
         self.wake(Some(&change.stream), context);
         Ok(())
     }
 
-    /// Watches were set, or came too late because the streams had changed.
+    /// Records which watches were set, and which streams had already changed.
     pub(super) fn watching(&mut self, watching: Watching, context: &Context) -> Result<(), Refusal> {
         self.check_number(watching.number)?;
         for (stream, seen) in watching.set.pairs() {
-            // A note may have come before this: then the watch is spent.
+            // If a notification arrived first, the watch has already fired.
             if let Some(link) = self.links.get_mut(stream)
                 && !link.seen.differs(seen)
                 && (link.seen.incarnation == seen.incarnation || !context.rules.fences_watches())
@@ -142,7 +139,7 @@ impl Subscription {
                 link.watched = true;
             }
         }
-        self.see_all(&watching.moved, context);
+        self.observe_all(&watching.moved, context);
         self.revise_wake(context);
         self.wake(None, context);
         Ok(())
@@ -179,14 +176,14 @@ impl Subscription {
         }
     }
 
-    pub(super) fn see_all(&mut self, seen: &StreamPositions, context: &Context) {
+    pub(super) fn observe_all(&mut self, seen: &StreamPositions, context: &Context) {
         for (stream, seen) in seen.pairs() {
-            self.see(stream, *seen, context);
+            self.observe(stream, *seen, context);
         }
     }
 
-    /// Takes streams as a restored backup has them. Its groups were copied one after the other: a cursor may lie beyond
-    /// a stream's end, the watch that the subscription counts on may be spent, and a group may not know the pattern.
+    /// Resets links to the streams of a restored backup. Its groups were copied at different times, so a cursor may lie
+    /// beyond a stream's tail, a watch may have fired already, and a group may lack the pattern.
     pub(super) fn restore(&mut self, found: &StreamPositions, context: &Context) {
         for (stream, now) in found.pairs() {
             let Some(link) = self.links.get_mut(stream) else {
@@ -194,7 +191,7 @@ impl Subscription {
             };
             (link.watched, link.sent) = (false, None);
             if !now.exists() {
-                // Ids that the old cluster gave out after the copy are given out again.
+                // The restored cluster reuses incarnation ids that the old one assigned after the backup.
                 link.seen = StreamPosition {
                     gone: true,
                     ..StreamPosition::default()
@@ -215,14 +212,14 @@ impl Subscription {
             self.catches_up = true;
             self.match_at = Some(context.now);
         }
-        // Workers of the old cluster must not acknowledge anything here. The copy of the wake stream may have events of
-        // later generations, and takes none of earlier ones.
+        // Fence the old cluster's workers. Also, the restored wake stream may have events of later generations, and
+        // would reject appends with an earlier one.
         self.generation += RESTORED_GENERATIONS;
         self.next_wake(context);
     }
 
-    /// Takes note of how a linked stream is. What is older than what is known changes nothing.
-    pub(super) fn see(&mut self, stream: &str, seen: StreamPosition, context: &Context) {
+    /// Records a linked stream's position. Ignores one that is older than the known position.
+    pub(super) fn observe(&mut self, stream: &str, seen: StreamPosition, context: &Context) {
         let Some(link) = self.links.get_mut(stream) else {
             return;
         };
@@ -242,7 +239,7 @@ impl Subscription {
             link.cursor = begin_at_base(seen).cursor;
             if known.incarnation != 0 {
                 link.sent = None;
-                // Offsets begin anew: a worker of the old life must not acknowledge the new one.
+                // Offsets restart, so a worker that read the old incarnation must not acknowledge the new one.
                 match &self.wake {
                     Some(_) if !context.rules.fences_per_stream() => self.next_wake(context),
                     Some(wake) if wake.holder.is_some() || self.config.is_webhook() => {
@@ -266,7 +263,7 @@ fn begin_at_tail(seen: StreamPosition) -> Linked {
     }
 }
 
-/// For a stream that nobody was told of: all of its own data is news.
+/// A link for which all of the stream's own data is pending.
 fn begin_at_base(seen: StreamPosition) -> Linked {
     Linked {
         cursor: (seen.base > 0).then_some(seen.base),

@@ -1,11 +1,11 @@
 //! The state machine of one subscription.
 //!
-//! | file | what it holds |
+//! | file | contents |
 //! |---|---|
 //! | `wake` | how wakes begin and end |
-//! | `links` | streams that come, grow and go |
+//! | `links` | linking streams, and tracking their changes |
 //! | `worker` | claim, acknowledge, release |
-//! | `update` | changes of the webhook and of what wakes name |
+//! | `update` | updates of the delivery settings |
 //! | `delivery` | the results of webhooks and events |
 
 mod delivery;
@@ -20,12 +20,12 @@ use crate::limits::MATCH_GRACE_MS;
 use crate::rules::Rules;
 use crate::state::Subscription;
 
-/// A moment as the log has it, in milliseconds.
+/// The time of a log entry, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
-    /// By which leases and pauses count.
+    /// The steady clock, for leases and backoff.
     pub steady: u64,
-    /// The time of day.
+    /// The wall clock.
     pub wall: u64,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Context {
     pub(crate) now: u64,
     pub(crate) wall: u64,
     pub(crate) rules: Rules,
-    pub(crate) draws: (u64, u64),
+    pub(crate) random: (u64, u64),
 }
 
 /// The effect of a command on a subscription.
@@ -49,7 +49,7 @@ pub enum Change {
 }
 
 impl Subscription {
-    /// Applies a command to the subscription that has its key, if there is one.
+    /// Applies a command. `before` is the subscription with the command's key, if it exists.
     pub fn apply(
         before: Option<Self>,
         command: Command,
@@ -60,7 +60,7 @@ impl Subscription {
             now: now.steady,
             wall: now.wall,
             rules,
-            draws: (command.draw, command.second_draw),
+            random: (command.draw, command.second_draw),
         };
         let Some(action) = command.action else {
             return (Change::None, Err(unknown()));
@@ -93,7 +93,7 @@ impl Subscription {
             let takes_over = create.takes_over && context.rules.records_owners();
             if takes_over {
                 before.owner = owner;
-                // The failures of before were the old owner's.
+                // The backoff was caused by the previous owner.
                 let deliver_at = before.wake.as_mut().and_then(|wake| wake.deliver_at.as_mut());
                 deliver_at.into_iter().for_each(|at| *at = context.now.min(*at));
             }
@@ -128,8 +128,8 @@ impl Subscription {
         }
         let mut new = Self {
             id,
-            // 0 is nobody's.
-            number: context.draws.0.max(1),
+            // 0 is reserved for "no subscription".
+            number: context.random.0.max(1),
             match_at: create.config.pattern.as_ref().map(|_| context.now + MATCH_GRACE_MS),
             config: create.config,
             base_url: create.base_url,
@@ -148,7 +148,8 @@ impl Subscription {
         (Change::Put(Box::new(new)), Ok(response))
     }
 
-    /// Does what `action` says. A refusal changes nothing but what follows from the time and from how the streams are.
+    /// Applies `action`. Even a rejected one may expire the lease and update stream positions, but changes nothing
+    /// else.
     fn step(&mut self, action: Action, context: &Context) -> Result<Response, Refusal> {
         match action {
             Action::Update(update) => self.update(update, context)?,
@@ -179,19 +180,20 @@ impl Subscription {
         Ok(done())
     }
 
-    /// Refuses what was meant for another subscription with the same id.
+    /// Rejects a command for another subscription with the same id.
     fn check_number(&self, number: u64) -> Result<(), Refusal> {
-        match self.number == number {
-            true => Ok(()),
-            false => Err(Refusal::new(
+        if self.number == number {
+            Ok(())
+        } else {
+            Err(Refusal::new(
                 Code::NotFound,
                 format!("the subscription '{}' is another one", self.id),
-            )),
+            ))
         }
     }
 }
 
-/// Refuses to link a subscription's own wake stream: each event would be news, and lead to the next one.
+/// The error for linking a subscription's own wake stream: each event would cause the next wake.
 pub(crate) fn wakes_itself() -> Refusal {
     Refusal::invalid("streams may not have the wake_stream: the subscription would wake itself for ever")
 }

@@ -5,13 +5,14 @@ use crate::limits::{FIRST_RETRY_MS, LONGEST_RETRY_MS, MAX_TOLD};
 use crate::state::{Linked, Subscription, Wake};
 
 impl Subscription {
-    /// The first stream with data behind its cursor.
+    /// The first stream with pending data.
     pub(crate) fn pending(&self) -> Option<&String> {
         let mut links = self.links.iter();
         links.find(|(_, link)| link.is_pending()).map(|(stream, _)| stream)
     }
 
-    /// Begins a wake, unless one is under way or nothing is pending. `cause` is named as the reason if it is pending.
+    /// Starts a wake, unless one is in progress or nothing is pending. The wake names `cause` if that stream is
+    /// pending.
     pub(super) fn wake(&mut self, cause: Option<&str>, context: &Context) {
         if self.wake.is_some() {
             return;
@@ -24,14 +25,14 @@ impl Subscription {
             return;
         };
         self.generation += 1;
-        let pause = match self.releases {
+        let backoff = match self.releases {
             0 => 0,
-            releases => pause_ms(releases, self.config.lease_ttl_ms),
+            releases => backoff_ms(releases, self.config.lease_ttl_ms),
         };
         self.wake = Some(Wake {
-            id: wake_id(context.draws),
+            id: wake_id(context.random),
             stream,
-            deliver_at: Some(context.now + pause),
+            deliver_at: Some(context.now + backoff),
             ..Wake::default()
         });
         if self.config.is_webhook() {
@@ -63,7 +64,7 @@ impl Subscription {
     /// Ends the current wake, and fences its worker.
     pub(super) fn end_wake(&mut self) {
         self.wake = None;
-        // They stayed for as long as somebody may have spoken of them.
+        // Links of deleted streams were kept because the worker could still acknowledge them.
         self.links.retain(|_, link| link.explicit || !link.seen.gone);
     }
 
@@ -73,8 +74,8 @@ impl Subscription {
         self.wake(None, context);
     }
 
-    /// Revises a wake that no worker has, after a stream is gone. Otherwise it would be delivered for ever, as nobody
-    /// can read what it tells of, and would hold up the other streams.
+    /// Revises an unclaimed wake after a stream was deleted. Otherwise the wake would name unreadable data, be
+    /// redelivered forever, and block the other streams.
     pub(super) fn revise_wake(&mut self, context: &Context) {
         let free = |wake: &&mut Wake| wake.lease_until.is_none() && context.rules.drops_deleted_streams();
         let cause = self.pending().cloned();
@@ -91,7 +92,7 @@ impl Subscription {
                 Some(cause) => wake.stream = cause,
             }
         } else if (wake.deliveries > 0 || is_empty) && self.links.values().any(is_lost) {
-            // All attempts to post one wake are the same, so this takes another wake. It keeps the pause.
+            // All attempts for one wake have the same body, so start a new wake. It inherits the backoff.
             let deliver_at = wake.deliver_at;
             self.next_wake(context);
             if let Some(next) = &mut self.wake {
@@ -104,7 +105,7 @@ impl Subscription {
         }
     }
 
-    /// Ends a lease whose time is over.
+    /// Ends the wake if its lease has expired.
     pub(super) fn expire(&mut self, context: &Context) {
         let lease = self.wake.as_ref().and_then(|wake| wake.lease_until);
         if lease.is_some_and(|until| until <= context.now) {
@@ -114,13 +115,13 @@ impl Subscription {
     }
 }
 
-/// 24 hexadecimal digits that nobody can guess.
+/// An id with 24 random hexadecimal digits.
 fn wake_id((first, second): (u64, u64)) -> String {
     format!("w_{first:016x}{:08x}", second >> 32)
 }
 
-/// The pause after so many attempts in a row came to nothing: a second, doubled each time.
-pub(super) fn pause_ms(attempts: u32, longest: u64) -> u64 {
+/// The backoff after `attempts` consecutive failures: one second, doubled each time.
+pub(super) fn backoff_ms(attempts: u32, longest: u64) -> u64 {
     let doubled = FIRST_RETRY_MS.checked_shl(attempts.saturating_sub(1).min(16));
     doubled.unwrap_or(LONGEST_RETRY_MS).min(longest.min(LONGEST_RETRY_MS))
 }

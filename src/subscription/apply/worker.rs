@@ -1,4 +1,4 @@
-//! Claim, acknowledge, release: what workers say.
+//! Handles workers' requests: claim, acknowledge and release.
 
 use super::Context;
 use crate::command::{Ack, Acknowledge, Claim, Fence, Response};
@@ -6,14 +6,14 @@ use crate::error::{Code, Refusal};
 use crate::state::{Linked, Subscription};
 
 impl Subscription {
-    /// Gives the wake to a worker, unless another one's lease runs.
+    /// Gives the wake to a worker, unless another one holds the lease.
     pub(super) fn claim(&mut self, claim: Claim, context: &Context) -> Result<Response, Refusal> {
         if self.config.is_webhook() {
             return Err(Refusal::invalid(
                 "wakes of a webhook subscription are posted, not claimed",
             ));
         }
-        self.see_all(&claim.seen, context);
+        self.observe_all(&claim.seen, context);
         // A takeover gets a generation of its own: two workers must never hold the same fence.
         self.expire(context);
         let held = self.wake.as_ref().filter(|wake| wake.lease_until.is_some());
@@ -36,28 +36,28 @@ impl Subscription {
         Ok(Response::Subscription(Box::new(self.clone())))
     }
 
-    /// Moves cursors, and begins the lease anew or ends the wake.
-    pub(super) fn acknowledge(&mut self, mut said: Acknowledge, context: &Context) -> Result<Response, Refusal> {
-        self.check_route(said.is_callback)?;
-        self.see_all(&said.seen, context);
-        self.check_fence(&said.fence, context.now)?;
-        self.drop_outdated_acks(&mut said.acks, context)?;
-        said.acks.iter().try_for_each(|ack| self.check_ack(ack))?;
+    /// Advances cursors, then renews the lease or ends the wake.
+    pub(super) fn acknowledge(&mut self, mut report: Acknowledge, context: &Context) -> Result<Response, Refusal> {
+        self.check_route(report.is_callback)?;
+        self.observe_all(&report.seen, context);
+        self.check_fence(&report.fence, context.now)?;
+        self.drop_outdated_acks(&mut report.acks, context)?;
+        report.acks.iter().try_for_each(|ack| self.check_ack(ack))?;
         let mut has_progress = false;
-        for ack in &said.acks {
+        for ack in &report.acks {
             if let Some(link) = self.links.get_mut(&ack.stream) {
                 has_progress |= ack.position > link.position();
                 link.cursor = Some(ack.position.max(link.position()));
             }
         }
         let backs_off = context.rules.backs_off_without_progress();
-        if has_progress || (!backs_off && !said.acks.is_empty()) {
+        if has_progress || (!backs_off && !report.acks.is_empty()) {
             self.releases = 0;
-        } else if backs_off && said.done {
+        } else if backs_off && report.done {
             self.count_release();
         }
         self.failures = 0;
-        if said.done {
+        if report.done {
             self.next_wake(context);
             return Ok(Response::NextWake(self.wake.is_some()));
         }
@@ -102,7 +102,7 @@ impl Subscription {
     /// Checks a worker's request against this state, so that most refusals need neither a stream nor a log entry.
     ///
     /// # Errors
-    /// What the state machine would refuse it with.
+    /// The error that the state machine would return.
     pub fn check_worker(&self, fence: &Fence, is_callback: bool) -> Result<(), Refusal> {
         self.check_route(is_callback)?;
         // Only the log's time ends a lease.
@@ -132,7 +132,7 @@ impl Subscription {
         Ok(())
     }
 
-    /// Gives the wake back. The next event comes after a pause that grows with each release without progress.
+    /// Releases the wake. The next event is delayed by a backoff that grows with each release without progress.
     pub(super) fn release(&mut self, fence: &Fence, context: &Context) -> Result<(), Refusal> {
         if self.config.is_webhook() {
             return Err(Refusal::invalid(
@@ -145,7 +145,7 @@ impl Subscription {
         Ok(())
     }
 
-    /// Refuses every worker but the one that has the wake under way.
+    /// Rejects every worker but the holder of the current wake.
     pub(super) fn check_fence(&self, fence: &Fence, now: u64) -> Result<(), Refusal> {
         if fence.number != self.number {
             let text = "the token was not given out for this subscription";
@@ -154,9 +154,10 @@ impl Subscription {
         let is_over = |until: u64| until <= now;
         let current = self.wake.as_ref().filter(|wake| wake.id == fence.wake_id);
         let current = current.filter(|wake| !wake.lease_until.is_some_and(is_over));
-        match current.is_some() && self.generation == fence.generation {
-            true => Ok(()),
-            false => Err(Refusal::new(Code::Fenced, "the wake is over, or another worker has it")),
+        if current.is_some() && self.generation == fence.generation {
+            Ok(())
+        } else {
+            Err(Refusal::new(Code::Fenced, "the wake is over, or another worker has it"))
         }
     }
 }

@@ -14,7 +14,7 @@ impl Config {
     /// Parses the body of a PUT.
     ///
     /// # Errors
-    /// [`Refusal`], by the first field that is wrong.
+    /// For the first invalid field.
     pub fn parse(body: &[u8]) -> Result<Self, Refusal> {
         let (mut fields, mut lints) = (Fields::of_body(body)?, Lints::default());
         let is_webhook = match fields.text("type")?.as_deref() {
@@ -25,7 +25,7 @@ impl Config {
         let pattern = pattern(&mut fields, &mut lints)?;
         let named = names_of(&fields.array("streams", MAX_STREAMS)?.unwrap_or_default(), &mut lints)?;
         if pattern.is_none() && named.streams.is_empty() {
-            return Err(Refusal::invalid("pattern or streams must say which streams are meant"));
+            return Err(Refusal::invalid("a subscription needs pattern or streams"));
         }
         let mut config = Self {
             pattern,
@@ -62,7 +62,7 @@ impl Update {
     /// Parses the body of `/update`.
     ///
     /// # Errors
-    /// [`Refusal`], also for a field that cannot be changed.
+    /// For an invalid field, or one that cannot be changed.
     pub fn parse(body: &[u8]) -> Result<Self, Refusal> {
         let mut fields = Fields::of_body(body)?;
         let mut update = Self {
@@ -125,7 +125,7 @@ fn headers(webhook: &mut Fields<'_>) -> Result<Option<Headers>, Refusal> {
 
 fn bounded(name: &str, text: Option<String>, max_bytes: usize) -> Result<Option<String>, Refusal> {
     if text.as_ref().is_some_and(|text| text.len() > max_bytes) {
-        return Err(Refusal::invalid(format!("{name} may have {max_bytes} bytes")));
+        return Err(Refusal::invalid(format!("{name} may have at most {max_bytes} bytes")));
     }
     Ok(text)
 }

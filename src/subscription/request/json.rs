@@ -92,11 +92,13 @@ impl<'a> Visitor<'a> for Fields<'a> {
             let Some((name, value)) = map.next_entry::<String, Option<&RawValue>>()? else {
                 return Ok(self);
             };
-            // Of two fields with one name, the last counts.
+            // If a field is repeated, the last value wins.
             self.raw(&name);
             self.0.extend(value.map(|value| (excerpt(&name), value)));
         }
-        Err(A::Error::custom(format!("an object may have {MAX_FIELDS} fields")))
+        Err(A::Error::custom(format!(
+            "an object may have at most {MAX_FIELDS} fields"
+        )))
     }
 }
 

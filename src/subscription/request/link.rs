@@ -11,9 +11,6 @@ use crate::error::Refusal;
 use crate::limits::MAX_STREAMS;
 
 /// Parses the body of `/streams`: names.
-///
-/// # Errors
-/// [`Refusal`].
 pub fn parse_streams(body: &[u8]) -> Result<StreamPositions, Refusal> {
     let names = Fields::of_body(body)?.array("streams", MAX_STREAMS)?;
     let mut lints = Lints::default();
@@ -25,19 +22,19 @@ pub fn parse_streams(body: &[u8]) -> Result<StreamPositions, Refusal> {
     Ok(named)
 }
 
-/// A stream's name, written as in a URL below the root of all streams.
+/// Parses a stream's name, written as a URL path relative to the base URL.
 pub(super) fn stream_name(text: &str) -> Result<StreamName, Refusal> {
     let text = text.trim_matches('/');
     StreamName::from_url_path(text).map_err(|error| Refusal::invalid(format!("{:?}: {error}", excerpt(text))))
 }
 
-/// Whether a name may stand in a URL as it is written (RFC 3986 section 3.3). Workers append it to the root of all streams.
+/// Whether a name is a valid URL path as written (RFC 3986 section 3.3). Workers append it to the base URL.
 fn is_url_path(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@/%".contains(&byte);
     text.bytes().all(is_plain)
 }
 
-/// An array of names, sorted, each once.
+/// Parses an array of names into a sorted set.
 pub(super) fn names_of(names: &[&str], lints: &mut Lints) -> Result<StreamPositions, Refusal> {
     let mut spellings = BTreeMap::new();
     let mut streams = BTreeSet::new();

@@ -27,7 +27,7 @@ const MISNAMED: [(&[&str], &str); 7] = [
 /// Findings about a request.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Lints {
-    /// These refuse a new subscription. An existing one keeps its meaning, and can still be confirmed.
+    /// Mistakes reject a new subscription. An existing one keeps its meaning, and can still be confirmed.
     #[prost(string, repeated, tag = "1")]
     mistakes: Vec<String>,
     /// These may be intended, such as fields of a later version of the protocol.
@@ -86,19 +86,19 @@ impl Lints {
     pub(super) fn pattern(&mut self, written: &str) {
         self.relative(written);
         for segment in written.split('/').filter(|segment| !matches!(*segment, "*" | "**")) {
-            let place = format!("pattern: in segment {:?}", excerpt(segment));
+            let location = format!("pattern: in segment {:?}", excerpt(segment));
             if segment.contains('*') {
                 self.refuse(format!(
-                    "{place}, * must be a whole segment, as in chat/*; write %2A for a literal star"
+                    "{location}, * must be a whole segment, as in chat/*; write %2A for a literal star"
                 ));
             } else if segment.to_lowercase().contains("%2f") {
-                self.refuse(format!("{place}, %2F never matches: write /"));
+                self.refuse(format!("{location}, %2F never matches: write /"));
             } else if segment.contains(['?', '[', '{'])
                 || segment.trim() != segment
                 || matches!(segment, ">" | "#" | "+")
             {
                 self.warn(format!(
-                    "{place}, every character is literal: the wildcards are * and **"
+                    "{location}, every character is literal: the wildcards are * and **"
                 ));
             }
         }

@@ -12,7 +12,7 @@ impl Acknowledgement {
     /// Parses the body of `callback`, `ack` or `release`.
     ///
     /// # Errors
-    /// [`Refusal`], by the first field that is wrong.
+    /// For the first invalid field.
     pub fn parse(body: &[u8]) -> Result<Self, Refusal> {
         let mut fields = Fields::of_body(body)?;
         let missing = |name: &str| Refusal::invalid(format!("{name} is missing"));
@@ -35,15 +35,12 @@ fn ack(json: &str) -> Result<(StreamName, Offset), Refusal> {
     let (Some(stream), Some(offset)) = (stream, field("offset")) else {
         return Err(Refusal::invalid("each of acks needs a stream and an offset"));
     };
-    // No stream reaches that far. It is refused only after the token was checked.
+    // No stream is that long, so the ack is rejected, but only after the token was checked.
     let position = Offset::parse(&offset).unwrap_or(Offset::MAX);
     Ok((stream_name(&stream)?, position))
 }
 
 /// Parses the body of a claim: the worker's name.
-///
-/// # Errors
-/// [`Refusal`].
 pub fn parse_claim(body: &[u8]) -> Result<String, Refusal> {
     let worker = Fields::of_body(body)?.text("worker")?;
     let worker = worker.filter(|worker| (1..=MAX_WORKER_BYTES).contains(&worker.len()));
