@@ -30,13 +30,15 @@ pub(crate) fn report(error: &clap::Error) -> ExitCode {
     let text = error.render().to_string();
     let shown = text::shown_lines(&text);
     // If stderr is closed, nobody can be told.
-    let _ = match shown == text {
-        true => error.print(),
-        false => io::stderr().write_all(shown.as_bytes()),
+    let _ = if shown == text {
+        error.print()
+    } else {
+        io::stderr().write_all(shown.as_bytes())
     };
-    match error.use_stderr() {
-        true => Exit::Usage.into(),
-        false => Exit::Done.into(),
+    if error.use_stderr() {
+        Exit::Usage.into()
+    } else {
+        Exit::Done.into()
     }
 }
 

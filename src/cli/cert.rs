@@ -75,9 +75,6 @@ enum Kind {
 
 impl CertArgs {
     /// Writes the files, and prints their paths.
-    ///
-    /// # Errors
-    /// See [`CertError`].
     pub(crate) fn run(&self) -> Result<(), CertError> {
         let key = KeyPair::generate()?;
         let (name, certificate) = match &self.kind {
@@ -158,9 +155,10 @@ impl CertArgs {
 /// A name or an address as clients verify it.
 fn host(text: &str) -> Result<String, String> {
     let name = text.strip_prefix("*.").unwrap_or(text);
-    match text.parse::<IpAddr>().is_ok() || weir_tls::is_dns_name(name) {
-        true => Ok(text.to_owned()),
-        false => Err("give a host without scheme and port, such as node-1.example or 10.0.0.1".to_owned()),
+    if text.parse::<IpAddr>().is_ok() || weir_tls::is_dns_name(name) {
+        Ok(text.to_owned())
+    } else {
+        Err("give a host without scheme and port, such as node-1.example or 10.0.0.1".to_owned())
     }
 }
 

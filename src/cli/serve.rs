@@ -22,9 +22,6 @@ pub(crate) const END_WITH_STDIN: &str = "--end-with-stdin";
 
 impl ServeArgs {
     /// Serves until it is asked to end or the storage fails.
-    ///
-    /// # Errors
-    /// See [`RunError`].
     pub(crate) async fn run(&self, config: &Config) -> Result<(), RunError> {
         let parent = if self.end_with_stdin {
             Parent::HoldsStdin

@@ -90,9 +90,6 @@ fn after(duration: Duration) -> u64 {
 
 impl TokensArgs {
     /// Runs the command.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub(crate) async fn run(&self) -> Result<(), ClientError> {
         let client = || self.admin.client();
         let outcome = match &self.operation {

@@ -52,9 +52,6 @@ struct Stream {
 
 impl UsageArgs {
     /// Runs the command.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub(crate) async fn run(&self) -> Result<(), ClientError> {
         let client = self.admin.client()?;
         let query = [("prefix", self.prefix.as_str()), ("limit", &self.limit.to_string())];

@@ -180,9 +180,6 @@ pub fn check_for_several(dir: &Path) -> Result<(), DataDirError> {
 }
 
 /// Creates the directory if it is missing, and locks it for this process.
-///
-/// # Errors
-/// See [`DataDirError`].
 pub(crate) fn take(dir: &Path, storage: Storage) -> Result<DataDir, DataDirError> {
     check(lock(dir)?, storage)
 }
@@ -266,9 +263,6 @@ fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
 
 /// Takes a directory for a backup that is restored there. It must be empty, or left from an unfinished restore. Nobody can serve
 /// it until it is kept.
-///
-/// # Errors
-/// See [`DataDirError`].
 pub fn take_new(dir: &Path) -> Result<DataDir, DataDirError> {
     let not_empty = || DataDirError::NotEmpty { dir: dir.to_owned() };
     if dir.exists() && !is_empty(dir) && !is_unfinished(dir) {
@@ -294,9 +288,6 @@ impl DataDir {
     }
 
     /// From now on it is served like any other.
-    ///
-    /// # Errors
-    /// See [`DataDirError`].
     pub fn keep(self) -> Result<(), DataDirError> {
         self.name(Storage::Redb.name())
     }

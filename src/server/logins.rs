@@ -80,9 +80,6 @@ pub(crate) struct Logins {
 
 impl Logins {
     /// Reads what the configuration names. `None` if no login is needed.
-    ///
-    /// # Errors
-    /// See [`LoginsError`].
     pub(crate) fn new(config: &Config) -> Result<Option<Self>, LoginsError> {
         if config.auth == Switch::Off {
             let ignored = config.ignored_auth_keys();

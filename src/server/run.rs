@@ -146,9 +146,6 @@ impl From<OpenError> for RunError {
 
 /// Runs a server until it is asked to end or the storage fails. Calls `started` once, when this node belongs to a cluster,
 /// has recovered and responds to requests.
-///
-/// # Errors
-/// See [`RunError`].
 pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl FnOnce(&Bound)) -> Result<(), RunError> {
     telemetry::start_logs(config);
     #[cfg(feature = "mutants")]

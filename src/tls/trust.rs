@@ -34,9 +34,6 @@ impl ClientFiles {
 
     /// As [`ClientFiles::config`], and also trusts a server with the first certificate of the file `pinned`, whatever its
     /// names and its issuer. The file is ignored if it cannot be read: it may belong to another user.
-    ///
-    /// # Errors
-    /// As [`ClientFiles::config`].
     pub fn config_pinning(&self, protocols: &[&str], pinned: Option<&Path>) -> Result<ClientConfig, TlsError> {
         let chain = pinned.and_then(|path| Certificate::parse_all(path, &read(path).ok()?).ok());
         let pinned = chain.and_then(|chain| chain.into_iter().next());

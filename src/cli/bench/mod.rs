@@ -72,9 +72,6 @@ enum Work {
 
 impl BenchArgs {
     /// Runs the workload and prints the report.
-    ///
-    /// # Errors
-    /// See [`BenchError`].
     pub(crate) fn run(&self) -> Result<(), BenchError> {
         weir_server::open_files::raise_limit();
         match &self.work {

@@ -91,10 +91,12 @@ pub(crate) async fn run(client: &Client, args: &AppendArgs) -> Result<(), Client
         closed: false,
     };
     let bar = progress_bar(args, length);
-    let arrays = match is_argument {
-        _ if args.elements => Arrays::All,
-        true => Arrays::Alone,
-        false => Arrays::Documents,
+    let arrays = if args.elements {
+        Arrays::All
+    } else if is_argument {
+        Arrays::Alone
+    } else {
+        Arrays::Documents
     };
     let mut pieces = Pieces::new(input, split, args.append_bytes as usize, arrays);
     loop {

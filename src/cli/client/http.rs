@@ -101,9 +101,6 @@ impl Client {
     }
 
     /// A client with the same login for another port of the same cluster, given as `host:port`.
-    ///
-    /// # Errors
-    /// See [`Self::new`].
     pub(crate) fn beside(&self, address: &str) -> Result<Self, ClientError> {
         let base = server_address(&format!("{}://{address}", self.base.scheme()))?;
         Self::with_token(base, &self.trust, self.token.clone())
@@ -198,9 +195,6 @@ impl Client {
     }
 
     /// Sends a request once and gives the answer before its body has come.
-    ///
-    /// # Errors
-    /// As [`Client::send`].
     pub(crate) async fn begin(&self, request: RequestBuilder) -> Result<Response, ClientError> {
         let broken = |error: reqwest::Error| self.broken(&error);
         let (http, request) = request.build_split();

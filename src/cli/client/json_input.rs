@@ -91,12 +91,13 @@ impl Values {
                 return Err(SplitError::Tabs { line, column });
             }
             let is_array = value.starts_with('[');
-            let is_document = match is_array && count == 0 {
-                true => match self.is_document(value, rest, ended) {
+            let is_document = if is_array && count == 0 {
+                match self.is_document(value, rest, ended) {
                     Some(is_document) => is_document,
                     None => break,
-                },
-                false => false,
+                }
+            } else {
+                false
             };
             let is_split = is_array && (is_document || self.arrays == Arrays::All);
             if is_split {

@@ -76,9 +76,6 @@ pub(super) async fn names(client: &Client, prefix: &str) -> Result<Vec<StreamNam
 }
 
 /// Has up to `limit` entries printed whose names begin with `prefix`, and all without a limit. No page is empty.
-///
-/// # Errors
-/// See [`ClientError`].
 pub(crate) async fn each_page(
     client: &Client,
     listing: &Listing,

@@ -84,9 +84,10 @@ impl ServerArgs {
     /// The server's address.
     pub(crate) fn url(&self) -> &str {
         // An empty variable counts as absent.
-        match text::value(&self.url, Place::Environment).is_empty() {
-            true => DEFAULT_URL,
-            false => &self.url,
+        if text::value(&self.url, Place::Environment).is_empty() {
+            DEFAULT_URL
+        } else {
+            &self.url
         }
     }
 }
@@ -145,9 +146,6 @@ impl Operation {
 
 impl StreamArgs {
     /// Runs the command.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub(crate) async fn run(&self) -> Result<(), ClientError> {
         let url = self.operation.server()?.unwrap_or(self.server.url());
         let client = Client::new(url, &self.server.trust, &self.server.login)?;

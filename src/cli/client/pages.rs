@@ -63,9 +63,6 @@ impl<'a> Pages<'a> {
     }
 
     /// The next page; `None` at the tail. A page that broke off is requested again, and never returned in part.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub(crate) async fn next(&mut self) -> Result<Option<Page>, ClientError> {
         if self.done {
             return Ok(None);
@@ -74,9 +71,10 @@ impl<'a> Pages<'a> {
             let read = self.client.read(self.name, &self.offset, self.tail);
             in_incarnation(read, self.incarnation.as_deref())
         };
-        let response = match self.begun {
-            true => retry::send(self.client, retry::READ_PATIENCE, request).await?,
-            false => retry::begin(self.client, request).await?,
+        let response = if self.begun {
+            retry::send(self.client, retry::READ_PATIENCE, request).await?
+        } else {
+            retry::begin(self.client, request).await?
         };
         self.begun = true;
         self.advance(&response)?;

@@ -156,13 +156,14 @@ fn plain(status: StatusCode, body: &[u8], stream: Option<&StreamName>) -> Docume
         status,
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT
     );
-    let detail = match is_passing && body.is_empty() {
-        true => "the server cannot do it now".to_owned(),
-        false => String::from_utf8_lossy(body)
+    let detail = if is_passing && body.is_empty() {
+        "the server cannot do it now".to_owned()
+    } else {
+        String::from_utf8_lossy(body)
             .trim()
             .chars()
             .take(LONGEST_TEXT)
-            .collect(),
+            .collect()
     };
     Document {
         title,

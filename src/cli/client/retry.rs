@@ -44,9 +44,6 @@ pub(crate) async fn send(
 
 /// Sends the first request of a command that only reads. Retries if the server cannot answer it now, as during an election.
 /// A server that does not exist is better reported at once.
-///
-/// # Errors
-/// See [`send`].
 pub(crate) async fn begin(client: &Client, request: impl Fn() -> RequestBuilder) -> Result<Answer, ClientError> {
     let is_there = |error: &ClientError| error.is_transient() && !matches!(error, ClientError::Unreachable { .. });
     send_while(client, READ_PATIENCE, request, is_there).await

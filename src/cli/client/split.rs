@@ -125,9 +125,6 @@ impl<R: Input> Pieces<R> {
     }
 
     /// The next piece; `None` at the end of the input.
-    ///
-    /// # Errors
-    /// See [`SplitError`].
     pub(crate) fn next(&mut self) -> Result<Option<Piece>, SplitError> {
         loop {
             if let Some(body) = self.ready.pop_front() {

@@ -51,9 +51,10 @@ fn lines(text: &str) -> Result<Lines, String> {
     let (count, is_from) = text.strip_prefix('+').map_or((last, false), |count| (count, true));
     let number = count.parse().ok().filter(|_| !count.starts_with('+'));
     let count: usize = number.ok_or_else(|| "it is a number, such as 10 or +1".to_owned())?;
-    Ok(match is_from {
-        true => Lines::Without(count.saturating_sub(1)),
-        false => Lines::Last(count),
+    Ok(if is_from {
+        Lines::Without(count.saturating_sub(1))
+    } else {
+        Lines::Last(count)
     })
 }
 

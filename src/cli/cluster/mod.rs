@@ -102,9 +102,6 @@ enum Operation {
 
 impl ClusterArgs {
     /// Runs the command.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub(crate) async fn run(&self) -> Result<(), ClientError> {
         let client = self.admin.client()?;
         let (client, json) = (&client, self.json);

@@ -87,9 +87,6 @@ impl ManyError {
 }
 
 /// Runs `count` nodes until a signal arrives or none is left.
-///
-/// # Errors
-/// See [`ManyError`].
 pub(super) async fn run(config: &Config, given: &ConfigArgs, count: u16, base_port: u16) -> Result<(), ManyError> {
     let plans = plan(config, given, count, base_port)?;
     data_dir::check_for_several(&config.data_dir)?;
@@ -188,9 +185,10 @@ impl Family {
                 }
             }
         }
-        match failures.is_empty() {
-            true => Ok(()),
-            false => Err(ManyError::Ungraceful(failures.join("; "))),
+        if failures.is_empty() {
+            Ok(())
+        } else {
+            Err(ManyError::Ungraceful(failures.join("; ")))
         }
     }
 }

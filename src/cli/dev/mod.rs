@@ -114,9 +114,6 @@ pub(crate) enum DevError {
 
 impl DevArgs {
     /// Runs until a signal arrives or no node is left.
-    ///
-    /// # Errors
-    /// See [`DevError`].
     pub(crate) async fn run(&self, config: &Config) -> Result<(), DevError> {
         match self.nodes {
             None => Ok(one::run(config).await?),

@@ -9,9 +9,6 @@ use weir_server::signals::Parent;
 use super::first_steps::{self, Access};
 
 /// Serves until a signal comes or the storage fails.
-///
-/// # Errors
-/// See [`RunError`].
 pub(crate) async fn run(config: &Config) -> Result<(), RunError> {
     run::serve(config, Mode::Dev, Parent::Any, |bound| {
         // The node serves even if stdout is closed.

@@ -107,9 +107,6 @@ struct Amount {
 
 impl PolicyArgs {
     /// Runs the command.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub(crate) async fn run(&self) -> Result<(), ClientError> {
         let client = self.admin.client()?;
         match &self.operation {

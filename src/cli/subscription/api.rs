@@ -127,9 +127,6 @@ pub(super) fn shown(path: &str) -> String {
 }
 
 /// Sends a request, and returns the answer as it came and as it is understood.
-///
-/// # Errors
-/// See [`ClientError`].
 pub(super) async fn ask<T: DeserializeOwned>(
     client: &Client,
     request: RequestBuilder,
@@ -138,9 +135,6 @@ pub(super) async fn ask<T: DeserializeOwned>(
 }
 
 /// Understands an answer.
-///
-/// # Errors
-/// [`ClientError::NoStreamServer`].
 pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<(Value, T), ClientError> {
     let value: Option<Value> = serde_json::from_slice(body).ok();
     let parsed = value.and_then(|value| Some((value.clone(), serde_json::from_value(value).ok()?)));
@@ -148,9 +142,6 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<(Value, T), Clie
 }
 
 /// Asks for a subscription.
-///
-/// # Errors
-/// See [`ClientError`].
 pub(super) async fn get(client: &Client, id: &str) -> Result<(Value, Subscription), ClientError> {
     ask(client, client.subscription(Method::GET, &[id])).await
 }

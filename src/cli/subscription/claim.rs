@@ -62,9 +62,6 @@ struct Acknowledged {
 }
 
 /// Takes the wake. Returns the answer as it came, too.
-///
-/// # Errors
-/// See [`ClientError`].
 pub(super) async fn claim(client: &Client, id: &str, worker: &WorkerArgs) -> Result<(Value, Held), ClientError> {
     let request = client.subscription(Method::POST, &[id, "claim"]);
     api::ask(client, request.body(json!({ "worker": worker.name }).to_string())).await
@@ -88,9 +85,6 @@ impl Held {
     }
 
     /// Acknowledges offsets, which begins the lease anew, or ends the wake. Says whether another wake follows.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub(super) async fn acknowledge<'a>(
         &self,
         client: &Client,
@@ -104,9 +98,6 @@ impl Held {
     }
 
     /// Gives the wake back.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub(super) async fn release(&self, client: &Client, id: &str) -> Result<(), ClientError> {
         self.say(client, (id, "release"), std::iter::empty(), false)
             .await

@@ -58,9 +58,6 @@ struct IdArgs {
 
 impl SubscriptionArgs {
     /// Runs the command.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub(crate) async fn run(&self) -> Result<(), ClientError> {
         let client = Client::new(self.server.url(), &self.server.trust, &self.server.login)?;
         match &self.operation {

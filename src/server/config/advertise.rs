@@ -46,9 +46,10 @@ impl Config {
     /// The address for other nodes: by default the port before that of `listen`, on the same IP address. A node that is alone
     /// listens on loopback, as this port allows everything.
     pub(crate) fn peer_listen(&self, mode: Mode) -> SocketAddr {
-        let ip = match self.is_alone(mode) {
-            true => loopback(self.listen.ip()),
-            false => self.listen.ip(),
+        let ip = if self.is_alone(mode) {
+            loopback(self.listen.ip())
+        } else {
+            self.listen.ip()
         };
         // Port 0 means any port, and stays 0.
         let port = self.listen.port().saturating_sub(1);

@@ -37,9 +37,6 @@ const HEADINGS: [(&str, &str); 11] = [
 
 impl ConfigArgs {
     /// Merges all layers, with the process's environment.
-    ///
-    /// # Errors
-    /// See [`ConfigError`].
     pub fn load(&self) -> Result<(Config, Settings), ConfigError> {
         let mut settings = layers::defaults();
         if let Some(path) = &self.file {
