@@ -12,9 +12,8 @@ pub(crate) const JOURNAL_DIR: &str = "journal";
 pub(crate) const META_DIR: &str = "meta";
 
 /// Tells an operator what to do about files that do not fit together.
-pub(crate) const ADVICE: &str = "If this is a copy that was made while its node ran, it cannot be used: `weir cluster \
-                                 backup` makes one that can. Otherwise restore a backup, or empty the directory and let \
-                                 this node join as a new one";
+pub(crate) const ADVICE: &str = "If this directory was copied while its node was running, it cannot be used: use `weir cluster backup` instead. \
+ Otherwise restore a backup, or empty the directory and let this node join as a new one";
 
 #[derive(Debug, Error)]
 #[error("{0}")]

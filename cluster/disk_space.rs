@@ -187,7 +187,7 @@ impl DiskSpace {
             if room.free_bytes < room.reserved_bytes / 8 {
                 tracing::warn!(
                     free_bytes = room.free_bytes,
-                    "the disk is nearly full: the node's reserve is given up"
+                    "the disk is nearly full: releasing the node's reserved space"
                 );
                 // An operator may have deleted it already.
                 let _ = fs::remove_file(path);
@@ -200,7 +200,7 @@ impl DiskSpace {
             match set_aside(&path, bytes) {
                 Ok(()) => self.has_reserve.store(true, Ordering::Relaxed),
                 Err(error) => {
-                    tracing::debug!(%error, "no space can be set aside on this file system");
+                    tracing::debug!(%error, "this file system cannot reserve space");
                     let _ = fs::remove_file(path);
                     self.is_impossible.store(true, Ordering::Relaxed);
                 }

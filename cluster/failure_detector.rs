@@ -88,23 +88,19 @@ impl News {
     fn tell(&self) {
         let list = |ids: &[u64]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         if !self.gone.is_empty() {
-            tracing::warn!(nodes = list(&self.gone), "nodes do not answer any more");
+            tracing::warn!(nodes = list(&self.gone), "nodes stopped responding");
         }
         if !self.back.is_empty() {
-            tracing::info!(nodes = list(&self.back), "nodes answer again");
+            tracing::info!(nodes = list(&self.back), "nodes are responding again");
         }
         if !self.leaderless.is_empty() {
             tracing::warn!(
                 groups = list(&self.leaderless),
-                "groups have no leader: they take no writes until a majority of their replicas has chosen one"
+                "groups have no leader: they accept no writes until a majority of their replicas has elected one"
             );
         }
         for (node, groups) in &self.led {
-            tracing::info!(
-                groups = list(groups),
-                node,
-                "another node leads, or a leader is there again"
-            );
+            tracing::info!(groups = list(groups), node, "groups have a new leader");
         }
     }
 }

@@ -18,7 +18,7 @@ pub(crate) struct Router {
 }
 
 /// This node has not received the cluster's state yet.
-pub(crate) const NO_GROUP: Fault = Fault::Unavailable("this node does not know the cluster yet");
+pub(crate) const NO_GROUP: Fault = Fault::Unavailable("this node has not received the cluster's state yet");
 
 impl Router {
     pub(crate) fn new(routing: Routing, manager: Arc<ReplicaManager>) -> Self {

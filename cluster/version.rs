@@ -128,7 +128,8 @@ impl Compatibility {
             return match overlap {
                 true => Ok(()),
                 false => Err(format!(
-                    "node {node} knows cluster versions {}, this one {}: bootstrap a cluster with one version of Weir",
+                    "node {node} supports cluster versions {}, this node {}: bootstrap a cluster with one \
+                     version of Weir",
                     theirs.known, ours.known
                 )),
             };
@@ -139,14 +140,15 @@ impl Compatibility {
         ] {
             if known.newest < cluster {
                 return Err(format!(
-                    "{whose} has a Weir that is too old: it knows cluster versions {known}, and the cluster has {cluster}. \
-                     Start it with the version of Weir that the other nodes have"
+                    "{whose} has a Weir that is too old: it supports cluster versions {known}, and the cluster \
+                     has {cluster}. Start it with the same version of Weir as the other nodes"
                 ));
             }
             if known.oldest > cluster {
                 return Err(format!(
-                    "{whose} has a Weir that is too new: it knows cluster versions {known}, and the cluster has {cluster}. \
-                     Start it with the version of Weir that the other nodes have, and upgrade by way of one that knows both"
+                    "{whose} has a Weir that is too new: it supports cluster versions {known}, and the cluster \
+                     has {cluster}. Start it with the same version of Weir as the other nodes, and upgrade \
+                     through a release that supports both"
                 ));
             }
         }

@@ -219,7 +219,7 @@ impl Admin {
         let to = to.ok_or_else(|| AdminError::Unknown(format!("group {group} has no replica on node {node}")))?;
         let status = self.group(GroupId(group), info).await;
         let leader = status.leader.zip(status.leader_node);
-        let leader = leader.ok_or_else(|| AdminError::Unavailable(format!("group {group} has no leader now")))?;
+        let leader = leader.ok_or_else(|| AdminError::Unavailable(format!("group {group} currently has no leader")))?;
         let handed = transfer_leadership(&self.peers, group, leader, to.id.0).await;
         handed.map_err(|error| AdminError::Unavailable(error.to_string()))
     }

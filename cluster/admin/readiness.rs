@@ -10,22 +10,22 @@ use crate::group::Ailment;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum NotReady {
     /// See [`Admin::is_ready`].
-    #[error("replicas are missing here")]
+    #[error("this node has not opened all its replicas")]
     Replicas,
     /// See [`Admin::is_ready`].
-    #[error("a replica here has not caught up with its group yet, or the group has no leader")]
+    #[error("a local replica has not caught up with its group yet, or the group has no leader")]
     Behind,
     /// The node's program is too old or too new for the cluster.
-    #[error("other nodes refuse this one's version of Weir; its log says what to do")]
+    #[error("other nodes reject this node's version of Weir; see its log")]
     OtherVersion,
     /// The cluster has marked the node as removed or lost.
-    #[error("the cluster has taken this node out; with an empty data directory it joins as a new one")]
+    #[error("this node was removed from the cluster; with an empty data directory it can join as a new node")]
     TakenOut,
     /// A replica is closed until its store is rebuilt.
-    #[error("a replica here is being rebuilt; `weir cluster status` says why")]
+    #[error("a local replica is being rebuilt; `weir cluster status` says why")]
     Rebuilding,
     /// A replica has fallen behind for lack of disk space.
-    #[error("a replica here is behind because the disk is full: delete streams, or enlarge the disk")]
+    #[error("a local replica is behind because the disk is full: delete streams, or enlarge the disk")]
     DiskFull,
 }
 

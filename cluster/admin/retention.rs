@@ -71,7 +71,7 @@ impl Admin {
         )
         .await?
         {}
-        tracing::info!(prefix, ?policy, "a policy was changed");
+        tracing::info!(prefix, ?policy, "policy changed");
         Ok(())
     }
 
@@ -84,7 +84,7 @@ impl Admin {
         set.policies.extend(policy.cloned());
         if set.policies.len() > MAX_POLICIES {
             return Err(AdminError::Impossible(format!(
-                "a cluster can have {MAX_POLICIES} policies"
+                "a cluster can have at most {MAX_POLICIES} policies"
             )));
         }
         set.revision += 1;

@@ -296,7 +296,7 @@ impl Admin {
                     || "nothing".to_owned(),
                     |to| format!("replica {} on node {}", to.id, to.node),
                 );
-                format!("{from} gives way to {to}")
+                format!("{from} is being replaced by {to}")
             }),
         }
     }

@@ -167,7 +167,7 @@ impl Admin {
                     format!("the tier_url {url}")
                 };
                 warnings.push(format!(
-                    "node {node} has {has}, but {location}: give all nodes the same"
+                    "node {node} has {has}, but {location}: set the same tier_url on all nodes"
                 ));
             }
             let Some(report) = report else { continue };

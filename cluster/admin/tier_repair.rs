@@ -267,7 +267,7 @@ pub(super) async fn export(group: Arc<Group>) -> Result<Box<dyn Export>, AdminEr
     prepared.map_err(|error| failed(id, error))?;
     let exported = group.export().await.map_err(unavailable)?;
     exported.ok_or_else(|| {
-        let advice = "With storage 'file', end it and copy its data directory";
+        let advice = "With storage 'file', stop the node and copy its data directory";
         AdminError::Impossible(format!(
             "only storage 'redb' can be copied while the node runs. {advice}"
         ))

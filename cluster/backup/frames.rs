@@ -107,7 +107,7 @@ impl<R: Read> Frames<R> {
         let (length, expected) = head.split_at(4);
         let [length, expected] = [length, expected].map(|bytes| bytes.try_into().map_or(0, u32::from_le_bytes));
         if u64::from(length) > self.size - self.at {
-            return Err(self.damaged("it ends too early"));
+            return Err(self.damaged("it is truncated"));
         }
         let mut body = BytesMut::zeroed(length as usize);
         self.read(&mut body)?;
@@ -118,7 +118,7 @@ impl<R: Read> Frames<R> {
         match (body.is_empty(), self.at == self.size) {
             (false, _) => Ok(Some(body.freeze())),
             (true, true) => Ok(None),
-            (true, false) => Err(self.damaged("something follows its end")),
+            (true, false) => Err(self.damaged("it has trailing data")),
         }
     }
 
@@ -133,7 +133,7 @@ impl<R: Read> Frames<R> {
                 self.at += into.len() as u64;
                 Ok(())
             }
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(self.damaged("it ends too early")),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(self.damaged("it is truncated")),
             Err(error) => Err(Broken::Io(error)),
         }
     }

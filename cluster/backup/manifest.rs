@@ -205,7 +205,7 @@ impl Manifest {
         let unreadable = |error: serde_json::Error| damaged(error.to_string());
         let Versioned { format } = serde_json::from_slice(&text).map_err(unreadable)?;
         if format > FORMAT {
-            let what = format!("it has format {format}, and this program knows formats up to {FORMAT}");
+            let what = format!("it has format {format}, but this binary supports formats up to {FORMAT}");
             return Err(BackupError::Newer { path, what });
         }
         let sealed: Sealed<'_> = serde_json::from_slice(&text).map_err(unreadable)?;
@@ -255,7 +255,7 @@ impl GroupReader {
         let wanted = title(cluster, group);
         match reader.next()? {
             Some(found) if found == wanted.as_bytes() => Ok(reader),
-            _ => Err(reader.damaged(format!("it is not that of group {group} of cluster {cluster}"))),
+            _ => Err(reader.damaged(format!("it does not belong to group {group} of cluster {cluster}"))),
         }
     }
 

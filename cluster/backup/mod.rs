@@ -62,7 +62,7 @@ const FORMAT: u32 = 1;
 pub enum BackupError {
     /// What is written last is not there.
     #[error(
-        "{} is no backup, or one that was cut short: it has no backup.json. Give the directory that `weir cluster backup` wrote",
+        "{} is not a complete backup: it has no backup.json. Give the directory that `weir cluster backup` wrote",
         .0.display()
     )]
     Incomplete(PathBuf),
@@ -75,7 +75,7 @@ pub enum BackupError {
         what: String,
     },
     /// This program cannot read it.
-    #[error("{} was written by a newer Weir: {what}. Use that one to restore it", path.display())]
+    #[error("{} was written by a newer Weir: {what}. Use that version to restore it", path.display())]
     Newer {
         /// The file.
         path: PathBuf,

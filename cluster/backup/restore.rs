@@ -146,7 +146,7 @@ fn fill(
     let backup = &restore.backup;
     let impossible = |what: String| BackupError::Damaged {
         path: backup.path().to_owned(),
-        what: format!("no cluster can be made of it: {what}"),
+        what: format!("a cluster cannot be created from it: {what}"),
     };
     let nowhere = NOWHERE.parse::<Address>();
     let nowhere = nowhere.map_err(|error: AddressError| impossible(error.to_string()))?;
@@ -180,7 +180,7 @@ fn fill(
         let store = Store::fill(&mut file, &dir)?;
         restore.copy_objects(&mut file, &store, copy, group)?;
         if file.extent() != *written {
-            return Err(file.damaged("it is of another backup".to_owned()));
+            return Err(file.damaged("it belongs to another backup".to_owned()));
         }
         bootstrap.version = bootstrap.version.max(store.run(RedbStorage::rules)?.number());
         store.run(|streams| forks.add(group, streams))?;

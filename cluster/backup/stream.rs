@@ -143,7 +143,7 @@ impl Download {
     fn spool_frame(&mut self) -> io::Result<()> {
         if !self.disk.has_plenty() {
             return Err(io::Error::other(
-                "the download is too slow for the space that is left on the disk",
+                "the download is too slow for the remaining disk space",
             ));
         }
         let frame = self.export_frame()?.unwrap_or_default();

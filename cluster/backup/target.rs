@@ -175,7 +175,7 @@ fn leftovers(folder: &Folder) -> io::Result<Vec<String>> {
     for entry in folder.entries()?.into_iter().filter(|entry| entry.name != "lost+found") {
         if entry.bytes.is_none() || !is_unfinished(folder, &entry.name)? {
             return Err(io::Error::other(
-                "there is something in it already. Give an empty place, or use --keep for a series of backups",
+                "it is not empty. Give an empty location, or use --keep for a series of backups",
             ));
         }
         names.push(entry.name);

@@ -56,7 +56,7 @@ pub(super) fn verify_objects(
     while let Some(body) = file.next()? {
         let is_needed = |(id, data): &(ObjectId, Bytes)| needed.remove(id).is_some_and(|object| object.matches(data));
         let object = objects::parse(&body).filter(is_needed);
-        let (id, data) = object.ok_or_else(|| file.damaged("an object is not that of the index".to_owned()))?;
+        let (id, data) = object.ok_or_else(|| file.damaged("an object does not match the index".to_owned()))?;
         take(id, data)?;
     }
     needed
@@ -85,7 +85,7 @@ impl Manifest {
         }
         Err(BackupError::Damaged {
             path: super::group_file(backup.path(), group),
-            what: "it is of another backup".to_owned(),
+            what: "it belongs to another backup".to_owned(),
         })
     }
 }

@@ -46,12 +46,13 @@ pub enum BootstrapError {
     #[error("the cluster refuses this node: {0}")]
     Refused(String),
     /// The list of nodes does not contain this node.
-    #[error("the list of nodes does not have this node's own address {0}")]
+    #[error("the list of nodes does not contain this node's address {0}")]
     NotListed(String),
     /// A backup was restored on several nodes of one list.
     #[error(
-        "this data directory was restored from a backup, but a node before this one in `nodes` belongs to another cluster. Each \
-         restore makes a cluster of its own: restore on one node only, and start the others with empty data directories"
+        "this data directory was restored from a backup, but a node before this one in `nodes` belongs to \
+         another cluster. Each restore creates a separate cluster: restore on one node only, and start the \
+         others with empty data directories"
     )]
     RestoredSeparately,
 }
@@ -93,7 +94,7 @@ pub(crate) async fn bootstrap(introduced: &Introduced, peers: &Arc<Peers>) -> Re
                 return Ok(first_member(introduced, nodes, version.min(introduced.newest_version)));
             }
             Around::AllNew(..) => vec![format!(
-                "{first}: the first of the list, which has not formed the cluster yet"
+                "{first}: the first node in the list has not formed the cluster yet"
             )],
             Around::Missing(reasons) => reasons,
         };
@@ -102,7 +103,7 @@ pub(crate) async fn bootstrap(introduced: &Introduced, peers: &Arc<Peers>) -> Re
             told = true;
         }
         if reminder.is_due() {
-            tracing::warn!(asked = ?reasons, "the cluster is not formed yet; this node goes on trying");
+            tracing::warn!(asked = ?reasons, "the cluster is not formed yet; retrying");
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
@@ -162,16 +163,16 @@ async fn look_around(others: &[String], own: &NewNode, peers: &Arc<Peers>) -> Ar
             Some(node) if node.uuid == own.uuid || new.iter().any(|other| other.uuid == node.uuid) => {
                 tracing::error!(
                     address,
-                    "two addresses of the list lead to the same node: it must name each once"
+                    "two addresses in the list lead to the same node; list each node once"
                 );
-                missing.push(format!("{address}: a node that another address of the list leads to"));
+                missing.push(format!("{address}: the same node as another address in the list"));
             }
             Some(node) => {
                 new.push(node);
                 // A node that reports no version supports only the first.
                 version = version.min(hello.newest_version.max(1));
             }
-            None => missing.push(format!("{address}: its addresses cannot be understood")),
+            None => missing.push(format!("{address}: its addresses are invalid")),
         }
     }
     match missing.is_empty() {
@@ -186,7 +187,7 @@ fn reason(error: &CallError) -> String {
         CallError::Refused {
             status: Status::Unavailable,
             ..
-        } => "it belongs to no cluster yet, or hears of no leader".to_owned(),
+        } => "it belongs to no cluster yet, or knows no leader".to_owned(),
         error => error.to_string(),
     }
 }
@@ -234,7 +235,7 @@ async fn join_any(introduced: &Introduced, peers: &Arc<Peers>, addresses: &[Stri
         match try_join(introduced, peers, addresses).await? {
             Asked::Admitted(member) => return Ok(member),
             Asked::InVain(reasons) if reminder.is_due() => {
-                tracing::warn!(asked = ?reasons, "no node has admitted this one yet; it goes on trying");
+                tracing::warn!(asked = ?reasons, "no node has admitted this node yet; retrying");
             }
             Asked::InVain(_) => {}
         }
@@ -274,7 +275,7 @@ async fn try_join(introduced: &Introduced, peers: &Arc<Peers>, addresses: &[Stri
         }
         match reply.cluster.parse() {
             Ok(cluster) => return Ok(Asked::Admitted(Member::joined(cluster, reply))),
-            Err(_) => reasons.push(format!("{address}: its cluster's id cannot be understood")),
+            Err(_) => reasons.push(format!("{address}: its cluster id is invalid")),
         }
     }
     Ok(Asked::InVain(reasons))

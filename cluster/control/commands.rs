@@ -25,9 +25,7 @@ pub enum CommandError {
     #[error(transparent)]
     Refused(#[from] MetaError),
     /// No leader of the meta group responded. The command may have been applied, or may still be.
-    #[error(
-        "no leader of the meta group answered; what was ordered may be carried out all the same, and may be ordered again"
-    )]
+    #[error("the meta group's leader did not respond; the change may still be applied, and is safe to retry")]
     NoLeader,
 }
 

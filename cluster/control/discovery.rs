@@ -43,20 +43,20 @@ pub(crate) struct Discovery {
 pub enum DiskError {
     /// Two processes with one identity would receive each other's votes, writes and connections.
     #[error(
-        "the node of this data directory runs already, and answers at {0}: this directory is a copy of its own, or its own is a \
-         copy of this one. End one of them. To add a node, start it with an empty directory and --join"
+        "the node of this data directory is already running at {0}: one of the two directories is a copy of the \
+         other. Stop one of the nodes. To add a node, start it with an empty directory and --join"
     )]
     Copy(String),
     /// The cluster has removed this node, and gone on without it.
     #[error(
-        "the node at {0} says that the cluster has removed this one: what is in this data directory is not part of the cluster \
-         any more. To take part again, empty it and start with --join"
+        "the node at {0} reports that this node was removed from the cluster, so its data directory is \
+         obsolete. To rejoin, empty it and start with --join"
     )]
     Removed(String),
     /// Other nodes still respond. A new cluster would leave them behind.
     #[error(
-        "this node is to go on without all others, but of those some answer: {0}. With a majority of them the cluster works as it \
-         is; otherwise end them first, for good"
+        "a new cluster cannot be forced while other nodes respond: {0}. If they form a majority, the cluster \
+         works as it is; otherwise stop them permanently first"
     )]
     NotAlone(String),
 }
@@ -132,7 +132,7 @@ impl Discovery {
             Ok(hello) => match self.member(hello) {
                 Some(node) if node == self.node => format!("{address}: this node"),
                 Some(node) => format!("{address}: node {node}"),
-                None => format!("{address}: a node that is not of this cluster"),
+                None => format!("{address}: a node of another cluster"),
             },
         });
         told.collect()

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The reason that a node reports while it shuts down.
-pub(crate) const ENDING: &str = "it is about to end";
+pub(crate) const ENDING: &str = "it is shutting down";
 
 /// Why this node should not lead, if it should not. Its response to `Hello` has it.
 #[derive(Debug, Default)]
@@ -71,11 +71,11 @@ pub(crate) async fn run(
         tokio::time::sleep(PAUSE).await;
         let trouble = match (time.is_wrong(), manager.has_space()) {
             (true, _) => Some("its clock differs from the other nodes'"),
-            (false, false) => Some("its disk has no room for writes"),
+            (false, false) => Some("its disk is full"),
             (false, true) => None,
         };
         if fitness.note(trouble) != trouble {
-            tracing::warn!(trouble, "whether this node should lead groups has changed");
+            tracing::warn!(trouble, "this node's eligibility to lead groups changed");
         }
         if trouble.is_none() {
             continue;
@@ -91,7 +91,7 @@ pub(crate) async fn run(
             if let Some(target) = target(&replica, &is_better_off)
                 && let Err(error) = replica.transfer_leadership(target).await
             {
-                tracing::debug!(target, %error, "another node does not lead yet");
+                tracing::debug!(target, %error, "leadership transfer failed");
             }
         }
     }

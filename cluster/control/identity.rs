@@ -125,8 +125,8 @@ impl Identity {
             Ok(identity) => Ok(identity),
             // With a new identity, the node would register as a new one, and could not open the journal that is here.
             Err(error) if error.kind() == io::ErrorKind::NotFound && dir.join(JOURNAL_DIR).exists() => {
-                let missing = "it is missing, though there is a journal: restore it, or empty the data directory and let this \
-                               node join as a new one";
+                let missing = "it is missing, although there is a journal: restore it, or empty the data directory and let \
+                 this node join as a new one";
                 Err(failed(damage(missing)))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -164,12 +164,12 @@ pub(crate) fn unseal<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     let damaged = |error: serde_json::Error| damage(format!("it is damaged: {error}"));
     let Versioned { format } = serde_json::from_slice(bytes).map_err(damaged)?;
     if format > FORMAT {
-        let newer = format!("a newer Weir wrote it: it has format {format}, and this program reads {FORMAT}");
+        let newer = format!("a newer Weir wrote it: it has format {format}, but this binary supports {FORMAT}");
         return Err(io::Error::new(io::ErrorKind::InvalidData, newer));
     }
     let sealed: Sealed<'_> = serde_json::from_slice(bytes).map_err(damaged)?;
     if crc32c::crc32c(sealed.identity.get().as_bytes()) != sealed.crc32c {
-        return Err(damage("it is damaged: its checksum is another one"));
+        return Err(damage("it is damaged: its checksum is wrong"));
     }
     serde_json::from_str(sealed.identity.get()).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }

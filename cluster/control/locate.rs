@@ -48,8 +48,8 @@ impl Locator {
             if missed.is_due() {
                 tracing::warn!(
                     asked = ?self.discovery.tell(&heard),
-                    "this node hears of no leader of the meta group, which takes a majority of its members; if nodes are at other \
-                     addresses now, name those in nodes or join"
+                    "this node knows no leader of the meta group, which needs a majority of its members; if \
+                     nodes have new addresses, list them in nodes or join"
                 );
             }
         }
@@ -71,7 +71,7 @@ impl Locator {
     fn take_over(&self, heard: &BTreeMap<String, Heard>) {
         for (node, address) in self.discovery.members(heard) {
             if self.discovery.addresses.find(node.0, address) {
-                tracing::info!(%node, address, "a node answers at another address than before");
+                tracing::info!(%node, address, "a node responds at a new address");
             }
         }
     }

@@ -246,11 +246,11 @@ impl ReplicatedState for MetaGroupState {
         let bytes = staged
             .0
             .downcast::<Bytes>()
-            .map_err(|_| invalid("a snapshot of another kind"))?;
+            .map_err(|_| invalid("unexpected kind of snapshot"))?;
         let received = decode(&bytes)?;
         check_version(received.state.cluster_version(), self.newest_version)?;
         if received.position != position {
-            return Err(invalid("a snapshot holds another state than it said"));
+            return Err(invalid("a snapshot's state does not match its metadata"));
         }
         let mut saved = self.turn_to_save();
         self.mark.as_ref().map_or(Ok(()), SnapshotMark::set)?;

@@ -74,7 +74,7 @@ impl Reconciler {
             let missing = |replica: &Replica| !status.members.contains_key(&replica.id.0);
             if let Some(new) = info.wanted().into_iter().find(missing) {
                 let added = self.change(led, add_learner(new.id.0, new.node.0)).await;
-                tracing::info!(group = %led.group, replica = %new.id, added, "a replica is added");
+                tracing::info!(group = %led.group, replica = %new.id, added, "adding a replica");
                 return;
             }
             if goal.iter().any(|id| !voters.contains(id) && !is_caught_up(status, *id)) {
@@ -94,7 +94,7 @@ impl Reconciler {
             }
         }
         let changed = self.change(led, set_voters(&goal)).await;
-        tracing::info!(group = %led.group, voters = ?goal, changed, "a group's voters change");
+        tracing::info!(group = %led.group, voters = ?goal, changed, "changing a group's voters");
     }
 
     /// Completes a move, once the group has the intended voters.
@@ -113,7 +113,7 @@ impl Reconciler {
                 replicas: goal.into_iter().map(ReplicaId).collect(),
             };
             let finished = self.commands.run(&command).await;
-            tracing::info!(group = %led.group, ?finished, "a move is finished");
+            tracing::info!(group = %led.group, ?finished, "replica move finished");
             return;
         }
         // Members left over from moves that were given up.
@@ -121,7 +121,7 @@ impl Reconciler {
         let left: BTreeSet<u64> = members.difference(&goal).copied().collect();
         if !left.is_empty() {
             let removed = self.change(led, remove_learners(&left)).await;
-            tracing::info!(group = %led.group, replicas = ?left, removed, "replicas without a vote are removed");
+            tracing::info!(group = %led.group, replicas = ?left, removed, "removing non-voting replicas");
         }
     }
 
@@ -132,7 +132,7 @@ impl Reconciler {
             return;
         };
         let removed = self.change(led, remove_learners(&BTreeSet::from([to.id.0]))).await;
-        tracing::info!(group = %led.group, replica = %to.id, removed, "a replica is not added after all");
+        tracing::info!(group = %led.group, replica = %to.id, removed, "removing the new replica of an aborted move");
         if removed {
             let command = MetaCommand::AbortMove {
                 group: led.group,
@@ -140,7 +140,7 @@ impl Reconciler {
             };
             // Only one attempt, on this node: later, another node may have continued the move.
             let aborted = self.commands.run_here(&command).await;
-            tracing::info!(group = %led.group, ?aborted, "a move is aborted");
+            tracing::info!(group = %led.group, ?aborted, "replica move aborted");
         }
     }
 
@@ -149,7 +149,7 @@ impl Reconciler {
         let at = (&led.status, led.leader.node.0);
         let changed = change_members(&self.peers, led.group.0, at, change).await;
         if let Err(error) = &changed {
-            tracing::debug!(group = %led.group, ?error, "a group's members were not changed");
+            tracing::debug!(group = %led.group, ?error, "changing a group's members failed");
         }
         changed.is_ok()
     }

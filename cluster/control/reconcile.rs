@@ -74,7 +74,7 @@ pub(crate) async fn run(reconciler: Reconciler) {
         // The groups must not wait for a slow change of the meta group's members. The next round tries again.
         let members = reconciler.meta_members(&state, &living);
         if tokio::time::timeout(MEMBERS_TIMEOUT, members).await.is_err() {
-            tracing::warn!("a change of the meta group's members takes long");
+            tracing::warn!("a change of the meta group's members is slow");
         }
     }
 }
@@ -140,7 +140,7 @@ impl Reconciler {
                     return;
                 }
                 let changed = replica.set_voters_keep_learners(wanted, expected).await;
-                tracing::info!(?changed, "the meta group's voters change");
+                tracing::info!(?changed, "changing the meta group's voters");
             }
             return;
         }
@@ -159,7 +159,7 @@ impl Reconciler {
                 && may_remove(state, *node).is_ok()
                 && self.commands.run_here(&MetaCommand::RemoveNode(*node)).await.is_ok()
             {
-                tracing::info!(%node, "a lost node is replaced, and removed");
+                tracing::info!(%node, "replacing and removing a lost node");
             }
         }
     }
@@ -197,7 +197,7 @@ impl Reconciler {
         }
         for command in &commands {
             if let Err(error) = self.commands.run(command).await {
-                tracing::debug!(?command, %error, "a planned change was not made");
+                tracing::debug!(?command, %error, "a planned change failed");
             }
         }
         if let Some(leaders) = leaders.filter(|_| commands.is_empty() && state.moves() == 0) {

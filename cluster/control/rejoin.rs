@@ -54,7 +54,7 @@ async fn decide(
 ) -> Result<pb::JoinReply, Objection> {
     let replica = parts.commands.replica();
     let turn = parts.rejoining.try_lock();
-    let _turn = turn.map_err(|_| Objection::Wait("it is deciding on another request".to_owned()))?;
+    let _turn = turn.map_err(|_| Objection::Wait("it is handling another request".to_owned()))?;
     let confirmed = async { replica.applied(replica.read_index(None).await.ok()?).await.ok() };
     let leads = replica.is_leader() && matches!(tokio::time::timeout(CONFIRM_TIMEOUT, confirmed).await, Ok(Some(())));
     let state = parts.state();
@@ -91,7 +91,7 @@ async fn decide(
     }
     let register = MetaCommand::RegisterNode(successor);
     let outcome = parts.commands.run_here(&register).await.map_err(failed)?;
-    tracing::info!(node = %old, "a node with damaged files returns as a new node");
+    tracing::info!(node = %old, "a node with damaged files is rejoining as a new node");
     let reply = parts.joined(&outcome.detail);
     let reply = reply.ok_or_else(|| failed(CommandError::NoLeader))?;
     // A node that still has replicas may be the only one that can take them.
@@ -99,7 +99,7 @@ async fn decide(
     if is_empty && state.node(old).is_some_and(|info| info.state == NodeState::Draining) {
         let drain = MetaCommand::SetDraining(NodeId(reply.node));
         if let Err(error) = parts.commands.run_here(&drain).await {
-            tracing::warn!(node = reply.node, %error, "a decommissioned node has returned as an active one");
+            tracing::warn!(node = reply.node, %error, "a decommissioned node has rejoined as an active one");
         }
     }
     Ok(reply)
@@ -120,7 +120,7 @@ fn examine(state: &MetaState, uuid: NodeUuid, successor: &NewNode) -> Result<Opt
     // Set if a crash has interrupted an earlier attempt.
     let registered = state.node_by_uuid(successor.uuid).map(|(node, _)| node);
     if !info.state.in_use() && registered.is_none() {
-        return refuse(format!("node {old} is {} already", info.state));
+        return refuse(format!("node {old} is already {}", info.state));
     }
     let mut groups = state.groups().iter().filter(|(_, group)| group.change.is_none());
     if let Some((id, group)) = groups.find(|(_, group)| group.replica_on(old).is_some() && group.replicas.len() <= 2) {
@@ -134,7 +134,7 @@ fn examine(state: &MetaState, uuid: NodeUuid, successor: &NewNode) -> Result<Opt
     }
     match state.node_at(&successor.addresses.peer) {
         Some(holder) if holder != old && Some(holder) != registered => Err(Objection::Wait(format!(
-            "the directory is that of node {old}, but the address {} is that of node {holder}",
+            "the directory belongs to node {old}, but the address {} belongs to node {holder}",
             successor.addresses.peer
         ))),
         _ => Ok(Some(old)),

@@ -109,7 +109,7 @@ fn advice(error: &StorageError) -> String {
 fn torn(dir: &Path) -> HostError {
     HostError::Store {
         path: dir.to_owned(),
-        source: StorageError::Damaged("its pages do not fit together".to_owned()),
+        source: StorageError::Damaged("its pages are inconsistent".to_owned()),
     }
 }
 
@@ -347,7 +347,7 @@ impl ReplicaManager {
             // The journal is already removing the log.
             Err(SubmitError::Removed) => return,
             Err(error) => {
-                tracing::warn!(group = key.group, replica = key.replica, %error, "a replica's log was not removed");
+                tracing::warn!(group = key.group, replica = key.replica, %error, "removing a replica's log failed");
                 return;
             }
         }
@@ -356,7 +356,7 @@ impl ReplicaManager {
             _ => tracing::warn!(
                 group = key.group,
                 replica = key.replica,
-                "a replica's files are removed later"
+                "removal of a replica's files postponed"
             ),
         }
     }
@@ -390,7 +390,7 @@ impl ReplicaManager {
     fn remove_dir(&self, path: &Path) {
         match self.options.disk.remove_dir(path) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                tracing::warn!(path = %path.display(), %error, "a replica's files were not removed");
+                tracing::warn!(path = %path.display(), %error, "removing a replica's files failed");
             }
             _ => {}
         }

@@ -39,7 +39,7 @@ pub(crate) async fn succeed(replica: Weak<Replica>, peers: Arc<Peers>) {
             && let Some(replica) = replica.upgrade()
         {
             match replica.succeed().await {
-                Ok(true) => tracing::debug!(group, leader, "asks for votes: the leader's process has ended"),
+                Ok(true) => tracing::debug!(group, leader, "starting an election: the leader's process has exited"),
                 Ok(false) => {}
                 Err(error) => tracing::debug!(group, %error, "no succession"),
             }

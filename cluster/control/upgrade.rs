@@ -18,10 +18,10 @@ use crate::version::Compatibility;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum UpgradeError {
     /// The node does not respond. It may have an older program.
-    #[error("node {0} does not answer: every node in use has to say that it knows the new version")]
+    #[error("node {0} does not respond: every node in use must confirm that it supports the new version")]
     Silent(u64),
     /// The node has an older program.
-    #[error("node {node} knows cluster versions up to {newest}: replace its program first")]
+    #[error("node {node} supports cluster versions up to {newest}: upgrade its binary first")]
     Old {
         /// The node.
         node: u64,
@@ -79,7 +79,7 @@ impl Upgrader {
             tracing::info!(
                 from,
                 to,
-                "the cluster version rises: older programs cannot take part any more"
+                "raising the cluster version: older binaries can no longer join"
             );
         }
         Ok(to)
@@ -103,7 +103,7 @@ impl Upgrader {
             if known_since.is_some_and(|since| since.elapsed() >= self.after)
                 && let Err(error) = self.upgrade().await
             {
-                tracing::warn!(%error, "the cluster version does not rise yet");
+                tracing::warn!(%error, "the cluster version cannot be raised yet");
             }
         }
     }

@@ -10,7 +10,7 @@ use weir_storage::Boundary;
 use super::Forks;
 use crate::limits::{BOUNDARY_READ_BYTES, BOUNDARY_TIMEOUT};
 
-const TOO_FAR: Fault = Fault::Unavailable("where the fork leaves its source could not be found in time");
+const TOO_FAR: Fault = Fault::Unavailable("finding the fork's offset in its source timed out");
 const CHANGED: Fault = Fault::Unavailable("the fork's source was recreated during the request");
 
 impl Forks {

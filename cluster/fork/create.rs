@@ -11,7 +11,7 @@ use crate::limits::{NEAR_SUB_OFFSET, RELEASE_WAIT};
 use crate::router::mixed_up;
 use crate::write;
 
-const NOT_FOUND_OUT: Fault = Fault::Unavailable("the fork's source changed meanwhile");
+const NOT_FOUND_OUT: Fault = Fault::Unavailable("the fork's source changed during the request");
 
 impl Forks {
     /// Creates a fork, or confirms that it exists.
@@ -138,7 +138,9 @@ impl Forks {
             Ok(Outcome::RetainTrimmed(retained, earliest)) => Ok((retained, earliest)),
             Ok(other) => Err(mixed_up(&other).into()),
             // Whether or not the source is retained, the fork was certainly not created.
-            Err(Fault::OutcomeUnknown) => Err(Fault::Unavailable("the fork's source does not answer now").into()),
+            Err(Fault::OutcomeUnknown) => {
+                Err(Fault::Unavailable("the fork's source is temporarily unavailable").into())
+            }
             Err(fault) => Err(fault.into()),
         }
     }

@@ -130,7 +130,7 @@ impl Forks {
         if exists {
             self.relay.confirm(reference.fork_id);
         } else if decided {
-            tracing::info!(source = %reference.source, fork = %reference.fork, "a source was kept for a fork that is not there");
+            tracing::info!(source = %reference.source, fork = %reference.fork, "a source was kept for a fork that does not exist");
             self.release(reference).await?;
         }
         Ok(())

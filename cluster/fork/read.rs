@@ -131,7 +131,9 @@ impl Forks {
             {
                 Fetched::Messages { runs, next_offset } => return Ok((runs, next_offset)),
                 Fetched::RemoteRange(next) => chain.push(next),
-                Fetched::Behind => return Err(Fault::Unavailable("the fork's source does not answer now").into()),
+                Fetched::Behind => {
+                    return Err(Fault::Unavailable("the fork's source is temporarily unavailable").into());
+                }
             }
         }
     }

@@ -48,7 +48,7 @@ fn next_wanted(queue: &mut mpsc::Receiver<Proposal>) -> Option<Proposal> {
 }
 
 /// The response to a write that was not applied.
-pub(super) const NO_LEADER: Fault = Fault::Unavailable("no leader takes this write now");
+pub(super) const NO_LEADER: Fault = Fault::Unavailable("no leader is available for this write");
 
 /// Ids of the requests in flight. The lowest one is this client's low watermark.
 #[derive(Default)]

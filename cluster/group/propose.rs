@@ -38,7 +38,7 @@ pub(super) struct Proposals {
 
 /// The fault for an outcome that belongs to another kind of command.
 pub(crate) fn mixed_up(outcome: &Outcome) -> Fault {
-    Fault::Storage(format!("a write had another write's answer: {outcome:?}"))
+    Fault::Storage(format!("unexpected outcome of a write: {outcome:?}"))
 }
 
 impl Group {

@@ -31,11 +31,11 @@ impl ReadBarrier {
     }
 }
 
-const NO_LEADER: Fault = Fault::Unavailable("no leader confirms now that a read would be up to date");
+const NO_LEADER: Fault = Fault::Unavailable("no leader is available to confirm that the read is up to date");
 
 /// Reads and writes fail until some of the nodes are back.
 pub(super) const NO_MAJORITY: Fault =
-    Fault::Unavailable("most of the nodes that have this stream do not answer: without them nothing is up to date");
+    Fault::Unavailable("a majority of this stream's replicas is unreachable, so an up-to-date read is not possible");
 
 impl Group {
     /// Whether no replica can lead: the nodes of a majority have been silent for a while.

@@ -21,7 +21,7 @@ use crate::codec::{
 use crate::limits::{LEADER_CHECK_INTERVAL, LEADER_PAUSE, READ_TIMEOUT, WAIT_TIMEOUT};
 use crate::peer::{Address, CallError, Method, Status, TrafficClass};
 
-pub(super) const NOBODY: Fault = Fault::Unavailable("no node that has this stream answers now");
+pub(super) const NOBODY: Fault = Fault::Unavailable("no node with a replica of this stream responds");
 
 impl Group {
     pub(super) async fn read_remote(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {

@@ -524,7 +524,9 @@ impl ReplicatedState for StreamsState {
 
     fn receive(&self) -> io::Result<Box<dyn SnapshotSink>> {
         let (StoreKind::Redb(options, files), Some(staging)) = (&self.kind, &self.staging) else {
-            return Err(io::Error::other("this backend cannot take streams from another node"));
+            return Err(io::Error::other(
+                "this backend cannot receive streams from another node",
+            ));
         };
         let file = staging.file()?;
         let options = RedbOptions {
@@ -538,9 +540,11 @@ impl ReplicatedState for StreamsState {
 
     fn install(&self, staged: Staged, position: Position) -> io::Result<()> {
         let StoreKind::Redb(options, files) = &self.kind else {
-            return Err(io::Error::other("this backend cannot take streams from another node"));
+            return Err(io::Error::other(
+                "this backend cannot receive streams from another node",
+            ));
         };
-        let other = |_| io::Error::other("a snapshot of another kind");
+        let other = |_| io::Error::other("unexpected kind of snapshot");
         let staged = staged.0.downcast::<StagedFile>().map_err(other)?;
         let _replacing = self.replacing.lock();
         let mut replicated = self.replicated();
@@ -558,7 +562,7 @@ impl ReplicatedState for StreamsState {
         if loaded.position != position {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "a snapshot holds another state than it said",
+                "a snapshot's state does not match its metadata",
             ));
         }
         self.mark.as_ref().map_or(Ok(()), |mark| mark.set())?;

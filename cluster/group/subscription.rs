@@ -19,7 +19,7 @@ use crate::codec::Malformed;
 use crate::limits::{COUNTED_AT_A_TIME, READ_TIMEOUT, SUBSCRIPTION_COUNT_INTERVAL, SUBSCRIPTION_COUNT_PAUSES};
 use crate::peer::{Method, Status};
 
-const NOT_HERE: Fault = Fault::Unavailable("this node has no replica of the subscription any more");
+const NOT_HERE: Fault = Fault::Unavailable("this node no longer has a replica of the subscription");
 
 /// See [`crate::Probe::delay_subscription_commands`].
 pub(crate) type CommandDelay = OnceLock<fn(&Command) -> Option<Duration>>;

@@ -57,11 +57,7 @@ impl Group {
         let write = async { local.replica.propose_as(Some(leader), &upgrade, None).await?.await };
         match tokio::time::timeout(COMMAND_ATTEMPT_TIMEOUT, write).await {
             Ok(Ok(_)) => {
-                tracing::info!(
-                    group = self.id,
-                    version,
-                    "the group applies its log by the cluster's version"
-                );
+                tracing::info!(group = self.id, version, "the group switched to the cluster's version");
                 Ok(())
             }
             // The caller's own command was not applied, whatever became of the switch.

@@ -140,7 +140,8 @@ pub enum OpenError {
     },
     /// A segment has a format version that this program does not read.
     #[error(
-        "{} has format version {found}, this program reads version {expected}: another Weir wrote it, a newer one where its version is higher",
+        "{} has format version {found}, but this binary supports version {expected}: another version of Weir \
+         wrote it",
         path.display()
     )]
     Version {

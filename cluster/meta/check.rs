@@ -17,31 +17,31 @@ pub enum StateError {
     #[error("it has content but no cluster")]
     NoCluster,
     /// The cluster has no id or no first nodes, or its replication factor is out of bounds.
-    #[error("the cluster's own record is impossible")]
+    #[error("the cluster's own record is invalid")]
     Cluster,
     /// The state was written by a newer program.
     #[error(
-        "a newer Weir wrote it: the cluster has version {0}, and this program knows versions up to {NEWEST_VERSION}. Start a \
-         program that knows it"
+        "a newer Weir wrote it: the cluster has version {0}, but this binary supports versions up to \
+         {NEWEST_VERSION}. Start a newer binary"
     )]
     Newer(u32),
     /// The state was written with another hash function.
-    #[error("it needs hash version {0}, this build knows {HASH_VERSION}")]
+    #[error("it needs hash version {0}, but this binary supports {HASH_VERSION}")]
     Hash(u32),
     /// A slot belongs to a group that does not exist, or the groups are not numbered from 1 on.
     #[error("its slot table and its groups do not match")]
     Slots,
     /// Two nodes have the same UUID or peer address, or a node has an id that was never assigned.
-    #[error("node {0} is impossible")]
+    #[error("node {0} is invalid")]
     Node(NodeId),
     /// A group has no replicas, two on one node, more than the replication factor, or an invalid move.
-    #[error("group {0} is impossible")]
+    #[error("group {0} is invalid")]
     Group(GroupId),
     /// A replica id is used twice, or was never assigned.
-    #[error("replica id {0} is impossible")]
+    #[error("replica id {0} is invalid")]
     Replica(ReplicaId),
     /// A token's name or one of its grants is invalid, or there are tokens before the cluster version that has them.
-    #[error("a token is impossible")]
+    #[error("a token is invalid")]
     Token,
     /// A recorded voter is not the meta replica of any node.
     #[error("meta voter {0} is on no node")]

@@ -167,7 +167,7 @@ pub enum MetaError {
     #[error("the cluster is not bootstrapped yet")]
     NotBootstrapped,
     /// The cluster exists already, with another id or configuration.
-    #[error("cluster {0} is bootstrapped already")]
+    #[error("cluster {0} is already bootstrapped")]
     AlreadyBootstrapped(ClusterId),
     /// The configuration of a new cluster is invalid.
     #[error("cannot bootstrap a cluster: {0}")]
@@ -210,22 +210,22 @@ pub enum MetaError {
     #[error("node {0} has this peer address")]
     AddressTaken(NodeId),
     /// There are [`MAX_NODES`] nodes.
-    #[error("the cluster has {MAX_NODES} nodes already")]
+    #[error("the cluster already has {MAX_NODES} nodes")]
     TooManyNodes,
     /// The group already has a move in progress.
-    #[error("a move of group {0} is under way")]
+    #[error("a move of group {0} is in progress")]
     MoveUnderWay(GroupId),
     /// The group has no move to finish or abort.
-    #[error("no move of group {0} is under way")]
+    #[error("no move of group {0} is in progress")]
     NoMove(GroupId),
     /// The group's current move is another one, or has another goal.
-    #[error("the move of group {0} that is under way is another one")]
+    #[error("a different move of group {0} is in progress")]
     OtherMove(GroupId),
     /// The move neither removes nor adds a replica.
     #[error("a move needs a replica to remove, a node to add one on, or both")]
     EmptyMove,
     /// The group has a replica on this node, or is about to get one.
-    #[error("group {group} has a replica on node {node} already")]
+    #[error("group {group} already has a replica on node {node}")]
     AlreadyHosted {
         /// The group.
         group: GroupId,
@@ -253,16 +253,16 @@ pub enum MetaError {
     #[error("no id is left")]
     NoIdLeft,
     /// This program does not support the cluster version.
-    #[error("cluster version {0} is not known; the newest is {NEWEST_VERSION}")]
+    #[error("cluster version {0} is not supported; the newest is {NEWEST_VERSION}")]
     UnknownVersion(u32),
     /// The cluster's version is too old for this command.
     #[error("this needs cluster version {0}: see `weir cluster upgrade`")]
     NeedsVersion(u32),
     /// The token's name is taken.
-    #[error("there is a token of this name: revoke it first")]
+    #[error("a token with this name already exists: revoke it first")]
     TokenExists,
     /// There are [`MAX_TOKENS`] tokens.
-    #[error("the cluster has {MAX_TOKENS} tokens already")]
+    #[error("the cluster already has {MAX_TOKENS} tokens")]
     TooManyTokens,
     /// The token's name has other characters than letters, digits, `-` and `.`, or something is too long.
     #[error(
@@ -317,7 +317,7 @@ pub enum Reason {
         replica: ReplicaId,
     },
     /// A move in progress adds a replica on it.
-    #[error("a move brings it replica {replica} of group {group}")]
+    #[error("replica {replica} of group {group} is moving to it")]
     MoveTarget {
         /// The group.
         group: GroupId,

@@ -62,7 +62,7 @@ impl Announcer {
                     continue;
                 }
                 if told.as_ref() != Some(refusal) {
-                    tracing::warn!(%error, "the cluster does not take this node's addresses yet");
+                    tracing::warn!(%error, "the cluster has not accepted this node's addresses yet");
                     told = Some(refusal.clone());
                 }
                 pause = (pause * 2).min(LONGEST_PAUSE);
@@ -106,7 +106,7 @@ impl Announcer {
             // The holder has reported its new address meanwhile.
             return false;
         }
-        tracing::info!(%holder, address = own, "this node has the address that another one had");
+        tracing::info!(%holder, address = own, "this node has the former address of another node");
         self.tell(holder, Addresses { peer, ..known }).await.is_ok()
     }
 }

@@ -34,8 +34,8 @@ pub(super) fn is_due(data_dir: &DataDirectory, ordered: bool) -> Result<bool, Op
         Ok(_) => {
             if ordered {
                 tracing::warn!(
-                    "the order to force a new cluster is ignored: it was carried out before. Take it out of the settings; to have \
-                     it carried out again, delete the file {FILE} in the data directory"
+                    "force_new_cluster is ignored, because it was already carried out. Remove it from the \
+                     configuration; to force a new cluster again, delete the file {FILE} in the data directory"
                 );
             }
             Ok(false)
@@ -83,12 +83,12 @@ pub(super) async fn leave_objects(manager: &ReplicaManager, state: &MetaState) -
         return Ok(());
     }
     let begun = crate::tier::begin_lineage(manager.groups(), state.epoch()).await;
-    begun.map_err(|fault| OpenError::Replica(format!("the cluster cannot be taken over: {fault}")))
+    begun.map_err(|fault| OpenError::Replica(format!("forcing a new cluster failed: {fault}")))
 }
 
 pub(super) fn note_end(data_dir: &DataDirectory) -> Result<(), OpenError> {
     write_atomically(&*data_dir.disk, &data_dir.dir, FILE, DONE).map_err(|source| failed(data_dir, source))?;
-    tracing::warn!("this node is a cluster of its own now: others can join it with empty data directories");
+    tracing::warn!("this node is now a single-node cluster: others can join it with empty data directories");
     Ok(())
 }
 
@@ -102,7 +102,7 @@ pub(super) async fn take_over(
 ) -> Result<(), OpenError> {
     let run = async |command: MetaCommand| {
         let done = commands.run(&command).await;
-        done.map_err(|error| OpenError::Replica(format!("the cluster cannot be taken over: {error}")))
+        done.map_err(|error| OpenError::Replica(format!("forcing a new cluster failed: {error}")))
     };
     // The state may have this node as lost.
     run(MetaCommand::RegisterNode(own.clone())).await?;
@@ -118,8 +118,9 @@ pub(super) async fn take_over(
     tracing::warn!(
         groups = state.groups().len(),
         groups_lost = ?missing,
-        "FORCING A NEW CLUSTER from what this node has. Lost is what others had acknowledged and this node had not received yet, \
-         and all streams of groups that had no replica here. Never start the other nodes with their old disks again"
+        "FORCING A NEW CLUSTER from this node's data. Acknowledged writes that this node had not received are \
+         lost, and so are all streams of groups without a replica here. Never start the other nodes with their \
+         old disks again"
     );
     loop {
         let state = Arc::clone(&machine.states().borrow());

@@ -82,7 +82,7 @@ pub(super) async fn open_journal(
     if let Some(cut) = &recovered.cut {
         tracing::warn!(
             ?cut,
-            "the end of the journal was torn, as a crash leaves it, and was cut off"
+            "truncated a torn write at the end of the journal, which is normal after a crash"
         );
     }
     let sized = (Arc::downgrade(&journal), Arc::clone(space));

@@ -111,7 +111,7 @@ impl From<NodeOptions> for NodeSetup {
 #[derive(Debug, Error)]
 pub enum OpenError {
     /// The data directory cannot be created.
-    #[error("the data directory {path} cannot be made: {source}")]
+    #[error("the data directory {path} cannot be created: {source}")]
     DataDir {
         /// The directory.
         path: PathBuf,
@@ -128,9 +128,7 @@ pub enum OpenError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// The node should force a new cluster, but belongs to none.
-    #[error(
-        "no new cluster can be forced: the data directory {0} belongs to no cluster, so there is nothing to go on from"
-    )]
+    #[error("a new cluster cannot be forced: the data directory {0} belongs to no cluster")]
     NothingToForce(PathBuf),
     /// The backend cannot be replicated.
     #[error("only redb can be replicated: a cluster of several nodes needs it")]

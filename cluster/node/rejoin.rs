@@ -147,7 +147,8 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
     }
     tracing::error!(
         cause = intent.cause,
-        "this node's files are damaged; it returns as a new node if its groups have a healthy majority without it"
+        "this node's files are damaged; it will rejoin as a new node if its groups have a healthy majority \
+         without it"
     );
     let known = NodeState::of(&options);
     let versions = Arc::clone(&known.versions);
@@ -196,7 +197,7 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
         Ok::<_, OpenError>(is_kept.then(|| old_files.path().display().to_string()))
     });
     let old_files = replaced.await.map_err(OpenError::Thread)??;
-    tracing::warn!(%node, old_files, "this node has returned as a new node, and its replicas are being rebuilt");
+    tracing::warn!(%node, old_files, "this node has rejoined as a new node, and its replicas are being rebuilt");
     Ok(true)
 }
 
@@ -233,7 +234,7 @@ impl Client {
                 }
             }
             if let Some(reason) = refusal {
-                tracing::error!(reason, "this node cannot return as a new node");
+                tracing::error!(reason, "this node cannot rejoin as a new node");
                 return None;
             }
             intent.peers.remove(self.successor.addresses.peer.as_str());

@@ -92,7 +92,7 @@ impl Link {
 async fn run(uri: String, class: TrafficClass, introduction: Introduction, mut outgoing: mpsc::Receiver<Outgoing>) {
     while let Some(first) = outgoing.recv().await {
         if let Err(error) = exchange(&uri, class, &introduction, first, &mut outgoing).await {
-            tracing::debug!(uri, class = class.name(), %error, "a link broke");
+            tracing::debug!(uri, class = class.name(), %error, "connection to a peer lost");
             // During the pause, requests fail at once instead of waiting for their deadlines.
             let pause = tokio::time::sleep(RECONNECT_PAUSE);
             tokio::pin!(pause);
@@ -140,7 +140,7 @@ async fn exchange(
 ) -> Result<(), CallError> {
     let (frames, sent) = mpsc::channel::<Frames>(4);
     let opened = tokio::time::timeout(CONNECT_TIMEOUT, open(uri, class, introduction, sent)).await;
-    let late = |_| Err(CallError::Unreachable("no connection in time".to_owned()));
+    let late = |_| Err(CallError::Unreachable("connecting timed out".to_owned()));
     let responses = match opened.unwrap_or_else(late) {
         Ok(responses) => responses,
         Err(error) => {
@@ -227,14 +227,14 @@ async fn open(
     ];
     for (name, value) in headers {
         let value = value.parse::<AsciiMetadataValue>();
-        let value = value.map_err(|_| CallError::Unreachable(format!("{name} is no header value")))?;
+        let value = value.map_err(|_| CallError::Unreachable(format!("{name} is not a valid header value")))?;
         request.metadata_mut().insert(name, value);
     }
     let response = client.exchange(request).await.map_err(|status| {
         let reason = status.message().to_owned();
         // Logged once, as the link reconnects ten times a second.
         if status.code() == tonic::Code::FailedPrecondition && introduction.versions.note_refusal(&reason) {
-            tracing::error!(uri, reason, "another node refuses this one");
+            tracing::error!(uri, reason, "another node rejects this node");
         }
         CallError::Unreachable(reason)
     })?;

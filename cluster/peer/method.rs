@@ -231,16 +231,16 @@ pub(crate) enum CallError {
     #[error("no process listens at the node's address: {0}")]
     Absent(String),
     /// It was not sent: too much waits to be sent already.
-    #[error("too much waits to be sent to the node")]
+    #[error("the send queue for the node is full")]
     Overloaded,
     /// The request may have been sent, and then the stream broke.
     #[error("the connection to the node ended")]
     Broken,
     /// The request may have been sent, but no response arrived in time.
-    #[error("the node did not answer in time")]
+    #[error("the node did not respond in time")]
     Timeout,
     /// The other node refused the request, or failed.
-    #[error("the node answered {status:?}")]
+    #[error("the node responded with {status:?}")]
     Refused {
         /// The status.
         status: Status,

@@ -179,10 +179,10 @@ impl<D: Dispatch> Peer for Service<D> {
         }
         let said = |name| header(request.metadata(), name);
         let introduced = Introduced::parse(said(RUNNING_HEADER), said(VERSIONS_HEADER), !theirs.is_empty());
-        let admitted = introduced.ok_or_else(|| format!("node {node} does not say which versions it knows"));
+        let admitted = introduced.ok_or_else(|| format!("node {node} does not report its supported versions"));
         if let Err(reason) = admitted.and_then(|introduced| self.versions.admit(node, introduced)) {
             if !self.refused.swap(true, Ordering::Relaxed) {
-                tracing::error!(reason, "a node is refused for its version of Weir");
+                tracing::error!(reason, "rejected a node because of its version of Weir");
             }
             return Err(tonic::Status::failed_precondition(reason));
         }

@@ -46,7 +46,7 @@ impl Replica {
         let sets = self.status().voters;
         if sets.len() > 1 && sets.last() != Some(voters) {
             return Err(WriteError::Refused(
-                "another change of its members is under way".to_owned(),
+                "another change of its members is in progress".to_owned(),
             ));
         }
         Ok(())

@@ -56,7 +56,7 @@ pub(crate) struct ReplicaOptions {
 
 /// A replica could not be opened.
 #[derive(Debug, Error)]
-#[error("replica {replica} of group {group} does not open: {reason}")]
+#[error("replica {replica} of group {group} cannot be opened: {reason}")]
 pub(crate) struct OpenReplicaError {
     group: u64,
     replica: u64,
@@ -78,7 +78,7 @@ pub(crate) enum WriteError {
     #[error("this replica does not lead its group")]
     NotLeader(LeaderHint),
     /// The write is in the log of a leader that lost its leadership, and may still be committed.
-    #[error("the leader changed while the write was under way")]
+    #[error("the leader changed while the write was in progress")]
     Unknown(LeaderHint),
     /// The replica's Raft task has stopped.
     #[error("the replica stopped: {0}")]
@@ -456,7 +456,9 @@ impl Replica {
             }
             patience -= 1;
             if patience == 0 {
-                return Err(WriteError::Refused(format!("replica {to} could not take over now")));
+                return Err(WriteError::Refused(format!(
+                    "replica {to} could not take over the leadership"
+                )));
             }
             tokio::time::sleep(TRANSFER_PAUSE).await;
         };
@@ -564,14 +566,14 @@ impl Drop for Replica {
 fn compare(machine: &dyn ReplicatedState, applied: u64, begin: u64, end: u64) -> Result<(), String> {
     if applied < begin {
         return Err(format!(
-            "its state has come to entry {applied}, but its log begins after entry {begin}: the state was lost or is an older \
-             copy. {ADVICE}"
+            "its state is at entry {applied}, but its log begins after entry {begin}: the state was lost or is \
+             an older copy. {ADVICE}"
         ));
     }
     if applied > end && !machine.came_by_snapshot() {
         return Err(format!(
-            "its state has come to entry {applied}, but its log ends with entry {end}: the log was lost or is an older copy. \
-             {ADVICE}"
+            "its state is at entry {applied}, but its log ends with entry {end}: the log was lost or is an \
+             older copy. {ADVICE}"
         ));
     }
     Ok(())

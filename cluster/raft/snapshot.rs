@@ -112,7 +112,7 @@ impl SnapshotSender {
                 Ok(())
             }
             _ if reply.received == self.offset => Ok(()),
-            _ => Err(io::Error::other("the receiver began the snapshot anew")),
+            _ => Err(io::Error::other("the receiver restarted the snapshot")),
         }
     }
 }

@@ -60,7 +60,7 @@ impl OldFiles {
             let path = files.path.with_extension("kept");
             fs::rename(&files.path, &path)?;
             File::open(data_dir.join(DIR))?.sync_all()?;
-            tracing::warn!(path = %path.display(), "a damaged node's files stay: they may have what the new cluster lacks");
+            tracing::warn!(path = %path.display(), "keeping a damaged node's files: they may have data that the new cluster lacks");
         }
         Ok(())
     }
@@ -96,7 +96,7 @@ impl OldFiles {
         fs::remove_dir_all(&self.path)?;
         // Fails if the files of another former node are left.
         let _ = fs::remove_dir(self.data_dir.join(DIR));
-        tracing::info!(path = %self.path.display(), reason, "the damaged node's files are deleted");
+        tracing::info!(path = %self.path.display(), reason, "deleted the damaged node's files");
         Ok(())
     }
 }
@@ -125,7 +125,7 @@ impl Repairs {
             };
             let path = files.path.clone();
             if let Err(error) = blocking(move || files.delete(reason)).await.flatten() {
-                tracing::warn!(path = %path.display(), %error, "the damaged node's files were not deleted");
+                tracing::warn!(path = %path.display(), %error, "deleting the damaged node's files failed");
             }
         });
         futures_util::future::join_all(deletions.collect::<Vec<_>>()).await;

@@ -81,7 +81,7 @@ impl Copies {
             .await
             .map_err(|_| {
                 Fault::Unavailable(
-                    "the change is stored, but a group is unavailable and keeps the old policies until it is back",
+                    "the change is stored, but an unavailable group keeps the old policies until it recovers",
                 )
             })?;
         Ok(true)

@@ -108,7 +108,7 @@ async fn a_fault_excuses_errors_and_only_damage_excuses_a_repair() {
     let alarms = Alarms::of_this_test();
     let raised = async || {
         let log = async {
-            tracing::warn!("nodes do not answer any more");
+            tracing::warn!("nodes stopped responding");
             tracing::error!("RaftCore stopped");
             tracing::info!("replica is repaired");
         };

@@ -90,7 +90,7 @@ impl Leader {
         let _ = self.delete().await;
         let tier = &self.tier;
         if tier.states().await?.0.recalls || !tier.group.leads() {
-            return Err(Fault::Unavailable("the group uploads no more").into());
+            return Err(Fault::Unavailable("the group has stopped uploading").into());
         }
         tier.allow_upload(tier.disk() != Disk::Ample).await?;
         let memory = tier.tier.memory.acquire().await;

@@ -7,7 +7,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} does not respond"
           action: "A cluster of three works with two. Look at the last line of its log: a storage error ends the process."
 
       - alert: WeirNotReady

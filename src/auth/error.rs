@@ -15,7 +15,7 @@ const MAX_QUOTED_CHARS: usize = 120;
 #[non_exhaustive]
 pub enum LoginError {
     /// A token or link is unknown, wrong or revoked. Telling which would reveal the names of tokens.
-    #[error("the credentials are not valid, or not any more")]
+    #[error("the credentials are invalid or no longer valid")]
     Unknown,
     /// `Authorization` has another scheme, or no token.
     #[error("send the token as Authorization: Bearer TOKEN")]

@@ -34,18 +34,19 @@ pub enum Range {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum GrantError {
     /// It has no colon.
-    #[error("'{0}' is no grant such as 'read+append:orders'")]
+    #[error("'{0}' is not a grant such as 'read+append:orders'")]
     NoPath(String),
     /// A word that is no right.
     #[error(
-        "'{0}' is no right: there are read, append, create, delete, subscribe and administer, and all for the first five"
+        "'{0}' is not a permission: use read, append, create, delete, subscribe, administer, or all for the \
+         first five"
     )]
     UnknownRight(String),
     /// The path cannot be that of a stream.
-    #[error("'{0}' is no path of streams")]
+    #[error("'{0}' is not a valid stream path")]
     Path(String),
     /// `administer` below a path.
-    #[error("the right to administer applies to the whole server: grant it as 'administer:/'")]
+    #[error("the administer permission applies to the whole server: grant it as 'administer:/'")]
     Administer,
 }
 

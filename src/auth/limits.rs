@@ -33,7 +33,7 @@ pub enum Use {
 
 /// The client has reached a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("a limit is reached for {retry_after_seconds} s")]
+#[error("rate limit reached; retry in {retry_after_seconds} s")]
 pub struct LimitReached {
     /// After how long the client may try again.
     pub retry_after_seconds: u32,

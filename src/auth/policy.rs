@@ -65,7 +65,7 @@ pub struct Login {
 
 /// The credentials are unknown, malformed, revoked or expired. [`LoginError`] says which.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("the credentials are not valid, or not any more")]
+#[error("the credentials are invalid or no longer valid")]
 pub struct InvalidCredentials;
 
 impl Policy {

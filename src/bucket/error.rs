@@ -17,7 +17,7 @@ pub enum BucketError {
     #[error("the object does not exist")]
     Missing,
     /// The object ends before the range that was read.
-    #[error("the object is shorter than it was written")]
+    #[error("the object is shorter than when it was written")]
     Truncated,
     /// The server refused the request, failed, or did not respond.
     #[error("{0}")]

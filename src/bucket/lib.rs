@@ -56,7 +56,7 @@ pub trait Bucket: Send + Sync + 'static {
     /// An object's size.
     async fn size(&self, _key: &str) -> Result<u64, BucketError> {
         Err(BucketError::Invalid(
-            "this bucket does not tell the size of an object".to_owned(),
+            "this bucket does not report the size of objects".to_owned(),
         ))
     }
 

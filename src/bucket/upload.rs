@@ -70,7 +70,7 @@ impl Upload {
 
     fn send_part(&mut self) -> io::Result<()> {
         if self.begun == MAX_PARTS {
-            return Err(io::Error::other("it is larger than an object can be"));
+            return Err(io::Error::other("it exceeds the maximum object size"));
         }
         self.flush()?;
         let multipart = match &mut self.multipart {

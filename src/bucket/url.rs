@@ -31,7 +31,7 @@ impl FromStr for BucketUrl {
         let invalid = |why: &str| BucketError::Invalid(format!("a bucket's URL is s3://bucket/path: {why}"));
         let scheme = text.split_at_checked(SCHEME.len());
         let Some((_, rest)) = scheme.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(SCHEME)) else {
-            return Err(invalid("give another server than Amazon's in AWS_ENDPOINT_URL"));
+            return Err(invalid("set AWS_ENDPOINT_URL to use a server other than Amazon's"));
         };
         let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
         let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '.' | '_');

@@ -32,7 +32,7 @@ impl Challenge {
     /// Logs a refusal at debug level, and returns the header's value.
     #[must_use]
     pub fn issue(self, reason: &str) -> HeaderValue {
-        tracing::debug!(challenge = ?self, reason, "a login was refused");
+        tracing::debug!(challenge = ?self, reason, "authentication failed");
         let bare = HeaderValue::from_static("Bearer");
         let error = match self {
             Self::Missing => return bare,

@@ -21,28 +21,28 @@ use crate::limits::{CONTINUE_PATIENCE, LINGER_BYTES, LINGER_TIMEOUT, LONGEST_BOD
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub(crate) enum BodyError {
     /// The announced or received size exceeds the limit.
-    #[error("it may have {limit} bytes")]
+    #[error("the limit is {limit} bytes")]
     TooLarge {
         /// The limit.
         limit: u64,
     },
     /// Nothing arrived for too long, or a large body grew too slowly.
-    #[error("it stood still for {} s, or came too slowly for its size", silence.as_secs_f32())]
+    #[error("it stalled for {} s, or arrived too slowly for its size", silence.as_secs_f32())]
     TimedOut {
         /// How long the body may pause.
         silence: Duration,
     },
     /// Over HTTP/2, the client waits for `100 Continue`, which cannot be sent there.
-    #[error("send the request again without Expect: over HTTP/2 this server cannot say 100 Continue")]
+    #[error("send the request again without Expect: this server cannot send 100 Continue over HTTP/2")]
     HeldBack,
     /// The connection broke, or the framing is invalid.
-    #[error("the connection broke, or the body ended before its announced end")]
+    #[error("the connection broke, or the body is shorter than announced")]
     Incomplete,
     /// The time for requests in flight ended during shutdown.
-    #[error("it did not arrive whole before this server had to end; nothing was done")]
+    #[error("the server shut down before the whole body arrived; nothing was changed")]
     Late,
     /// Other requests' bodies use up the memory budget.
-    #[error("request bodies fill the memory that is set aside for them")]
+    #[error("the memory budget for request bodies is exhausted")]
     OverBudget,
 }
 

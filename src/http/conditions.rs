@@ -76,7 +76,8 @@ pub(crate) enum Demand {
 pub(crate) fn of_create(headers: &HeaderMap) -> Result<Demand, Problem> {
     refuse_but(headers, &IF_NONE_MATCH)?;
     if headers.contains_key(headers::STREAM_EXPECTED_OFFSET) {
-        let detail = "a create cannot depend on Stream-Expected-Offset; 'If-None-Match: *' makes only new streams";
+        let detail =
+            "a create does not support Stream-Expected-Offset; use 'If-None-Match: *' to create only new streams";
         return Err(Problem::new(Code::UnsupportedCondition, detail));
     }
     Ok(match headers.contains_key(IF_NONE_MATCH) {
@@ -90,7 +91,7 @@ pub(crate) fn of_subscription(method: &Method, headers: &HeaderMap) -> Result<De
     let is_create = method == Method::PUT;
     let kept = if is_create { IF_NONE_MATCH } else { IF_MATCH };
     if let Some(name) = first_but(headers, &kept) {
-        let text = format!("this cannot be made to depend on {name}; 'If-None-Match: *' makes only new subscriptions");
+        let text = format!("{name} is not supported here; use 'If-None-Match: *' to create only new subscriptions");
         return Err(Refusal::new(weir_subscription::Code::UnsupportedCondition, text));
     }
     Ok(match is_create && headers.contains_key(IF_NONE_MATCH) {
@@ -114,8 +115,8 @@ fn refuse_but(headers: &HeaderMap, kept: &HeaderName) -> Result<(), Problem> {
         Some(name) => Err(Problem::new(
             Code::UnsupportedCondition,
             format!(
-                "this write cannot be made to depend on {name}; Stream-Expected-Offset keeps appends apart, and \
-                 'If-None-Match: *' makes only new streams"
+                "{name} is not supported on this write; use Stream-Expected-Offset for conditional appends, or \
+                 'If-None-Match: *' to create only new streams"
             ),
         )),
     }
@@ -131,7 +132,7 @@ impl Demand {
         if self == Self::New && found {
             return Err(Problem::new(
                 Code::PreconditionFailed,
-                "If-None-Match: * was sent, and there is a stream",
+                "If-None-Match: * was sent, but the stream exists",
             ));
         }
         Ok(created?)

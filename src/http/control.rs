@@ -156,7 +156,7 @@ impl Call<'_> {
         let is_there = || {
             Refusal::new(
                 Code::PreconditionFailed,
-                "If-None-Match: * was sent, and there is a subscription",
+                "If-None-Match: * was sent, but the subscription exists",
             )
         };
         if demand == Demand::New {

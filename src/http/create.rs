@@ -135,7 +135,7 @@ fn parse_fork_offset(text: &str) -> Result<Offset, Problem> {
         // Without an offset, the fork starts at the tail, and the response says where that is.
         Ok(ReadFrom::Now) => Err(Problem::new(
             Code::InvalidFork,
-            "leave Stream-Fork-Offset away to fork at the source's tail",
+            "omit Stream-Fork-Offset to fork at the source's tail",
         )),
         Err(error) => Err(Problem::new(Code::InvalidFork, format!("Stream-Fork-Offset: {error}"))),
     }

@@ -209,7 +209,7 @@ impl Session {
             Denial::Ended => Problem::challenge(Challenge::InvalidToken, &"the credentials expired or were revoked"),
             Denial::Lacks(right) => {
                 let hint = self.login.hint().map(|hint| format!("; {hint}")).unwrap_or_default();
-                let reason = format!("it lacks the right to {} here{hint}", right.word());
+                let reason = format!("the token lacks the permission to {} here{hint}", right.word());
                 Problem::challenge(Challenge::InsufficientScope, &reason)
             }
         })

@@ -63,12 +63,12 @@ pub(crate) async fn pass<F: Future<Output = Response>>(
 /// Checks that apply to every operation.
 fn refuse(request: &Request) -> Option<Problem> {
     if request.extensions().get::<Excess>().is_some() {
-        let problem = Problem::new(Code::Unavailable, "this node has as many connections as it may have");
+        let problem = Problem::new(Code::Unavailable, "this node has reached max_connections");
         return Some(problem.ending(request.version()).retry_later());
     }
     let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
     if target > MAX_TARGET_BYTES {
-        let detail = format!("path and query may have {MAX_TARGET_BYTES} bytes together");
+        let detail = format!("path and query may have at most {MAX_TARGET_BYTES} bytes together");
         return Some(Problem::new(Code::TargetTooLong, detail));
     }
     if request.extensions().get::<Cut>().is_some() {

@@ -192,7 +192,7 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
     if mode != Mode::CatchUp && offset.is_none() {
         return Err(Problem::new(
             Code::OffsetRequired,
-            "say where to begin: -1, now, or an offset that this server returned",
+            "set offset to -1, now, or an offset that this server returned",
         ));
     }
     let from = offset

@@ -12,9 +12,9 @@ use crate::body::BodyError;
 use crate::budget::OverBudget;
 use crate::problem::{Code, Problem, Subject};
 
-const NOT_THERE: &str = "was never made, was deleted, or has expired";
-const KEPT_FOR_FORKS: &str = "is kept for its forks only";
-const AS_LONG_AS_CAN_BE: &str = "has no room for so much more";
+const NOT_THERE: &str = "was never created, was deleted, or has expired";
+const KEPT_FOR_FORKS: &str = "is kept only for its forks";
+const AS_LONG_AS_CAN_BE: &str = "has no room for this append";
 
 /// A problem whose detail is about the request's own stream.
 fn stream(code: Code, detail: impl Into<std::borrow::Cow<'static, str>>) -> Problem {
@@ -66,11 +66,7 @@ impl From<JsonError> for Problem {
 
 impl From<OverBudget> for Problem {
     fn from(_: OverBudget) -> Self {
-        Self::new(
-            Code::Overloaded,
-            "answers that clients have not taken yet fill the memory that is set aside for them",
-        )
-        .retry_later()
+        Self::new(Code::Overloaded, "the memory budget for responses is exhausted").retry_later()
     }
 }
 
@@ -78,29 +74,33 @@ impl From<Fault> for Problem {
     fn from(fault: Fault) -> Self {
         match fault {
             Fault::Unavailable(cause) => Self::new(Code::Unavailable, cause).retry_later(),
-            Fault::Overloaded => {
-                Self::new(Code::Overloaded, "nothing was done; send it again in a moment").retry_later()
-            }
+            Fault::Overloaded => Self::new(Code::Overloaded, "nothing was changed; retry in a moment").retry_later(),
             Fault::OutcomeUnknown => Self::new(
                 Code::OutcomeUnknown,
-                "send it again; with the same producer headers it is done once at most",
+                "retry with the same producer headers, so that the write is applied at most once",
             )
             .retry_later(),
             Fault::TooLarge => Self::new(
                 Code::BodyTooLarge,
-                "it is larger than can be replicated in one piece: send it in several",
+                "it is too large to replicate: split it into several appends",
             ),
-            Fault::StorageFull => Self::new(Code::StorageFull, "nothing was done"),
+            Fault::StorageFull => Self::new(Code::StorageFull, "nothing was changed"),
             // Official clients retry a 507 or 429 for ever, and producers take a 403 for a newer epoch.
             Fault::QuotaExceeded { prefix, limit, unit } => Self::new(
                 Code::QuotaExceeded,
-                format!("'{prefix}' may have {limit} {unit}; nothing was done. Free some, or have the quota raised"),
+                format!(
+                    "'{prefix}' may have at most {limit} {unit}; nothing was changed. Delete or trim streams, or \
+                 raise the quota"
+                ),
             ),
             Fault::Unsupported(reason) => Self::new(Code::UnsupportedFeature, reason),
             Fault::LoginNeeded => Self::challenge(Challenge::Missing, &"send a token as Authorization: Bearer"),
-            Fault::Forbidden(right) => Self::new(Code::Forbidden, format!("it lacks the right to {right} here")),
+            Fault::Forbidden(right) => Self::new(
+                Code::Forbidden,
+                format!("the token lacks the permission to {right} here"),
+            ),
             Fault::LimitReached { retry_after_seconds } => {
-                Self::new(Code::LimitReached, "nothing was done").with_text("retry-after", &retry_after_seconds)
+                Self::new(Code::LimitReached, "nothing was changed").with_text("retry-after", &retry_after_seconds)
             }
             Fault::Damaged { cause, from, resume } => {
                 tracing::debug!(%cause, "a read found no intact copy");
@@ -114,31 +114,35 @@ impl From<Fault> for Problem {
             }
             Fault::Storage(cause) => {
                 tracing::error!(%cause, "the storage failed");
-                Self::new(Code::Internal, "the storage failed; the server's log says how")
+                Self::new(Code::Internal, "the storage failed; see the server's log")
             }
         }
     }
 }
 
 /// Data that a fork inherited from another group. The layer below resolves it; if it did not, a retry may succeed.
-const UNROUTED: Fault = Fault::Unavailable("what a fork inherited is kept elsewhere");
+const UNROUTED: Fault = Fault::Unavailable("the fork's inherited data is in another group");
 
 impl From<CreateError> for Problem {
     fn from(error: CreateError) -> Self {
         let source = |code, detail: &'static str| Self::new(code, detail).of_subject(Subject::Source);
         match error {
-            CreateError::ConfigMismatch(what) => stream(Code::StreamExists, format!("has another {what}")),
-            CreateError::NameHeld => stream(Code::NameHeld, "is free again when they are deleted"),
+            CreateError::ConfigMismatch(what) => stream(Code::StreamExists, format!("has a different {what}")),
+            CreateError::NameHeld => stream(Code::NameHeld, "can be created again once its forks are deleted"),
             CreateError::SourceNotFound => source(Code::ForkSourceNotFound, NOT_THERE),
             CreateError::SourceGone => source(Code::ForkSourceGone, KEPT_FOR_FORKS),
             CreateError::SourceTypeMismatch(own) => {
                 Self::new(Code::ForkContentTypeMismatch, format!("has '{own}'")).of_subject(Subject::Source)
             }
-            CreateError::ForkOffsetBeyondTail => source(Code::ForkOffsetBeyondTail, "ends before it"),
+            CreateError::ForkOffsetBeyondTail => source(Code::ForkOffsetBeyondTail, "ends before that offset"),
             CreateError::ForkOffsetTrimmed(earliest) => trimmed(earliest).of_subject(Subject::Source),
-            CreateError::ForkOffsetInvalid => source(Code::ForkOffsetInvalid, "has no message that begins there"),
-            CreateError::ForkSubOffsetOvershoot => source(Code::ForkSubOffsetOvershoot, "has less behind the offset"),
-            CreateError::ForkTooDeep => source(Code::ForkTooDeep, "is the last that can have no more"),
+            CreateError::ForkOffsetInvalid => {
+                source(Code::ForkOffsetInvalid, "has no message that begins at that offset")
+            }
+            CreateError::ForkSubOffsetOvershoot => {
+                source(Code::ForkSubOffsetOvershoot, "has less data than that after the offset")
+            }
+            CreateError::ForkTooDeep => source(Code::ForkTooDeep, "is at the maximum fork depth"),
             CreateError::TooLong => stream(Code::StreamFull, AS_LONG_AS_CAN_BE),
             CreateError::Elsewhere => UNROUTED.into(),
             CreateError::Fault(fault) => fault.into(),
@@ -162,7 +166,7 @@ impl From<AppendError> for Problem {
             ),
             AppendError::EpochFenced { current_epoch } => stream(
                 Code::ProducerFenced,
-                format!("has Producer-Epoch {current_epoch} from it"),
+                format!("has Producer-Epoch {current_epoch} for this producer"),
             )
             .with_text(headers::PRODUCER_EPOCH, &current_epoch),
             AppendError::SequenceGap { expected, received } => stream(
@@ -171,7 +175,7 @@ impl From<AppendError> for Problem {
             )
             .with_text(headers::PRODUCER_EXPECTED_SEQ, &expected)
             .with_text(headers::PRODUCER_RECEIVED_SEQ, &received),
-            AppendError::EpochMustStartAtZero => stream(Code::ProducerEpochStart, "has nothing of this epoch yet"),
+            AppendError::EpochMustStartAtZero => stream(Code::ProducerEpochStart, "has no append in this epoch yet"),
             AppendError::TooLong => stream(Code::StreamFull, AS_LONG_AS_CAN_BE),
             AppendError::Fault(fault) => fault.into(),
         }
@@ -244,8 +248,8 @@ impl From<ReadError> for Problem {
         match error {
             ReadError::NotFound => stream(Code::StreamNotFound, NOT_THERE),
             ReadError::Gone => stream(Code::StreamGone, KEPT_FOR_FORKS),
-            ReadError::OffsetBeyondTail => stream(Code::OffsetBeyondTail, "ends before it"),
-            ReadError::OffsetInvalid => stream(Code::InvalidOffset, "has no message that begins there"),
+            ReadError::OffsetBeyondTail => stream(Code::OffsetBeyondTail, "ends before that offset"),
+            ReadError::OffsetInvalid => stream(Code::InvalidOffset, "has no message that begins at that offset"),
             ReadError::OffsetTrimmed(earliest) => trimmed(earliest),
             ReadError::Elsewhere => UNROUTED.into(),
             ReadError::Fault(fault) => fault.into(),

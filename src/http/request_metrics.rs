@@ -19,9 +19,9 @@ pub(crate) fn describe() {
     metrics::describe_histogram!(
         "weir_http_request_duration_seconds",
         metrics::Unit::Seconds,
-        "time from a request's head to its answer's head"
+        "time from a request's head to its response's head"
     );
-    metrics::describe_gauge!("weir_http_live_subscribers", "clients that wait, by live mode");
+    metrics::describe_gauge!("weir_http_live_subscribers", "waiting clients, by live mode");
     metrics::describe_counter!("weir_http_sse_events_encoded_total", "SSE data events encoded");
     metrics::describe_counter!(
         "weir_http_sse_broadcasts_total",

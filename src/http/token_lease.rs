@@ -47,7 +47,7 @@ impl TokenLease {
         let mut periods = self.0.subscribe();
         // Boxed, so that the rare wait does not enlarge the future of every request.
         let renewed = Box::pin(timeout(RENEWAL_TIMEOUT, periods.wait_for(holds))).await;
-        let reason = "this node reaches no majority, so it cannot tell whether the token was revoked";
+        let reason = "this node cannot reach a majority, so it cannot tell whether the token was revoked";
         renewed.map(drop).map_err(|_| Fault::Unavailable(reason))
     }
 

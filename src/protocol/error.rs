@@ -9,7 +9,7 @@ use crate::offset::Offset;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Fault {
     /// Nothing was done. The same request may succeed later.
-    #[error("the service cannot take this request now: {0}")]
+    #[error("the service is temporarily unavailable: {0}")]
     Unavailable(&'static str),
     /// The server's queue for this stream's group is full. Nothing was done.
     #[error("too many requests are waiting")]
@@ -18,19 +18,19 @@ pub enum Fault {
     #[error("the outcome of this write is unknown")]
     OutcomeUnknown,
     /// The write is larger than a log entry may be, whatever `max_body_bytes` says. Nothing was done.
-    #[error("this write is larger than can be replicated in one piece")]
+    #[error("this write is too large to replicate")]
     TooLarge,
     /// The disk is full. Nothing was done.
     #[error("no space is left to store this write")]
     StorageFull,
     /// The request has no login, or one that has ended. Nothing was done.
-    #[error("this needs a login")]
+    #[error("authentication is required")]
     LoginNeeded,
     /// The request's login does not allow this. Nothing was done.
-    #[error("this login lacks the right to {0}")]
+    #[error("the token lacks the permission to {0}")]
     Forbidden(&'static str),
     /// The client has reached one of its limits. Nothing was done.
-    #[error("this client may do no more for {retry_after_seconds} s")]
+    #[error("the client exceeded a rate limit; retry in {retry_after_seconds} s")]
     LimitReached {
         /// How long the client should wait.
         retry_after_seconds: u32,
@@ -94,14 +94,14 @@ pub enum CreateError {
     #[error("the fork sub-offset lies past the source's next data boundary")]
     ForkSubOffsetOvershoot,
     /// The source is at the end of the longest chain of forks.
-    #[error("the source stream has too many forks before it")]
+    #[error("the source stream is at the maximum fork depth")]
     ForkTooDeep,
     /// The stream would exceed the largest offset.
     #[error("the stream is at its largest size")]
     TooLong,
     /// Another group has data of the source that the fork needs. The cluster's router handles this error and never
     /// returns it.
-    #[error("the source stream is kept elsewhere")]
+    #[error("the source stream is in another group")]
     Elsewhere,
     /// See [`Fault`].
     #[error(transparent)]
@@ -222,7 +222,7 @@ pub enum ReadError {
     OffsetInvalid,
     /// The read starts in data that the stream inherited from another group. The cluster's router handles this error
     /// and never returns it.
-    #[error("the beginning of the stream is kept elsewhere")]
+    #[error("the beginning of the stream is in another group")]
     Elsewhere,
     /// See [`Fault`].
     #[error(transparent)]

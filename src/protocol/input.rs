@@ -29,7 +29,7 @@ pub enum InputError {
     #[error(transparent)]
     Name(#[from] NameError),
     /// A URL has a query or a fragment.
-    #[error("leave away what follows the stream's name in the URL")]
+    #[error("remove what follows the stream's name in the URL")]
     Query,
     /// A URL does not lead to streams.
     #[error("the URL has no {STREAM_ROOT}/ in it")]
@@ -91,7 +91,7 @@ pub fn url_advice(name: &str) -> Option<String> {
         return Some(format!("a stream's name is what follows {STREAM_ROOT}/: '{below}'"));
     }
     if name.trim() != name {
-        return Some(format!("there are blanks around the name '{}'", name.trim()));
+        return Some(format!("there is white space around the name '{}'", name.trim()));
     }
     if let Some((before, query)) = name.split_once('?').filter(|(_, query)| query.contains('=')) {
         return Some(format!("'{query}' belongs to a URL and not to the name '{before}'"));
@@ -111,7 +111,9 @@ fn pattern_advice(text: &str) -> Option<String> {
     };
     Some(match &text[..at] {
         "" => format!("there are no {kind} here"),
-        before => format!("there are no {kind} here: the prefix '{before}' selects all that follows it"),
+        before => {
+            format!("there are no {kind} here: the prefix '{before}' already selects all names that begin with it")
+        }
     })
 }
 

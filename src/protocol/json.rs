@@ -26,7 +26,7 @@ pub enum JsonError {
     #[error("the body is not valid JSON: {0}")]
     Invalid(String),
     /// Nested more than [`MAX_JSON_DEPTH`] levels deep.
-    #[error("a message may have {MAX_JSON_DEPTH} arrays and objects within each other")]
+    #[error("a message may nest arrays and objects at most {MAX_JSON_DEPTH} levels deep")]
     TooDeep,
     /// A single message of 4 GiB or more.
     #[error("a JSON message is too large")]
@@ -43,7 +43,7 @@ pub enum JsonError {
 /// message, [`JsonError::TooLarge`] if a message is too large.
 pub fn split(body: &Bytes) -> Result<Payload, JsonError> {
     let invalid = |error: serde_json::Error| match body.starts_with(BYTE_ORDER_MARK) {
-        true => JsonError::Invalid("it begins with a byte order mark: send it without".to_owned()),
+        true => JsonError::Invalid("it begins with a byte order mark: remove that".to_owned()),
         false => JsonError::Invalid(error.to_string()),
     };
     let mut framing = Framing {

@@ -26,7 +26,7 @@ pub enum LifetimeError {
     #[error("Stream-Expires-At must be an RFC 3339 timestamp from 1970 to 9999")]
     ExpiresAt,
     /// Both headers were sent.
-    #[error("Stream-TTL and Stream-Expires-At exclude each other")]
+    #[error("Stream-TTL and Stream-Expires-At are mutually exclusive")]
     Both,
 }
 

@@ -32,7 +32,7 @@ impl Precondition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Unmet {
     /// The name belongs to this other incarnation, or to none.
-    #[error("the stream is another incarnation")]
+    #[error("the stream's incarnation does not match")]
     Incarnation(Option<Incarnation>),
     /// The stream ends at this other offset.
     #[error("the stream ends at {0}")]

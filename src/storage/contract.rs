@@ -507,7 +507,7 @@ pub trait Storage: Send + Sync + 'static {
             durable: true,
         };
         let outcome = self.apply(batch)?.outcomes.pop();
-        outcome.ok_or_else(|| StorageError::Failed("a command was not answered".to_owned()))
+        outcome.ok_or_else(|| StorageError::Failed("a command had no outcome".to_owned()))
     }
 }
 
@@ -596,7 +596,7 @@ pub trait Import: Send {
 
 fn unexpected(response: Result<Outcome, StorageError>) -> Fault {
     match response {
-        Ok(outcome) => Fault::Storage(format!("a command had another command's answer: {outcome:?}")),
+        Ok(outcome) => Fault::Storage(format!("unexpected outcome of a command: {outcome:?}")),
         Err(error) => error.into(),
     }
 }

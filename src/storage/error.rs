@@ -25,7 +25,8 @@ pub enum StorageError {
     },
     /// A newer program wrote the store or the log, with a version of the rules that this program does not know.
     #[error(
-        "a newer Weir wrote this: it has version {0}, and this program knows versions up to {newest}. Start a program that knows it",
+        "a newer Weir wrote this: it has version {0}, but this binary supports versions up to {newest}. Start a \
+         newer binary",
         newest = crate::RulesVersion::NEWEST
     )]
     Newer(u32),

@@ -219,7 +219,7 @@ impl StreamRecord {
             .map_err(|error| StorageError::Damaged(format!("a stream's record: {error}")))?;
         encoded
             .into_record()
-            .ok_or_else(|| StorageError::Damaged("a stream's record has an impossible value".to_owned()))
+            .ok_or_else(|| StorageError::Damaged("a stream's record has an invalid value".to_owned()))
     }
 }
 

@@ -69,7 +69,7 @@ fn a_series_keeps_the_last_backups_and_starts_a_cluster_only_once() {
         assert!(
             command(&cluster, 0, &["backup", &taken])
                 .unwrap_err()
-                .contains("something in it already")
+                .contains("it is not empty")
         );
     }
 
@@ -83,7 +83,7 @@ fn a_series_keeps_the_last_backups_and_starts_a_cluster_only_once() {
     assert!(
         fs::read_to_string(cluster.log_path(0))
             .unwrap()
-            .contains("is no backup")
+            .contains("is not a complete backup")
     );
     drop(waiting);
     cluster.kill_all();
@@ -204,7 +204,7 @@ fn a_wrong_bucket_is_named_with_its_cause() {
     let s3 = S3::start();
     let url = s3.url("backup");
     for (url, variable, code, expected) in [
-        (&*url, None, 1, "is no backup"),
+        (&*url, None, 1, "is not a complete backup"),
         ("s3://no-such-bucket/backup", None, 1, "NoSuchBucket"),
         (&url, Some(("AWS_ACCESS_KEY_ID", "wrong")), 1, "check AWS_ACCESS_KEY_ID"),
         (

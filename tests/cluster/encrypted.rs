@@ -138,9 +138,7 @@ fn a_node_is_cut_off_when_its_ca_is_withdrawn() {
     members.trust(&[&kept]);
     for node in [0, 1] {
         let log = || fs::read_to_string(cluster.log_path(node)).unwrap();
-        eventually("the CA is withdrawn", || {
-            log().contains("new certificates are in force")
-        });
+        eventually("the CA is withdrawn", || log().contains("reloaded certificates"));
     }
     eventually("the others go on", || {
         client.put(url(0, "later")).send().unwrap().status().is_success()
@@ -183,7 +181,7 @@ fn strangers_do_not_join() {
         (
             "another cluster",
             another_cluster.flags("require"),
-            "refuses this one's certificate",
+            "rejects this node's certificate",
             "NotValidForName",
         ),
         ("no certificate", Vec::new(), "joining a cluster", "InvalidContentType"),

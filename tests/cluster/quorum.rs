@@ -78,7 +78,7 @@ fn a_lost_quorum_is_told_of_and_nobody_waits_for_it() {
         answers == [true, false, false]
     });
     let log = || fs::read_to_string(cluster.log_path(SURVIVOR)).unwrap();
-    for event in ["groups have no leader", "nodes do not answer any more"] {
+    for event in ["groups have no leader", "nodes stopped responding"] {
         eventually("the log says so", || log().contains(event));
     }
 

@@ -128,7 +128,7 @@ fn each_node_in_turn_returns_from_another_kind_of_damage() {
         assert!(has_logged(
             &cluster,
             node,
-            &["files are deleted", "rebuild is verified"]
+            &["deleted the damaged node's files", "rebuild is verified"]
         ));
         assert_eq!(status(&cluster, node)["cluster"], id);
     }
@@ -263,7 +263,7 @@ fn a_forced_new_cluster_keeps_the_files_of_a_former_node() {
 
     declare(Injected::Fault);
     assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
-    assert!(has_logged(&cluster, 0, &["files stay", uuid]));
+    assert!(has_logged(&cluster, 0, &["keeping a damaged node's files", uuid]));
     assert_eq!(files_in(&damaged), [damaged.join(format!("{uuid}.kept/store"))]);
 }
 
@@ -296,7 +296,11 @@ fn without_room_for_both_copies_the_old_files_go_first() {
     Place::in_identity(&cluster, 2).flip();
     disk.take("ballast", disk.free_bytes() - (120 << 20));
     cluster.start_all();
-    assert!(has_logged(&cluster, 2, &["files are deleted", "no room"]));
+    assert!(has_logged(
+        &cluster,
+        2,
+        &["deleted the damaged node's files", "no room"]
+    ));
     assert_returns(&cluster, 2, 1);
 }
 

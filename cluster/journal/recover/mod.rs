@@ -200,7 +200,7 @@ fn no_frames(segment: Option<Arc<Segment>>) -> OpenError {
     OpenError::Damaged(Damage {
         path: segment.map(|segment| segment.path.clone()).unwrap_or_default(),
         offset: SEGMENT_HEADER_BYTES,
-        expected: "a frame: an older segment was given up for it".into(),
+        expected: "a frame, as an older segment was already recycled".into(),
         found: "none in any segment".into(),
     })
 }

@@ -34,7 +34,7 @@ pub enum DecodeError {
     #[error("not a message: {0}")]
     Protobuf(#[from] prost::DecodeError),
     /// A required field is missing, a value is impossible, or the kind of a command, result or error is unknown.
-    #[error("impossible or unknown: {0}")]
+    #[error("invalid or unknown: {0}")]
     Impossible(&'static str),
     /// Each value is possible, but they contradict each other.
     #[error("impossible state: {0}")]

@@ -55,7 +55,7 @@ pub enum KeyError {
     #[error("the JWKS has no public key that signs tokens")]
     NoKey,
     /// Everybody could sign tokens with this secret.
-    #[error("a public key, a certificate or a URL is no secret; give public keys as a JWKS in auth_jwks")]
+    #[error("a public key, a certificate or a URL is not a secret; give public keys as a JWKS in auth_jwks")]
     Public,
 }
 

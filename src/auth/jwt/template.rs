@@ -37,7 +37,7 @@ pub enum TemplateError {
     #[error("a path segment can have only one claim")]
     Ambiguous,
     /// Every user of the provider would run the cluster.
-    #[error("the right to administer cannot be granted to every JWT")]
+    #[error("the administer permission cannot be granted to every JWT")]
     Administer,
 }
 

@@ -175,7 +175,7 @@ fn a_refusal_names_the_mistake() {
         ("exp", json!(1e300), "after the year 9999"),
         ("nbf", json!(950), "nbf is 50 s ahead"),
         ("sub", json!({}), "sub must be"),
-        ("weir", json!(["read:a", "write:a"]), "'write' is no right"),
+        ("weir", json!(["read:a", "write:a"]), "'write' is not a permission"),
         ("weir", json!({"read": "a"}), "weir must be"),
     ] {
         let error = accept(name, &value).unwrap_err().to_string();

@@ -50,7 +50,7 @@ impl AcceptQueue {
         match let_nobody_in(&listener) {
             // A blocking pause, so that this thread does not start other work, which might take long.
             Ok(()) => thread::sleep(LAST_HANDSHAKES_TIME),
-            Err(error) => tracing::debug!(%error, "clients that connect at the last moment may be cut"),
+            Err(error) => tracing::debug!(%error, "clients that connect during shutdown may be reset"),
         }
         Ok(Self(listener))
     }

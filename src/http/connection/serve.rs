@@ -94,7 +94,7 @@ where
         .is_err()
     {
         let left = connections.open.len();
-        tracing::warn!(open, left, "requests still in flight were cut");
+        tracing::warn!(open, left, "aborted the requests that were still in flight");
         connections.shutdown.refuse_late_bodies();
         let _ = timeout(LAST_REFUSALS_TIME, ended(&mut connections.open)).await;
     }
@@ -131,7 +131,7 @@ where
                 accepted = listener.accept() => match accepted {
                     Ok((stream, _)) => self.serve(stream),
                     Err(error) => {
-                        tracing::warn!(%error, "a connection could not be accepted");
+                        tracing::warn!(%error, "accepting a connection failed");
                         sleep(ACCEPT_RETRY_PAUSE).await;
                     }
                 },
@@ -257,7 +257,7 @@ where
             } else {
                 tokio::select! {
                     ended = connection => ended.err(),
-                    () = backlog.stalled(limits.stall_timeout) => Some("its client takes nothing".into()),
+                    () = backlog.stalled(limits.stall_timeout) => Some("the client stopped reading".into()),
                 }
             };
             if let Some(error) = broke {

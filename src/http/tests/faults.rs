@@ -174,18 +174,18 @@ async fn a_problem_names_its_stream_and_says_nothing_twice() {
         let document: serde_json::Value = serde_json::from_slice(&response.body).unwrap();
         format!("{}: {}", document["title"], document["detail"]).replace('"', "")
     };
-    let absent = "The stream does not exist: 'a/b c' was never made, was deleted, or has expired";
+    let absent = "The stream does not exist: 'a/b c' was never created, was deleted, or has expired";
     assert_eq!(said("GET", &[]).await, absent);
     assert_eq!(said("POST", &text).await, absent);
     assert_eq!(said("DELETE", &[]).await, absent);
     assert_eq!(
         said("PUT", &fork).await,
-        "The fork's source does not exist: 'x/source' was never made, was deleted, or has expired"
+        "The fork's source does not exist: 'x/source' was never created, was deleted, or has expired"
     );
     front.create("a/b%20c", "application/json", "").await;
     assert_eq!(
         said("POST", &text).await,
-        "The stream has another content type: 'a/b c' has 'application/json'"
+        "The stream has a different content type: 'a/b c' has 'application/json'"
     );
     assert_eq!(
         said("POST", &[("content-type", "application/json")]).await,

@@ -251,7 +251,7 @@ impl Redo {
             tracing::info!(
                 byte = self.end,
                 bytes = length - self.end,
-                "redo.log: a torn end is cut off"
+                "redo.log: truncated a torn write at the end"
             );
             self.file.set_len(self.end)?;
             disk::sync(&self.file)?;

@@ -115,7 +115,9 @@ impl Writer {
             result = self.reset(tables, files);
         }
         match result {
-            Err(StorageError::Full) => tracing::warn!("no space is left: the redo log keeps what the logs lack"),
+            Err(StorageError::Full) => {
+                tracing::warn!("no space is left: the redo log keeps the writes that the stream logs lack")
+            }
             Err(error) => self.failure = Some(error),
             Ok(()) => {}
         }

@@ -254,7 +254,7 @@ impl Backend {
             match write() {
                 Err(error) if self.waits_after(&error) => {
                     if !is_told {
-                        tracing::warn!(%error, "a store waits for space on its disk");
+                        tracing::warn!(%error, "a store is waiting for disk space");
                         is_told = true;
                     }
                     thread::sleep(SPACE_PAUSE);

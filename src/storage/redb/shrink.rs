@@ -81,7 +81,7 @@ impl Store {
         tracing::info!(
             from_bytes = open.control.file_bytes(),
             to_bytes = self.open().control.file_bytes(),
-            "a store gave its disk back what deleted streams held"
+            "a store released the disk space of deleted streams"
         );
         Ok(true)
     }

@@ -75,7 +75,7 @@ pub(super) fn encode_format(rules: RulesVersion) -> Vec<u8> {
 pub(super) fn decode_format(value: &[u8]) -> Result<RulesVersion, StorageError> {
     let text = String::from_utf8_lossy(value);
     let number = text.strip_prefix(FORMAT).and_then(|number| number.parse().ok());
-    RulesVersion::new(number.ok_or_else(|| StorageError::Damaged(format!("it has the impossible format {text:?}")))?)
+    RulesVersion::new(number.ok_or_else(|| StorageError::Damaged(format!("it has the invalid format {text:?}")))?)
 }
 
 pub(super) fn row_key(id: u64, start: u64) -> [u8; 16] {

@@ -175,7 +175,7 @@ fn what_is_no_whole_backup_is_refused_and_leaves_nothing() {
     let backup = dir("backup");
     server.cluster(&["backup", text(&backup)]).ok();
     let again = server.cluster(&["backup", text(&backup)]).refused(1);
-    assert!(again.contains("there is something in it already"), "{again}");
+    assert!(again.contains("it is not empty"), "{again}");
     let refused = |name: &str, expected: &str| {
         let complaint = restore(&backup, &dir("new")).refused(1);
         assert!(complaint.contains(expected), "{name}: {complaint}");
@@ -199,23 +199,27 @@ fn what_is_no_whole_backup_is_refused_and_leaves_nothing() {
     with(
         "group-2",
         &|file| file.truncate(file.len() - 1),
-        "group-2 is damaged: it ends too early",
+        "group-2 is damaged: it is truncated",
     );
     with(
         "group-2",
         &|file| file.truncate(file.len() - 8),
-        "group-2 is damaged: it ends too early",
+        "group-2 is damaged: it is truncated",
     );
     with("backup.json", &|file| file[60] ^= 1, "backup.json is damaged");
     let newer = |file: &mut Vec<u8>| *file = br#"{"format":2,"something":"new"}"#.to_vec();
     with("backup.json", &newer, "was written by a newer Weir: it has format 2");
     let first = fs::read(backup.join("group-1")).unwrap();
-    with("group-2", &|file| file.clone_from(&first), "it is not that of group 2");
+    with(
+        "group-2",
+        &|file| file.clone_from(&first),
+        "it does not belong to group 2",
+    );
     fs::rename(backup.join("group-2"), dir("away")).unwrap();
     refused("without a group", "group-2 is damaged: it is missing");
     fs::rename(dir("away"), backup.join("group-2")).unwrap();
     fs::rename(backup.join("backup.json"), dir("away")).unwrap();
-    refused("cut short", "is no backup, or one that was cut short");
+    refused("cut short", "is not a complete backup");
     fs::rename(dir("away"), backup.join("backup.json")).unwrap();
 
     // Nothing is left of all that.

@@ -395,12 +395,12 @@ fn what_cannot_be_measured_is_told() {
         (
             &["append", "--url", "http://127.0.0.1:9"],
             3,
-            "error: no answer from 127.0.0.1:9: ",
+            "error: no response from 127.0.0.1:9: ",
         ),
         (
             &["create", "--url", "http://127.0.0.1:9"],
             3,
-            "error: no answer from 127.0.0.1:9: ",
+            "error: no response from 127.0.0.1:9: ",
         ),
     ];
     for (args, code, start) in cases {
@@ -410,7 +410,7 @@ fn what_cannot_be_measured_is_told() {
     let refusing = Fake::start(|_, _| "HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n".to_owned());
     let complaint = bench("append", &[&refusing.url], &["--prefix", "mine"]).refused(1);
     assert!(
-        complaint.ends_with(" cannot be created: the server answers 403\n"),
+        complaint.ends_with(" cannot be created: the server responded with 403\n"),
         "{complaint}"
     );
 }

@@ -169,12 +169,12 @@ fn problems_are_told_in_words_and_in_exit_codes() {
     thread::spawn(move || mute.incoming().for_each(drop));
     let complaint = run(&["stream", "--url", &url, "list"]).refused(3);
     assert!(
-        complaint.starts_with(&format!("error: no answer from {url}: ")),
+        complaint.starts_with(&format!("error: no response from {url}: ")),
         "{complaint}"
     );
     let encrypted = server.url.replace("http://", "https://");
     let complaint = run(&["stream", "--url", &encrypted, "list"]).refused(3);
-    assert!(complaint.contains("its address may begin with http://"), "{complaint}");
+    assert!(complaint.contains("try http://"), "{complaint}");
     let complaint = run(&["stream", "--url", "ftp://127.0.0.1:9", "list"]).refused(2);
     assert!(
         complaint.contains("'ftp://127.0.0.1:9' is not a server's address"),

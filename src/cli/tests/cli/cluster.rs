@@ -171,7 +171,7 @@ fn a_node_alone_cannot_go_and_can_stay_after_all() {
         "error: There is no such node, group or replica: there is no node 7\n"
     );
     let said = server.cluster(&["decommission", "1"]).ok();
-    assert!(said.starts_with("the replicas of node 1 move away"), "{said}");
+    assert!(said.starts_with("moving the replicas of node 1"), "{said}");
     eventually("it is draining", || {
         server.cluster(&["nodes"]).ok().contains("draining")
     });
@@ -188,7 +188,7 @@ fn a_node_alone_cannot_go_and_can_stay_after_all() {
 fn nodes_that_do_not_answer_are_named() {
     let complaint = cluster("http://127.0.0.1:1", &["nodes"]).refused(3);
     assert!(
-        complaint.starts_with("error: no answer from http://127.0.0.1:1: "),
+        complaint.starts_with("error: no response from http://127.0.0.1:1: "),
         "{complaint}"
     );
     let complaint = cluster("ftp://127.0.0.1:1", &["nodes"]).refused(2);

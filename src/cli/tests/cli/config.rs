@@ -66,7 +66,7 @@ fn mistakes_end_with_2_and_name_the_key_the_place_and_what_is_allowed() {
         let mut variable = weir(&[command]);
         variable.env("WEIR_STORAGE", "sqlite");
         let complaint = Done::of(variable.output().unwrap()).refused(2);
-        let expected = "error: storage: impossible value 'sqlite' in environment variable WEIR_STORAGE; \
+        let expected = "error: storage: invalid value 'sqlite' in environment variable WEIR_STORAGE; \
                         allowed: memory, file, redb\n";
         assert_eq!(complaint, expected);
 

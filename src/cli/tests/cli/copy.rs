@@ -282,7 +282,7 @@ fn following_survives_a_restart_and_ends_with_a_last_pass() {
     source.send("POST", "a", &[], "2");
     source.send("PUT", "b", &[], "1");
     source.send("DELETE", "deleted", &[], "");
-    copy.until_it_says("trying again");
+    copy.until_it_says("retrying");
     let target = target.start_again(&[]);
     eventually("the new stream arrives", || target.text("b") == "[1]");
     source.send("POST", "a", &[("stream-closed", "true")], "3");
@@ -338,7 +338,7 @@ fn another_server_may_break_off_and_page_differently() {
     ]);
     let done = Done::of(command.env("WEIR_TOKEN", "of-the-target").output().unwrap());
     assert!(
-        done.err.contains("trying again") && !done.err.contains("secret"),
+        done.err.contains("retrying") && !done.err.contains("secret"),
         "{}",
         done.err
     );

@@ -186,11 +186,11 @@ fn a_port_in_use_is_told() {
     let address = taken.local_addr().unwrap().to_string();
     let complaint = start_refused(home.path(), &address, "127.0.0.1:0", 10);
     assert!(complaint.starts_with(&format!(
-        "error: listen: {address} cannot be listened on: the port is in use"
+        "error: listen: cannot listen on {address}: the port is in use"
     )));
     let complaint = start_refused(home.path(), "127.0.0.1:0", &address, 10);
     assert!(
-        complaint.starts_with(&format!("error: admin_listen: {address} cannot be listened on")),
+        complaint.starts_with(&format!("error: admin_listen: cannot listen on {address}")),
         "{complaint}"
     );
 }

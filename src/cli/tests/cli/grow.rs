@@ -102,7 +102,7 @@ fn what_cannot_be_replicated_does_not_join() {
     ];
     let complaint = run(&args).refused(2);
     assert!(
-        complaint.starts_with("error: storage: impossible value 'memory'"),
+        complaint.starts_with("error: storage: invalid value 'memory'"),
         "{complaint}"
     );
 }

@@ -52,8 +52,8 @@ fn an_append_waits_for_a_server_that_comes_up_late() {
     server.stream(&["create", "log", "--content-type", "text/plain"]).ok();
     let url = in_front_of(&server);
     let mut append = Running::start(weir(&["stream", "--url", &url, "append", "log", "line\n"]));
-    append.until_it_says(&format!("no answer from {url}: "));
-    append.until_it_says("the server cannot do it now; trying again in");
+    append.until_it_says(&format!("no response from {url}: "));
+    append.until_it_says("the server is temporarily unavailable; retrying in");
     assert_eq!(append.wait(), 0);
     assert_eq!(server.stream(&["read", "log"]).ok(), "line\n");
 }
@@ -67,7 +67,7 @@ fn a_read_waits_for_a_server_that_answers_and_for_no_other() {
     for args in [&["read", "log"][..], &["tail", "log"], &["list"]] {
         let url = in_front_of(&server);
         let run = || Done::of(weir(&[&["stream", "--url", &url], args].concat()).output().unwrap());
-        assert!(run().refused(3).contains("no answer from "));
+        assert!(run().refused(3).contains("no response from "));
         assert!(run().ok().contains('l'), "{args:?}");
     }
 }

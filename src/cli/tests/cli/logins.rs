@@ -83,12 +83,12 @@ fn a_node_of_every_storage_has_tokens_and_keeps_them() {
         assert!(
             stream(&chat, &["delete", "chat/a"])
                 .refused(5)
-                .contains("right to delete")
+                .contains("permission to delete")
         );
         assert!(
             stream(&chat, &["create", "other"])
                 .refused(5)
-                .contains("right to create")
+                .contains("permission to create")
         );
         for args in [&["read", "chat/a"][..], &["tail", "chat/a"], &["append", "chat/a", "x"]] {
             let refusal = stream("", args).refused(6);
@@ -134,7 +134,7 @@ fn a_node_of_every_storage_has_tokens_and_keeps_them() {
         server.signal("-TERM");
         let log = server.wait(LONG).1;
         assert!(
-            !log.contains(OPERATOR) && !log.contains(&chat) && !log.contains("NO LOGIN"),
+            !log.contains(OPERATOR) && !log.contains(&chat) && !log.contains("NO AUTHENTICATION"),
             "{log}"
         );
         if storage != "memory" {
@@ -350,13 +350,13 @@ fn logins_that_nobody_has_are_refused() {
         let data = ["--peer-listen", ANY, "--data-dir", data.to_str().unwrap()];
         run(&[&common[..], &data, args].concat()).refused(2)
     };
-    assert!(start(&[]).contains("nobody could log in"));
+    assert!(start(&[]).contains("no credentials are configured"));
     let short = short.to_str().unwrap();
     assert!(start(&["--auth-token-file", short]).contains("at least 32 characters"));
     assert!(start(&["--auth-jwt-secret-file", short]).contains("at least 32 bytes"));
     let public = rcgen::KeyPair::generate().unwrap().public_key_pem();
     for (flag, text, reason) in [
-        ("--auth-jwt-secret-file", public.clone(), "is no secret"),
+        ("--auth-jwt-secret-file", public.clone(), "is not a secret"),
         ("--auth-jwt-secret-file", " ".repeat(40), "at least 32 bytes"),
         ("--auth-token-file", public, "public key"),
         (

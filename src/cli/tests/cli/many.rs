@@ -187,7 +187,7 @@ fn a_second_signal_ends_all_at_once() {
     std::io::Write::write_all(&mut stuck, head.as_bytes()).unwrap();
     std::io::Read::read_exact(&mut stuck, &mut [0; 12]).unwrap();
     kill("-TERM", &nodes.id());
-    nodes.until_it_says("weir: SIGTERM: ending all nodes");
+    nodes.until_it_says("weir: SIGTERM: stopping all nodes");
     nodes.until_it_says("node-1 | ");
     kill("-INT", &nodes.id());
     assert_eq!(nodes.wait(), 130);
@@ -203,7 +203,7 @@ fn what_cannot_start_ends_all_and_says_why() {
     let dev = |more: &[&str]| run(&[&["dev", "--nodes", "3", "--base-port", &base, "--data-dir", dir], more].concat());
     let complaint = dev(&[]).refused(10);
     let told = format!(
-        "node-2 | error: listen: {} cannot be listened on",
+        "node-2 | error: listen: cannot listen on {}",
         taken.local_addr().unwrap()
     );
     assert!(complaint.contains(&told), "{complaint}");
@@ -220,7 +220,7 @@ fn what_cannot_start_ends_all_and_says_why() {
     );
     let complaint = dev(&["--storage", "file"]).refused(2);
     assert!(
-        complaint.starts_with("error: storage: impossible value 'file' in flag --storage"),
+        complaint.starts_with("error: storage: invalid value 'file' in flag --storage"),
         "{complaint}"
     );
     assert_eq!(run(&["dev", "--nodes", "1"]).code, 2);

@@ -72,7 +72,7 @@ fn leaders_and_replicas_go_where_they_are_sent() {
     let said = waiting(&first, &move_args);
     assert_eq!(
         said,
-        format!("the move of group {id} from node {from} to node {to} is over\n")
+        format!("the move of group {id} from node {from} to node {to} has ended\n")
     );
     let after = groups(&first)
         .into_iter()
@@ -100,7 +100,10 @@ fn nodes_are_replaced_and_decommissioned_and_removed() {
         .ok();
 
     let said = waiting(&fourth.admin, &["replace", "2", "--with", "4"]);
-    assert_eq!(said, "node 2 may be removed: end it, then `weir cluster remove 2`\n");
+    assert_eq!(
+        said,
+        "node 2 may be removed: stop it, then run `weir cluster remove 2`\n"
+    );
     assert!(groups(&first).iter().all(|group| !nodes_of(group).contains(&2)));
     kill("-TERM", &process(&dir, 2));
     nodes.until_it_says("weir: node 2 ended (exit status: 0)");
@@ -115,7 +118,10 @@ fn nodes_are_replaced_and_decommissioned_and_removed() {
     assert_eq!(cluster(&first, &["remove", "3"]).code, 5);
     let fifth = Server::serve(&home.path().join("5"), &["--join", &ports.peer(3)]);
     let said = waiting(&fifth.admin, &["decommission", "3"]);
-    assert_eq!(said, "node 3 may be removed: end it, then `weir cluster remove 3`\n");
+    assert_eq!(
+        said,
+        "node 3 may be removed: stop it, then run `weir cluster remove 3`\n"
+    );
     kill("-KILL", &process(&dir, 3));
     cluster(&fifth.admin, &["remove", "3"]).ok();
     waiting(&fifth.admin, &["status"]);

@@ -174,7 +174,7 @@ fn logins_that_are_configured_but_off_are_warned_of() {
     let log = log_of(Server::start_with(home.path(), &flags));
     assert!(
         log.lines()
-            .any(|line| line.contains("NO LOGIN IS NEEDED") && line.contains("auth_token_file")),
+            .any(|line| line.contains("NO AUTHENTICATION") && line.contains("auth_token_file")),
         "{log}"
     );
 }

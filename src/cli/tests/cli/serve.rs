@@ -6,7 +6,7 @@ use crate::support::{ANY, LONG, Running, Server, eventually, get, own_address, r
 fn a_wildcard_is_not_advertised() {
     let complaint = run(&["serve", "--listen", ANY, "--peer-advertise", "[::]:1"]).refused(2);
     assert!(
-        complaint.starts_with("error: peer_advertise: impossible value '[::]:1'"),
+        complaint.starts_with("error: peer_advertise: invalid value '[::]:1'"),
         "{complaint}"
     );
 }
@@ -33,7 +33,7 @@ fn a_node_that_waits_for_others_is_alive_and_not_ready_and_ends_when_asked() {
         let (status, text) = get(&admin, "/readyz").unwrap();
         assert_eq!(status, 503);
         assert!(
-            text.ends_with("starting: the node recovers, or waits for the others\n"),
+            text.ends_with("starting: the node is recovering, or waiting for other nodes\n"),
             "{text}"
         );
         let (status, text) = get(&admin, "/v1/cluster").unwrap();

@@ -200,7 +200,7 @@ fn what_a_webhook_answered_is_seen_and_counted() {
     });
     let shown = run(&server, &["show", "hook"]).ok();
     assert!(shown.contains(&format!("posted to {url}\n")) && shown.contains("  the receiver answered 418"));
-    assert!(shown.contains("\nlast answer   418 at 2"), "{shown}");
+    assert!(shown.contains("\nlast response 418 at 2"), "{shown}");
     eventually("it is counted", || {
         let (_, metrics) = server.admin("/metrics");
         let has = |line: &str| metrics.lines().any(|own| own.starts_with(line));
@@ -309,7 +309,7 @@ fn a_webhook_moves_to_a_receiver_with_a_private_ca_and_a_secret() {
     );
     let shown = run(&server, &["show", "hook"]).ok();
     assert!(
-        shown.contains("headers       authorization\n") && shown.contains("since the receiver answered 413"),
+        shown.contains("headers       authorization\n") && shown.contains("since the receiver responded with 413"),
         "{shown}"
     );
     assert!(!server.admin("/v1/subscriptions").1.contains("hush"));

@@ -90,9 +90,9 @@ fn following_survives_restarts_and_shows_every_line_once() {
             } else {
                 server.kill();
             }
-            tail.until_it_says("trying again until there is an answer");
+            tail.until_it_says("retrying until the server responds");
             server = server.start_again(&args);
-            tail.until_it_says("connected again, reading on from ");
+            tail.until_it_says("reconnected, resuming at ");
             for number in 1..5 {
                 assert_eq!(tail.out.recv_timeout(LONG).unwrap(), (round * 5 + number).to_string());
             }
@@ -118,7 +118,7 @@ fn an_append_waits_for_the_server_to_come_back() {
     assert_eq!(tail.out.recv_timeout(LONG).unwrap(), "one");
     server.kill();
     input.write_all(b"two\n").unwrap();
-    append.until_it_says("trying again in");
+    append.until_it_says("retrying in");
     let server = server.start_again(&[]);
     assert_eq!(tail.out.recv_timeout(LONG).unwrap(), "two");
     drop(input);

@@ -145,7 +145,7 @@ fn a_stream_without_a_type_shows_its_text_and_says_when_it_has_none() {
     let tail = server.stream(&["tail", "x"]);
     assert_eq!(
         tail.err,
-        "weir: 'x' is no text and has no last lines; --offset -1 prints all of it\n"
+        "weir: 'x' is not text, so it has no last lines; --offset -1 prints all of it\n"
     );
     assert_eq!(tail.ok(), "");
 }
