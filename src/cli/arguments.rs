@@ -29,7 +29,7 @@ fn parse_exactly(arguments: &[OsString]) -> Result<Cli, clap::Error> {
 pub(crate) fn report(error: &clap::Error) -> ExitCode {
     let text = error.render().to_string();
     let shown = text::shown_lines(&text);
-    // If stderr is closed, nobody can be told.
+    // Errors cannot be reported if stderr is closed.
     let _ = if shown == text {
         error.print()
     } else {
@@ -42,8 +42,8 @@ pub(crate) fn report(error: &clap::Error) -> ExitCode {
     }
 }
 
-/// A script with Windows line ends leaves one at the end of each last argument, and variables that were read from such a
-/// file end with one as well. Only data to append may have it on purpose.
+/// Removes trailing carriage returns. A script with Windows line endings leaves one after each line's last argument,
+/// and so do variables read from such a file. Only data to append may keep it.
 fn without_line_ends(written: &[OsString]) -> Vec<OsString> {
     let trimmed: Vec<OsString> = written.iter().map(|argument| trim(argument)).collect();
     let meant = |(at, argument): (usize, &OsString)| {

@@ -20,7 +20,7 @@ const CA_DAYS: u32 = 3650;
 /// A node's certificate has these as well: by default the admin port is reached on this machine only.
 const THIS_MACHINE: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// Why a certificate was not made.
+/// Why a certificate was not created.
 #[derive(Debug, Error)]
 pub(crate) enum CertError {
     /// A file cannot be read or written.
@@ -32,7 +32,7 @@ pub(crate) enum CertError {
         cause: io::Error,
     },
     /// A name is not allowed, or the CA's files are damaged.
-    #[error("the certificate cannot be made: {0}")]
+    #[error("the certificate cannot be created: {0}")]
     Make(#[from] rcgen::Error),
 }
 
@@ -48,26 +48,26 @@ pub(crate) struct CertArgs {
 
 #[derive(Debug, Subcommand)]
 enum Kind {
-    /// Make a CA: ca.crt, which everyone may have, and ca.key, which stays secret and is needed for new certificates only
+    /// Create a CA: the public ca.crt, and the secret ca.key, which is only needed to issue certificates
     Ca,
-    /// Make a node's certificate and key for all its ports, named after the first host
+    /// Create a node's certificate and key for all its ports, named after the first host
     Node {
-        /// The host names and IP addresses by which clients, operators and other nodes reach the node; this machine's own names
-        /// for itself, such as localhost, are added
+        /// The host names and IP addresses by which clients, operators and other nodes reach the node; localhost and
+        /// the loopback addresses are added
         #[arg(required = true, value_name = "HOST", value_parser = host)]
         hosts: Vec<String>,
         /// The name that all nodes of the cluster have in common, as in peer_tls_name
         #[arg(long, value_name = "NAME", default_value = "weir-node")]
         peer_name: String,
-        /// For how many days it is valid
+        /// How many days it is valid
         #[arg(long, default_value = "365", value_parser = clap::value_parser!(u32).range(1..=CA_DAYS as i64))]
         days: u32,
     },
-    /// Make a client's certificate and key, for servers with tls_client_ca
+    /// Create a client's certificate and key, for servers with tls_client_ca
     Client {
-        /// Who the client is
+        /// The client's name
         name: String,
-        /// For how many days it is valid
+        /// How many days it is valid
         #[arg(long, default_value = "365", value_parser = clap::value_parser!(u32).range(1..=CA_DAYS as i64))]
         days: u32,
     },
@@ -79,15 +79,14 @@ impl CertArgs {
         let key = KeyPair::generate()?;
         let (name, certificate) = match &self.kind {
             Kind::Ca => {
-                // Each has a name of its own, so that a certificate of another one is refused for that reason.
+                // Each CA gets a unique name, so that another CA's certificate fails with "unknown issuer".
                 let mut params = params(&[], &format!("Weir CA {:08x}", fastrand::u32(..)), CA_DAYS)?;
                 params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
                 params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
                 // Without the old key, no certificate could be renewed.
                 let path = self.dir.join("ca.key");
                 if path.exists() {
-                    let cause =
-                        io::Error::new(io::ErrorKind::AlreadyExists, "there is a CA already; use another --dir");
+                    let cause = io::Error::new(io::ErrorKind::AlreadyExists, "a CA already exists; use another --dir");
                     return Err(CertError::File { path, cause });
                 }
                 ("ca", params.self_signed(&key)?)
@@ -134,7 +133,8 @@ impl CertArgs {
         let path = self.dir.join(format!("{name}.crt"));
         match fs::read(&path).ok().and_then(|pem| weir_tls::purpose(&pem)) {
             Some(purpose) if purpose != own => {
-                let text = format!("there is a certificate already that is not a {kind}'s; use another name or --dir");
+                let text =
+                    format!("a certificate with this name exists, and is not a {kind}'s; use another name or --dir");
                 let cause = io::Error::new(io::ErrorKind::AlreadyExists, text);
                 Err(CertError::File { path, cause })
             }
@@ -184,7 +184,7 @@ fn params(names: &[String], common_name: &str, days: u32) -> Result<CertificateP
     Ok(params)
 }
 
-/// Replaces a file at once, so that no server reads half of it.
+/// Replaces a file atomically, so that no server reads half of it.
 fn write(path: &Path, mode: u32, content: &str) -> io::Result<()> {
     let new = path.with_extension("new");
     let _ = fs::remove_file(&new);

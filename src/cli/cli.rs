@@ -48,9 +48,9 @@ enum Command {
     Usage(UsageArgs),
     /// Inspect, change and back up a cluster
     Cluster(ClusterArgs),
-    /// Manage the tokens by which clients and operators log in
+    /// Manage the tokens that authenticate clients and operators
     Token(TokensArgs),
-    /// Make certificates for nodes and clients, and a CA that signs them
+    /// Create certificates for nodes and clients, and a CA that signs them
     Cert(CertArgs),
     /// Print the effective configuration
     Config(PrintArgs),
@@ -129,7 +129,7 @@ fn on<T, E: Into<Failure>>(mut builder: Builder, work: impl Future<Output = Resu
     outcome.map_err(Into::into)
 }
 
-/// Why the process ends with another exit code than 0.
+/// A command's error, with its exit code.
 #[derive(Debug)]
 pub(crate) struct Failure {
     text: String,
@@ -140,7 +140,7 @@ impl Failure {
     /// Prints the message and returns the exit code. If the reader of stdout closed the pipe, that is no failure.
     pub(crate) fn report(self) -> ExitCode {
         if self.code != Exit::Done as u8 {
-            // If stderr is closed, nobody can be told.
+            // Errors cannot be reported if stderr is closed.
             let _ = writeln!(io::stderr(), "error: {}", text::shown_lines(self.text.trim_end()));
         }
         self.code.into()

@@ -36,6 +36,6 @@ mod tests {
         ] {
             assert!(new(text).is_ok(), "{text}");
         }
-        assert!(new("fly:chat").unwrap_err().contains("is no right"));
+        assert!(new("fly:chat").unwrap_err().contains("is not a permission"));
     }
 }

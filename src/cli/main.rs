@@ -18,7 +18,7 @@
 //! | `client/` | `weir stream`, one file per operation |
 //! | `subscription/` | `weir subscription`, the same |
 //! | `bench/` | `weir bench`, a load generator with one file per workload |
-//! | `cert` | `weir cert`: a CA and certificates for those who have none |
+//! | `cert` | `weir cert`: a CA, and certificates that it signs |
 //! | `tests/cli/` | tests that run the binary |
 //!
 //! Invariants:

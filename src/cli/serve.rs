@@ -12,7 +12,7 @@ use weir_server::signals::Parent;
 pub(crate) struct ServeArgs {
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
-    /// End gracefully when standard input ends
+    /// Shut down gracefully when standard input is closed
     #[arg(long, hide = true)]
     end_with_stdin: bool,
 }

@@ -28,7 +28,7 @@ pub(crate) struct TokensArgs {
 
 #[derive(Debug, Subcommand)]
 enum Operation {
-    /// Create a token and print it; nobody can see it again
+    /// Create a token and print it; it cannot be shown again
     Create(CreateArgs),
     /// List the tokens and what they allow
     List,
@@ -37,8 +37,8 @@ enum Operation {
         /// Its name
         name: String,
     },
-    /// Print a URL by which anybody can read one stream for a while, signed with a token made by
-    /// `weir token create`, from --token-file or WEIR_TOKEN
+    /// Print a signed URL that lets anyone read one stream for a limited time. It is signed with a token of `weir token
+    /// create`, from --token-file or WEIR_TOKEN
     Link(LinkArgs),
 }
 
@@ -80,7 +80,7 @@ struct Line {
     expires_at: Option<u64>,
 }
 
-/// How the admin API calls a path that it does not have.
+/// The title of the admin API's error for an unknown path.
 const NOT_SERVED: &str = "Nothing is served under this path";
 
 fn after(duration: Duration) -> u64 {
@@ -114,7 +114,7 @@ impl TokensArgs {
         if !token::is_name(&args.name) {
             return Err(invalid("a token's name has up to 64 letters, digits, '-' and '.'"));
         }
-        let token = token::create(&args.name).map_err(|_| invalid("this machine has no randomness"))?;
+        let token = token::create(&args.name).map_err(|_| invalid("the system's random number generator failed"))?;
         let hash: String = SecretHash::of(&token)
             .as_bytes()
             .iter()
@@ -131,7 +131,7 @@ impl TokensArgs {
             fields.insert("token".to_owned(), json!(token));
         }
         report(self.json, &response, &token)?;
-        say("keep it: the server has only its hash");
+        say("store it now: the server keeps only its hash");
         Ok(())
     }
 
@@ -142,8 +142,8 @@ impl TokensArgs {
     }
 
     fn link(&self, args: &LinkArgs) -> Result<(), ClientError> {
-        let missing =
-            "a link is signed with a token of `weir token create`, not the operator's: name its file by --token-file";
+        let missing = "a link must be signed with a token of `weir token create`, not the operator's: give its file with \
+             --token-file";
         let token = self.admin.login.find(false)?.token.unwrap_or_default();
         let name = token::name_of(&token).ok_or_else(|| ClientError::BadInput(missing.to_owned()))?;
         let (stream, expires_at) = (&args.stream, after(args.duration));

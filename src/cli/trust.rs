@@ -23,7 +23,7 @@ pub(crate) struct TrustArgs {
         value_name = "FILE"
     )]
     ca: Option<String>,
-    /// A certificate, in PEM, for servers that want one
+    /// A client certificate, in PEM, for servers that require one
     #[arg(
         long = "cert",
         id = "tls_cert",
@@ -65,7 +65,7 @@ impl TrustArgs {
             (cert, key) => Some((cert.unwrap_or_default(), key.unwrap_or_default())),
         };
         let authorities = file(&self.ca);
-        // Beside a server, commands use addresses that a public certificate cannot have, such as localhost.
+        // On a server's machine, commands use addresses such as localhost, which a public certificate cannot have.
         let own = Config::of_local_server().and_then(|config| config.tls_cert);
         ClientFiles { authorities, identity }.config_pinning(protocols, own.as_deref())
     }

@@ -18,11 +18,11 @@ const STORAGE_FILE: &str = "STORAGE";
 /// The file's content while a backup is being restored. No version of Weir opens such a directory.
 const UNFINISHED: &str = "unfinished-restore";
 
-/// The last file of a backup, beside which a node would find none of the backup's streams.
+/// The last file that a backup writes. It identifies a backup, which a node must not mistake for a data directory.
 const BACKUP_FILE: &str = "backup.json";
 
-/// Files that may be in a directory in which nothing was stored yet. A node has its identity before it has a group, and
-/// the last one comes with a new file system. `RESTORE` says where an interrupted restore has left objects.
+/// Files that may exist in a directory without data. A node has its identity before it has a group, and the last entry
+/// comes with a new file system. `RESTORE` records where an interrupted restore left objects.
 const NO_DATA: [&str; 6] = [
     LOCK_FILE,
     STORAGE_FILE,
@@ -92,7 +92,7 @@ pub enum DataDirError {
     },
     /// A node would not find the streams of a backup.
     #[error(
-        "{0} is a backup, which no node can serve: make a data directory of it with weir cluster restore {0} --data-dir NEW",
+        "{0} is a backup, not a data directory: restore it with weir cluster restore {0} --data-dir NEW",
         dir.display()
     )]
     Backup {
@@ -101,20 +101,20 @@ pub enum DataDirError {
     },
     /// A backup was not restored to the end.
     #[error(
-        "the data directory {} is left from a restore that failed or was cut short. Restore the backup into it again",
+        "the data directory {} is left from a failed or interrupted restore. Restore the backup into it again",
         dir.display()
     )]
     Unfinished {
         /// The directory.
         dir: PathBuf,
     },
-    /// A backup can only be restored where nothing is.
-    #[error("the data directory {} is not empty: a backup is restored to a new one", dir.display())]
+    /// A backup can only be restored into an empty directory.
+    #[error("the data directory {} is not empty: restore the backup into a new one", dir.display())]
     NotEmpty {
         /// The directory.
         dir: PathBuf,
     },
-    /// It cannot be made, read or written.
+    /// It cannot be created, read or written.
     #[error("the data directory {} cannot be used: {cause}", dir.display())]
     Unusable {
         /// The directory.
@@ -184,7 +184,7 @@ pub(crate) fn take(dir: &Path, storage: Storage) -> Result<DataDir, DataDirError
     check(lock(dir)?, storage)
 }
 
-/// As [`take`], for a node that restores a backup by itself. It begins anew where that was cut short.
+/// Like [`take`], for a node that restores a backup at startup. An interrupted restore starts over.
 pub(crate) fn take_for_restore(dir: &Path) -> Result<DataDir, DataDirError> {
     let taken = lock(dir)?;
     if is_unfinished(dir) {
@@ -194,7 +194,7 @@ pub(crate) fn take_for_restore(dir: &Path) -> Result<DataDir, DataDirError> {
     check(taken, Storage::Redb)
 }
 
-/// Runs a restore into a directory that this process has taken. Nobody serves it unless that succeeds.
+/// Runs a restore into a directory that this process has locked. The directory cannot be served unless that succeeds.
 pub(crate) fn while_unfinished<T>(dir: &Path, restore: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     let name = |storage| write_storage(dir, storage).map_err(|cause| format!("{}: {cause}", dir.display()));
     // A restore that fails removes what it finds.
@@ -261,8 +261,8 @@ fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
     })
 }
 
-/// Takes a directory for a backup that is restored there. It must be empty, or left from an unfinished restore. Nobody can serve
-/// it until it is kept.
+/// Locks a directory for a restore. It must be empty, or left from an unfinished restore. It cannot be served until
+/// [`DataDir::keep`] is called.
 pub fn take_new(dir: &Path) -> Result<DataDir, DataDirError> {
     let not_empty = || DataDirError::NotEmpty { dir: dir.to_owned() };
     if dir.exists() && !is_empty(dir) && !is_unfinished(dir) {
@@ -287,7 +287,7 @@ impl DataDir {
         })
     }
 
-    /// From now on it is served like any other.
+    /// Marks the restore as complete, so that the directory can be served.
     pub fn keep(self) -> Result<(), DataDirError> {
         self.name(Storage::Redb.name())
     }
@@ -300,7 +300,7 @@ impl DataDir {
     }
 }
 
-/// Writes who has the lock. Only a message ever reads it; the lock itself is the kernel's.
+/// Writes this process's id into the lock file. It is only for error messages; the lock itself is the kernel's.
 fn sign(file: &mut File) -> io::Result<()> {
     file.set_len(0)?;
     file.rewind()?;
@@ -404,7 +404,7 @@ mod tests {
         let taken = take_new(dir.path()).unwrap();
         fs::write(dir.path().join("data"), "").unwrap();
         drop(taken);
-        assert!(refused(take(dir.path(), Storage::Redb)).contains("cut short"));
+        assert!(refused(take(dir.path(), Storage::Redb)).contains("interrupted restore"));
         assert!(refused(take_new(dir.path())).contains("is not empty"));
         fs::remove_file(dir.path().join("data")).unwrap();
         let taken = take_new(dir.path()).unwrap();

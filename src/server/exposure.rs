@@ -1,4 +1,4 @@
-//! Warns at every start of ports that other machines can use without a login.
+//! Warns at startup about ports that other machines can use without authentication.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -6,7 +6,7 @@ use weir_cluster::NodeStatus;
 
 use crate::config::{Bound, PeerTls, Switch};
 
-/// A port that other machines reach, and that asks nobody who they are.
+/// A port that other machines can reach without authentication.
 #[derive(Debug, PartialEq, Eq)]
 struct OpenPort {
     key: &'static str,
@@ -20,13 +20,13 @@ pub(crate) fn warn_of(auth: Switch, peer_tls: PeerTls, bound: &Bound) {
         tracing::warn!(
             key,
             %address,
-            "NO LOGIN IS NEEDED: everybody who reaches this address can read, change and delete everything. Set {remedy}, or keep the \
-             port behind a firewall"
+            "NO AUTHENTICATION: anyone who can reach this address can read, change and delete all data. Set \
+             {remedy}, or keep the port behind a firewall"
         );
     }
 }
 
-/// Logins protect the ports of clients and operators. Between nodes there are none, only certificates.
+/// Tokens protect the client and admin ports. The peer port is protected only by certificates.
 fn open_ports(auth: Switch, peer_tls: PeerTls, bound: &Bound) -> Vec<OpenPort> {
     let (logins, certificates) = ("auth = \"on\"", "peer_tls = \"require\"");
     let ports = [

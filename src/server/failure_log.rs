@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 /// How often the same failure is logged. Nodes reconnect ten times a second.
 const INTERVAL: Duration = Duration::from_secs(30);
 
-/// How many causes are told apart within an interval. Anybody can cause failures.
+/// The maximum number of distinct causes per interval, since anyone can cause failures.
 const MAX_CAUSES: usize = 64;
 
-/// What was logged, by the other side and the cause.
+/// The logged failures, by peer and cause.
 #[derive(Default)]
 pub(crate) struct FailureLog(Mutex<BTreeMap<(String, String), Logged>>);
 
@@ -22,9 +22,9 @@ struct Logged {
 }
 
 impl FailureLog {
-    /// Logs a failure with the node or machine `whom`, unless the same was logged a moment ago.
+    /// Logs a failure with `peer`, unless the same one was logged recently.
     pub(crate) fn note(&self, what: &'static str, whom: &str, error: &io::Error) {
-        // Without numbers, as some errors have the time.
+        // Strip digits, as some errors contain the time.
         let cause = error.to_string().replace(|digit: char| digit.is_ascii_digit(), "");
         let key = (whom.to_owned(), cause);
         let mut all = self.0.lock();

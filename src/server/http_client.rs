@@ -8,7 +8,7 @@ use weir_tls::{ClientFiles, describe_http_error};
 /// A client for the server of `url`.
 pub(crate) fn client(url: &Url, files: &ClientFiles, timeout: Duration) -> Result<Client, String> {
     let builder = weir_tls::http_client(Some(url), files, &["h2", "http/1.1"]).map_err(|error| error.to_string())?;
-    // A redirect must not take the encryption away.
+    // A redirect must not downgrade to plain HTTP.
     let builder = builder.https_only(url.scheme() == "https").timeout(timeout);
     builder.build().map_err(describe_http_error)
 }

@@ -9,10 +9,10 @@ use crate::http_client::client;
 
 /// How often it is read again.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// The pauses after failures, of which each is twice the one before. Until the first success, no JWT is valid.
+/// The backoff after failures, which doubles each time. Until the first success, no JWT is valid.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_RETRY_PAUSE: Duration = Duration::from_secs(16);
-/// The shortest pause after a success. Anybody can send tokens with unknown keys.
+/// The minimum delay after a success, since anyone can send tokens with unknown keys.
 pub(crate) const SHORTEST_PAUSE: Duration = Duration::from_secs(5);
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,7 +27,7 @@ pub(crate) struct KeySet {
     pub(crate) authorities: Option<PathBuf>,
 }
 
-/// The pause until the next reading, after this many failures in a row.
+/// The delay until the next read, after this many consecutive failures.
 pub(crate) fn pause_after(failures: u32) -> Duration {
     match failures {
         0 => INTERVAL,
@@ -47,7 +47,7 @@ impl KeySet {
     }
 
     async fn fetch(&self) -> Result<Vec<u8>, String> {
-        let url: reqwest::Url = self.place.parse().map_err(|_| "it is no URL".to_owned())?;
+        let url: reqwest::Url = self.place.parse().map_err(|_| "it is not a URL".to_owned())?;
         let files = ClientFiles {
             authorities: self.authorities.clone(),
             identity: None,

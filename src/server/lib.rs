@@ -1,4 +1,4 @@
-//! A Weir node as a process: configuration, logins, the admin port, startup and shutdown.
+//! A Weir node as a process: configuration, authentication, the admin port, startup and shutdown.
 //!
 //! | file | contents |
 //! |---|---|
@@ -8,8 +8,8 @@
 //! | `admin/` | the admin port: the console, health, metrics and the admin API |
 //! | `peer_tls` | encrypted connections between nodes |
 //! | `failure_log` | logging failures that repeat |
-//! | `exposure` | who reaches the ports: warnings of those that let anybody do everything |
-//! | `logins` | who may log in |
+//! | `exposure` | warnings about ports without authentication |
+//! | `logins` | the authentication policy |
 //! | `secret_files` | the operator's token and the secret that signs JWTs |
 //! | `key_set` | the public keys that sign JWTs |
 //! | `telemetry` | logs and metrics |

@@ -1,4 +1,4 @@
-//! Puts together who may log in: the configuration, the cluster's tokens, and the keys that sign JWTs.
+//! Builds the authentication policy from the configuration, the cluster's tokens, and the keys that sign JWTs.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,11 +28,11 @@ const LOOK_PAUSE: Duration = Duration::from_secs(1);
 const RENEWALS_PER_LEASE: u32 = 6;
 const LONGEST_RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 
-/// Why the configured logins cannot be used.
+/// Why authentication cannot be set up.
 #[derive(Debug, Error)]
 pub enum LoginsError {
-    /// Nobody could log in, not even to create a token.
-    #[error("auth is on, but nobody could log in: set auth_token_file, auth_jwt_secret_file or auth_jwks")]
+    /// No credentials are configured, so nobody could even create a token.
+    #[error("auth is on, but no credentials are configured: set auth_token_file, auth_jwt_secret_file or auth_jwks")]
     Nobody,
     /// A file cannot be read.
     #[error("{key}: {path} cannot be read: {cause}")]
@@ -55,7 +55,7 @@ pub enum LoginsError {
     Keys(&'static str, KeyError),
 }
 
-/// Keys of two sources, each of which may change by itself.
+/// Keys from two sources, which change independently.
 #[derive(Debug, Default)]
 struct JwtKeys {
     secret: Keys,
@@ -79,14 +79,14 @@ pub(crate) struct Logins {
 }
 
 impl Logins {
-    /// Reads what the configuration names. `None` if no login is needed.
+    /// Reads the configured files. Returns `None` if authentication is off.
     pub(crate) fn new(config: &Config) -> Result<Option<Self>, LoginsError> {
         if config.auth == Switch::Off {
             let ignored = config.ignored_auth_keys();
             if !ignored.is_empty() {
                 tracing::warn!(
                     ?ignored,
-                    "NO LOGIN IS NEEDED: logins are configured, but auth is off. Set auth = \"on\""
+                    "NO AUTHENTICATION: credentials are configured, but auth is off. Set auth = \"on\""
                 );
             }
             return Ok(None);
@@ -136,7 +136,7 @@ impl Logins {
         }))
     }
 
-    /// The policy in force.
+    /// The current policy.
     pub(crate) fn policies(&self) -> Policies {
         self.policy.subscribe()
     }
@@ -194,7 +194,7 @@ impl Logins {
     async fn renew_lease(&self, node: &Admin) {
         let Some((lease, term)) = &self.lease else { return };
         loop {
-            // The term counts from the question: the process may be paused before it sees the answer.
+            // The lease counts from the request, since the process may be paused before it sees the response.
             let asked = Instant::now();
             if node.confirm_state().await {
                 self.update_tokens(node);
@@ -223,9 +223,9 @@ impl Logins {
                 Ok(secrets) => {
                     self.change_keys(|all| all.secret = secrets.jwt);
                     self.change(|policy| policy.operator = secrets.operator);
-                    tracing::info!("the operator's token and the secret that signs JWTs were read again");
+                    tracing::info!("reloaded the operator's token and the JWT secret");
                 }
-                Err(error) => tracing::error!(error, "changed secrets cannot be used; the previous ones stay in force"),
+                Err(error) => tracing::error!(error, "changed secrets cannot be used; keeping the previous ones"),
             }
             last = changed.ok();
         }
@@ -247,7 +247,7 @@ impl Logins {
             set_refused("jwks", failures > 0);
             match result {
                 Ok(()) => {}
-                Err(error) if has_keys => tracing::warn!(error, "auth_jwks cannot be used; the last keys stay"),
+                Err(error) if has_keys => tracing::warn!(error, "auth_jwks cannot be used; keeping the previous keys"),
                 Err(error) => tracing::error!(error, "auth_jwks cannot be used; its JWTs are refused until it can"),
             }
             self.has_looked.send_replace(true);
@@ -264,12 +264,12 @@ impl Logins {
         if keys.is_empty() {
             tracing::error!(?ignored, "auth_jwks has no usable key; its JWTs are refused");
         } else {
-            tracing::info!(?ignored, "the keys that sign JWTs were read");
+            tracing::info!(?ignored, "loaded the keys of auth_jwks");
         }
         self.change_keys(|all| all.key_set = keys);
     }
 
-    /// Returns when a JWT has named an unknown key, but not at once.
+    /// Waits until a JWT names an unknown key, and at least for the minimum delay.
     async fn key_missed(&self) {
         let misses_key = Arc::clone(&self.policy.borrow().jwt.misses_key);
         sleep(key_set::SHORTEST_PAUSE).await;
@@ -278,7 +278,7 @@ impl Logins {
         }
     }
 
-    /// Returns when the JWKS was read, or could not be read, for the first time. Before that, valid JWTs would be refused.
+    /// Waits until the first attempt to read the JWKS has ended. Before that, valid JWTs would be refused.
     pub(crate) async fn looked(&self) {
         // The sender lives as long as `self`.
         let _ = self.has_looked.subscribe().wait_for(|has_looked| *has_looked).await;
@@ -315,7 +315,7 @@ fn known((name, info): (&String, &TokenInfo)) -> (String, Token) {
     (name.clone(), token)
 }
 
-/// How clients log in. `None` if they may do everything, as often as they like.
+/// Authentication and rate limits for clients. `None` if there are neither.
 pub(crate) fn for_clients(logins: Option<&Logins>, limits: Limits) -> Option<weir_http::Logins> {
     let limiter = Limiter::new(limits);
     let policies = match logins {

@@ -1,4 +1,4 @@
-//! What the configuration puts in object storage: the cold tier, and the backup that a new cluster begins with.
+//! The configured uses of object storage: the cold tier, and the backup that a new cluster starts from.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use weir_cluster::{NodeSetup, Restore, Series, TierOptions};
 use crate::config::{Config, Storage};
 use crate::data_dir;
 
-/// Clients that are configured, and have sent nothing yet.
+/// Configured clients, which have not connected yet.
 pub(crate) struct ObjectStorage {
     tier: Option<TierOptions>,
     restore: Option<Restore>,

@@ -1,6 +1,6 @@
-//! Encrypted connections between nodes, on which only members of the cluster talk.
+//! Mutual TLS for connections between nodes.
 //!
-//! A cluster without encryption moves to it while it runs: for some steps, its nodes accept both kinds of connections.
+//! A running cluster can migrate to it: during the intermediate steps, its nodes accept both kinds of connections.
 
 use std::io;
 use std::pin::Pin;
@@ -23,9 +23,9 @@ use crate::failure_log::FailureLog;
 
 /// How long another node may take for its first bytes and the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How many handshakes may be under way. Any others are closed at once.
+/// The maximum number of concurrent handshakes. Further connections are closed at once.
 const MAX_HANDSHAKES: usize = 1024;
-/// Connections that wait until the node takes them.
+/// Accepted connections that wait for the node.
 const QUEUE: usize = 16;
 /// The pause after a failed `accept`, which mostly means that file descriptors have run out.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -78,7 +78,7 @@ impl Connect for Dialer {
             match tls.connect(stream).await {
                 Ok(stream) => Ok(Encrypted::boxed(&tls, stream.into(), Some((refusals, address)))),
                 Err(error) => {
-                    refusals.note("no encrypted connection to another node", &address, &error);
+                    refusals.note("TLS connection to another node failed", &address, &error);
                     Err(error)
                 }
             }
@@ -130,7 +130,7 @@ impl AsyncRead for Encrypted {
             && let Some((refusals, address)) = self.refusals.take()
             && let Err(error) = result
         {
-            refusals.note("another node refuses this one's certificate", &address, error);
+            refusals.note("another node rejects this node's certificate", &address, error);
         }
         read
     }
@@ -162,7 +162,7 @@ impl AsyncWrite for Encrypted {
     }
 }
 
-/// Decides which connections this node takes.
+/// Decides which connections this node accepts.
 struct Admission {
     tls: MembersTls,
     allows_plain: bool,
@@ -179,7 +179,7 @@ impl Admission {
     }
 }
 
-/// Accepts connections until the node takes no more. Handshakes run side by side.
+/// Accepts connections until the node closes. Handshakes run concurrently.
 async fn accept(listener: TcpListener, admission: Arc<Admission>, accepted: mpsc::Sender<Box<dyn Connection>>) {
     let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
     loop {
@@ -187,7 +187,7 @@ async fn accept(listener: TcpListener, admission: Arc<Admission>, accepted: mpsc
             connected = listener.accept() => match connected {
                 Ok(connected) => connected,
                 Err(error) => {
-                    tracing::warn!(%error, "a connection of another node could not be accepted");
+                    tracing::warn!(%error, "accepting a peer connection failed");
                     sleep(ACCEPT_RETRY_PAUSE).await;
                     continue;
                 }
@@ -202,10 +202,10 @@ async fn accept(listener: TcpListener, admission: Arc<Admission>, accepted: mpsc
             let _permit = permit;
             let admitted = timeout(HANDSHAKE_TIMEOUT, admission.admit(stream)).await;
             match admitted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-                // If the node takes no more, it is closing.
+                // This only fails while the node is closing.
                 Ok(connection) => drop(accepted.send(connection).await),
                 Err(error) => {
-                    let what = "a connection was refused: it is not that of a node with a certificate of this cluster";
+                    let what = "rejected a peer connection without a certificate of this cluster";
                     admission.refusals.note(what, &from.ip().to_string(), &error);
                 }
             }

@@ -60,8 +60,8 @@ pub enum RunError {
     /// See [`DataDirError`].
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// Files of TLS are missing beside others.
-    #[error("{0} must name a file, as {1}")]
+    /// A TLS file is missing, although others are set.
+    #[error("{0} must name a file, because {1}")]
     MissingFile(&'static str, &'static str),
     /// See [`TlsError`].
     #[error("TLS: {0}")]
@@ -73,7 +73,7 @@ pub enum RunError {
     #[error(transparent)]
     Logins(#[from] LoginsError),
     /// Another process has the port, or the address does not belong to this machine.
-    #[error("{key}: {address} cannot be listened on: {}", listen_advice(cause))]
+    #[error("{key}: cannot listen on {address}: {}", listen_advice(cause))]
     Listen {
         /// The configuration key of the address.
         key: &'static str,
@@ -86,7 +86,7 @@ pub enum RunError {
     #[error(transparent)]
     Unreachable(#[from] Unreachable),
     /// No cluster accepts this node.
-    #[error("this node cannot take part in a cluster: {0}")]
+    #[error("this node cannot join a cluster: {0}")]
     Cluster(String),
     /// The storage was refused or could not be read.
     #[error("the storage could not be opened: {0}")]
@@ -101,13 +101,15 @@ pub enum RunError {
     #[error("the storage could not be closed: {0}")]
     Close(String),
     /// The graceful shutdown took too long.
-    #[error("the graceful shutdown took longer than {0:?} and was cut short")]
+    #[error("the graceful shutdown took longer than {0:?} and was aborted")]
     TooSlow(Duration),
 }
 
 fn listen_advice(cause: &io::Error) -> String {
     match cause.kind() {
-        io::ErrorKind::AddrInUse => "the port is in use; end the process that has it or choose another".to_owned(),
+        io::ErrorKind::AddrInUse => {
+            "the port is in use; stop the process that uses it, or choose another port".to_owned()
+        }
         io::ErrorKind::AddrNotAvailable => "this machine does not have that address".to_owned(),
         _ => cause.to_string(),
     }
@@ -159,7 +161,7 @@ pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl Fn
     let node = tokio::select! {
         node = process.open_node(ports.peer, ports.advertised) => node?,
         (signal, _) = signals.next() => {
-            tracing::info!(signal, "asked to end before the node was open");
+            tracing::info!(signal, "shutdown requested before the node was open");
             return Ok(());
         }
     };
@@ -173,7 +175,7 @@ pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl Fn
         _ = timeout(READY_TIMEOUT, ready(&node, process.logins.as_deref())) => {}
         cause = node.failed() => return Err(storage_failed(cause)),
         (signal, _) = signals.next() => {
-            tracing::info!(signal, "asked to end before requests were served");
+            tracing::info!(signal, "shutdown requested before requests were served");
             signals.end_at_once_on_the_next();
             let closed = timeout(CLOSE_TIMEOUT, node.close()).await;
             let closed = closed.map_err(|_| RunError::TooSlow(CLOSE_TIMEOUT))?;
@@ -295,7 +297,7 @@ impl<'a> Process<'a> {
         let serve = weir_http::serve(listener, self.tls.clone(), router, shutdown, limits);
         tokio::spawn(async move {
             if let Err(cause) = serve.await {
-                tracing::error!(%cause, "the admin port is not served any more");
+                tracing::error!(%cause, "the admin server stopped");
             }
         });
         Supervisor::default().spawn("metrics", metrics, async |metrics| {
@@ -329,7 +331,7 @@ impl<'a> Process<'a> {
         })
     }
 
-    /// Configures the open node, and makes it available to the admin port and the logins.
+    /// Configures the open node, and makes it available to the admin port and to authentication.
     fn attach(&self, node: &Node) {
         let config = self.config;
         node.configure_repairs(config.repairs());
@@ -413,7 +415,7 @@ impl<'a> Process<'a> {
             cause = node.failed() => return Err(storage_failed(cause)),
             ended = &mut clients.server => {
                 served(ended)?;
-                return Err(RunError::Serve("it ended without being asked to".to_owned()));
+                return Err(RunError::Serve("it stopped unexpectedly".to_owned()));
             }
         };
         tracing::info!(signal, "draining");
@@ -435,7 +437,7 @@ impl<'a> Process<'a> {
     }
 }
 
-/// TLS of the clients' port and the admin port, if it is on.
+/// TLS of the client port and the admin port, if it is on.
 fn clients_tls(config: &Config) -> Result<Option<ClientsTls>, TlsError> {
     let files = config.tls_cert.clone().zip(config.tls_key.clone());
     let files = files.map(|(certificate, key)| ServerFiles {

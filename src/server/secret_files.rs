@@ -30,7 +30,7 @@ pub(crate) struct Texts {
     jwt: Option<Vec<u8>>,
 }
 
-/// What the files say.
+/// The parsed secrets.
 #[derive(Debug)]
 pub(crate) struct Secrets {
     pub(crate) operator: Option<SecretHash>,
@@ -76,7 +76,7 @@ impl SecretFiles {
 }
 
 impl Texts {
-    /// Understands them.
+    /// Parses the files' contents.
     ///
     /// # Errors
     /// When the token or the secret does not suit its purpose.
@@ -91,7 +91,7 @@ impl Texts {
     }
 }
 
-/// A token has to fit into a header, or nobody could send it.
+/// A token must be a valid header value, or no client could send it.
 fn operator_token(bytes: &[u8]) -> Result<SecretHash, LoginsError> {
     let text = decode_text(bytes).ok_or(LoginsError::Token("is not text"))?;
     match text.trim() {
@@ -105,8 +105,8 @@ fn operator_token(bytes: &[u8]) -> Result<SecretHash, LoginsError> {
     }
 }
 
-/// White space at the ends of the file may be part of the secret or not, and issuers differ. So each reading that is long
-/// enough becomes a key.
+/// Issuers differ on whether white space at the ends of the file is part of the secret. So each interpretation that is
+/// long enough becomes a key.
 fn jwt_keys(bytes: &[u8]) -> Result<Keys, KeyError> {
     let text = decode_text(bytes);
     let secret = text.as_ref().map_or(bytes, |text| text.as_bytes().trim_ascii());

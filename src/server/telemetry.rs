@@ -55,9 +55,9 @@ pub(crate) fn start_logs(config: &Config) {
         let text = payload.downcast_ref::<&str>().copied();
         let cause = text
             .or(payload.downcast_ref::<String>().map(String::as_str))
-            .unwrap_or("a panic without a text");
+            .unwrap_or("a panic without a message");
         if is_redb(&place) {
-            // It does so where a page cannot be one. Who used the store says what that means.
+            // redb panics on an invalid page. The store's caller reports the consequences.
             tracing::error!(%cause, %place, "a store is damaged");
             return;
         }
@@ -65,12 +65,12 @@ pub(crate) fn start_logs(config: &Config) {
     }));
 }
 
-/// Whether a place in a source file is in redb, wherever cargo has it from.
+/// Whether a source location is in redb, wherever cargo fetched it from.
 fn is_redb(place: &str) -> bool {
     place.contains("/redb-") || place.contains("/redb/src/")
 }
 
-/// As no-color.org has it: any value of `NO_COLOR` but an empty one says no.
+/// Follows no-color.org: any non-empty `NO_COLOR` disables colours.
 fn wants_colour(no_color: Option<OsString>) -> bool {
     no_color.is_none_or(|value| value.is_empty())
 }
@@ -94,7 +94,7 @@ impl Metrics {
             .install_recorder()?;
         let process = Collector::default();
         process.describe();
-        metrics::describe_gauge!("weir_build_info", "1; the labels say which build this is");
+        metrics::describe_gauge!("weir_build_info", "always 1; the labels describe this build");
         metrics::gauge!("weir_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
         Ok(Self { recorder, process })
     }

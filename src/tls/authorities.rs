@@ -1,4 +1,4 @@
-//! Trusted CAs, and for how long they vouch for a certificate.
+//! Trusted CAs, and verification of certificate chains against them.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -49,12 +49,12 @@ impl Authorities {
         verifier.build().map_err(|cause| TlsError::unfit(path, cause))
     }
 
-    /// When the last of them expires, in seconds since 1970.
+    /// The latest expiry of these CAs, in seconds since 1970.
     pub(crate) fn expiry(&self) -> u64 {
         self.certificates.iter().map(Certificate::expiry).max().unwrap_or(0)
     }
 
-    /// Checks that they can vouch for anybody. Expired CAs beside a valid one do no harm.
+    /// Checks that at least one CA is valid now. Expired CAs beside it are harmless.
     pub(crate) fn check(&self, now: UnixTime) -> Result<(), Defect> {
         let mut issuers = self
             .certificates
@@ -67,8 +67,8 @@ impl Authorities {
         }
     }
 
-    /// Verifies a chain, and returns when the first certificate of its path expires. Unlike a handshake, this heeds the
-    /// expiry of the CA itself.
+    /// Verifies a chain, and returns the earliest expiry on its path. Unlike a handshake, this includes the CA's own
+    /// expiry.
     pub(crate) fn verify(&self, chain: &[CertificateDer<'_>], role: Role, now: UnixTime) -> Result<u64, Defect> {
         let all = self.certificates.iter().zip(&self.store.roots);
         let valid = all.filter(|(authority, _)| now.as_secs() <= authority.expiry());
@@ -81,7 +81,7 @@ impl Authorities {
         };
         let algorithms = provider().signature_verification_algorithms.all;
         let path = end_entity.verify_for_usage(algorithms, &anchors, intermediates, now, usage, None, None)?;
-        // A CA that was renewed with its key is there twice.
+        // A CA that was renewed with the same key appears twice.
         let roots = valid.filter(|(_, anchor)| *anchor == path.anchor());
         let root_expiry = roots.map(|(authority, _)| authority.expiry()).max().unwrap_or(0);
         let below = path

@@ -38,7 +38,7 @@ pub(crate) struct Certificate {
     validity: RangeInclusive<u64>,
     names: Vec<Name>,
     roles: Vec<Role>,
-    /// Whether the key usage allows to sign a handshake.
+    /// Whether the key usage allows signing a handshake.
     pub(crate) signs: bool,
     has_weak_signature: bool,
 }
@@ -102,7 +102,7 @@ impl Certificate {
         *self.validity.end()
     }
 
-    /// Judges by names and key ids. Verifies no signature.
+    /// Compares names and key ids only, without verifying the signature.
     pub(crate) fn is_issued_by(&self, other: &Self) -> bool {
         let ids = self.issuer_key_id.as_ref().zip(other.key_id.as_ref());
         self.issuer == other.subject && ids.is_none_or(|(named, own)| named == own)
@@ -149,7 +149,7 @@ impl Certificate {
             };
             return Err(Defect::Usage(self.subject.clone(), usage));
         }
-        // Nobody verifies a root's signature.
+        // A root's signature is never verified.
         if self.has_weak_signature && !self.is_self_issued() {
             return Err(Defect::WeakSignature(self.subject.clone()));
         }

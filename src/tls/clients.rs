@@ -1,4 +1,4 @@
-//! The server's side for clients and operators.
+//! Server-side TLS for the client port and the admin port.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ use crate::{handshake, provider};
 /// The files of a server, in PEM.
 #[derive(Debug, Clone)]
 pub struct ServerFiles {
-    /// Its certificate, followed by those between it and its CA.
+    /// Its certificate, followed by any intermediates.
     pub certificate: PathBuf,
     /// The certificate's private key.
     pub key: PathBuf,
@@ -45,7 +45,7 @@ const NOT_ENCRYPTED: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/pl
     Content-Length: 48\r\nConnection: close\r\n\r\nThis port speaks HTTPS: use an https:// address\n";
 
 impl ClientsTls {
-    /// Reads the files, and goes on looking at them. Must be called within a runtime.
+    /// Loads the files, and watches them for changes. Must be called within a Tokio runtime.
     ///
     /// # Errors
     /// When they cannot be used.
@@ -58,7 +58,7 @@ impl ClientsTls {
     /// Does the handshake. HTTP/2 and HTTP/1.1 are negotiated by ALPN. The caller sets a deadline.
     ///
     /// # Errors
-    /// When the client speaks no TLS, or refuses the certificate, or the connection breaks.
+    /// If the client does not use TLS, rejects the certificate, or disconnects.
     pub async fn accept(&self, mut stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         if begins_tls(&stream).await? {
             return handshake::accept(Arc::clone(&self.0.current().config), stream).await;
@@ -74,7 +74,7 @@ impl ClientsTls {
         self.0.distrusted(stream.get_ref().1, Role::Client)
     }
 
-    /// Looks at the files now, and returns what is wrong with them.
+    /// Polls the files now, and returns their problem, if any.
     #[cfg(test)]
     pub(crate) fn look(&self) -> Option<String> {
         self.0.look()
@@ -131,7 +131,7 @@ fn load(files: &ServerFiles, contents: &[Vec<u8>]) -> Result<Server, TlsError> {
     if authorities.is_some() {
         handshake::disable_resumption(&mut config);
     } else {
-        // Clients that come back skip most of the handshake, and the server keeps nothing for them.
+        // Session tickets let returning clients skip most of the handshake, without state on the server.
         config.ticketer = rustls::crypto::ring::Ticketer::new().map_err(unfit)?;
     }
     Ok(Server {

@@ -23,7 +23,7 @@ pub enum TlsError {
     /// The file has no private key, or one with a password.
     #[error("{0} has no private key in PEM; a key must not have a password")]
     NoKey(PathBuf),
-    /// The files do not fit together, or rustls does not support what they have.
+    /// The files do not match, or rustls does not support their contents.
     #[error("{path} cannot be used: {cause}")]
     Unfit {
         /// The file at fault.
@@ -32,7 +32,7 @@ pub enum TlsError {
         cause: String,
     },
     /// The system's list of CAs is missing.
-    #[error("this system trusts no CA; name one, or install its ca-certificates")]
+    #[error("no system CA certificates found; name a CA file, or install ca-certificates")]
     NoSystemRoots,
 }
 
@@ -64,15 +64,15 @@ pub(crate) enum Defect {
     NoNames,
     #[error("the certificate has none of the previous one's names; restart the node if that is intended")]
     OtherNames,
-    #[error("the certificate lacks the name {0}, by which nodes know each other")]
+    #[error("the certificate lacks the name {0}, which identifies the cluster's nodes")]
     NotAMember(String),
-    #[error("it has no CA that is valid now")]
+    #[error("it has no currently valid CA")]
     NoAuthority,
     #[error("{}", explain_verification(.0))]
     Verification(#[from] webpki::Error),
 }
 
-/// A TLS error in plain words, where rustls has only a name for it.
+/// Describes a TLS error in plain words, where rustls only has an identifier.
 #[must_use]
 pub fn explain(error: &rustls::Error) -> String {
     let cause = match error {
@@ -92,9 +92,9 @@ fn explain_verification(error: &webpki::Error) -> String {
         Error::UnknownIssuer => "is not from a trusted, unexpired CA, or an intermediate certificate is missing",
         Error::InvalidSignatureForPublicKey => "is from another CA with the same name as a trusted one",
         Error::CaUsedAsEndEntity => {
-            "is a CA's (CA:TRUE), as self-signed ones often are; `weir cert` makes suitable ones"
+            "is a CA certificate (CA:TRUE), as self-signed ones often are; `weir cert` creates suitable ones"
         }
-        Error::UnsupportedCertVersion => "is of X.509 version 1; issue it with a subjectAltName",
+        Error::UnsupportedCertVersion => "is X.509 version 1; issue it with a subjectAltName",
         Error::UnsupportedCriticalExtension => "has a critical extension that is not supported",
         Error::CertExpired { .. } => "or one of its issuers has expired",
         _ => "cannot be verified",

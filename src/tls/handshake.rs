@@ -11,13 +11,13 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// How much of what a refused client has sent is read.
+/// How many bytes are drained from a rejected client.
 const LINGER_BYTES: u64 = 64 * 1024;
 /// How long a refused client may take to close its side. It is shorter than any deadline of a handshake, so that the log has
 /// the reason of the refusal.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// A resumed session skips the verification of the client's certificate, and gets new tickets without end.
+/// A resumed session would skip verification of the client's certificate, and could be renewed indefinitely.
 pub(crate) fn disable_resumption(config: &mut ServerConfig) {
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -37,13 +37,13 @@ where
     }
 }
 
-/// Closes a connection after its last bytes. With TLS 1.3, a client sends its request before its certificate is checked. With
-/// that request unread, closing the connection could take the last bytes away from the client.
+/// Closes a connection after draining it. With TLS 1.3, a client sends its request before its certificate is checked.
+/// Closing with that request unread would reset the connection, and the client could miss the alert.
 pub(crate) async fn end(mut io: impl AsyncRead + AsyncWrite + Unpin) {
     let end = async {
         io.shutdown().await?;
         copy(&mut io.take(LINGER_BYTES), &mut sink()).await
     };
-    // The client may be gone already, or never go.
+    // The client may have disconnected, or may never do so.
     let _ = timeout(LINGER, end).await;
 }

@@ -92,7 +92,8 @@ impl Identity {
         }
     }
 
-    /// Checks that the clients of `previous` can accept it. A server knows neither their CAs nor the name that they use.
+    /// Checks that clients which accepted `previous` can accept this one. The server knows neither their CAs nor the
+    /// host name that they use.
     pub(crate) fn check_succeeds(&self, previous: &Self) -> Result<(), Defect> {
         if previous.leaf().has_names() && !self.leaf().shares_name_with(previous.leaf()) {
             return Err(Defect::OtherNames);

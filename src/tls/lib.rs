@@ -2,14 +2,14 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `watch` | Polls files for changes; also used for the secrets of authentication |
+//! | `watch` | Polls files for changes; also used for authentication secrets |
 //! | `reload` | A configuration loaded from files, and loaded again when they change |
 //! | `pem`, `text` | Reading and parsing the files |
 //! | `certificate` | The fields that decide whether a certificate suits a purpose |
 //! | `identity` | A chain with its key, and the checks that need no CA |
-//! | `authorities` | Trusted CAs, and for how long they vouch for a certificate |
-//! | `clients` | The server's side for clients and operators |
-//! | `trust`, `server_verifier` | The client's side, for commands |
+//! | `authorities` | Trusted CAs, and verification of chains |
+//! | `clients` | Server-side TLS for the client and admin ports |
+//! | `trust`, `server_verifier` | Client-side TLS |
 //! | `http_client` | The common setup of outgoing HTTP clients |
 //! | `handshake` | The server's side of a handshake |
 //! | `members` | Mutual TLS between nodes |
@@ -18,7 +18,7 @@
 //!
 //! Invariants:
 //! - ring is the only crypto provider of the process.
-//! - Files that cannot be used never replace ones that can.
+//! - Unusable files never replace usable ones.
 //! - A connection keeps the certificates that it was opened with, and ends when the other side's is no longer trusted.
 
 mod authorities;
@@ -55,13 +55,13 @@ pub use text::decode_text;
 pub use trust::ClientFiles;
 pub use watch::{POLL_INTERVAL, read_if_changed};
 
-/// Makes ring the provider of the whole process, for libraries that bring none. Call this once, at the start.
+/// Installs ring as the process-wide crypto provider, for libraries that have none. Call this once at startup.
 pub fn install_provider() {
     // It fails only if there is one already.
     let _ = rustls::crypto::ring::default_provider().install_default();
 }
 
-/// The configuration of a client that has no need for TLS.
+/// A client configuration without any trusted CA, for clients that only use plain HTTP.
 #[must_use]
 pub fn trust_nobody() -> ClientConfig {
     ClientConfig::builder()

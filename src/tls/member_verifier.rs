@@ -1,8 +1,8 @@
 //! Which certificates belong to members of the cluster.
 //!
-//! A member's certificate is from one of the cluster's CAs, and has the name that all members share. The name tells members
-//! from others that the same CA knows, such as clients and the nodes of another cluster. Addresses are not checked, as nodes
-//! may move.
+//! A member's certificate is issued by one of the cluster's CAs, and has the name that all members share. The name
+//! distinguishes members from other holders of the same CA's certificates, such as clients or another cluster.
+//! Addresses are not checked, as nodes may move.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use webpki::EndEntityCert;
 
-/// Checks the node that opens a connection. The other side's check is that of every client, with the same name.
+/// Verifies the connecting node. That node verifies this one like any TLS client, against the same name.
 #[derive(Debug)]
 pub(crate) struct MemberVerifier {
     /// Checks everything but the name.

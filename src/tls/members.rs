@@ -23,7 +23,7 @@ use crate::{handshake, provider};
 /// The files of a node, in PEM.
 #[derive(Debug, Clone)]
 pub struct MemberFiles {
-    /// Its certificate, followed by those between it and its CA. It is for servers and for clients.
+    /// Its certificate, followed by any intermediates. It must allow both server and client authentication.
     pub certificate: PathBuf,
     /// The certificate's private key.
     pub key: PathBuf,
@@ -48,8 +48,8 @@ pub struct MembersTls {
 }
 
 impl MembersTls {
-    /// Reads the files, and goes on looking at them. Members are those whose certificates have `name`. Must be called within
-    /// a runtime.
+    /// Loads the files, and watches them for changes. Members are the nodes whose certificates have `name`. Must be
+    /// called within a Tokio runtime.
     ///
     /// # Errors
     /// When the files or the name cannot be used.
@@ -61,7 +61,7 @@ impl MembersTls {
         Ok(Self { configs, name })
     }
 
-    /// The same from a certificate, its key and the CAs, which never change.
+    /// Like [`MembersTls::open`], from a certificate, a key and CAs in memory, which never change.
     ///
     /// # Errors
     /// When they or the name cannot be used.
@@ -77,7 +77,7 @@ impl MembersTls {
         Ok(Self { configs, name })
     }
 
-    /// Looks at the files now, and returns what is wrong with them.
+    /// Polls the files now, and returns their problem, if any.
     #[cfg(test)]
     pub(crate) fn look(&self) -> Option<String> {
         self.configs.look()
@@ -86,7 +86,7 @@ impl MembersTls {
     /// Does the handshake as the node that connects. The caller sets a deadline.
     ///
     /// # Errors
-    /// When the other side is no member. When it refuses this node, the first read fails.
+    /// If the peer is not a member. If it rejects this node, the first read fails instead.
     pub async fn connect<IO: AsyncRead + AsyncWrite + Unpin>(&self, io: IO) -> io::Result<client::TlsStream<IO>> {
         let config = Arc::clone(&self.configs.current().client);
         TlsConnector::from(config).connect(self.name.clone(), io).await
@@ -95,7 +95,7 @@ impl MembersTls {
     /// Does the handshake as the node that is connected to. The caller sets a deadline.
     ///
     /// # Errors
-    /// When the other side is no member.
+    /// If the peer is not a member.
     pub async fn accept<IO: AsyncRead + AsyncWrite + Unpin>(&self, io: IO) -> io::Result<server::TlsStream<IO>> {
         let config = Arc::clone(&self.configs.current().server);
         handshake::accept(config, io).await
@@ -150,7 +150,9 @@ impl Loaded for Configs {
             .check(now)
             .map_err(|defect| TlsError::unfit(authorities, defect))?;
         self.check_membership(now).map_err(|defect| match defect {
-            Defect::Verification(_) => TlsError::unfit(certificate, format!("by {}, {defect}", authorities.display())),
+            Defect::Verification(_) => {
+                TlsError::unfit(certificate, format!("according to {}, {defect}", authorities.display()))
+            }
             defect => TlsError::unfit(certificate, defect),
         })
     }

@@ -69,7 +69,7 @@ pub(crate) fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer
     match CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>() {
         Ok(all) if all.is_empty() => Err(TlsError::NoCertificate(path.to_owned())),
         Ok(all) => Ok(all),
-        Err(_) => Err(TlsError::unfit(path, "its PEM is damaged or cut off")),
+        Err(_) => Err(TlsError::unfit(path, "its PEM is damaged or truncated")),
     }
 }
 

@@ -30,16 +30,16 @@ pub(crate) trait Loaded: Send + Sync + 'static {
     /// When connections begin to fail, in seconds since 1970.
     fn expiry(&self) -> u64;
 
-    /// Checks that it suits its purpose, and can take the place of `previous`.
+    /// Checks that the configuration is usable, and can replace `previous`.
     fn check(&self, previous: Option<&Self>, now: UnixTime) -> Result<(), TlsError>;
 }
 
 type Contents = Vec<Vec<u8>>;
 type Load<T> = dyn Fn(&[Vec<u8>]) -> Result<T, TlsError> + Send + Sync;
 
-/// The configuration in force, and how to load the next one.
+/// The current configuration, and how to reload it.
 pub(crate) struct Reloading<T> {
-    /// Whom the connections are from, for the log and metrics.
+    /// The kind of peer, as a label in logs and metrics.
     purpose: &'static str,
     paths: Vec<PathBuf>,
     load: Box<Load<T>>,
@@ -51,9 +51,10 @@ pub(crate) struct Reloading<T> {
 }
 
 impl<T: Loaded> Reloading<T> {
-    /// Loads the files, and goes on looking at them. Must be called within a runtime.
+    /// Loads the files, and watches them for changes. Must be called within a Tokio runtime.
     ///
-    /// Unsuitable certificates raise the alert but do not stop the start: there are no others, and a renewal may follow.
+    /// Unsuitable certificates raise the alert but do not prevent startup: there are no others, and a renewal may
+    /// follow.
     pub(crate) fn open(
         purpose: &'static str,
         paths: Vec<PathBuf>,
@@ -61,11 +62,11 @@ impl<T: Loaded> Reloading<T> {
     ) -> Result<Arc<Self>, TlsError> {
         metrics::describe_gauge!(
             "weir_tls_files_refused",
-            "1 while the certificate files are unsuitable; the previous ones, if any, stay in force"
+            "1 while the certificate files are unsuitable; the previous ones, if any, stay in use"
         );
         metrics::describe_gauge!(
             "weir_tls_certificate_expiry_timestamp_seconds",
-            "when the certificate in force or one of its issuers expires, in seconds since 1970"
+            "when the current certificate or one of its issuers expires, in seconds since 1970"
         );
         let contents = read(&paths)?;
         let reloading = Arc::new(Self {
@@ -97,7 +98,7 @@ impl<T: Loaded> Reloading<T> {
         Arc::clone(&self.current.borrow())
     }
 
-    /// Puts changed files in force if they are suitable, and returns the problem that remains. Blocks.
+    /// Loads changed files if they are suitable, and returns the remaining problem, if any. Blocks.
     pub(crate) fn look(&self) -> Option<String> {
         self.report(self.reload())
     }
@@ -110,7 +111,7 @@ impl<T: Loaded> Reloading<T> {
         };
         let (new, current, now) = ((self.load)(&contents)?, self.current(), UnixTime::now());
         if let Err(error) = new.check(Some(&current), now) {
-            // Clients evidently put up with a defect that the files in force have, too. It must not block renewals.
+            // Clients evidently tolerate a defect that the current files have too, so it must not block renewals.
             let known = current.check(None, now).err().map(|known| known.to_string());
             if known != Some(error.to_string()) || new.identity().leaf().check_validity(now).is_err() {
                 return Err(error);
@@ -118,7 +119,7 @@ impl<T: Loaded> Reloading<T> {
         }
         self.current.send_replace(Arc::new(new));
         *in_force = contents;
-        tracing::info!(purpose = self.purpose, "new certificates are in force");
+        tracing::info!(purpose = self.purpose, "reloaded certificates");
         Ok(())
     }
 
@@ -128,11 +129,11 @@ impl<T: Loaded> Reloading<T> {
         let (error, message) = match reloaded {
             Err(error) => (
                 Some(error),
-                "changed certificates cannot be used; the previous ones stay in force",
+                "changed certificates cannot be used; keeping the previous ones",
             ),
             Ok(()) => (
                 current.check(None, UnixTime::now()).err(),
-                "the certificates in force are unsuitable",
+                "the current certificates are unsuitable",
             ),
         };
         let error = error.map(|error| error.to_string());
@@ -146,7 +147,7 @@ impl<T: Loaded> Reloading<T> {
         error
     }
 
-    /// Completes, with the reason, when the CAs in force no longer vouch for the other side of a connection.
+    /// Completes, with the reason, when the current CAs no longer verify the peer of a connection.
     pub(crate) fn distrusted(
         &self,
         connection: &CommonState,
@@ -177,14 +178,14 @@ fn read(paths: &[PathBuf]) -> Result<Contents, TlsError> {
     paths.iter().map(|path| pem::read(path)).collect()
 }
 
-/// Looks at the files until the configuration is dropped.
+/// Polls the files until the configuration is dropped.
 async fn follow<T: Loaded>(reloading: Weak<Reloading<T>>) {
     loop {
         sleep(POLL_INTERVAL).await;
         let Some(reloading) = reloading.upgrade() else {
             return;
         };
-        // It reads files, and pauses.
+        // Polling blocks on file reads and on the settle time.
         let _ = tokio::task::spawn_blocking(move || reloading.look()).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Which servers a client trusts: those of its CAs, and those whose very certificate it has.
+//! Verifies servers: by the client's CAs, or by an exact match with a known certificate.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The client's side: whom it trusts, and how it introduces itself.
+//! Client-side TLS: the trusted CAs, and the client's own certificate.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::server_verifier::ServerVerifier;
 pub struct ClientFiles {
     /// The CAs of the servers. By default those that the system trusts.
     pub authorities: Option<PathBuf>,
-    /// The client's certificate and its key, for servers that want one.
+    /// The client's certificate and key, for servers that require one.
     pub identity: Option<(PathBuf, PathBuf)>,
 }
 
@@ -27,7 +27,7 @@ impl ClientFiles {
     /// The configuration of connections. `protocols` are offered by ALPN.
     ///
     /// # Errors
-    /// When the files cannot be used, or the system trusts nobody.
+    /// If the files cannot be used, or the system has no CAs.
     pub fn config(&self, protocols: &[&str]) -> Result<ClientConfig, TlsError> {
         self.config_pinning(protocols, None)
     }

@@ -13,8 +13,7 @@ use super::{prepare, report, target, threads};
 
 /// Append messages.
 ///
-/// Each connection goes through the streams in turn, beginning at another one than the others. Nothing is deleted
-/// afterwards.
+/// Each connection cycles through the streams, starting at a different one. Nothing is deleted afterwards.
 #[derive(Debug, Args)]
 pub(super) struct AppendArgs {
     #[command(flatten)]
@@ -24,7 +23,7 @@ pub(super) struct AppendArgs {
     /// How many connections append
     #[arg(long, default_value = "64", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     connections: u32,
-    /// To how many streams
+    /// How many streams are appended to
     #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     streams: u32,
     /// How long each message is, in bytes
@@ -104,7 +103,7 @@ struct Append {
 }
 
 impl Operation for Append {
-    /// An answer to an append has no body, unless it is an error.
+    /// The response to an append has no body, unless it is an error.
     const BUFFER_BYTES: usize = 16 * 1024;
 
     fn address(&self) -> &str {

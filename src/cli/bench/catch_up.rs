@@ -11,9 +11,9 @@ use super::{append, prepare, report, target, threads};
 
 /// Read whole streams.
 ///
-/// The streams are made and filled first, and divided among the readers. Each reader reads its streams in turn from the
-/// beginning to the end, again and again, going on where each answer says. An operation is a whole stream; one that does
-/// not come back in full is an error.
+/// The streams are created and filled first, and divided among the readers. Each reader repeatedly reads its streams
+/// from start to end, following each response's next offset. An operation is one whole stream; an incomplete one is an
+/// error.
 #[derive(Debug, Args)]
 pub(super) struct CatchUpArgs {
     #[command(flatten)]
@@ -29,7 +29,7 @@ pub(super) struct CatchUpArgs {
     /// How long each stream is, in bytes
     #[arg(long, value_name = "BYTES", default_value = "16777216", value_parser = clap::value_parser!(u64).range(1..=1 << 40))]
     stream_bytes: u64,
-    /// In appends of which size the streams are filled, in bytes
+    /// The size of the appends that fill the streams, in bytes
     #[arg(long, value_name = "BYTES", default_value = "65536", value_parser = clap::value_parser!(u32).range(1..=1 << 30))]
     size: u32,
 }
@@ -80,7 +80,7 @@ struct CatchUp {
 }
 
 impl Operation for CatchUp {
-    /// Large, so that long answers take few reads.
+    /// Large, so that long responses take few reads.
     const BUFFER_BYTES: usize = 256 * 1024;
 
     fn address(&self) -> &str {

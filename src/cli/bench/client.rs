@@ -16,7 +16,7 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 
 /// The operation that a client repeats.
 pub(super) trait Operation: Send + 'static {
-    /// How much of an answer is read at once.
+    /// How much of a response is read at once.
     const BUFFER_BYTES: usize;
 
     /// Host and port of the server.

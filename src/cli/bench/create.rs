@@ -25,7 +25,7 @@ pub(super) struct CreateArgs {
     /// How many connections create streams
     #[arg(long, default_value = "64", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     connections: u32,
-    /// How long the message is that each stream begins with, in bytes; 0 for none
+    /// The size of each stream's first message, in bytes; 0 for none
     #[arg(long, value_name = "BYTES", default_value = "0", value_parser = clap::value_parser!(u32).range(0..=1 << 30))]
     size: u32,
     /// The streams' content type; JSON messages are strings

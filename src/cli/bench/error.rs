@@ -15,7 +15,7 @@ pub(crate) enum BenchError {
     #[error("{0}")]
     Options(String),
     /// A server cannot be connected to.
-    #[error("no answer from {address}: {cause}")]
+    #[error("no response from {address}: {cause}")]
     Unreachable {
         /// Host and port.
         address: String,
@@ -23,7 +23,7 @@ pub(crate) enum BenchError {
         cause: String,
     },
     /// The streams for the measurement could not be created or filled.
-    #[error("{what}: the server answers {response}")]
+    #[error("{what}: the server responded with {response}")]
     Prepare {
         /// The step that failed.
         what: String,

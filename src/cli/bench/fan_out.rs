@@ -11,7 +11,7 @@ use super::threads::{self, Start};
 use super::writer::Writer;
 use super::{prepare, report};
 
-/// How the messages come about.
+/// The writer's options.
 #[derive(Debug, Args)]
 pub(super) struct WriterArgs {
     /// How many messages are appended per second, to all streams together
@@ -23,7 +23,7 @@ pub(super) struct WriterArgs {
     /// How long each message is, in bytes
     #[arg(long, value_name = "BYTES", default_value = "256", value_parser = clap::value_parser!(u32).range(48..=1 << 20))]
     pub(super) size: u32,
-    /// The node that the writer appends at; the first of --url when absent
+    /// The node that the writer appends to; by default the first --url
     #[arg(long, value_name = "URL")]
     pub(super) write_url: Option<String>,
 }

@@ -14,7 +14,7 @@
 //! | `tally` | latencies, errors and counts |
 //! | `prepare` | creating and filling streams before the measurement |
 //! | `report`, `error` | printing the results, or why there are none |
-//! | `note` | messages with timestamps, and the checks of their receivers |
+//! | `message` | messages with timestamps, and the checks of their receivers |
 //! | `writer` | appending such messages on a schedule |
 //! | `fan_out` | a run with one writer and many live readers |
 //! | `append`, `catch_up`, `long_poll`, `sse`, `tokens`, `create` | one file per workload |

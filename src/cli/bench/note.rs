@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::gate::Window;
 use super::tally::Shared;
 
-/// How a note becomes a message.
+/// The encoding of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
     /// Plain text, which Server-Sent Events carry without encoding it.

@@ -12,38 +12,38 @@ use super::target::Target;
 use crate::client::{SERVER_HEADING, server_address};
 use crate::trust::TrustArgs;
 
-/// The flags that every kind of work has.
+/// The flags of every workload.
 #[derive(Debug, Args)]
 pub(super) struct Options {
-    /// A node's address; several are used in turn, each connection keeping to its own
+    /// A node's address; with several, the connections are distributed over them
     #[arg(long = "url", help_heading = SERVER_HEADING, value_name = "URL", default_value = "http://127.0.0.1:4437")]
     urls: Vec<String>,
     #[command(flatten)]
     trust: TrustArgs,
-    /// Whose dialect to speak
+    /// The kind of server
     #[arg(long, help_heading = SERVER_HEADING, default_value = "weir", value_parser = Target::parser())]
     pub(super) target: Target,
-    /// For how long to measure
+    /// How long to measure
     #[arg(help_heading = "Measurement")]
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = humantime::parse_duration)]
     pub(super) duration: Duration,
-    /// For how long to do the same before, without measuring
+    /// How long to run before measuring
     #[arg(help_heading = "Measurement")]
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = humantime::parse_duration)]
     pub(super) warm_up: Duration,
-    /// End after this many operations, instead of after a time; nothing is warmed up
+    /// Stop after this many operations instead of after a time, without a warm-up
     #[arg(help_heading = "Measurement")]
     #[arg(long, value_name = "OPERATIONS", conflicts_with_all = ["duration", "warm_up"],
           value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) count: Option<u64>,
-    /// How long an answer may take before the operation counts as failed
+    /// How long a response may take before the operation counts as failed
     #[arg(help_heading = "Measurement")]
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = humantime::parse_duration)]
     pub(super) timeout: Duration,
     /// How many threads share the connections
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(super) threads: u16,
-    /// What the names of this run's streams begin with; random when absent
+    /// The prefix of this run's stream names; random by default
     #[arg(long, value_name = "NAME", value_parser = prefix)]
     prefix: Option<String>,
     /// Print one JSON object
@@ -54,8 +54,8 @@ pub(super) struct Options {
 /// Operations per second, of all connections together.
 #[derive(Debug, Args)]
 pub(super) struct RateOption {
-    /// Begin this many operations per second, whether or not the server keeps up; without it each connection begins
-    /// the next one when the last one is answered
+    /// Start this many operations per second, whether or not the server keeps up; without it, each connection starts
+    /// the next one after the previous response
     #[arg(long, value_name = "PER_SECOND", value_parser = positive)]
     pub(super) rate: Option<f64>,
 }
@@ -64,7 +64,7 @@ impl Options {
     /// Host and port of each node. From now on, connections are encrypted if the URLs are `https://` addresses.
     ///
     /// # Errors
-    /// When a URL is no address of a server, or only some of them have TLS.
+    /// When a URL is not a server's address, or only some of them use TLS.
     pub(super) fn addresses(&self) -> Result<Vec<String>, BenchError> {
         let addresses: Vec<String> = self.urls.iter().map(|url| address(url)).collect::<Result<_, _>>()?;
         let encrypted = self.urls.iter().filter(|url| url.starts_with("https:")).count();
@@ -126,7 +126,7 @@ fn prefix(text: &str) -> Result<String, String> {
 pub(super) fn positive(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(number) if number.is_finite() && number >= 0.001 => Ok(number),
-        _ => Err("a number from 0.001 is allowed".to_owned()),
+        _ => Err("it must be a number of at least 0.001".to_owned()),
     }
 }
 

@@ -11,7 +11,7 @@ use weir_protocol::headers;
 
 use crate::client::TokenArgs;
 
-/// Whose dialect is spoken.
+/// The kind of server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Target {
     /// Weir
@@ -32,7 +32,7 @@ impl Target {
         }
     }
 
-    /// The parser of `--target`. It knows `etcd`, which was a target, to say where that went.
+    /// The parser of `--target`. It recognises the former target `etcd`, to point to its replacement.
     pub(super) fn parser() -> impl TypedValueParser<Value = Self> {
         let known = Self::value_variants().iter().filter_map(Self::to_possible_value);
         PossibleValuesParser::new(known.chain([PossibleValue::new("etcd").hide(true)]))
@@ -48,7 +48,7 @@ impl Target {
     }
 }
 
-/// The header that logs in, with the token of `WEIR_TOKEN` or `WEIR_TOKEN_FILE`. Empty without one.
+/// The `Authorization` header, with the token of `WEIR_TOKEN` or `WEIR_TOKEN_FILE`. Empty without one.
 static LOGIN: LazyLock<String> = LazyLock::new(|| {
     let token = TokenArgs::from_environment()
         .find(false)

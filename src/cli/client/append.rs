@@ -29,7 +29,7 @@ use crate::format::size;
 /// Input for a JSON stream is a sequence of JSON values, such as JSON Lines, and each is a message. But an array by itself
 /// is as many messages as it has elements, if it is an argument or has several lines.
 ///
-/// Long input is sent in several appends. Each is sent under a producer id, so that trying again never appends twice.
+/// Long input is sent in several appends. Each has producer headers, so that a retry never appends twice.
 #[derive(Debug, Args)]
 pub(crate) struct AppendArgs {
     /// The stream
@@ -44,16 +44,16 @@ pub(crate) struct AppendArgs {
     /// Append every array in JSON input as its elements, one message each
     #[arg(long)]
     elements: bool,
-    /// The input's content type; the stream's own when absent
+    /// The input's content type; by default the stream's
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
-    /// Close the stream with it
+    /// Close the stream with the last append
     #[arg(long)]
     close: bool,
-    /// About how much one append may have, in bytes or such as 64KiB
+    /// The approximate size limit of one append, in bytes or such as 64KiB
     #[arg(long, value_name = "BYTES", default_value = "1048576", value_parser = append_bytes)]
     append_bytes: u32,
-    /// How long a request is tried again for when no answer comes, or the server cannot do it now
+    /// How long to retry a request while the server is unreachable or unavailable
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = config::duration)]
     retry_for: Duration,
     /// Print JSON
@@ -136,7 +136,7 @@ pub(crate) async fn run(client: &Client, args: &AppendArgs) -> Result<(), Client
 
 pub(super) fn append_bytes(text: &str) -> Result<u32, String> {
     let bytes = u32::try_from(config::bytes(text)?).ok().filter(|bytes| *bytes > 0);
-    bytes.ok_or_else(|| format!("it can be from 1 to {} bytes", u32::MAX))
+    bytes.ok_or_else(|| format!("it must be from 1 to {} bytes", u32::MAX))
 }
 
 fn cannot_read(path: &Path, error: SplitError) -> ClientError {

@@ -20,7 +20,7 @@ pub(crate) struct CreateArgs {
     /// The stream
     #[arg(value_parser = stream_name::new)]
     pub(super) name: Named,
-    /// Its content type; application/octet-stream when absent
+    /// Its content type; by default application/octet-stream
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
     #[command(flatten)]
@@ -112,7 +112,7 @@ fn whole_seconds(text: &str) -> Result<u64, String> {
         Err(_) => config::duration(text)?,
     };
     if duration.is_zero() {
-        return Err("the stream would be gone at once".to_owned());
+        return Err("the stream would expire immediately".to_owned());
     }
     if duration.subsec_nanos() == 0 {
         Ok(duration.as_secs())
@@ -136,7 +136,7 @@ pub(crate) async fn run(client: &Client, args: &CreateArgs) -> Result<(), Client
     match client.send(request).await {
         Ok(response) => {
             if args.data.is_some() && response.status != StatusCode::CREATED {
-                output::say("weir: the stream was there already, so --data was not stored; append adds to it");
+                output::say("weir: the stream already exists, so --data was not stored; use append to add to it");
             }
             report(&args.name, &response, args.json)
         }
@@ -144,7 +144,7 @@ pub(crate) async fn run(client: &Client, args: &CreateArgs) -> Result<(), Client
     }
 }
 
-/// Adds both content types if the existing stream has another one. The server's answer names neither.
+/// Adds both content types to the error if they differ. The server's response names neither.
 async fn with_types(client: &Client, args: &CreateArgs, error: ClientError) -> ClientError {
     let ClientError::Answered { status, .. } = &error else {
         return error;

@@ -22,7 +22,7 @@ pub(crate) enum ClientError {
     /// Only `--url` is given, and the command needs the admin port.
     #[error("give the admin port of the server at {0}, too, as --admin-url")]
     NoAdminUrl(String),
-    /// The files of TLS cannot be used.
+    /// The TLS files cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// The server's certificate is refused.
@@ -40,7 +40,7 @@ pub(crate) enum ClientError {
     #[error("the HTTP client cannot be started: {0}")]
     Setup(String),
     /// The server did not respond.
-    #[error("no answer from {url}: {cause}")]
+    #[error("no response from {url}: {cause}")]
     Unreachable {
         /// The server's address.
         url: String,
@@ -62,15 +62,15 @@ pub(crate) enum ClientError {
         retry_after: Option<Duration>,
     },
     /// The response does not follow the Durable Streams protocol.
-    #[error("the server's answer has no {0}; is it a Durable Streams server?")]
+    #[error("the server's response has no {0}; is it a Durable Streams server?")]
     NoStreamServer(&'static str),
     /// The response does not come from the admin API.
-    #[error("the answer from {0} cannot be understood; is it the admin port of a Weir server?")]
+    #[error("the response from {0} is invalid; is it the admin port of a Weir server?")]
     NoAdminPort(String),
-    /// The server's program cannot do it yet.
-    #[error("the server at {0} cannot make a backup: its program is older than this one")]
+    /// The server's version does not support the operation.
+    #[error("the server at {0} cannot make a backup: its version is older than this command's")]
     OlderServer(String),
-    /// Replicas hold different things, or it cannot be said whether they do.
+    /// Replicas differ, or could not be compared.
     #[error("{0}")]
     NotEqual(String),
     /// A scrub left replicas damaged or unverified, or an erasure left data.
@@ -101,7 +101,7 @@ pub(crate) enum ClientError {
     /// The input cannot be appended.
     #[error("{0}")]
     BadInput(String),
-    /// An argument cannot be right, whatever the server says.
+    /// An argument is invalid, regardless of the server.
     #[error("{0}")]
     Argument(String),
     /// Stdout cannot be written to.
@@ -128,7 +128,7 @@ pub(crate) enum ClientError {
     },
 }
 
-/// The error of TLS in an error of the socket, which may be in another one.
+/// Finds the TLS error inside a possibly nested I/O error.
 fn tls_error<'a>(mut cause: &'a (dyn std::error::Error + 'static)) -> Option<&'a rustls::Error> {
     loop {
         if let Some(error) = cause.downcast_ref() {
@@ -153,7 +153,7 @@ impl ClientError {
             },
             Some(rustls::Error::InvalidMessage(_)) => Self::Unreachable {
                 url,
-                cause: "the server does not speak TLS there; its address may begin with http://".to_owned(),
+                cause: "the server does not use TLS on this port; try http://".to_owned(),
             },
             _ => Self::Unreachable {
                 url,

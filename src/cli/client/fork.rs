@@ -19,10 +19,10 @@ pub(crate) struct ForkArgs {
     /// The new stream
     #[arg(value_parser = stream_name::new)]
     pub(super) name: Named,
-    /// Where it leaves its source: an offset, or -1 for the beginning; at its tail when absent, and with now
+    /// Where it leaves its source: an offset, -1 for the beginning, or now (the default) for the tail
     #[arg(long, allow_hyphen_values = true)]
     offset: Option<String>,
-    /// How much further on: messages of a JSON stream, bytes of any other
+    /// How far after that offset: in messages for a JSON stream, otherwise in bytes
     #[arg(long, requires = "offset", value_name = "COUNT")]
     sub_offset: Option<u64>,
     #[command(flatten)]

@@ -30,7 +30,7 @@ pub(crate) struct Client {
     live: reqwest::Client,
     base: Url,
     trust: TrustArgs,
-    /// The token to log in with, as a header's value that no log shows.
+    /// The bearer token, as a header value that is marked as sensitive.
     token: Option<HeaderValue>,
     /// See [`Found::unreadable`].
     unreadable: Option<String>,
@@ -61,7 +61,7 @@ impl Client {
         let header = |token: String| {
             let value = HeaderValue::try_from(format!("Bearer {token}"));
             let mut value =
-                value.map_err(|_| ClientError::BadInput("the token has characters that no token has".to_owned()))?;
+                value.map_err(|_| ClientError::BadInput("the token contains invalid characters".to_owned()))?;
             value.set_sensitive(true);
             Ok::<_, ClientError>(value)
         };
@@ -100,7 +100,7 @@ impl Client {
         })
     }
 
-    /// A client with the same login for another port of the same cluster, given as `host:port`.
+    /// A client with the same token for another port of the same cluster, given as `host:port`.
     pub(crate) fn beside(&self, address: &str) -> Result<Self, ClientError> {
         let base = server_address(&format!("{}://{address}", self.base.scheme()))?;
         Self::with_token(base, &self.trust, self.token.clone())
@@ -194,7 +194,7 @@ impl Client {
         Ok(Answer { status, headers, body })
     }
 
-    /// Sends a request once and gives the answer before its body has come.
+    /// Sends a request once, and returns the response before its body has arrived.
     pub(crate) async fn begin(&self, request: RequestBuilder) -> Result<Response, ClientError> {
         let broken = |error: reqwest::Error| self.broken(&error);
         let (http, request) = request.build_split();
@@ -223,14 +223,14 @@ impl Client {
         }
     }
 
-    /// Why a stream's HEAD was refused, which only the body of another refusal says.
+    /// Finds out why a stream's HEAD was refused. A HEAD response has no body, so this takes another request.
     async fn reason(&self, mut url: Url) -> Option<ClientError> {
         url.query_pairs_mut().append_pair("offset", "now");
         let refusal = Box::pin(self.begin(self.http.get(url))).await.err();
         refusal.filter(|error| matches!(error, ClientError::Answered { .. }))
     }
 
-    /// What it means that no answer came, or not all of it.
+    /// Converts the error of a missing or incomplete response.
     pub(crate) fn broken(&self, error: &reqwest::Error) -> ClientError {
         ClientError::unreachable(self.url(), error)
     }

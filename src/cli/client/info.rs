@@ -67,7 +67,7 @@ pub(crate) async fn run(client: &Client, args: &InfoArgs) -> Result<(), ClientEr
     output::report(args.json, &fields.into_iter().collect(), &lines.join("\n"))
 }
 
-/// The stream's entry in the list. It is optional: other servers have no list, and a login may allow only HEAD.
+/// The stream's entry in the list. It is optional: other servers have no list, and a token may allow only HEAD.
 async fn listed(client: &Client, name: &StreamName) -> Option<Value> {
     let request = client.list(list::STREAMS.path, &[("prefix", name.as_str()), ("limit", "1")]);
     let page: Value = serde_json::from_slice(&client.send(request).await.ok()?.body).ok()?;

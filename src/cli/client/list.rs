@@ -19,7 +19,7 @@ pub(crate) struct ListArgs {
     /// Only names that begin with this; also as a path or URL
     #[arg(default_value = "", value_parser = stream_name::prefix)]
     pub(super) prefix: Prefix,
-    /// At most this many; all when absent
+    /// At most this many; by default all
     #[arg(long, value_name = "COUNT")]
     limit: Option<usize>,
     /// Print JSON, one object per line
@@ -30,7 +30,7 @@ pub(crate) struct ListArgs {
 /// Something that the server lists page by page.
 pub(crate) struct Listing {
     pub(crate) path: &'static str,
-    /// The field of an answer that has the entries.
+    /// The field of a response that has the entries.
     pub(crate) entries: &'static str,
     /// The field of an entry by which they are ordered.
     pub(crate) name: &'static str,
@@ -75,7 +75,7 @@ pub(super) async fn names(client: &Client, prefix: &str) -> Result<Vec<StreamNam
     names.map_err(|_| ClientError::NoStreamServer("list of valid names"))
 }
 
-/// Has up to `limit` entries printed whose names begin with `prefix`, and all without a limit. No page is empty.
+/// Passes up to `limit` entries whose names begin with `prefix` to the caller, page by page. No page is empty.
 pub(crate) async fn each_page(
     client: &Client,
     listing: &Listing,

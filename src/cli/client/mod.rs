@@ -1,9 +1,9 @@
-//! `weir stream`: a client for people and scripts.
+//! `weir stream`: the command-line client for streams.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `http` | sending one request |
-//! | `token` | the token to log in with |
+//! | `token` | finding the bearer token |
 //! | `problem` | messages for error responses |
 //! | `stream_name` | a stream or a prefix, by name or URL |
 //! | `offset` | offsets without their leading zeros |

@@ -7,13 +7,13 @@ use crate::client::error::ClientError;
 use crate::client::http::Client;
 use crate::client::retry;
 
-/// The offset to send for what the user typed. Offsets are opaque, and another server's may be plain numbers. So a short
-/// form is completed only if the stream's tail has Weir's form, and the server judges all other text.
+/// The offset to send for what the user typed. Offsets are opaque, and another server's may be plain numbers. So a
+/// short form is expanded only if the stream's tail has Weir's format; anything else is left to the server.
 pub(super) async fn resolve(client: &Client, name: &StreamName, typed: &str) -> Result<String, ClientError> {
     if let (Some(ReadFrom::At(offset)), Err(_)) = (input::offset(typed), Offset::parse(typed)) {
         let has_weirs_form = match retry::begin(client, || client.stream(Method::HEAD, name)).await {
             Ok(head) => Offset::parse(&head.next_offset()?).is_ok(),
-            // A login that may only trim. The request itself reports any other refusal.
+            // The token may only trim. The request itself reports any other error.
             Err(error) if error.status() == Some(reqwest::StatusCode::FORBIDDEN) => true,
             Err(error) => return Err(error),
         };

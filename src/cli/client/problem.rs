@@ -97,8 +97,8 @@ pub(super) fn answered(status: StatusCode, headers: &HeaderMap, body: &[u8], ask
             .ok()
             .and_then(|name| name.advice)
             .unwrap_or_default(),
-        _ if problem.kind.ends_with(":invalid-offset") => "-1 is the beginning, now the end".to_owned(),
-        _ if problem.kind.ends_with(":offset-trimmed") => "the offset -1 begins with what remains".to_owned(),
+        _ if problem.kind.ends_with(":invalid-offset") => "use -1 for the beginning, or now for the tail".to_owned(),
+        _ if problem.kind.ends_with(":offset-trimmed") => "use offset -1 to read what remains".to_owned(),
         _ if problem.kind.ends_with(":quota-exceeded") => "`weir policy list` shows the quotas".to_owned(),
         _ => String::new(),
     };
@@ -136,14 +136,14 @@ fn plain(status: StatusCode, body: &[u8], stream: Option<&StreamName>) -> Docume
     if status == StatusCode::BAD_REQUEST && body.starts_with(WANTS_TLS) {
         return Document {
             title: "This port speaks HTTPS".to_owned(),
-            detail: "give its https:// address by --url or --admin-url, and its CA by --ca".to_owned(),
+            detail: "give its https:// address with --url or --admin-url, and its CA with --ca".to_owned(),
             ..Document::default()
         };
     }
     if status == StatusCode::FORBIDDEN && body.is_empty() && stream.is_some() {
         return Document {
-            title: "This login does not allow it".to_owned(),
-            detail: "it lacks the rights to read, to append and to create here".to_owned(),
+            title: "Permission denied".to_owned(),
+            detail: "the token lacks the permission to read, append or create here".to_owned(),
             ..Document::default()
         };
     }
@@ -157,7 +157,7 @@ fn plain(status: StatusCode, body: &[u8], stream: Option<&StreamName>) -> Docume
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT
     );
     let detail = if is_passing && body.is_empty() {
-        "the server cannot do it now".to_owned()
+        "the server is temporarily unavailable".to_owned()
     } else {
         String::from_utf8_lossy(body)
             .trim()
@@ -203,7 +203,7 @@ mod tests {
             (
                 "invalid-offset",
                 "The offset is not valid",
-                "stream 'x': The offset is not valid: '0'; it is odd; -1 is the beginning, now the end",
+                "stream 'x': The offset is not valid: '0'; it is odd; use -1 for the beginning, or now for the tail",
             ),
             (
                 "invalid-content-type",
@@ -241,7 +241,7 @@ mod tests {
                 StatusCode::SERVICE_UNAVAILABLE,
                 "",
                 Some("x"),
-                "stream 'x': HTTP 503 Service Unavailable: the server cannot do it now",
+                "stream 'x': HTTP 503 Service Unavailable: the server is temporarily unavailable",
             ),
         ] {
             assert_eq!(told(status, body, stream), expected);

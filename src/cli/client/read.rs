@@ -19,7 +19,7 @@ pub(crate) struct ReadArgs {
     /// Where to begin: an offset, also without its leading zeros, or -1 for the beginning
     #[arg(long, default_value = "-1", allow_hyphen_values = true)]
     offset: String,
-    /// Say on stderr afterwards where to read on
+    /// Print the next offset on stderr afterwards
     #[arg(long)]
     show_offset: bool,
     /// Print JSON Lines: the messages of a JSON stream, or else objects with text or base64

@@ -42,8 +42,8 @@ pub(crate) async fn send(
     send_while(client, patience, request, ClientError::is_transient).await
 }
 
-/// Sends the first request of a command that only reads. Retries if the server cannot answer it now, as during an election.
-/// A server that does not exist is better reported at once.
+/// Sends the first request of a read-only command. Retries if the server is temporarily unavailable, as during an
+/// election. An unreachable server is reported at once.
 pub(crate) async fn begin(client: &Client, request: impl Fn() -> RequestBuilder) -> Result<Answer, ClientError> {
     let is_there = |error: &ClientError| error.is_transient() && !matches!(error, ClientError::Unreachable { .. });
     send_while(client, READ_PATIENCE, request, is_there).await
@@ -62,7 +62,7 @@ async fn send_while(
         .retry(policy().with_total_delay(Some(patience)))
         .when(is_worth_it)
         .adjust(|error, delay| delay.map(|delay| delay.max(error.retry_after().unwrap_or_default())))
-        .notify(|error, delay| output::say(format!("weir: {error}; trying again in {}", show(delay))))
+        .notify(|error, delay| output::say(format!("weir: {error}; retrying in {}", show(delay))))
         .await
 }
 

@@ -63,7 +63,8 @@ pub(crate) enum SplitError {
     },
     /// The input for a JSON stream has bytes that UTF-8 does not, as in a Windows code page.
     #[error(
-        "the input is not UTF-8 at line {line} column {column}, and JSON is: convert it first, with iconv for example"
+        "the input is not UTF-8 at line {line} column {column}, but JSON must be: convert it first, with iconv \
+         for example"
     )]
     NotUtf8 {
         /// The line in the input, counted from 1.
@@ -72,7 +73,7 @@ pub(crate) enum SplitError {
         column: usize,
     },
     /// The input for a JSON stream has another encoding.
-    #[error("the input is {0}, and JSON is UTF-8: convert it first, with iconv for example")]
+    #[error("the input is {0}, but JSON must be UTF-8: convert it first, with iconv for example")]
     Encoding(&'static str),
 }
 

@@ -17,16 +17,16 @@ use crate::client::{offset, output, retry};
 
 /// Print a stream's last lines, and with -f what follows.
 ///
-/// A line of a JSON stream is a message. A stream whose end is no text has no lines: of it, only what follows is printed.
+/// A line of a JSON stream is a message. A stream that does not end in text has no lines, so only new data is printed.
 #[derive(Debug, Args)]
 pub(crate) struct TailArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing)]
     pub(super) name: Named,
-    /// Go on until the stream is closed, across restarts of the server; fails if it is re-created or restored
+    /// Continue until the stream is closed, across server restarts; fails if it is re-created or restored
     #[arg(short, long)]
     follow: bool,
-    /// How many lines, also as -5; with a + in front, all from this one on, the first being +1
+    /// How many lines, also as -5; +N prints from line N on
     #[arg(short = 'n', long, value_name = "COUNT", default_value = "10", value_parser = lines, allow_negative_numbers = true)]
     lines: Lines,
     /// Begin at this offset instead; -1 is the beginning
@@ -50,7 +50,7 @@ fn lines(text: &str) -> Result<Lines, String> {
     let last = text.strip_prefix('-').unwrap_or(text);
     let (count, is_from) = text.strip_prefix('+').map_or((last, false), |count| (count, true));
     let number = count.parse().ok().filter(|_| !count.starts_with('+'));
-    let count: usize = number.ok_or_else(|| "it is a number, such as 10 or +1".to_owned())?;
+    let count: usize = number.ok_or_else(|| "it must be a number, such as 10 or +1".to_owned())?;
     Ok(if is_from {
         Lines::Without(count.saturating_sub(1))
     } else {
@@ -198,7 +198,7 @@ impl<'a> Tail<'a> {
             if is_binary || begin > 0 || start == "-1" || window >= LARGEST_WINDOW {
                 if is_binary {
                     output::say(format!(
-                        "weir: '{}' is no text and has no last lines; --offset -1 prints all of it",
+                        "weir: '{}' is not text, so it has no last lines; --offset -1 prints all of it",
                         self.name
                     ));
                 } else {
@@ -277,7 +277,7 @@ impl<'a> Follower<'a> {
     /// Prints a response. It is always complete, so nothing is printed twice.
     fn take(&mut self, response: &Answer) -> Result<(), ClientError> {
         if self.outage.take().is_some() {
-            output::say(format!("weir: connected again, reading on from {}", self.place.offset));
+            output::say(format!("weir: reconnected, resuming at {}", self.place.offset));
         }
         let next_offset = response.next_offset()?;
         if response.status != StatusCode::NO_CONTENT {
@@ -291,7 +291,7 @@ impl<'a> Follower<'a> {
 
     async fn wait(&mut self, error: &ClientError) {
         if self.outage.is_none() {
-            output::say(format!("weir: {error}; trying again until there is an answer"));
+            output::say(format!("weir: {error}; retrying until the server responds"));
         }
         let delay = self
             .outage

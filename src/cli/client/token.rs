@@ -1,4 +1,4 @@
-//! Finds the token that a command sends. It is never an argument: every user of a machine sees those.
+//! Finds the token that a command sends. It is never an argument, since all users of a machine can see those.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use crate::client::error::ClientError;
 /// Where the token is.
 #[derive(Debug, Args, Default)]
 pub(crate) struct TokenArgs {
-    /// A file with the token to log in with; or set WEIR_TOKEN to the token itself
+    /// A file with the bearer token; or set WEIR_TOKEN to the token itself
     #[arg(
         long,
         global = true,
@@ -24,12 +24,12 @@ pub(crate) struct TokenArgs {
     token_file: Option<PathBuf>,
 }
 
-/// The login of a command.
+/// The credentials of a command.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     /// `None` to try without one.
     pub(crate) token: Option<String>,
-    /// Why the token of the server's own configuration is not sent, for the case that a login is needed.
+    /// Why the token of the local server's configuration could not be read, to show if authentication is required.
     pub(crate) unreadable: Option<String>,
 }
 
@@ -67,7 +67,7 @@ impl TokenArgs {
         if !is_this_machine {
             return Ok(Found::default());
         }
-        // A configuration that is wrong, or is not for this user, is no reason not to try without a login.
+        // If the configuration is invalid or unreadable for this user, try without a token.
         let Some(path) = Config::of_local_server().and_then(|config| config.auth_token_file) else {
             return Ok(Found::default());
         };

@@ -21,17 +21,17 @@ pub(super) struct Status {
     pub(super) groups_without_leader: Vec<u64>,
     pub(super) moves: usize,
     pub(super) wanted_replicas: usize,
-    /// None of a program that cannot make a backup either.
+    /// `None` from an older server, which cannot make a backup either.
     pub(super) replication_factor: Option<u32>,
     pub(super) silent_nodes: Vec<u64>,
     pub(super) settled: bool,
-    /// Nodes that lead but should not. Older programs omit this field and the next one.
+    /// Nodes that lead but should not. Older servers omit this field and the next one.
     #[serde(default)]
     pub(super) unfit_leaders: Vec<u64>,
     /// How many configured nodes have not joined.
     #[serde(default)]
     pub(super) missing_nodes: usize,
-    /// `None` from a program that only knows version 1.
+    /// `None` from a server that only supports version 1.
     pub(super) cluster_version: Option<u32>,
     pub(super) nodes: Vec<Node>,
     #[serde(default)]
@@ -99,7 +99,7 @@ pub(super) struct Node {
     pub(super) admin_address: String,
     pub(super) zone: String,
     pub(super) state: String,
-    /// `None` from an older program.
+    /// `None` from an older server.
     pub(super) answers: Option<bool>,
     pub(super) replicas: usize,
     pub(super) votes_in_meta_group: bool,
@@ -111,7 +111,7 @@ pub(super) struct Node {
     pub(super) trouble: Option<String>,
 }
 
-/// The cluster versions that a node knows.
+/// The cluster versions that a node supports.
 #[derive(Debug, Deserialize)]
 pub(super) struct Versions {
     pub(super) oldest: u32,
@@ -150,7 +150,7 @@ pub(crate) async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Res
     understand(client, &response.body)
 }
 
-/// Sends an order, without retries.
+/// Sends a POST request, without retries.
 pub(crate) async fn post(client: &Client, path: &str, order: &Value) -> Result<Value, ClientError> {
     let request = client.admin(Method::POST, path);
     let request = request.header(CONTENT_TYPE, "application/json").body(order.to_string());

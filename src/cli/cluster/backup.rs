@@ -1,4 +1,4 @@
-//! `backup`: what a running cluster holds, in a directory or a bucket.
+//! `backup`: copies a running cluster's data to a directory or a bucket.
 
 use std::io::Write as _;
 use std::num::NonZeroUsize;
@@ -21,10 +21,10 @@ use super::sources::Sources;
 use crate::format::{count, size};
 use crate::progress::Progress;
 
-/// Copy what the running cluster holds to a directory or a bucket.
+/// Back up the running cluster to a directory or a bucket.
 #[derive(Debug, Args)]
 pub(super) struct BackupArgs {
-    /// A directory on this machine, or s3://bucket/path; made, or empty
+    /// A directory on this machine, or s3://bucket/path; must be new or empty
     dir: PathBuf,
     /// Write to a new folder in DIR, and keep this cluster's last N backups there
     #[arg(long, value_name = "N")]
@@ -119,7 +119,7 @@ pub(super) fn describe(dir: &Path, manifest: &Manifest, what: &str) -> (Value, S
     );
     let mut value = json!(manifest);
     if let Some(fields) = value.as_object_mut() {
-        // Their hashes are nothing to print.
+        // Do not print the tokens' hashes.
         fields.remove("tokens");
         fields.insert("location".to_owned(), json!(dir.to_string_lossy()));
     }
@@ -129,13 +129,13 @@ pub(super) fn describe(dir: &Path, manifest: &Manifest, what: &str) -> (Value, S
 async fn tokens(client: &Client) -> Result<Vec<BackupToken>, ClientError> {
     match api::get(client, "/v1/cluster/backup").await {
         Ok((_, Tokens { tokens })) => Ok(tokens),
-        // A server without logins, or an older one.
+        // A server without authentication, or an older one.
         Err(error) if error.exit() == Exit::NotFound => Ok(Vec::new()),
         Err(error) => Err(error),
     }
 }
 
-/// Tells the cluster that it has a backup. One of an older version keeps no such record.
+/// Records the backup in the cluster. Older servers do not support this.
 async fn record(client: &Client) -> Result<(), ClientError> {
     match api::post(client, "/v1/cluster/backup/complete", &json!({})).await {
         Err(error) if matches!(error.exit(), Exit::NotFound | Exit::Conflict) => Ok(()),

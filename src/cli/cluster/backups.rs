@@ -70,7 +70,8 @@ fn state(backup: &ListedBackup) -> (&'static str, Option<&str>) {
     }
 }
 
-/// The backup that an argument stands for. If that took a choice, it is announced before the `action`, which may take hours.
+/// The backup that an argument refers to. If it was chosen from a series, it is announced before the `action`, which
+/// may take hours.
 pub(super) fn latest(argument: &Path, action: &str) -> Result<LatestBackup, ClientError> {
     let series = Series(folder(argument)?);
     let latest = series.find_latest()?;

@@ -12,7 +12,7 @@ use crate::client::{Client, ClientError, report};
 use super::api::{self, Group};
 use crate::format::table;
 
-/// How often replicas are asked that have not applied the same entries.
+/// How often to ask again while the replicas are at different indexes.
 const ATTEMPTS: usize = 20;
 const PAUSE: Duration = Duration::from_millis(300);
 
@@ -47,7 +47,7 @@ impl Verdict {
             Self::Equal => "equal",
             Self::Different => "DIFFERENT",
             Self::Moving => "not comparable: not at the same index",
-            Self::Incomplete => "not comparable: a replica does not answer",
+            Self::Incomplete => "not comparable: a replica does not respond",
         }
     }
 }
@@ -96,7 +96,7 @@ pub(super) async fn compare(client: &Client, json: bool) -> Result<(), ClientErr
             replicas.iter().zip(responses).map(|(node, response)| {
                 let (applied, hash) = match response {
                     Some(response) => (response.applied.to_string(), response.hash.clone()),
-                    None => ("no answer".to_owned(), String::new()),
+                    None => ("no response".to_owned(), String::new()),
                 };
                 [
                     group.to_string(),
@@ -122,16 +122,14 @@ pub(super) async fn compare(client: &Client, json: bool) -> Result<(), ClientErr
         .filter(|(.., verdict)| *verdict != Verdict::Equal)
         .collect();
     match unequal.iter().find(|(.., verdict)| *verdict == Verdict::Different) {
-        Some((group, ..)) => Err(ClientError::NotEqual(format!(
-            "the replicas of group {group} hold different things"
-        ))),
+        Some((group, ..)) => Err(ClientError::NotEqual(format!("the replicas of group {group} differ"))),
         None if unequal.is_empty() => Ok(()),
         None => {
             let (_, status): (_, api::Status) = api::get(client, "/v1/cluster").await?;
             let advice = status
                 .problems
                 .first()
-                .map_or("try again when nothing is written".to_owned(), ToString::to_string);
+                .map_or("try again while there are no writes".to_owned(), ToString::to_string);
             Err(ClientError::NotEqual(format!(
                 "not all groups could be compared; {advice}"
             )))

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `admin_url`, `api` | the address of the admin API, its requests and responses |
 //! | `show` | `status`, `nodes`, `groups`, and how to add a node |
-//! | `orders` | `upgrade`, `transfer`, `move`, `decommission`, `activate`, `remove`, `replace` |
+//! | `changes` | `upgrade`, `transfer`, `move`, `decommission`, `activate`, `remove`, `replace` |
 //! | `backup`, `restore` | copying a running cluster's streams, and a new cluster from the copy |
 //! | `backups` | listing backups, and choosing the latest |
 //! | `download` | receiving a group's file from a node |
@@ -62,39 +62,39 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum Operation {
-    /// The cluster at a glance
+    /// Show an overview of the cluster
     Status(StatusArgs),
-    /// The nodes
+    /// List the nodes
     Nodes,
-    /// The groups: who leads them, and where their replicas are
+    /// List the groups, with their leaders and replicas
     Groups(GroupsArgs),
-    /// Say how a node is added: a new one is started with `weir serve --join`
+    /// Show how to add a node with `weir serve --join`
     Add,
-    /// Take up the newest version of the cluster that all nodes know: older programs cannot take part any more
+    /// Raise the cluster version to the newest that all nodes support; older binaries can then no longer join
     Upgrade,
-    /// Have another replica lead a group
+    /// Transfer a group's leadership to another node
     Transfer(TransferArgs),
     /// Move a replica of a group to another node
     Move(MoveArgs),
-    /// Have all replicas of a node moved away, so that it can be removed
+    /// Move all replicas off a node, so that it can be removed
     Decommission(WaitNodeArgs),
-    /// Take a decommissioned node back
+    /// Put a decommissioned node back into service
     Activate(NodeArgs),
-    /// Take a decommissioned node out of the cluster, for ever
+    /// Remove a decommissioned node from the cluster permanently
     Remove(NodeArgs),
-    /// Have one node take over from another one, which can be removed then
+    /// Move a node's replicas to another node, so that it can be removed
     Replace(ReplaceArgs),
     /// Verify all stored data now, and wait until damaged replicas are repaired
     Scrub,
     /// Erase deleted, trimmed and expired data from all files and objects now
     Erase(EraseArgs),
-    /// Copy what the running cluster holds to a directory or a bucket
+    /// Back up the running cluster to a directory or a bucket
     Backup(BackupArgs),
     /// List the backups in a directory or a bucket; needs no server
     Backups(BackupsArgs),
     /// Check that a backup is complete and intact; needs no server
     Verify(VerifyArgs),
-    /// Make the data directory of a new cluster from a backup; needs no server
+    /// Create the data directory of a new cluster from a backup; needs no server
     Restore(RestoreArgs),
     /// Show or repair the cold tier, or bring its data back from the bucket
     Tier(TierArgs),

@@ -10,7 +10,7 @@ use crate::client::{Client, ClientError, report};
 use super::api::{self, Group, Node};
 use super::wait;
 
-/// Have another replica lead a group.
+/// Transfer a group's leadership to another node.
 #[derive(Debug, Args)]
 pub(super) struct TransferArgs {
     /// The group
@@ -28,10 +28,10 @@ pub(super) struct TransferArgs {
 pub(super) struct MoveArgs {
     /// The group
     group: u64,
-    /// The node whose replica goes
+    /// The node that gives up its replica
     #[arg(long, value_name = "NODE")]
     from: u64,
-    /// The node that gets one
+    /// The node that gets the replica
     #[arg(long, value_name = "NODE")]
     to: u64,
     /// Wait until the move is finished
@@ -51,20 +51,20 @@ pub(super) struct NodeArgs {
 pub(super) struct WaitNodeArgs {
     /// The node
     node: u64,
-    /// Wait until the node may be removed, and say so
+    /// Wait until the node can be removed
     #[arg(long)]
     wait: bool,
 }
 
-/// One node for another.
+/// The arguments of `replace`.
 #[derive(Debug, Args)]
 pub(super) struct ReplaceArgs {
-    /// The node that goes
+    /// The node to replace
     node: u64,
     /// The node that takes over
     #[arg(long, value_name = "NODE")]
     with: u64,
-    /// Wait until the old node may be removed, and say so
+    /// Wait until the old node can be removed
     #[arg(long)]
     wait: bool,
 }
@@ -79,7 +79,7 @@ pub(super) async fn upgrade(client: &Client, json: bool) -> Result<(), ClientErr
     report(json, &response, &format!("the cluster has version {version}"))
 }
 
-/// Longer than an election. After this time the order is sent again.
+/// Longer than an election. After this time the request is sent again.
 const TRANSFER_PATIENCE: Duration = Duration::from_secs(3);
 
 pub(super) async fn transfer(client: &Client, args: &TransferArgs, json: bool) -> Result<(), ClientError> {
@@ -104,7 +104,7 @@ pub(super) async fn transfer(client: &Client, args: &TransferArgs, json: bool) -
         match known.and_then(|known| known.leader_node) {
             Some(node) if node == to => None,
             Some(node) => Some(format!("node {node} still leads group {group}")),
-            None => Some(format!("group {group} has no leader now")),
+            None => Some(format!("group {group} currently has no leader")),
         }
     };
     wait::until(ask, missing).await?;
@@ -117,7 +117,7 @@ pub(super) async fn move_replica(client: &Client, args: &MoveArgs, json: bool) -
     let path = format!("/v1/cluster/groups/{group}/move");
     let response = api::post(client, &path, &json!({ "from_node": from, "to_node": to })).await?;
     if !wait {
-        let text = format!("a replica of group {group} moves from node {from} to node {to}");
+        let text = format!("moving a replica of group {group} from node {from} to node {to}");
         return report(json, &response, &text);
     }
     let to_replica = response.get("to_replica").and_then(Value::as_u64).unwrap_or_default();
@@ -140,7 +140,7 @@ pub(super) async fn move_replica(client: &Client, args: &MoveArgs, json: bool) -
     report(
         json,
         &response,
-        &format!("the move of group {group} from node {from} to node {to} is over"),
+        &format!("the move of group {group} from node {from} to node {to} has ended"),
     )
 }
 
@@ -176,7 +176,8 @@ pub(super) async fn replace(client: &Client, args: &ReplaceArgs, json: bool) -> 
 async fn leaving(client: &Client, node: u64, wait: bool, json: bool, response: &Value) -> Result<(), ClientError> {
     if !wait {
         let text = format!(
-            "the replicas of node {node} move away as far as others can take them; `weir cluster nodes` says when it may be removed, or repeat this with --wait"
+            "moving the replicas of node {node} to other nodes where possible; `weir cluster nodes` shows when \
+             it may be removed, or repeat this with --wait"
         );
         return report(json, response, &text);
     }
@@ -189,7 +190,7 @@ async fn leaving(client: &Client, node: u64, wait: bool, json: bool, response: &
     report(
         json,
         response,
-        &format!("node {node} may be removed: end it, then `weir cluster remove {node}`"),
+        &format!("node {node} may be removed: stop it, then run `weir cluster remove {node}`"),
     )
 }
 
@@ -210,7 +211,7 @@ fn in_the_way(node: &Node) -> Option<String> {
                 (stuck, _) => format!("node {id}: no other node can take {stuck} of its replicas; add a node"),
             })
         }
-        // Somebody else removed it meanwhile.
+        // It was removed concurrently.
         None if node.state == "removed" => None,
         None => Some(format!("node {id} is still {}, as far as this node knows", node.state)),
     }

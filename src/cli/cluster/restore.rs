@@ -13,12 +13,12 @@ use super::backups;
 use crate::client::{ClientError, report, say};
 use crate::format::count;
 
-/// Make the data directory of a new cluster from a backup.
+/// Create the data directory of a new cluster from a backup.
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
     /// The directory or s3://bucket/path that `weir cluster backup` wrote; of a series, the latest backup
     backup: PathBuf,
-    /// The data directory of the new cluster's first node; made, or empty
+    /// The data directory of the new cluster's first node; must be new or empty
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
     /// The new cluster's tier_url, for a backup with data of a cold tier
@@ -53,7 +53,7 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
         let names = left_out.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ");
         let more = if left_out.len() > NAMED { ", ..." } else { "" };
         say(format_args!(
-            "weir: left out {}, made or deleted while the backup was written: {names}{more}",
+            "weir: left out {}, created or deleted while the backup was written: {names}{more}",
             count(left_out.len() as u64, "fork")
         ));
     }

@@ -29,7 +29,7 @@ struct NodeScrub {
     stores: u64,
     stores_done: u64,
     bytes: u64,
-    /// Older programs do not verify the bucket.
+    /// Older servers do not verify the bucket.
     #[serde(default)]
     objects: u64,
     #[serde(default)]

@@ -13,13 +13,13 @@ use super::tier::Tier;
 use super::wait;
 use crate::format::{count, table};
 
-/// The cluster at a glance.
+/// Show an overview of the cluster.
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
     /// Wait until every group has a leader and all its replicas, and nothing is left to move
     #[arg(long)]
     wait: bool,
-    /// With --wait: wait also until so many active nodes are there and answer
+    /// With --wait: also wait until this many active nodes have joined and respond
     #[arg(long, value_name = "N", requires = "wait")]
     nodes: Option<usize>,
 }
@@ -70,10 +70,10 @@ pub(super) async fn status(client: &Client, args: &StatusArgs, json: bool) -> Re
     report(json, &value, &text)
 }
 
-/// The groups.
+/// List the groups.
 #[derive(Debug, Args)]
 pub(super) struct GroupsArgs {
-    /// Compare what the replicas of each group hold, by asking every node for a hash of its whole state
+    /// Compare the replicas of each group, by asking every node for a hash of its state
     #[arg(long)]
     pub(super) hash: bool,
 }
@@ -83,15 +83,17 @@ fn pending(status: &Status, wanted: usize) -> Option<String> {
     let is_there = |node: &&Node| node.state == "active" && node.answers != Some(false);
     let there = status.nodes.iter().filter(is_there).count();
     if there < wanted {
-        return Some(format!("{there} of {wanted} nodes are there"));
+        return Some(format!("{there} of {wanted} nodes have joined"));
     }
     (!status.settled).then(|| {
         let without = status.groups_without_leader.len();
         match (status.moves, without, unsettled(status)) {
-            (0, 0, None) => "not settled yet: moves or votes in the meta group are about to change".to_owned(),
+            (0, 0, None) => {
+                "not settled yet: replica moves or changes of the meta group's voters are pending".to_owned()
+            }
             (0, 0, Some(reason)) => format!("not settled yet: {reason}"),
             (moves, _, _) => format!(
-                "not settled yet: {} under way, {} without a leader",
+                "not settled yet: {} in progress, {} without a leader",
                 count(moves as u64, "move"),
                 count(without as u64, "group")
             ),
@@ -108,7 +110,7 @@ fn unsettled(status: &Status) -> Option<String> {
         ));
     }
     match (status.silent_nodes.as_slice(), status.unfit_leaders.as_slice()) {
-        (silent @ [_, ..], _) => Some(format!("no answer from node {}", numbers(silent))),
+        (silent @ [_, ..], _) => Some(format!("no response from node {}", numbers(silent))),
         ([], unfit @ [first, ..]) => {
             let trouble = status.nodes.iter().find(|node| node.id == *first);
             let trouble = trouble.and_then(|node| node.trouble.as_deref()).unwrap_or_default();
@@ -148,7 +150,7 @@ fn nodes_table(nodes: &[Node]) -> String {
     )
 }
 
-/// The version in force, and a newer one that may follow.
+/// The current version, and a newer one that may follow.
 fn version(status: &Status) -> String {
     let current = status.cluster_version.unwrap_or(1);
     let in_use = status
@@ -160,9 +162,9 @@ fn version(status: &Status) -> String {
     let best = newest.iter().flatten().max().copied().unwrap_or(current);
     match newest.iter().copied().min().flatten() {
         Some(common) if common > current => {
-            format!("{current}; all nodes know {common}, which `weir cluster upgrade` takes up")
+            format!("{current}; all nodes support {common}, which `weir cluster upgrade` switches to")
         }
-        _ if best > current => format!("{current}; not all nodes know {best} yet"),
+        _ if best > current => format!("{current}; not all nodes support {best} yet"),
         _ => current.to_string(),
     }
 }
@@ -177,7 +179,7 @@ fn surveyed_table(nodes: &[Node]) -> String {
         });
         [
             node.id.to_string(),
-            node.program.clone().unwrap_or_else(|| "no answer".to_owned()),
+            node.program.clone().unwrap_or_else(|| "no response".to_owned()),
             known.map_or_else(String::new, |known| format!("{} to {}", known.oldest, known.newest)),
             clock.unwrap_or_default(),
             node.trouble.clone().unwrap_or_default(),
@@ -192,7 +194,7 @@ fn state(node: &Node) -> String {
     let is_in_use = matches!(node.state.as_str(), "active" | "draining");
     match &node.in_the_way {
         Some(reasons) if reasons.is_empty() => format!("{}, may be removed", node.state),
-        _ if is_in_use && node.answers == Some(false) => format!("{}, no answer", node.state),
+        _ if is_in_use && node.answers == Some(false) => format!("{}, no response", node.state),
         _ => node.state.clone(),
     }
 }
@@ -205,9 +207,9 @@ pub(super) async fn groups(client: &Client, json: bool) -> Result<(), ClientErro
             .map_or_else(|| "none".to_owned(), |node| node.to_string());
         let replicas = group.replicas.iter().map(|replica| {
             let lag = match replica.lag {
-                _ if !replica.answers => " (no answer)".to_owned(),
+                _ if !replica.answers => " (no response)".to_owned(),
                 Some(0) => String::new(),
-                Some(lag) => format!(" (lacks {lag})"),
+                Some(lag) => format!(" ({lag} behind)"),
                 None => " (unknown)".to_owned(),
             };
             format!("{} on node {}{lag}", replica.id, replica.node)
@@ -293,12 +295,12 @@ mod tests {
         let settled = status(&json!({}));
         assert_eq!(pending(&settled, 0), None);
         assert_eq!(pending(&settled, 1), None);
-        assert_eq!(pending(&settled, 2).unwrap(), "1 of 2 nodes are there");
+        assert_eq!(pending(&settled, 2).unwrap(), "1 of 2 nodes have joined");
         let cases = [
             (json!({ "missing_nodes": 2 }), "2 of the nodes that form the cluster"),
             (json!({ "unfit_leaders": [1] }), "node 1 leads and should not"),
             (json!({ "meta_leader": null }), "the meta group has no leader"),
-            (json!({ "silent_nodes": [2] }), "no answer from node 2"),
+            (json!({ "silent_nodes": [2] }), "no response from node 2"),
         ];
         for (mut changes, reason) in cases {
             changes["settled"] = json!(false);

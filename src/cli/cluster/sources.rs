@@ -15,7 +15,8 @@ const ROUND_PAUSE: Duration = Duration::from_secs(2);
 
 const MAX_PATIENCE: Duration = Duration::from_secs(300);
 
-/// How long a failure is retried before work that `began` then is given up: the more would be lost, the longer.
+/// How long to retry a failure before giving up the work that started at `began`: the more work would be lost, the
+/// longer.
 pub(super) fn patience(began: Instant) -> Duration {
     began.elapsed().min(MAX_PATIENCE)
 }
@@ -90,7 +91,7 @@ impl<'a> Sources<'a> {
                 break;
             }
         }
-        // A node's refusal says more than another one's silence.
+        // An error response is more informative than a missing one.
         let most_telling = errors
             .into_iter()
             .min_by_key(|error| (error.exit() == Exit::NotFound, error.is_transient()));

@@ -1,4 +1,4 @@
-//! `tier`: the cold tier's figures, and undoing it.
+//! `tier`: shows the cold tier's figures, and recalls its data.
 
 use std::path::PathBuf;
 
@@ -30,7 +30,7 @@ enum Operation {
     Resume,
     /// List the streams and ranges that the bucket has lost
     Lost,
-    /// Put data that the bucket has lost back, from a backup
+    /// Restore data that the bucket has lost, from a backup
     Repair {
         /// The directory or s3://bucket/path that `weir cluster backup` wrote; of a series, the latest backup
         #[arg(long, value_name = "BACKUP")]
@@ -94,12 +94,12 @@ pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result
         Some(Operation::Repair { from }) => return tier_repair::repair(client, from, json).await,
         Some(Operation::Prune { yes }) => return tier_repair::prune(client, *yes, json).await,
         Some(Operation::Relocate { yes }) => return tier_repair::relocate(client, *yes, json).await,
-        Some(Operation::Resume) => return order(client, "resume", "old data is uploaded again", json).await,
+        Some(Operation::Resume) => return order(client, "resume", "uploads of old data have resumed", json).await,
         Some(Operation::Recall { wait: false }) => {
             return order(
                 client,
                 "recall",
-                "the data is coming back; `weir cluster tier` shows how much is left",
+                "the data is being recalled; `weir cluster tier` shows how much is left",
                 json,
             )
             .await;

@@ -6,7 +6,7 @@ use weir_server::config::{Config, Switch};
 
 use super::plan::word;
 
-/// What commands send to a server with logins, and what they need to trust one with TLS.
+/// The token and the CA that commands need for a server with authentication or TLS.
 #[derive(Debug, Default)]
 pub(super) struct Access {
     /// The file with the operator's token. Words in capitals stand for a file that the configuration does not name.

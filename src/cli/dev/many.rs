@@ -26,7 +26,7 @@ const END_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Debug, Error)]
 pub(crate) enum ManyError {
     /// This flag would give all nodes the same address.
-    #[error("--{0} cannot be used with --nodes: every node has addresses of its own; --base-port moves them")]
+    #[error("--{0} cannot be used with --nodes: every node has its own addresses; use --base-port to change them")]
     OwnFlag(String),
     /// The nodes would refuse this configuration.
     #[error(transparent)]
@@ -52,7 +52,7 @@ pub(crate) enum ManyError {
         number: usize,
         /// With which code.
         exit: Exit,
-        /// Its status, for people.
+        /// Its exit status, as text.
         how: String,
     },
     /// No node is left.
@@ -96,7 +96,7 @@ pub(super) async fn run(config: &Config, given: &ConfigArgs, count: u16, base_po
     let outcome = tokio::select! {
         outcome = family.watch(config) => outcome,
         (signal, _) = signals.next() => {
-            say(format_args!("weir: {signal}: ending all nodes"));
+            say(format_args!("weir: {signal}: stopping all nodes"));
             Ok(())
         }
     };
@@ -180,7 +180,7 @@ impl Family {
                 Ok(None) => break,
                 Err(_) => {
                     self.nodes.iter().for_each(Node::kill);
-                    failures.push(format!("it took longer than {bound:?} and was cut short"));
+                    failures.push(format!("it took longer than {bound:?} and was aborted"));
                     break;
                 }
             }
@@ -218,6 +218,6 @@ fn announce(out: &mut impl Write, config: &Config, nodes: &[Announced]) -> io::R
             first_steps::lines(&first.client, &access).trim_end()
         )?;
     }
-    writeln!(out, "\nCtrl-C ends all of them.")?;
+    writeln!(out, "\nCtrl-C stops all of them.")?;
     out.flush()
 }

@@ -7,7 +7,7 @@
 //! | `plan` | their addresses, directories and command lines |
 //! | `child` | one child process |
 //! | `first_steps` | commands to try on a new server |
-//! | `turns` | the child processes' scheduling policy |
+//! | `scheduling` | the child processes' scheduling policy |
 
 mod child;
 mod first_steps;
@@ -74,8 +74,8 @@ impl Args for DevArgs {
                     .default_value(DEFAULT_BASE_PORT)
                     .value_parser(value_parser!(u16).range(2..=plan::MAX_BASE_PORT))
                     .help(
-                        "With --nodes: the first node's port for clients; peers have the one before, operators the \
-                         second after, and the next node 10 more",
+                        "With --nodes: the first node's client port; its peer port is 1 lower, its admin port 2 \
+                         higher, and each further node adds 10",
                     ),
             )
             .mut_args(shorten)

@@ -22,14 +22,14 @@ fn announce(out: &mut impl Write, config: &Config, bound: &Bound) -> io::Result<
     run::announce(out, config, bound)?;
     let url = format!("{}://{}", config.scheme(), bound.client);
     match config.storage {
-        Storage::Memory => writeln!(out, "Streams are kept in memory and gone when this process ends.")?,
+        Storage::Memory => writeln!(out, "Streams are kept in memory and lost when this process exits.")?,
         Storage::File | Storage::Redb => writeln!(out, "Streams are kept in {}.", config.data_dir.display())?,
     }
     writeln!(out, "The console is at {}://{}/", config.scheme(), bound.admin)?;
     let access = Access::new(config);
     writeln!(
         out,
-        "\nTry in another terminal:\n{}  {} {}://{}/metrics\n\nCtrl-C ends it.",
+        "\nTry in another terminal:\n{}  {} {}://{}/metrics\n\nCtrl-C stops it.",
         first_steps::lines(&url, &access),
         access.curl(),
         config.scheme(),

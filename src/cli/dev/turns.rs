@@ -48,8 +48,6 @@ mod linux {
 pub(super) fn take_turns() {
     #[cfg(target_os = "linux")]
     if let Err(cause) = linux::take_turns() {
-        crate::client::say(format_args!(
-            "weir: the nodes cannot be kept from interrupting each other: {cause}"
-        ));
+        crate::client::say(format_args!("weir: cannot set the nodes' scheduling policy: {cause}"));
     }
 }

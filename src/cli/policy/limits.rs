@@ -1,4 +1,4 @@
-//! What a policy says, and what a change takes away from it.
+//! A policy's limits, and which of them a change removes.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `limits` | what a policy says, and what a change takes away |
+//! | `limits` | a policy's limits, and which of them a change removes |
 
 mod limits;
 
@@ -155,10 +155,10 @@ impl PolicyArgs {
                 } else {
                     "Change the policy?"
                 })?;
-                // The consent was for what was shown.
+                // The user confirmed only what was shown.
                 if Current::read(client, prefix).await? != current {
                     return Err(ClientError::Incomplete {
-                        summary: "nothing was changed: somebody else has changed the policy meanwhile".to_owned(),
+                        summary: "nothing was changed: the policy was modified concurrently".to_owned(),
                         exit: Exit::Conflict,
                     });
                 }

@@ -14,7 +14,7 @@ pub(super) struct Subscription {
     #[serde(rename = "type")]
     pub(super) kind: String,
     pub(super) status: String,
-    /// Servers other than Weir tell neither this nor any of the fields after `description`.
+    /// Other servers report neither this nor any of the fields after `description`.
     pub(super) condition: Option<String>,
     pub(super) pattern: Option<String>,
     #[serde(default)]
@@ -86,12 +86,12 @@ impl Subscription {
         self.condition.as_deref().unwrap_or(&self.status)
     }
 
-    /// How many bytes lie behind all cursors.
+    /// The pending bytes of all streams.
     pub(super) fn pending_bytes(&self) -> u64 {
         self.streams.iter().map(|stream| stream.pending_bytes).sum()
     }
 
-    /// What the webhook answered last, and when.
+    /// The webhook's last response, and its time.
     pub(super) fn last_answer(&self) -> Option<String> {
         let Answer { status, at, failure } = self.last_answer.as_ref()?;
         let what = match (status, failure) {
@@ -102,31 +102,31 @@ impl Subscription {
         Some(format!("{what} at {at}"))
     }
 
-    /// Whose login created it.
+    /// The token or JWT subject that created it.
     pub(super) fn created_by(&self) -> Option<String> {
         let Login { token, subject } = self.created_by.as_ref()?;
         let token = token.as_ref().map(|name| format!("token {name}"));
         token.or_else(|| Some(format!("JWT of {}", subject.as_ref()?)))
     }
 
-    /// What became of the last attempts to deliver a wake, if they failed.
+    /// Describes the last delivery attempts, if they failed.
     pub(super) fn trouble(&self) -> Option<String> {
         let Delivery { failures, last_failure } = self.delivery.as_ref()?;
         Some(format!("{last_failure} (failures in a row: {failures})"))
     }
 }
 
-/// A stream's name as people write it. Servers write it as in a URL.
+/// Decodes a stream's name, which servers send as a URL path.
 pub(super) fn name(path: &str) -> Result<StreamName, ClientError> {
     StreamName::from_url_path(path).map_err(|_| ClientError::NoStreamServer("valid name of a stream"))
 }
 
-/// The same for messages.
+/// Like [`name`], for messages.
 pub(super) fn shown(path: &str) -> String {
     name(path).map_or_else(|_| path.to_owned(), |name| name.to_string())
 }
 
-/// Sends a request, and returns the answer as it came and as it is understood.
+/// Sends a request. Returns the response as JSON and as its type.
 pub(super) async fn ask<T: DeserializeOwned>(
     client: &Client,
     request: RequestBuilder,
@@ -134,14 +134,14 @@ pub(super) async fn ask<T: DeserializeOwned>(
     parse(&client.send(request).await?.body)
 }
 
-/// Understands an answer.
+/// Parses a response.
 pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<(Value, T), ClientError> {
     let value: Option<Value> = serde_json::from_slice(body).ok();
     let parsed = value.and_then(|value| Some((value.clone(), serde_json::from_value(value).ok()?)));
     parsed.ok_or(ClientError::NoStreamServer("description of a subscription"))
 }
 
-/// Asks for a subscription.
+/// Fetches a subscription.
 pub(super) async fn get(client: &Client, id: &str) -> Result<(Value, Subscription), ClientError> {
     ask(client, client.subscription(Method::GET, &[id])).await
 }

@@ -1,4 +1,4 @@
-//! `weir subscription claim`: what a worker says, once.
+//! `weir subscription claim`, and the requests of a worker.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use serde_json::{Value, json};
 use super::api::{self, shown};
 use crate::client::{Client, ClientError, report};
 
-/// Take the wake of a subscription as its worker, and print it.
+/// Claim a subscription's wake as a worker, and print it.
 ///
-/// The worker reads the streams and acknowledges them through HTTP, with the token. Unless it does so within the lease, the wake
-/// goes to the next one.
+/// The worker reads the streams and acknowledges them over HTTP, with the wake's token. If it does not do so within the
+/// lease, another worker can claim the wake.
 #[derive(Debug, Args)]
 pub(super) struct ClaimArgs {
     /// The subscription
     id: String,
     #[command(flatten)]
     worker: WorkerArgs,
-    /// Acknowledge all that is there, unread, and end the wake
+    /// Acknowledge all pending data without reading it, and end the wake
     #[arg(long)]
     ack: bool,
     /// Print JSON
@@ -29,7 +29,7 @@ pub(super) struct ClaimArgs {
     json: bool,
 }
 
-/// Who works.
+/// The worker's identity.
 #[derive(Debug, Args)]
 pub(super) struct WorkerArgs {
     /// The name that others see while the wake is held
@@ -61,7 +61,7 @@ struct Acknowledged {
     next_wake: bool,
 }
 
-/// Takes the wake. Returns the answer as it came, too.
+/// Claims the wake. Also returns the response as JSON.
 pub(super) async fn claim(client: &Client, id: &str, worker: &WorkerArgs) -> Result<(Value, Held), ClientError> {
     let request = client.subscription(Method::POST, &[id, "claim"]);
     api::ask(client, request.body(json!({ "worker": worker.name }).to_string())).await
@@ -84,7 +84,7 @@ impl Held {
         Ok(client.send(request.body(body.to_string())).await?.body)
     }
 
-    /// Acknowledges offsets, which begins the lease anew, or ends the wake. Says whether another wake follows.
+    /// Acknowledges offsets, then renews the lease or ends the wake. Returns whether another wake follows.
     pub(super) async fn acknowledge<'a>(
         &self,
         client: &Client,
@@ -97,7 +97,7 @@ impl Held {
         Ok(answer.next_wake)
     }
 
-    /// Gives the wake back.
+    /// Releases the wake.
     pub(super) async fn release(&self, client: &Client, id: &str) -> Result<(), ClientError> {
         self.say(client, (id, "release"), std::iter::empty(), false)
             .await

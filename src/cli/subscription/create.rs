@@ -15,18 +15,18 @@ use crate::client::{Client, ClientError, Named, existing_stream, report, say};
 
 /// Create a subscription, or confirm that it exists as described.
 ///
-/// It wakes a worker when its streams have news: by a webhook, or by an event in a wake stream, for `claim` and `tail`. Streams
-/// that are there already are read from their tail on, later ones from their beginning.
+/// It wakes a worker when its streams have new messages: by a webhook, or by an event in a wake stream, for `claim` and
+/// `tail`. Existing streams are read from their tail, later ones from their beginning.
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("source").args(["pattern", "streams"]).multiple(true).required(true))]
 #[command(group = clap::ArgGroup::new("target").args(["webhook", "wake_stream"]).required(true))]
 pub(super) struct CreateArgs {
     /// Its id
     id: String,
-    /// All streams with such a name, also later ones: * is one segment, ** any number of them
+    /// Link all streams that match, including later ones: * is one segment, ** any number of them
     #[arg(long, value_name = "GLOB")]
     pattern: Option<String>,
-    /// This stream, which need not exist yet; may be given several times
+    /// Link this stream, which need not exist yet; may be repeated
     #[arg(long = "stream", value_name = "NAME", value_parser = existing_stream)]
     streams: Vec<Named>,
     /// Where the server posts wakes
@@ -41,10 +41,10 @@ pub(super) struct CreateArgs {
     /// The stream in which the server announces wakes
     #[arg(long, value_name = "NAME", value_parser = existing_stream)]
     wake_stream: Option<Named>,
-    /// How long a worker may be silent before another one gets the wake; 30s when absent
+    /// How long a worker keeps the wake without a heartbeat; by default 30s
     #[arg(long, value_name = "DURATION", value_parser = config::duration)]
     lease: Option<Duration>,
-    /// For people
+    /// A free-text description
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
     /// Print JSON

@@ -9,13 +9,13 @@ use super::api::Subscription;
 use crate::client::{Client, ClientError, Listing, each_page, print_lines};
 use crate::format::{Table, size};
 
-/// List subscriptions by id: what they do, and how far they are behind.
+/// List subscriptions by id, with their condition and lag.
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
     /// Only ids that begin with this
     #[arg(default_value = "")]
     prefix: String,
-    /// At most this many; all when absent
+    /// At most this many; by default all
     #[arg(long, value_name = "COUNT")]
     limit: Option<usize>,
     /// Print JSON, one object per line
@@ -23,7 +23,7 @@ pub(super) struct ListArgs {
     json: bool,
 }
 
-/// Each comes with all its streams, so a page has fewer of them than of streams.
+/// Each subscription comes with all its streams, so pages are smaller than those of streams.
 const SUBSCRIPTIONS: Listing = Listing {
     path: "/v1/stream/__ds/subscriptions",
     entries: "subscriptions",
@@ -44,7 +44,9 @@ pub(super) async fn run(client: &Client, args: &ListArgs) -> Result<(), ClientEr
 }
 
 fn row(subscription: &Subscription) -> [String; 5] {
-    let answer = subscription.last_answer().map(|answer| format!("last answer {answer}"));
+    let answer = subscription
+        .last_answer()
+        .map(|answer| format!("last response {answer}"));
     let remark = subscription
         .suspended
         .clone()

@@ -2,9 +2,9 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `api` | what the server says of subscriptions and wakes |
+//! | `api` | the server's responses about subscriptions and wakes |
 //! | `create`, `update` | the commands of these names |
-//! | `list`, `show` | what an operator needs to see |
+//! | `list`, `show` | inspecting subscriptions |
 //! | `claim` | `claim`, and acknowledging |
 //! | `rotate_key` | replacing the key that signs webhooks |
 //! | `tail` | following the streams of a subscription from wake to wake |
@@ -36,7 +36,7 @@ pub(crate) struct SubscriptionArgs {
 #[derive(Debug, Subcommand)]
 enum Operation {
     List(list::ListArgs),
-    /// Show a subscription: its streams, its wake, and what its webhook answered
+    /// Show a subscription: its streams, its wake, and its webhook's last response
     Show(IdArgs),
     Create(create::CreateArgs),
     Update(update::UpdateArgs),
@@ -75,7 +75,7 @@ impl SubscriptionArgs {
 
 async fn delete(client: &Client, args: &IdArgs) -> Result<(), ClientError> {
     let id = &args.id;
-    // The protocol deletes what is not there, too. People should learn that they have mistyped an id.
+    // Deleting a missing subscription succeeds, so check first to report a mistyped id.
     client.send(client.subscription(Method::GET, &[id])).await?;
     client.send(client.subscription(Method::DELETE, &[id])).await?;
     report(

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::client::{Client, ClientError, DEFAULT_URL, ServerArgs, report};
 use crate::cluster::{DEFAULT_ADMIN_URL, api};
 
-/// Replace the key that signs webhooks; receivers notice nothing.
+/// Rotate the key that signs webhooks, without disrupting receivers.
 ///
 /// The new key is published at once, and signs once every receiver can have read it. The old one stays published for as long as
 /// its signatures may be accepted.
@@ -33,7 +33,7 @@ pub(super) async fn run(server: &ServerArgs, args: &RotateKeyArgs) -> Result<(),
     let admin_url = match args.admin_url.as_deref().filter(|url| !url.is_empty()) {
         Some(url) => url,
         None if server.url() == DEFAULT_URL => DEFAULT_ADMIN_URL,
-        // It may be another cluster than the one here.
+        // `--url` may name a different cluster than the default admin address.
         None => return Err(ClientError::NoAdminUrl(server.url().to_owned())),
     };
     let client = Client::new(admin_url, &server.trust, &server.login)?;

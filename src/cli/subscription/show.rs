@@ -39,7 +39,7 @@ fn described(subscription: &Subscription) -> String {
         .and_then(|webhook| webhook.header_names.as_ref());
     let named = match subscription.wake_limit {
         Some(limit) => Some(format!(
-            "up to {limit} pending streams, since the receiver answered 413"
+            "up to {limit} pending streams, since the receiver responded with 413"
         )),
         None => subscription.pending_only.then(|| "pending streams only".to_owned()),
     };
@@ -56,7 +56,7 @@ fn described(subscription: &Subscription) -> String {
         ("suspended", subscription.suspended.clone()),
         ("condition", Some(subscription.condition().to_owned())),
         ("delivery", subscription.trouble()),
-        ("last answer", subscription.last_answer()),
+        ("last response", subscription.last_answer()),
         ("wake", wake),
         ("behind", Some(behind)),
         ("left out", subscription.streams_left_out.then(|| left_out.to_owned())),

@@ -12,9 +12,9 @@ use super::api;
 use super::claim::{self, Held, WorkerArgs};
 use crate::client::{Client, ClientError, Pages, delays, in_incarnation, print_page, say};
 
-/// Work on every wake until Ctrl-C: print what is new in the streams, and acknowledge it.
+/// Process every wake until Ctrl-C: print the streams' new messages, and acknowledge them.
 ///
-/// Messages are acknowledged after they were printed, so one may come again after a failure. Where they come from is said on
+/// Messages are acknowledged after they are printed, so one may repeat after a failure. Their stream's name goes to
 /// stderr.
 #[derive(Debug, Args)]
 pub(super) struct TailArgs {
@@ -44,7 +44,7 @@ pub(super) async fn run(client: &Client, args: &TailArgs) -> Result<(), ClientEr
         ended = worker.run() => ended,
         Ok(()) = tokio::signal::ctrl_c() => Ok(()),
     };
-    // Nobody should have to wait for the lease's end. If this fails, they do.
+    // Release the wake, so that other workers need not wait for the lease to expire.
     if let Some(held) = worker.held.take() {
         let _ = held.release(client, &args.id).await;
     }
@@ -96,7 +96,7 @@ impl Wakes {
     }
 }
 
-/// Whether events are about the subscription. Where they cannot be read, they may be.
+/// Whether any of the events is for the subscription. Events that cannot be parsed count as a match.
 fn announces(events: &[u8], id: &str) -> bool {
     match serde_json::from_slice(events) {
         Ok(Value::Array(events)) => events.iter().any(|event| event["subscription_id"] == id),
@@ -121,7 +121,7 @@ impl Worker<'_> {
                 Ok(()) => outage = None,
                 Err(error) if error.is_transient() => {
                     if outage.is_none() {
-                        say(format!("weir: {error}; trying again until there is an answer"));
+                        say(format!("weir: {error}; retrying until the server responds"));
                     }
                     let delay = outage.get_or_insert_with(delays).next().unwrap_or_default();
                     sleep(delay.max(error.retry_after().unwrap_or_default())).await;
@@ -137,7 +137,7 @@ impl Worker<'_> {
             return match self.work().await {
                 Err(error) if error.code() == Some("FENCED") => {
                     self.held = None;
-                    say("weir: the lease has ended; what was not acknowledged may come again");
+                    say("weir: the lease has expired; unacknowledged messages may be repeated");
                     Ok(())
                 }
                 result => result,
@@ -145,7 +145,7 @@ impl Worker<'_> {
         }
         match claim::claim(self.client, &self.args.id, &self.args.worker).await {
             Ok((_, held)) => self.held = Some(held),
-            // Another worker's wake is followed by one more if it leaves anything.
+            // If another worker leaves pending data, a new wake follows.
             Err(error) if matches!(error.code(), Some("NO_PENDING_WORK" | "ALREADY_CLAIMED")) => {
                 self.wakes.next(self.client, &self.args.id).await?;
             }
@@ -154,7 +154,7 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Prints what lies behind the cursors, and moves them page by page, so that the lease goes on.
+    /// Prints the pending data, and acknowledges each page, which renews the lease.
     async fn work(&mut self) -> Result<(), ClientError> {
         let (client, id) = (self.client, &*self.args.id);
         let Some(held) = &mut self.held else {

@@ -2,8 +2,8 @@
 //!
 //! - Cross-site requests are refused by `Sec-Fetch-Site`, or by `Origin` where browsers omit that: on plain HTTP to
 //!   another machine. A GET may have neither. It changes nothing, and the response's headers keep the page from using it.
-//! - DNS rebinding makes another site's page same-origin, under that site's host name. With logins, the page lacks a token.
-//!   Without them, browsers must use a name that no other site controls. Programs may use any.
+//! - DNS rebinding makes another site's page same-origin, under that site's host name. With authentication, the page
+//!   lacks a token. Without it, browsers must use a name that no other site controls. Programs may use any.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const LINKABLE: [&str; 5] = ["/", "/livez", "/readyz", "/metrics", "/openapi.jso
 /// Paths under any host name. Uptime monitors imitate browsers, and learn nothing here.
 const PROBES: [&str; 2] = ["/livez", "/readyz"];
 
-/// The policy of everything but the console: as a document, it runs nothing and has an origin of its own.
+/// The content security policy of everything but the console: no scripts, and an opaque origin.
 const INERT: HeaderValue = HeaderValue::from_static("sandbox; default-src 'none'; frame-ancestors 'none'");
 
 const ISOLATION: [(&str, &str); 4] = [
@@ -106,7 +106,7 @@ fn check(hosts: &Hosts, request: &Request) -> Result<(), Problem> {
 
 fn is_same_origin(headers: &HeaderMap, authority: &str) -> bool {
     match (headers.get(SITE), headers.get(ORIGIN)) {
-        // `same-site` includes the clients' port, which serves whatever was appended to a stream.
+        // `same-site` includes the client port, which serves whatever was appended to a stream.
         (Some(site), _) => site == "same-origin" || site == "none",
         (None, Some(origin)) => {
             let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));

@@ -101,7 +101,7 @@ async fn hash(State(admin): State<Admin>, Path(group): Path<String>) -> Result<R
     Ok(response(StatusCode::OK, &node(&admin)?.state_hash(group).await?))
 }
 
-/// The node, once there is one to ask.
+/// The node, once it is open.
 pub(super) fn node(admin: &Admin) -> Result<&weir_cluster::Admin, Problem> {
     admin.readiness.node().ok_or_else(Problem::starting)
 }

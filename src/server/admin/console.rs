@@ -1,4 +1,4 @@
-//! Serves the console's files. They hold no data, so they need neither a login nor an open node.
+//! Serves the console's files. They contain no data, so they need neither authentication nor an open node.
 
 use axum::Router;
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH};

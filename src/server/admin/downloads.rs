@@ -32,7 +32,7 @@ use super::problem::{Code, Problem};
 /// A piece ends with the frame that reaches this size. A download holds two pieces.
 const PIECE_BYTES: usize = 4 << 20;
 
-/// A further download ends the one that has been idle for longest.
+/// Starting one more download ends the one that has been idle longest.
 const MAX_DOWNLOADS: usize = 8;
 
 /// Longer than a backup waits for its bucket.

@@ -22,11 +22,7 @@ pub(super) fn routes() -> Router<Admin> {
 async fn rotate(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
     let Nothing {} = parse(&headers, body).await?;
     let NextKey { id, signs_in_ms } = node(&admin)?.rotate_signing_key().await?;
-    tracing::info!(
-        key = id,
-        signs_in_ms,
-        "a new key for the signatures of webhooks is published"
-    );
+    tracing::info!(key = id, signs_in_ms, "published a new webhook signing key");
     let signs_in_seconds = signs_in_ms.div_ceil(1000);
     Ok(response(
         StatusCode::ACCEPTED,

@@ -1,4 +1,4 @@
-//! Logins on the admin port.
+//! Authentication on the admin port.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -14,20 +14,20 @@ use super::problem::{Code, Problem};
 use super::{console, streams};
 use crate::logins::Logins;
 
-/// Paths without a login: probes and API browsers cannot always send one, and learn nothing.
+/// Paths without authentication: probes and API browsers cannot always send a token, and these reveal nothing.
 const OPEN: [&str; 3] = ["/livez", "/readyz", "/openapi.json"];
 
-/// A path for every valid login. Scrapers should not have to administer.
+/// Open to every valid token, so that scrapers do not need the administer permission.
 const METRICS: &str = "/metrics";
 
-/// A path that describes the login, or its absence.
+/// Describes the caller's credentials, or their absence.
 const WHOAMI: &str = "/v1/whoami";
 
-/// Marks a request whose sender may administer. `/metrics` is open to other logins as well.
+/// Marks a request with the administer permission. `/metrics` is open to other tokens as well.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Administrator;
 
-/// Passes a request on if its login allows it. `None` needs no logins.
+/// Passes a request on if its credentials allow it. With `None`, authentication is off.
 pub(super) async fn check(
     State(logins): State<Option<Arc<Logins>>>,
     request: Request,
@@ -63,7 +63,7 @@ async fn authorize(logins: &Logins, request: &Parts) -> Result<Login, Problem> {
     let mut login = authenticate()?;
     note_login(&request.extensions, &login);
     let path = request.uri.path();
-    // Anonymous grants do not apply: this port may face another network than the clients' port.
+    // Anonymous grants do not apply: this port may face a different network than the client port.
     if !login.is_known() {
         if path == WHOAMI {
             return Ok(Login::of_nobody());
@@ -85,7 +85,7 @@ async fn authorize(logins: &Logins, request: &Parts) -> Result<Login, Problem> {
     if !login.grants.allow_administration() {
         return Err(Problem::challenge(
             Challenge::InsufficientScope,
-            "it lacks the right to administer",
+            "the token lacks the permission to administer",
         ));
     }
     Ok(login)

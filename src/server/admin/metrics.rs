@@ -21,14 +21,14 @@ pub(super) async fn render(State(admin): State<Admin>, administrator: Option<Ext
     let mut lines = Lines(admin.metrics.render());
     lines.gauge(
         "weir_ready",
-        "1 while /readyz says that this node is ready",
+        "1 while /readyz reports this node as ready",
         admin.is_ready(),
     );
     if let Some(node) = admin.readiness.node() {
         lines.report(&node.report());
         let mut repairs = node.repair_report();
         if administrator.is_none() {
-            // Any login may read the metrics, but not other tenants' names.
+            // Any token may read the metrics, but not other tenants' stream names.
             repairs.problems.iter_mut().for_each(|problem| problem.stream = None);
         }
         lines.repairs(&repairs);
@@ -71,7 +71,7 @@ impl Lines {
             report.scrubbed_bytes,
         );
         self.counter("weir_repairs_total", "Replicas that were repaired.", report.repaired);
-        let help = "1 if this process found its files damaged, and returned as a new node.";
+        let help = "1 if this process found its files damaged, and rejoined as a new node.";
         self.counter("weir_rejoins_total", help, report.rejoins);
         let help = "Bytes that were copied or uploaded again to erase deleted data.";
         self.counter("weir_erasure_rewritten_bytes_total", help, report.erasure_bytes);
@@ -155,13 +155,13 @@ impl Lines {
     fn report(&mut self, report: &Report) {
         self.gauge(
             "weir_refuses_writes",
-            "1 while writes are refused for want of space",
+            "1 while writes are refused for lack of disk space",
             report.refuses_writes,
         );
         if let Some(free_bytes) = report.free_bytes {
             self.gauge(
                 "weir_disk_free_bytes",
-                "free space where the streams are kept",
+                "free space on the data directory's disk",
                 free_bytes,
             );
         }
@@ -175,14 +175,14 @@ impl Lines {
             "disk space of the stores' free pages",
             report.stores.reusable_bytes,
         );
-        self.head("weir_cluster_nodes", "gauge", "nodes by state, as this node has heard");
+        self.head("weir_cluster_nodes", "gauge", "nodes by state, as known to this node");
         for (state, count) in &report.nodes {
             self.line(format_args!("weir_cluster_nodes{{state=\"{state}\"}} {count}"));
         }
-        self.gauge("weir_cluster_moves", "moves of replicas under way", report.moves);
+        self.gauge("weir_cluster_moves", "replica moves in progress", report.moves);
         self.gauge(
             "weir_cluster_version",
-            "the cluster version in force, as this node has heard",
+            "the current cluster version, as known to this node",
             report.cluster_version,
         );
         let name = "weir_clock_offset_seconds";
@@ -191,7 +191,11 @@ impl Lines {
         let offset = seconds(report.clock_ahead_ms.unsigned_abs().saturating_mul(1000));
         self.line(format_args!("{name} {sign}{offset}"));
         let name = "weir_subscriptions";
-        self.head(name, "gauge", "subscriptions by condition, where this node leads");
+        self.head(
+            name,
+            "gauge",
+            "subscriptions by condition, in the groups that this node leads",
+        );
         for (condition, count) in &report.subscriptions {
             self.line(format_args!("{name}{{condition=\"{condition}\"}} {count}"));
         }
@@ -223,13 +227,13 @@ impl Lines {
             "the last entry applied",
             |replica| Some(replica.applied),
         );
-        let help = "where this node leads: entries that the voter lacks that is furthest behind";
+        let help = "on the leader: how many entries the slowest voter is behind";
         self.per_group(report, "weir_group_worst_lag", help, |replica| replica.worst_lag);
     }
 
     fn journal(&mut self, stats: &JournalStats) {
         let name = "weir_journal_write_seconds";
-        self.head(name, "histogram", "time to write and sync what waited");
+        self.head(name, "histogram", "time to write and sync one batch");
         let mut count = 0;
         for (bound_us, times) in WRITE_TIME_BOUNDS_US.iter().zip(stats.write_times) {
             count += times;
@@ -246,7 +250,7 @@ impl Lines {
         );
         self.gauge(
             "weir_journal_queued_bytes",
-            "bytes that wait to be written",
+            "bytes waiting to be written",
             stats.queued_bytes,
         );
         self.gauge(

@@ -3,17 +3,17 @@
 //! | file | contents |
 //! |---|---|
 //! | `cluster` | reading the state of the cluster |
-//! | `orders` | changing the cluster |
+//! | `changes` | changing the cluster |
 //! | `tokens` | tokens of clients and operators |
 //! | `subscriptions` | the list of subscriptions |
 //! | `policies`, `usage` | retention and quotas; bytes and streams by prefix |
-//! | `object_storage` | orders for the cold tier; the record of backups |
+//! | `object_storage` | operations on the cold tier; the record of backups |
 //! | `downloads` | the groups' files for a backup |
 //! | `keys` | the key that signs webhooks |
 //! | `console` | the files of the web console |
-//! | `streams` | the clients' API, for the console |
+//! | `streams` | the client API, for the console |
 //! | `browser` | protection from other sites |
-//! | `login`, `whoami` | logins on this port; what the viewer's allows |
+//! | `login`, `whoami` | authentication on this port; the caller's permissions |
 //! | `metrics` | `/metrics` |
 //! | `openapi.json` | the description of all routes |
 //! | `problem` | error responses of the admin API |
@@ -89,7 +89,7 @@ impl Readiness {
         let _ = self.node.set((node, named));
     }
 
-    /// Makes the clients' API available.
+    /// Makes the client API available.
     pub(crate) fn serve_streams(&self, front_end: FrontEnd) {
         self.front_end.get_or_init(|| front_end.on_admin_port());
     }
@@ -130,8 +130,8 @@ impl Admin {
     }
 }
 
-/// `/livez`, `/readyz`, `/metrics`, `/v1/cluster`, `/v1/subscriptions`, and with `logins` also `/v1/tokens`. Without
-/// them no login is needed, and nobody may leave a token for the day when logins are turned on.
+/// The routes of the admin port. `/v1/tokens` exists only with authentication; otherwise anyone could plant a token for
+/// the day when it is turned on.
 pub(crate) fn router(
     readiness: Readiness,
     metrics: Metrics,
@@ -174,7 +174,7 @@ pub(crate) fn router(
         .method_not_allowed_fallback(async || {
             Problem::new(
                 Code::MethodNotAllowed,
-                "reads are GET and orders are POST; /openapi.json has the list",
+                "use GET to read and POST to change; /openapi.json lists all routes",
             )
         })
         .fallback(async move || Problem::new(Code::UnknownPath, paths))
@@ -204,9 +204,12 @@ async fn readyz(State(admin): State<Admin>) -> Response {
         },
         (Phase::Starting | Phase::Ready, _) => text(
             StatusCode::SERVICE_UNAVAILABLE,
-            "starting: the node recovers, or waits for the others\n",
+            "starting: the node is recovering, or waiting for other nodes\n",
         ),
-        (Phase::Draining, _) => text(StatusCode::SERVICE_UNAVAILABLE, "draining: the process ends\n"),
+        (Phase::Draining, _) => text(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "draining: the process is shutting down\n",
+        ),
     }
 }
 

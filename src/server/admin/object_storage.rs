@@ -1,4 +1,4 @@
-//! Orders for the cold tier, and the record of backups. `/v1/cluster` shows both.
+//! Operations on the cold tier, and the record of backups. `/v1/cluster` shows both.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use super::cluster::{node, number, response};
 use super::orders::{Nothing, parse};
 use super::problem::{Code, Problem};
 
-/// Blocks to put back come as one object: 8 MiB, one more block, and its index.
+/// Blocks to restore arrive as one object: 8 MiB, one more block, and its index.
 const MAX_BLOCKS_BYTES: usize = 12 << 20;
 const BLOCKS_TIMEOUT: Duration = Duration::from_secs(120);
 const BLOCKS_TYPE: &str = "application/octet-stream";

@@ -1,6 +1,6 @@
-//! Changes the cluster. Any node accepts an order and forwards it to the node that carries it out.
+//! Requests that change the cluster. Any node accepts one, and forwards it to the node that applies it.
 //!
-//! An order needs a content type that a web page cannot send to other origins without a preflight request. That backs up the
+//! They need a content type that a web page cannot send to other origins without a preflight request. That backs up the
 //! checks in `browser`.
 
 use std::time::Duration;
@@ -22,11 +22,11 @@ use super::Admin;
 use super::cluster::{node, number, response};
 use super::problem::{Code, Problem};
 
-/// An order consists of a few numbers.
+/// A body consists of a few numbers.
 const MAX_ORDER_BYTES: usize = 16 * 1024;
 const ORDER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Routes for orders.
+/// Routes for changes.
 pub(super) fn routes() -> Router<Admin> {
     Router::new()
         .route("/v1/cluster/upgrade", post(upgrade))
@@ -81,7 +81,7 @@ async fn move_replica(
     let group = number("group", &group)?;
     let from = match (order.from_replica, order.from_node) {
         (Some(_), Some(_)) => {
-            let detail = "from_replica and from_node say the same: give one of them";
+            let detail = "give either from_replica or from_node, not both";
             return Err(Problem::new(Code::InvalidOrder, detail));
         }
         (Some(replica), None) => Some(replica),
@@ -118,12 +118,12 @@ async fn replica_on(admin: &weir_cluster::Admin, group: u64, node: u64) -> Resul
     Ok(replica.id)
 }
 
-/// An order without arguments.
+/// A request without arguments.
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Nothing {}
 
-/// Raises the cluster version to the newest one that all nodes know.
+/// Raises the cluster version to the newest one that all nodes support.
 async fn upgrade(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
     let Nothing {} = parse(&headers, body).await?;
     let version = node(&admin)?.upgrade().await?;
@@ -213,7 +213,7 @@ async fn replace(
     Ok(response(StatusCode::ACCEPTED, &body))
 }
 
-/// Checks and parses an order. An empty body counts as an empty object.
+/// Checks and parses a request's body. An empty body counts as an empty object.
 pub(super) async fn parse<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result<T, Problem> {
     let content_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let essence = content_type.and_then(|text| text.split(';').next()).unwrap_or_default();
@@ -223,8 +223,11 @@ pub(super) async fn parse<T: DeserializeOwned>(headers: &HeaderMap, body: Body) 
     let invalid = |text: String| Problem::new(Code::InvalidOrder, text);
     let received = timeout(ORDER_TIMEOUT, axum::body::to_bytes(body, MAX_ORDER_BYTES)).await;
     let received = received.map_err(|_| invalid(format!("the body took longer than {ORDER_TIMEOUT:?} to arrive")))?;
-    let received =
-        received.map_err(|_| invalid(format!("the body broke off, or has more than {MAX_ORDER_BYTES} bytes")))?;
+    let received = received.map_err(|_| {
+        invalid(format!(
+            "the body is incomplete, or has more than {MAX_ORDER_BYTES} bytes"
+        ))
+    })?;
     let text: &[u8] = if received.is_empty() { b"{}" } else { &received };
     serde_json::from_slice(text).map_err(|error| invalid(error.to_string()))
 }

@@ -1,4 +1,4 @@
-//! Error responses of the admin API (RFC 9457), in the same format as on the clients' port.
+//! Error responses of the admin API (RFC 9457), in the same format as on the client port.
 
 use std::borrow::Cow;
 
@@ -13,17 +13,17 @@ use weir_http::Challenge;
 /// The kinds of problems. They are stable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Code {
-    /// The request has no valid login.
+    /// The request has no valid credentials.
     LoginNeeded,
-    /// The login may not administer.
+    /// The token lacks the administer permission.
     Forbidden,
     /// The request comes from a page of another origin.
     CrossSite,
     /// A browser uses a host name that another site may control.
     UnknownHost,
-    /// The order's content type is not JSON.
+    /// The content type is not JSON.
     NotJson,
-    /// The order cannot be parsed.
+    /// The request's body or query is invalid.
     InvalidOrder,
     /// The path does not exist.
     UnknownPath,
@@ -35,7 +35,7 @@ pub(super) enum Code {
     UnknownPolicy,
     /// The cluster's rules forbid this in its current state.
     Refused,
-    /// The cluster cannot do this now.
+    /// The cluster is temporarily unavailable.
     Unavailable,
 }
 
@@ -62,8 +62,8 @@ impl Code {
 
     const fn row(self) -> (StatusCode, &'static str, &'static str) {
         match self {
-            Self::LoginNeeded => (StatusCode::UNAUTHORIZED, "login-needed", "This needs a valid login"),
-            Self::Forbidden => (StatusCode::FORBIDDEN, "forbidden", "This login does not allow it"),
+            Self::LoginNeeded => (StatusCode::UNAUTHORIZED, "login-needed", "Authentication is required"),
+            Self::Forbidden => (StatusCode::FORBIDDEN, "forbidden", "Permission denied"),
             Self::CrossSite => (StatusCode::FORBIDDEN, "cross-site", "Other sites may not use this port"),
             Self::UnknownHost => (
                 StatusCode::FORBIDDEN,
@@ -73,13 +73,9 @@ impl Code {
             Self::NotJson => (
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 "not-json",
-                "An order has Content-Type application/json",
+                "The Content-Type must be application/json",
             ),
-            Self::InvalidOrder => (
-                StatusCode::BAD_REQUEST,
-                "invalid-order",
-                "The order cannot be understood",
-            ),
+            Self::InvalidOrder => (StatusCode::BAD_REQUEST, "invalid-order", "The request is invalid"),
             Self::UnknownPath => (
                 StatusCode::NOT_FOUND,
                 "unknown-path",
@@ -96,11 +92,11 @@ impl Code {
                 "There is no such node, group or replica",
             ),
             Self::UnknownPolicy => (StatusCode::NOT_FOUND, "unknown-policy", "The policy does not exist"),
-            Self::Refused => (StatusCode::CONFLICT, "refused", "The cluster refuses this"),
+            Self::Refused => (StatusCode::CONFLICT, "refused", "The cluster refuses this change"),
             Self::Unavailable => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "unavailable",
-                "The cluster cannot do this now",
+                "The cluster is temporarily unavailable",
             ),
         }
     }
@@ -111,13 +107,13 @@ impl Code {
 pub(super) struct Problem {
     code: Code,
     detail: Cow<'static, str>,
-    /// Everything that prevents the operation, if it is known one by one.
+    /// All reasons that prevent the operation, if they are known.
     reasons: Vec<String>,
     challenge: Option<Challenge>,
 }
 
 impl Problem {
-    /// A problem with an explanation for people.
+    /// A problem with a human-readable explanation.
     pub(super) fn new(code: Code, detail: impl Into<Cow<'static, str>>) -> Self {
         Self {
             code,
@@ -129,7 +125,7 @@ impl Problem {
 
     /// The node cannot serve requests yet.
     pub(super) fn starting() -> Self {
-        Self::new(Code::Unavailable, "this node recovers, or waits for the others")
+        Self::new(Code::Unavailable, "this node is recovering, or waiting for other nodes")
     }
 
     /// The problem of a request that names a policy.

@@ -1,4 +1,4 @@
-//! The clients' API on the admin port, so that the console needs no second origin. The front end checks the rights.
+//! The client API on the admin port, so that the console needs no second origin. The front end checks permissions.
 
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
@@ -23,7 +23,7 @@ pub(super) fn serves(path: &str) -> bool {
     path == "/v1/streams" || path.starts_with("/v1/stream/")
 }
 
-/// Passes the paths of the clients' API to the front end.
+/// Passes the paths of the client API to the front end.
 pub(super) async fn divert(State(admin): State<Admin>, request: Request, next: Next) -> Result<Response, Problem> {
     if !serves(request.uri().path()) {
         return Ok(next.run(request).await);

@@ -1,4 +1,4 @@
-//! The cluster's simple tokens. Who creates one draws its secret, and sends only the hash.
+//! The cluster's simple tokens. The client generates a token's secret, and sends only its hash.
 
 use axum::Router;
 use axum::body::Body;
@@ -25,7 +25,7 @@ pub(super) fn routes() -> Router<Admin> {
         .route("/v1/cluster/backup", get(backup))
 }
 
-/// What a backup has beside the groups. Links are signed with these hashes, so nobody gets them without a login.
+/// The tokens, for a backup. Links are signed with these hashes, so the route requires authentication.
 async fn backup(State(admin): State<Admin>) -> Result<Response, Problem> {
     let state = node(&admin)?.states().borrow().clone();
     Ok(response(StatusCode::OK, &json!({ "tokens": BackupToken::all(&state) })))
@@ -68,7 +68,7 @@ async fn create(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> R
         token,
     };
     node(&admin)?.run(&command).await?;
-    tracing::info!(name = order.name, grants = ?grants.to_texts(), "a token was created");
+    tracing::info!(name = order.name, grants = ?grants.to_texts(), "token created");
     Ok(response(
         StatusCode::OK,
         &json!({ "name": order.name, "grants": grants.to_texts(), "expires_at": order.expires_at }),
@@ -87,7 +87,7 @@ async fn revoke(
         return Err(Problem::new(Code::Unknown, format!("there is no token '{name}'")));
     }
     node.run(&MetaCommand::RevokeToken(name.clone())).await?;
-    tracing::info!(name, "a token was revoked");
+    tracing::info!(name, "token revoked");
     Ok(response(StatusCode::OK, &json!({ "name": name })))
 }
 

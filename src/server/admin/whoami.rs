@@ -1,4 +1,4 @@
-//! Tells a viewer what their login allows.
+//! Reports the caller's permissions.
 
 use axum::Router;
 use axum::extract::{Request, State};

@@ -27,8 +27,8 @@ pub(crate) struct Advertised {
 /// Others could not connect to the address that this node would advertise.
 #[derive(Debug, Error, PartialEq, Eq)]
 #[error(
-    "{key} is needed: this node listens on {bound}, which means every address of this machine and is none that others \
-     could connect to. Set {key} to the host and port where they reach this node, such as node-1.example:{}", bound.port()
+    "{key} is required: this node listens on the wildcard address {bound}, which others cannot connect to. Set \
+     {key} to the host and port where they reach this node, such as node-1.example:{}", bound.port()
 )]
 pub struct Unreachable {
     key: &'static str,
@@ -36,15 +36,15 @@ pub struct Unreachable {
 }
 
 impl Config {
-    /// Whether this node serves clients on every address, and nothing says where other nodes are or how they would reach it.
-    /// `weir dev` has always let them in.
+    /// Whether this is a standalone node: it serves clients on a wildcard address, and has no settings for peers. `weir
+    /// dev` never counts as standalone, since it has always accepted peers.
     pub(crate) fn is_alone(&self, mode: Mode) -> bool {
         let knows_none = self.nodes.is_empty() && self.join.is_empty() && self.peer_advertise.is_none();
         mode == Mode::Serve && knows_none && self.peer_listen.is_none() && self.listen.ip().is_unspecified()
     }
 
-    /// The address for other nodes: by default the port before that of `listen`, on the same IP address. A node that is alone
-    /// listens on loopback, as this port allows everything.
+    /// The address for other nodes: by default the port before that of `listen`, on the same IP address. A standalone
+    /// node listens on loopback, as this port has no authentication.
     pub(crate) fn peer_listen(&self, mode: Mode) -> SocketAddr {
         let ip = if self.is_alone(mode) {
             loopback(self.listen.ip())
@@ -56,7 +56,7 @@ impl Config {
         self.peer_listen.unwrap_or(SocketAddr::new(ip, port))
     }
 
-    /// Why a node that is alone cannot start on the data of one that has others on other machines.
+    /// The error for a standalone node whose data directory belongs to a cluster with nodes on other machines.
     pub(crate) fn cut_off(&self, bound: &Bound) -> Unreachable {
         Unreachable {
             key: "peer_advertise",
@@ -65,8 +65,7 @@ impl Config {
     }
 
     /// The addresses to advertise: the configured one, or else the one this node listens on. If that is a wildcard, the
-    /// host of `peer_advertise` replaces it. `weir dev`, which is for a single machine, and a node that is alone fall back to
-    /// loopback.
+    /// host of `peer_advertise` replaces it. `weir dev` and a standalone node fall back to loopback.
     ///
     /// # Errors
     /// When none of these gives an address.
@@ -152,11 +151,11 @@ mod tests {
         let joining = [("join", "10.0.0.2:4436")];
         let refused = told(&joining, "0.0.0.0", Mode::Serve).expect_err("told a wildcard");
         assert!(
-            refused.starts_with("peer_advertise is needed: this node listens on 0.0.0.0:4436,"),
+            refused.starts_with("peer_advertise is required: this node listens on the wildcard address 0.0.0.0:4436,"),
             "{refused}"
         );
         let refused = told(&[("client_advertise", "a:1")], "::", Mode::Serve).expect_err("told a wildcard");
-        assert!(refused.starts_with("peer_advertise is needed"), "{refused}");
+        assert!(refused.starts_with("peer_advertise is required"), "{refused}");
     }
 
     #[test]

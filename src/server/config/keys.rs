@@ -40,8 +40,8 @@ impl Key {
 /// Prefix of all environment variables.
 pub(crate) const ENV_PREFIX: &str = "WEIR_";
 
-/// Variables with the prefix that are no keys: the configuration file, and for commands the servers' addresses, the files
-/// of TLS and the token.
+/// Variables with the prefix that are not keys: the configuration file, and the commands' server addresses, TLS files
+/// and token.
 pub(crate) const OTHER_VARIABLES: &[&str] = &[
     "WEIR_CONFIG",
     "WEIR_URL",
@@ -130,7 +130,9 @@ pub(crate) const KEYS: &[Key] = &[
         name: "peer_tls",
         kind: Kind::OneOf(&["off", "accept", "use", "require"]),
         default: "off",
-        help: "Whether nodes encrypt what they send each other. A running cluster goes from off to require step by step, all nodes at one step before the first takes the next: accept allows others to encrypt, use also encrypts, require refuses what is not encrypted",
+        help: "Whether traffic between nodes is encrypted. Move a running cluster from off to require one step at a \
+         time, on all nodes before the next step: accept allows encrypted connections, use also opens them, \
+         require refuses unencrypted ones",
     },
     Key {
         name: "peer_tls_cert",
@@ -178,7 +180,8 @@ pub(crate) const KEYS: &[Key] = &[
         name: "zone",
         kind: Kind::Zone,
         default: "",
-        help: "The failure domain of this node, such as a rack or a data centre; replicas of a group are kept apart",
+        help: "The failure domain of this node, such as a rack or a data centre; replicas of a group are placed in \
+         different zones",
     },
     Key {
         name: "groups",
@@ -214,7 +217,7 @@ pub(crate) const KEYS: &[Key] = &[
             max: Duration::from_secs(600),
         },
         default: "1500ms",
-        help: "After how long without a leader another one is elected; at least 3 times heartbeat_interval",
+        help: "How long followers wait for a leader before they start an election; at least 3 times heartbeat_interval",
     },
     Key {
         name: "scrub_interval",
@@ -290,7 +293,8 @@ pub(crate) const KEYS: &[Key] = &[
         },
         // About a minute of a busy group.
         default: "67108864",
-        help: "How much of each group's log stays for followers that lag, in bytes; one that lacks more gets a snapshot. All groups of a node together keep up to 8 times this, or 512 MiB if that is more",
+        help: "How much of each group's log is kept for lagging followers, in bytes; one that is further behind gets \
+         a snapshot. All groups of a node together keep up to 8 times this, or 512 MiB if that is more",
     },
     Key {
         name: "tier_url",
@@ -317,7 +321,8 @@ pub(crate) const KEYS: &[Key] = &[
         name: "max_connections",
         kind: Kind::Integer { min: 0, max: 1 << 32 },
         default: "0",
-        help: "How many connections clients may have at once, beyond which they get 503; 0 means as many as the limit of open files leaves",
+        help: "The maximum number of client connections, beyond which clients get 503; 0 means as many as the open \
+         file limit allows",
     },
     Key {
         name: "max_body_bytes",
@@ -371,7 +376,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "sse_keep_alive",
         kind: SOME_TIME,
         default: "15s",
-        help: "How long an SSE response may be silent",
+        help: "The interval of keep-alive comments in an idle SSE response",
     },
     Key {
         name: "request_timeout",
@@ -385,7 +390,7 @@ pub(crate) const KEYS: &[Key] = &[
         // More than the 60 s after which proxies usually close an idle connection. If the server closed it first, the proxy
         // might send a request into a closing connection.
         default: "75s",
-        help: "How long a request's head may take to arrive, and a connection be idle",
+        help: "How long a request's head may take to arrive, and how long a connection may be idle",
     },
     Key {
         name: "drain_timeout",
@@ -539,6 +544,6 @@ pub(crate) const KEYS: &[Key] = &[
         name: "access_log",
         kind: Kind::OneOf(&["off", "on"]),
         default: "off",
-        help: "Whether each request is logged, with its id, stream, login name, status and duration",
+        help: "Whether each request is logged, with its id, stream, token name, status and duration",
     },
 ];

@@ -42,7 +42,7 @@ pub(crate) enum Kind {
     Bucket,
     /// The same, or a directory's path.
     DirectoryOrBucket,
-    /// Any number of grants: rights below a path.
+    /// Any number of grants: permissions below a path.
     Grants,
     /// Any number of grants whose paths may name claims.
     GrantTemplates,
@@ -87,22 +87,22 @@ impl Kind {
             Self::OptionalAddress => "an IP address and a port, such as 127.0.0.1:4436 or [::]:4436".to_owned(),
             Self::HostPort => format!("{HOST_PORT}, but not {WILDCARDS}"),
             Self::HostPorts => {
-                format!("{HOST_PORT}, but not {WILDCARDS}; several with commas between them, none twice")
+                format!("{HOST_PORT}, but not {WILDCARDS}; comma-separated, without duplicates")
             }
             Self::Zone => "up to 63 letters, digits, '-', '_' and '.'".to_owned(),
             Self::Directory => "a directory's path, such as /var/lib/weir or ~/weir".to_owned(),
             Self::File => "a file's path".to_owned(),
             Self::DnsName => "a DNS name, such as weir-node or nodes.weir.example".to_owned(),
-            Self::DnsNames => "a DNS name, such as weir.example, without a port; several with commas between them".to_owned(),
+            Self::DnsNames => "a DNS name, such as weir.example, without a port; comma-separated".to_owned(),
             Self::FileOrUrl => "a file's path, or an address such as https://example.org/jwks.json".to_owned(),
             Self::Bucket => "s3://bucket/path, without a host or keys".to_owned(),
             Self::DirectoryOrBucket => "a directory's path, or s3://bucket/path".to_owned(),
-            Self::Grants => {
-                "grants such as read:public or read+append:chat/lobby; several with commas between them".to_owned()
+            Self::Grants => "grants such as read:public or read+append:chat/lobby; comma-separated".to_owned(),
+            Self::GrantTemplates => {
+                "grants such as all:users/{sub}, with at most one claim in a path segment, and without administer; \
+             comma-separated"
+                    .to_owned()
             }
-            Self::GrantTemplates => "grants such as all:users/{sub}, with at most one claim in a path segment, \
-                                     and without administer; several with commas between them"
-                .to_owned(),
             Self::Text => "any text on one line".to_owned(),
             Self::OneOf(words) => words.join(", "),
             Self::Integer { min, max } => format!("an integer from {min} to {max}"),
@@ -113,8 +113,7 @@ impl Kind {
                 humantime::format_duration(*max)
             ),
             Self::Origins => {
-                "'*' or an origin, such as https://example.org or https://*.example.org; several with commas between them"
-                    .to_owned()
+                "'*' or an origin, such as https://example.org or https://*.example.org; comma-separated".to_owned()
             }
             Self::PublicUrl => "an address such as https://example.org/streams, or empty".to_owned(),
             Self::LogFilter => {

@@ -60,7 +60,7 @@ pub enum ConfigError {
         name: String,
     },
     /// The key does not allow this value.
-    #[error("{key}: impossible value {value} in {source_of}; allowed: {allowed}")]
+    #[error("{key}: invalid value {value} in {source_of}; allowed: {allowed}")]
     Impossible {
         /// The key.
         key: &'static str,
@@ -88,7 +88,7 @@ pub enum ConfigError {
         cause: config::ConfigError,
     },
     /// The table of keys does not match [`Config`](super::Config), which is a bug.
-    #[error("the configuration cannot be put together: {0}")]
+    #[error("the configuration is inconsistent: {0}")]
     Inconsistent(#[from] config::ConfigError),
 }
 
@@ -165,7 +165,7 @@ pub(crate) fn apply_file(settings: &mut Settings, path: &Path) -> Result<(), Con
 /// Applies the environment on top of `settings`. An empty variable counts as absent.
 ///
 /// # Errors
-/// For a variable with the prefix that is no key or not UTF-8, and for an invalid value.
+/// For a variable with the prefix that is not a key or not UTF-8, and for an invalid value.
 pub(crate) fn apply_environment(
     settings: &mut Settings,
     variables: impl IntoIterator<Item = (OsString, OsString)>,

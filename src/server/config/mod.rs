@@ -70,7 +70,7 @@ impl Storage {
     }
 }
 
-/// An answer to a yes-or-no key.
+/// The value of a yes-or-no key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Wanted {
@@ -84,7 +84,7 @@ pub(crate) enum Wanted {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum WebhookNetworks {
-    /// As the mode suggests.
+    /// Depends on the [`Mode`].
     Auto,
     /// See [`Networks`].
     Public,
@@ -94,7 +94,7 @@ enum WebhookNetworks {
     Private,
 }
 
-/// How far the cluster is on its way to encrypted connections between nodes.
+/// The step of a cluster's migration to encrypted connections between nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PeerTls {
@@ -122,7 +122,7 @@ pub enum Switch {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
     /// One JSON object per line.
     Json,
@@ -211,7 +211,7 @@ pub struct Config {
     /// How long requests in flight may take on shutdown.
     #[serde(deserialize_with = "length_of_time")]
     pub drain_timeout: Duration,
-    /// Whether clients and operators must log in.
+    /// Whether clients and operators must authenticate.
     pub auth: Switch,
     /// The file with the operator's token.
     #[serde(deserialize_with = "optional")]
@@ -369,14 +369,14 @@ impl Config {
             return Err(conflict(
                 settings,
                 "storage",
-                "redb, as nodes or join is set: no other one is replicated",
+                "redb, since nodes or join is set and no other storage is replicated",
             ));
         }
         Ok(config)
     }
 
-    /// The first key of TLS that is missing beside the others, and why it is needed. Checked when a server starts, so that
-    /// `weir config` takes every key by itself.
+    /// The first TLS key that is missing although others are set, and why it is needed. Checked only when a server
+    /// starts, so that `weir config` accepts each key by itself.
     pub(crate) fn missing_file(&self) -> Option<(&'static str, &'static str)> {
         let has_peer_tls = self.peer_tls != PeerTls::Off;
         let (beside_key, beside_cert) = ("tls_key is set", "tls_cert is set");

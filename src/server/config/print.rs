@@ -6,9 +6,9 @@ use crate::config::Settings;
 use crate::config::keys::KEYS;
 use crate::config::layers::Source;
 
-/// Formats the configuration as a valid file. Values that are no defaults have a comment with their source.
+/// Formats the configuration as a valid file. Values that are not defaults have a comment with their source.
 pub fn to_toml(settings: &Settings) -> String {
-    let mut out = String::from("# The effective configuration. What has no comment is a default.\n");
+    let mut out = String::from("# The effective configuration. Values without a comment are defaults.\n");
     for key in KEYS {
         let Some(setting) = settings.get(key.name) else {
             continue;

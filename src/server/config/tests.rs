@@ -226,27 +226,27 @@ fn what_cannot_be_is_refused_with_its_place_and_what_can_be() {
         ),
         (
             file("storage = \"sqlite\"\n"),
-            &["storage: impossible value 'sqlite' in file DIR/weir.toml; allowed: memory, file, redb"],
+            &["storage: invalid value 'sqlite' in file DIR/weir.toml; allowed: memory, file, redb"],
         ),
         (
             file("long_poll_timeout = 1\n"),
-            &["long_poll_timeout: impossible value 1 in file DIR/weir.toml; allowed: a duration from 1ms to 1h"],
+            &["long_poll_timeout: invalid value 1 in file DIR/weir.toml; allowed: a duration from 1ms to 1h"],
         ),
         (
             file("cache_bytes = \"1000\"\n"),
-            &["cache_bytes: impossible value '1000' in file DIR/weir.toml; allowed: a size from 1048576 to"],
+            &["cache_bytes: invalid value '1000' in file DIR/weir.toml; allowed: a size from 1048576 to"],
         ),
         (
             file("cache_bytes = 5500000.5\n"),
-            &["cache_bytes: impossible value 5500000.5 in file DIR/weir.toml"],
+            &["cache_bytes: invalid value 5500000.5 in file DIR/weir.toml"],
         ),
         // Some people write a thousand like this.
         (
             file("max_connections = 1.000\n"),
-            &["max_connections: impossible value 1 in file"],
+            &["max_connections: invalid value 1 in file"],
         ),
-        (file("storage = true\n"), &["storage: impossible value true in file"]),
-        (file("listen = []\n"), &["listen: impossible value [] in file"]),
+        (file("storage = true\n"), &["storage: invalid value true in file"]),
+        (file("listen = []\n"), &["listen: invalid value [] in file"]),
         (
             file("listen = \n"),
             &["the configuration file DIR/weir.toml is not valid TOML", "line 1"],
@@ -264,7 +264,7 @@ fn what_cannot_be_is_refused_with_its_place_and_what_can_be() {
                 ..Layers::default()
             },
             &[
-                "listen: impossible value 'node-1:4437' in environment variable WEIR_LISTEN",
+                "listen: invalid value 'node-1:4437' in environment variable WEIR_LISTEN",
                 "allowed: an IP address and a port, such as 127.0.0.1:4437",
             ],
         ),
@@ -273,35 +273,35 @@ fn what_cannot_be_is_refused_with_its_place_and_what_can_be() {
                 flags: &[("sse_keep_alive", "0s")],
                 ..Layers::default()
             },
-            &["sse_keep_alive: impossible value '0s' in flag --sse-keep-alive; allowed: a duration from 1ms to 1h"],
+            &["sse_keep_alive: invalid value '0s' in flag --sse-keep-alive; allowed: a duration from 1ms to 1h"],
         ),
         (
             Layers {
                 flags: &[("request_timeout", "5")],
                 ..Layers::default()
             },
-            &["request_timeout: impossible value '5' in flag --request-timeout"],
+            &["request_timeout: invalid value '5' in flag --request-timeout"],
         ),
         (
             Layers {
                 flags: &[("cors_allow_origin", "https://example.org/path")],
                 ..Layers::default()
             },
-            &["cors_allow_origin: impossible value", "allowed: '*' or an origin"],
+            &["cors_allow_origin: invalid value", "allowed: '*' or an origin"],
         ),
         (
             Layers {
                 flags: &[("log_filter", "weir_http=loud")],
                 ..Layers::default()
             },
-            &["log_filter: impossible value 'weir_http=loud' in flag --log-filter; allowed: off, error,"],
+            &["log_filter: invalid value 'weir_http=loud' in flag --log-filter; allowed: off, error,"],
         ),
         (
             Layers {
                 flags: &[("log_filter", "verbose")],
                 ..Layers::default()
             },
-            &["log_filter: impossible value 'verbose' in flag --log-filter; allowed: off, error,"],
+            &["log_filter: invalid value 'verbose' in flag --log-filter; allowed: off, error,"],
         ),
         (
             Layers {
@@ -309,7 +309,7 @@ fn what_cannot_be_is_refused_with_its_place_and_what_can_be() {
                 ..Layers::default()
             },
             &[
-                "peer_advertise: impossible value '0.0.0.0:4436' in flag --peer-advertise",
+                "peer_advertise: invalid value '0.0.0.0:4436' in flag --peer-advertise",
                 "not 0.0.0.0 or [::]",
             ],
         ),
@@ -318,7 +318,7 @@ fn what_cannot_be_is_refused_with_its_place_and_what_can_be() {
                 flags: &[("join", "node-1")],
                 ..Layers::default()
             },
-            &["join: impossible value 'node-1' in flag --join; allowed: a host and a port"],
+            &["join: invalid value 'node-1' in flag --join; allowed: a host and a port"],
         ),
         (
             Layers {
@@ -326,17 +326,17 @@ fn what_cannot_be_is_refused_with_its_place_and_what_can_be() {
                 ..Layers::default()
             },
             &[
-                "nodes: impossible value 'a:1,b:2,A:1' in environment variable WEIR_NODES",
-                "none twice",
+                "nodes: invalid value 'a:1,b:2,A:1' in environment variable WEIR_NODES",
+                "without duplicates",
             ],
         ),
         (
             file("nodes = [\"a:1\", 2]\n"),
-            &["nodes: impossible value [\"a:1\", 2] in file DIR/weir.toml"],
+            &["nodes: invalid value [\"a:1\", 2] in file DIR/weir.toml"],
         ),
         (
             file("groups = 1025\n"),
-            &["groups: impossible value '1025' in file DIR/weir.toml; allowed: an integer from 0 to 1024"],
+            &["groups: invalid value '1025' in file DIR/weir.toml; allowed: an integer from 0 to 1024"],
         ),
         // An empty item probably comes from an unset variable, and must not be ignored.
         (
@@ -344,7 +344,7 @@ fn what_cannot_be_is_refused_with_its_place_and_what_can_be() {
                 environment: &[("WEIR_NODES", "a:1,,c:1")],
                 ..Layers::default()
             },
-            &["nodes: impossible value 'a:1,,c:1' in environment variable WEIR_NODES"],
+            &["nodes: invalid value 'a:1,,c:1' in environment variable WEIR_NODES"],
         ),
         // In a terminal, the rest of the message would overwrite its beginning.
         (
@@ -352,14 +352,14 @@ fn what_cannot_be_is_refused_with_its_place_and_what_can_be() {
                 environment: &[("WEIR_STORAGE", "re\rdb")],
                 ..Layers::default()
             },
-            &["storage: impossible value 're\\rdb' in environment variable WEIR_STORAGE; allowed: memory"],
+            &["storage: invalid value 're\\rdb' in environment variable WEIR_STORAGE; allowed: memory"],
         ),
         (
             Layers {
                 flags: &[("log_filter", "info,weir_htp=debug")],
                 ..Layers::default()
             },
-            &["log_filter: impossible value 'info,weir_htp=debug' in flag --log-filter"],
+            &["log_filter: invalid value 'info,weir_htp=debug' in flag --log-filter"],
         ),
         // Each value is valid, but the combination is not.
         (
@@ -368,7 +368,7 @@ fn what_cannot_be_is_refused_with_its_place_and_what_can_be() {
                 ..Layers::default()
             },
             &[
-                "election_timeout: impossible value '1500ms' in the defaults",
+                "election_timeout: invalid value '1500ms' in the defaults",
                 "allowed: at least 3 times heartbeat_interval",
             ],
         ),
@@ -378,7 +378,7 @@ fn what_cannot_be_is_refused_with_its_place_and_what_can_be() {
                 environment: &[("WEIR_JOIN", "a:1")],
                 ..Layers::default()
             },
-            &["storage: impossible value 'file' in file DIR/weir.toml; allowed: redb, as nodes or join is set"],
+            &["storage: invalid value 'file' in file DIR/weir.toml; allowed: redb, since nodes or join is set"],
         ),
         (
             Layers {
@@ -387,7 +387,7 @@ fn what_cannot_be_is_refused_with_its_place_and_what_can_be() {
                 ..Layers::default()
             },
             &[
-                "max_inflight_body_bytes: impossible value '1000000' in flag --max-inflight-body-bytes",
+                "max_inflight_body_bytes: invalid value '1000000' in flag --max-inflight-body-bytes",
                 "allowed: at least max_body_bytes",
             ],
         ),

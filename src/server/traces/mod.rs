@@ -189,7 +189,7 @@ impl HttpClient for Collector {
     }
 }
 
-/// What a collector says of a partial success, which must not be retried.
+/// The collector's message about a partial success, which must not be retried.
 async fn rejection(response: &mut reqwest::Response) -> Option<String> {
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.ok()? {

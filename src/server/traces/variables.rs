@@ -1,4 +1,4 @@
-//! The `OTEL_*` variables that the SDK reads otherwise than they are specified.
+//! The `OTEL_*` variables for which the SDK deviates from the specification.
 
 use opentelemetry_sdk::trace::Sampler;
 use percent_encoding::percent_decode_str;

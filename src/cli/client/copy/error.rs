@@ -25,7 +25,7 @@ pub(super) enum CopyError {
     Outdated(&'static str),
     #[error("the source and the target are the same stream")]
     Same,
-    #[error("the target must be Weir with cluster version 5 or later: only that can rule out duplicates")]
+    #[error("the target must be Weir with cluster version 5 or later, which is needed to rule out duplicates")]
     Unsupported,
     #[error("the signal handlers cannot be installed: {0}")]
     Signals(io::Error),

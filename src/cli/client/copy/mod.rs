@@ -130,7 +130,7 @@ pub(crate) async fn run(target: &Client, args: &CopyArgs) -> Result<(), ClientEr
 }
 
 impl Context<'_> {
-    /// Visits every stream. Fails only if no other stream would fare better.
+    /// Visits every stream. Fails only on an error that affects all of them.
     async fn pass(&self, transfers: &mut Transfers, pass: Pass) -> Result<(), CopyError> {
         // Only a cut-over must have the streams that were created during its last pass.
         if pass != Pass::Proof || self.args.follow {

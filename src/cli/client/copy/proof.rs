@@ -17,7 +17,7 @@ pub(super) struct Checkpoint {
     pub(super) target_incarnation: String,
 }
 
-/// What a true copy lacks of its source.
+/// What a verified copy lacks of its source.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Gaps {
     /// The source has later messages, or was closed.

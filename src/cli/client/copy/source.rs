@@ -161,8 +161,8 @@ impl<'a> Source<'a> {
         self.client.request(method, url).header(CACHE_CONTROL, "no-cache")
     }
 
-    /// Refuses a target that is the source's cluster under another address: there, a stream has the same incarnation on
-    /// both. If the target's login may not look at the sources, the first copy that is listed tells.
+    /// Rejects a target that is the source's cluster under another address, in which case a stream has the same
+    /// incarnation on both. If the target's token may not read the sources, the first listed copy reveals it instead.
     pub(super) async fn refuse_loop(&self, streams: &Streams, target: &Client) -> Result<(), CopyError> {
         if !self.may_list_copies.get() {
             return Ok(());

@@ -33,7 +33,7 @@ pub(super) enum State {
 pub(super) enum Pass {
     /// Copies what is new, and leaves the target of an unchanged source alone.
     Poll,
-    /// Looks at every target, too.
+    /// Also checks every target.
     Full,
     /// Changes nothing, and checks that what was copied is still the whole source.
     Proof,
@@ -109,11 +109,7 @@ impl Transfer {
                 return Err(error);
             }
             let delay = delays.next().unwrap_or_default().max(error.retry_after());
-            context.note(&format!(
-                "{}: {error}; trying again in {}",
-                self.name,
-                retry::show(delay)
-            ));
+            context.note(&format!("{}: {error}; retrying in {}", self.name, retry::show(delay)));
             sleep(delay).await;
         }
     }
