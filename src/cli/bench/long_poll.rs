@@ -11,7 +11,7 @@ use super::connection::Connection;
 use super::error::BenchError;
 use super::fan_out::{self, WriterArgs};
 use super::gate::Window;
-use super::note::Receiver;
+use super::message::Receiver;
 use super::options::Options;
 use super::target::{self, Progress};
 

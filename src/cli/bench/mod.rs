@@ -36,7 +36,7 @@ mod error;
 mod fan_out;
 mod gate;
 mod long_poll;
-mod note;
+mod message;
 mod options;
 mod pace;
 mod prepare;

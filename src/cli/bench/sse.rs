@@ -13,7 +13,7 @@ use super::connection::{Connection, Head};
 use super::error::BenchError;
 use super::fan_out::{self, WriterArgs};
 use super::gate::Window;
-use super::note::{Format, Receiver};
+use super::message::{Format, Receiver};
 use super::options::Options;
 use super::target;
 use super::threads::Start;

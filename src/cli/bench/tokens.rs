@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::error::BenchError;
-use super::note::Format;
+use super::message::Format;
 use super::options::{self, Options};
 use super::pace::Pace;
 use super::sse::Subscriber;

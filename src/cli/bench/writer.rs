@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::client::{Client, Failed, connect, unreachable_at};
 use super::connection::Connection;
 use super::error::BenchError;
-use super::note::{Format, Note};
+use super::message::{Format, Note};
 use super::pace::Pace;
 use super::target;
 use super::threads::Start;

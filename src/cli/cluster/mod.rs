@@ -20,10 +20,10 @@ mod admin_url;
 pub(crate) mod api;
 mod backup;
 mod backups;
+mod changes;
 mod download;
 mod erase;
 mod hash;
-mod orders;
 mod restore;
 mod scrub;
 mod show;
@@ -41,8 +41,8 @@ pub(crate) use admin_url::{AdminArgs, DEFAULT as DEFAULT_ADMIN_URL};
 
 use backup::BackupArgs;
 use backups::BackupsArgs;
+use changes::{MoveArgs, NodeArgs, ReplaceArgs, TransferArgs, WaitNodeArgs};
 use erase::EraseArgs;
-use orders::{MoveArgs, NodeArgs, ReplaceArgs, TransferArgs, WaitNodeArgs};
 use restore::RestoreArgs;
 use show::{GroupsArgs, StatusArgs};
 use tier::TierArgs;
@@ -111,13 +111,13 @@ impl ClusterArgs {
             Operation::Groups(args) if args.hash => hash::compare(client, json).await,
             Operation::Groups(_) => show::groups(client, json).await,
             Operation::Add => show::add(client, json).await,
-            Operation::Upgrade => orders::upgrade(client, json).await,
-            Operation::Transfer(args) => orders::transfer(client, args, json).await,
-            Operation::Move(args) => orders::move_replica(client, args, json).await,
-            Operation::Decommission(args) => orders::decommission(client, args, json).await,
-            Operation::Activate(args) => orders::activate(client, args, json).await,
-            Operation::Remove(args) => orders::remove(client, args, json).await,
-            Operation::Replace(args) => orders::replace(client, args, json).await,
+            Operation::Upgrade => changes::upgrade(client, json).await,
+            Operation::Transfer(args) => changes::transfer(client, args, json).await,
+            Operation::Move(args) => changes::move_replica(client, args, json).await,
+            Operation::Decommission(args) => changes::decommission(client, args, json).await,
+            Operation::Activate(args) => changes::activate(client, args, json).await,
+            Operation::Remove(args) => changes::remove(client, args, json).await,
+            Operation::Replace(args) => changes::replace(client, args, json).await,
             Operation::Backup(args) => backup::backup(client, args, json).await,
             Operation::Backups(args) => backups::backups(args, json),
             Operation::Scrub => scrub::scrub(client, json).await,

@@ -17,7 +17,7 @@ use crate::client::say;
 use super::child::{Announced, Event, Node};
 use super::first_steps::{self, Access};
 use super::plan::{NodePlan, plan};
-use super::turns::take_turns;
+use super::scheduling::take_turns;
 
 /// How long the nodes may take to end beyond their `drain_timeout`: their own time limit and a margin.
 const END_TIMEOUT: Duration = Duration::from_secs(15);

@@ -14,7 +14,7 @@ mod first_steps;
 mod many;
 mod one;
 mod plan;
-mod turns;
+mod scheduling;
 
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use weir_server::config::{Config, ConfigArgs};

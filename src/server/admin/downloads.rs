@@ -25,8 +25,8 @@ use tokio::time::{Instant, sleep_until};
 use weir_bucket::BucketError;
 
 use super::Admin;
+use super::changes::{Nothing, parse};
 use super::cluster::{node, number, response};
-use super::orders::{Nothing, parse};
 use super::problem::{Code, Problem};
 
 /// A piece ends with the frame that reaches this size. A download holds two pieces.

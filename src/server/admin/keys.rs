@@ -10,8 +10,8 @@ use serde_json::json;
 use weir_cluster::NextKey;
 
 use super::Admin;
+use super::changes::{Nothing, parse};
 use super::cluster::{node, response};
-use super::orders::{Nothing, parse};
 use super::problem::Problem;
 
 /// The route for replacing it.

@@ -19,6 +19,7 @@
 //! | `problem` | error responses of the admin API |
 
 mod browser;
+mod changes;
 mod cluster;
 mod console;
 mod downloads;
@@ -26,7 +27,6 @@ mod keys;
 mod login;
 mod metrics;
 mod object_storage;
-mod orders;
 mod policies;
 mod problem;
 mod streams;
@@ -162,7 +162,7 @@ pub(crate) fn router(
         .route("/metrics", get(metrics::render))
         .merge(cluster::routes())
         .merge(downloads::routes())
-        .merge(orders::routes())
+        .merge(changes::routes())
         .merge(object_storage::routes())
         .merge(subscriptions::routes())
         .merge(keys::routes())

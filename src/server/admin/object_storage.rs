@@ -16,8 +16,8 @@ use tokio::time::timeout;
 use weir_protocol::StreamName;
 
 use super::Admin;
+use super::changes::{Nothing, parse};
 use super::cluster::{node, number, response};
-use super::orders::{Nothing, parse};
 use super::problem::{Code, Problem};
 
 /// Blocks to restore arrive as one object: 8 MiB, one more block, and its index.

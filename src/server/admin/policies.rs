@@ -14,8 +14,8 @@ use weir_cluster::{Limits, Policy, PolicyState};
 use weir_protocol::input::Input;
 
 use super::Admin;
+use super::changes::parse;
 use super::cluster::{node, response};
-use super::orders::parse;
 use super::problem::{Code, Problem};
 use super::usage::{self, DEFAULT_LIMIT, parse_prefix, refuse_mistake, render_prefix};
 

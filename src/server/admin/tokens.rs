@@ -13,8 +13,8 @@ use weir_cluster::BackupToken;
 use weir_cluster::meta::{MetaCommand, TokenInfo};
 
 use super::Admin;
+use super::changes::{Nothing, parse};
 use super::cluster::{node, response};
-use super::orders::{Nothing, parse};
 use super::problem::{Code, Problem};
 
 /// Routes for tokens.
