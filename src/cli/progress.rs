@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressFinish};
 
-use crate::client::say;
+use crate::client::print_stderr;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -42,6 +42,6 @@ impl Progress {
 
     /// Prints a line that stays.
     pub(crate) fn note(&self, text: &str) {
-        self.bar.suspend(|| say(format_args!("weir: {text}")));
+        self.bar.suspend(|| print_stderr(format_args!("weir: {text}")));
     }
 }

@@ -9,7 +9,7 @@ use weir_auth::token::{self, SecretHash};
 use weir_auth::{Grant, MAX_EXPIRY, link};
 use weir_server::config;
 
-use crate::client::{Client, ClientError, DEFAULT_URL, Named, existing_stream, report, say};
+use crate::client::{Client, ClientError, DEFAULT_URL, Named, existing_stream, print_stderr, report};
 use crate::cluster::{AdminArgs, api};
 use crate::format::table;
 use crate::grants;
@@ -102,7 +102,7 @@ impl TokensArgs {
             Operation::Link(args) => self.link(args),
         };
         outcome.map_err(|error| match &error {
-            ClientError::Answered { title, .. } if title == NOT_SERVED => {
+            ClientError::ErrorResponse { title, .. } if title == NOT_SERVED => {
                 error.and("the server has no tokens, as it runs without --auth on")
             }
             _ => error,
@@ -131,7 +131,7 @@ impl TokensArgs {
             fields.insert("token".to_owned(), json!(token));
         }
         report(self.json, &response, &token)?;
-        say("store it now: the server keeps only its hash");
+        print_stderr("store it now: the server keeps only its hash");
         Ok(())
     }
 

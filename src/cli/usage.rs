@@ -56,7 +56,7 @@ impl UsageArgs {
         let client = self.admin.client()?;
         let query = [("prefix", self.prefix.as_str()), ("limit", &self.limit.to_string())];
         let response = client.send(client.list("/v1/usage", &query)).await?;
-        let (value, usage) = api::understand(&client, &response.body)?;
+        let (value, usage) = api::parse_response(&client, &response.body)?;
         report(self.json, &value, &describe(&usage))
     }
 }

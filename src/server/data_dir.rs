@@ -213,7 +213,7 @@ fn check(taken: DataDir, storage: Storage) -> Result<DataDir, DataDirError> {
         return Err(DataDirError::Unfinished { dir });
     }
     let wanted = storage.name();
-    match made_for(&dir, storage) {
+    match recorded_storage(&dir, storage) {
         Ok(found) if found == wanted => Ok(taken),
         Ok(found) => Err(DataDirError::OtherStorage { dir, found, wanted }),
         Err(cause) => Err(DataDirError::Unusable { dir, cause }),
@@ -250,7 +250,7 @@ fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
         }
         Err(TryLockError::Error(cause)) => return Err(unusable(cause)),
     }
-    match sign(&mut file) {
+    match write_pid(&mut file) {
         // Existing data can be served even from a full disk.
         Err(cause) if cause.kind() == io::ErrorKind::StorageFull => {}
         signed => signed.map_err(unusable)?,
@@ -301,7 +301,7 @@ impl DataDir {
 }
 
 /// Writes this process's id into the lock file. It is only for error messages; the lock itself is the kernel's.
-fn sign(file: &mut File) -> io::Result<()> {
+fn write_pid(file: &mut File) -> io::Result<()> {
     file.set_len(0)?;
     file.rewind()?;
     writeln!(file, "{}", std::process::id())
@@ -309,7 +309,7 @@ fn sign(file: &mut File) -> io::Result<()> {
 
 /// The kind of storage that the directory was created for. If none is recorded, records `storage`. An empty file is left by
 /// a process that died while writing it, and a directory without data may change its kind.
-fn made_for(dir: &Path, storage: Storage) -> io::Result<String> {
+fn recorded_storage(dir: &Path, storage: Storage) -> io::Result<String> {
     let path = dir.join(STORAGE_FILE);
     let found = match fs::read_to_string(&path) {
         Ok(text) => text.trim().to_owned(),

@@ -74,7 +74,7 @@ where
 {
     type Response = Response;
     type Error = Infallible;
-    type Future = Answer<S::Future>;
+    type Future = ResponseFuture<S::Future>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.service.poll_ready(cx)
@@ -82,7 +82,7 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         self.drain.0.last_request_ms.store(now_ms(), Ordering::Relaxed);
-        Answer {
+        ResponseFuture {
             has_header: request.version() < Version::HTTP_2,
             response: self.service.call(request),
             drain: self.drain.clone(),
@@ -92,13 +92,13 @@ where
 
 /// A pending response.
 #[derive(Debug)]
-pub(crate) struct Answer<F> {
+pub(crate) struct ResponseFuture<F> {
     response: F,
     has_header: bool,
     drain: Drain,
 }
 
-impl<F: Future<Output = Result<Response, Infallible>> + Unpin> Future for Answer<F> {
+impl<F: Future<Output = Result<Response, Infallible>> + Unpin> Future for ResponseFuture<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {

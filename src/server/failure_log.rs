@@ -23,10 +23,10 @@ struct Logged {
 
 impl FailureLog {
     /// Logs a failure with `peer`, unless the same one was logged recently.
-    pub(crate) fn note(&self, what: &'static str, whom: &str, error: &io::Error) {
+    pub(crate) fn record(&self, what: &'static str, peer: &str, error: &io::Error) {
         // Strip digits, as some errors contain the time.
         let cause = error.to_string().replace(|digit: char| digit.is_ascii_digit(), "");
-        let key = (whom.to_owned(), cause);
+        let key = (peer.to_owned(), cause);
         let mut all = self.0.lock();
         if let Some(logged) = all.get_mut(&key)
             && logged.at.elapsed() < INTERVAL
@@ -39,7 +39,7 @@ impl FailureLog {
             all.retain(|_, logged| logged.at.elapsed() < INTERVAL);
         }
         if all.len() < MAX_CAUSES {
-            tracing::warn!(address = whom, %error, since_the_last_line = more, "{what}");
+            tracing::warn!(address = peer, %error, since_the_last_line = more, "{what}");
             let at = Instant::now();
             all.insert(key, Logged { at, more: 0 });
         }

@@ -22,7 +22,7 @@ const MAX_BYTES: usize = 1024 * 1024;
 #[derive(Debug, Clone)]
 pub(crate) struct KeySet {
     /// A file's path or a URL.
-    pub(crate) place: String,
+    pub(crate) location: String,
     /// The CAs of the URL's server. By default those that the system trusts.
     pub(crate) authorities: Option<PathBuf>,
 }
@@ -38,16 +38,16 @@ pub(crate) fn pause_after(failures: u32) -> Duration {
 impl KeySet {
     /// Its text, or why it cannot be read.
     pub(crate) async fn read(&self) -> Result<Vec<u8>, String> {
-        let bytes = if self.place.contains("://") {
+        let bytes = if self.location.contains("://") {
             self.fetch().await?
         } else {
-            std::fs::read(&self.place).map_err(|error| format!("{} cannot be read: {error}", self.place))?
+            std::fs::read(&self.location).map_err(|error| format!("{} cannot be read: {error}", self.location))?
         };
         Ok(weir_tls::decode_text(&bytes).map_or(bytes, String::into_bytes))
     }
 
     async fn fetch(&self) -> Result<Vec<u8>, String> {
-        let url: reqwest::Url = self.place.parse().map_err(|_| "it is not a URL".to_owned())?;
+        let url: reqwest::Url = self.location.parse().map_err(|_| "it is not a URL".to_owned())?;
         let files = ClientFiles {
             authorities: self.authorities.clone(),
             identity: None,

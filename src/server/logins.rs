@@ -19,10 +19,10 @@ use weir_http::{Policies, TokenLease};
 
 use crate::config::{Config, Switch};
 use crate::key_set::{self, KeySet};
-use crate::secret_files::{MIN_TOKEN_CHARS, SecretFiles, Texts};
+use crate::secret_files::{Contents, MIN_TOKEN_CHARS, SecretFiles};
 
 /// How often it is checked whether a JWT named an unknown key.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
+const UNKNOWN_KEY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often the lease on the simple tokens is renewed within its term, so that a few attempts may fail.
 const RENEWALS_PER_LEASE: u32 = 6;
@@ -73,9 +73,9 @@ pub(crate) struct Logins {
     lease: Option<(TokenLease, Duration)>,
     files: SecretFiles,
     /// What was read from `files` at the start.
-    texts: Texts,
+    contents: Contents,
     /// Whether an attempt to read the JWKS has ended. Also true without one.
-    has_looked: watch::Sender<bool>,
+    jwks_attempted: watch::Sender<bool>,
 }
 
 impl Logins {
@@ -92,8 +92,8 @@ impl Logins {
             return Ok(None);
         }
         let files = SecretFiles::of(config);
-        let texts = files.read()?;
-        let secrets = texts.secrets()?;
+        let contents = files.read()?;
+        let secrets = contents.secrets()?;
         if files.is_empty() && config.key_set().is_none() {
             return Err(LoginsError::Nobody);
         }
@@ -131,8 +131,8 @@ impl Logins {
             lease: (!config.auth_token_staleness.is_zero())
                 .then(|| (TokenLease::lapsed(), config.auth_token_staleness)),
             files,
-            texts,
-            has_looked: watch::Sender::new(config.key_set().is_none()),
+            contents,
+            jwks_attempted: watch::Sender::new(config.key_set().is_none()),
         }))
     }
 
@@ -213,11 +213,11 @@ impl Logins {
 
     /// Keeps the operator's token and the secret that signs JWTs up to date. While they cannot be used, the last ones stay.
     async fn follow_files(&self) {
-        let mut last = Some(self.texts.clone());
+        let mut last = Some(self.contents.clone());
         loop {
             let changed = self.files.changed(last.as_ref()).await;
             let secrets = changed.as_ref().map_err(ToString::to_string);
-            let secrets = secrets.and_then(|texts| texts.secrets().map_err(|error| error.to_string()));
+            let secrets = secrets.and_then(|contents| contents.secrets().map_err(|error| error.to_string()));
             set_refused("secrets", secrets.is_err());
             match secrets {
                 Ok(secrets) => {
@@ -250,7 +250,7 @@ impl Logins {
                 Err(error) if has_keys => tracing::warn!(error, "auth_jwks cannot be used; keeping the previous keys"),
                 Err(error) => tracing::error!(error, "auth_jwks cannot be used; its JWTs are refused until it can"),
             }
-            self.has_looked.send_replace(true);
+            self.jwks_attempted.send_replace(true);
             let pause = key_set::pause_after(failures);
             match failures {
                 0 => drop(timeout(pause, self.key_missed()).await),
@@ -274,14 +274,18 @@ impl Logins {
         let misses_key = Arc::clone(&self.policy.borrow().jwt.misses_key);
         sleep(key_set::SHORTEST_PAUSE).await;
         while !misses_key.swap(false, Ordering::Relaxed) {
-            sleep(LOOK_PAUSE).await;
+            sleep(UNKNOWN_KEY_POLL_INTERVAL).await;
         }
     }
 
     /// Waits until the first attempt to read the JWKS has ended. Before that, valid JWTs would be refused.
-    pub(crate) async fn looked(&self) {
+    pub(crate) async fn first_jwks_attempt(&self) {
         // The sender lives as long as `self`.
-        let _ = self.has_looked.subscribe().wait_for(|has_looked| *has_looked).await;
+        let _ = self
+            .jwks_attempted
+            .subscribe()
+            .wait_for(|jwks_attempted| *jwks_attempted)
+            .await;
     }
 }
 

@@ -78,7 +78,7 @@ impl Connect for Dialer {
             match tls.connect(stream).await {
                 Ok(stream) => Ok(Encrypted::boxed(&tls, stream.into(), Some((refusals, address)))),
                 Err(error) => {
-                    refusals.note("TLS connection to another node failed", &address, &error);
+                    refusals.record("TLS connection to another node failed", &address, &error);
                     Err(error)
                 }
             }
@@ -130,7 +130,7 @@ impl AsyncRead for Encrypted {
             && let Some((refusals, address)) = self.refusals.take()
             && let Err(error) = result
         {
-            refusals.note("another node rejects this node's certificate", &address, error);
+            refusals.record("another node rejects this node's certificate", &address, error);
         }
         read
     }
@@ -206,7 +206,7 @@ async fn accept(listener: TcpListener, admission: Arc<Admission>, accepted: mpsc
                 Ok(connection) => drop(accepted.send(connection).await),
                 Err(error) => {
                     let what = "rejected a peer connection without a certificate of this cluster";
-                    admission.refusals.note(what, &from.ip().to_string(), &error);
+                    admission.refusals.record(what, &from.ip().to_string(), &error);
                 }
             }
         });

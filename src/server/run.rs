@@ -165,7 +165,7 @@ pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl Fn
             return Ok(());
         }
     };
-    if config.is_alone(mode) && exposure::has_others_elsewhere(&node.admin().nodes()) {
+    if config.is_standalone(mode) && exposure::has_others_elsewhere(&node.admin().nodes()) {
         let _ = timeout(CLOSE_TIMEOUT, node.close()).await;
         return Err(config.cut_off(&ports.bound).into());
     }
@@ -474,7 +474,7 @@ async fn ready(node: &Node, logins: Option<&Logins>) {
         sleep(READY_PAUSE).await;
     }
     if let Some(logins) = logins {
-        logins.looked().await;
+        logins.first_jwks_attempt().await;
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) struct SecretFiles {
 
 /// The files' text.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Texts {
+pub(crate) struct Contents {
     operator: Option<Vec<u8>>,
     jwt: Option<Vec<u8>>,
 }
@@ -53,21 +53,21 @@ impl SecretFiles {
     ///
     /// # Errors
     /// When one cannot be read.
-    pub(crate) fn read(&self) -> Result<Texts, LoginsError> {
+    pub(crate) fn read(&self) -> Result<Contents, LoginsError> {
         let one = |key, path: &Option<PathBuf>| path.as_deref().map(|path| read(key, path)).transpose();
-        Ok(Texts {
+        Ok(Contents {
             operator: one("auth_token_file", &self.operator)?,
             jwt: one("auth_jwt_secret_file", &self.jwt)?,
         })
     }
 
     /// Waits until the files have changed or become unreadable. `last` is `None` if they were unreadable before.
-    pub(crate) async fn changed(&self, last: Option<&Texts>) -> Result<Texts, LoginsError> {
+    pub(crate) async fn changed(&self, last: Option<&Contents>) -> Result<Contents, LoginsError> {
         loop {
             sleep(POLL_INTERVAL).await;
             let (files, known) = (self.clone(), last.cloned());
             match spawn_blocking(move || read_if_changed(known.as_ref(), || files.read())).await {
-                Ok(Ok(Some(texts))) => return Ok(texts),
+                Ok(Ok(Some(contents))) => return Ok(contents),
                 Ok(Err(error)) if last.is_some() => return Err(error),
                 _ => {}
             }
@@ -75,7 +75,7 @@ impl SecretFiles {
     }
 }
 
-impl Texts {
+impl Contents {
     /// Parses the files' contents.
     ///
     /// # Errors

@@ -50,24 +50,24 @@ pub(crate) fn start_logs(config: &Config) {
         LogFormat::Json => logs.json().flatten_event(true).init(),
     }
     std::panic::set_hook(Box::new(|panic| {
-        let place = panic.location().map(ToString::to_string).unwrap_or_default();
+        let location = panic.location().map(ToString::to_string).unwrap_or_default();
         let payload = panic.payload();
         let text = payload.downcast_ref::<&str>().copied();
         let cause = text
             .or(payload.downcast_ref::<String>().map(String::as_str))
             .unwrap_or("a panic without a message");
-        if is_redb(&place) {
+        if is_redb(&location) {
             // redb panics on an invalid page. The store's caller reports the consequences.
-            tracing::error!(%cause, %place, "a store is damaged");
+            tracing::error!(%cause, place = %location, "a store is damaged");
             return;
         }
-        tracing::error!(%cause, %place, backtrace = %std::backtrace::Backtrace::capture(), "a thread panicked");
+        tracing::error!(%cause, place = %location, backtrace = %std::backtrace::Backtrace::capture(), "a thread panicked");
     }));
 }
 
 /// Whether a source location is in redb, wherever cargo fetched it from.
-fn is_redb(place: &str) -> bool {
-    place.contains("/redb-") || place.contains("/redb/src/")
+fn is_redb(location: &str) -> bool {
+    location.contains("/redb-") || location.contains("/redb/src/")
 }
 
 /// Follows no-color.org: any non-empty `NO_COLOR` disables colours.

@@ -76,8 +76,8 @@ impl ClientsTls {
 
     /// Polls the files now, and returns their problem, if any.
     #[cfg(test)]
-    pub(crate) fn look(&self) -> Option<String> {
-        self.0.look()
+    pub(crate) fn poll(&self) -> Option<String> {
+        self.0.poll()
     }
 }
 
@@ -103,7 +103,7 @@ impl Loaded for Server {
         let unfit = |defect| TlsError::unfit(&self.files.certificate, defect);
         self.identity.check(Role::Server, now).map_err(unfit)?;
         previous.map_or(Ok(()), |previous| {
-            self.identity.check_succeeds(&previous.identity).map_err(unfit)
+            self.identity.check_replaces(&previous.identity).map_err(unfit)
         })
     }
 }

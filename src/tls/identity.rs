@@ -94,7 +94,7 @@ impl Identity {
 
     /// Checks that clients which accepted `previous` can accept this one. The server knows neither their CAs nor the
     /// host name that they use.
-    pub(crate) fn check_succeeds(&self, previous: &Self) -> Result<(), Defect> {
+    pub(crate) fn check_replaces(&self, previous: &Self) -> Result<(), Defect> {
         if previous.leaf().has_names() && !self.leaf().shares_name_with(previous.leaf()) {
             return Err(Defect::OtherNames);
         }

@@ -79,8 +79,8 @@ impl MembersTls {
 
     /// Polls the files now, and returns their problem, if any.
     #[cfg(test)]
-    pub(crate) fn look(&self) -> Option<String> {
-        self.configs.look()
+    pub(crate) fn poll(&self) -> Option<String> {
+        self.configs.poll()
     }
 
     /// Does the handshake as the node that connects. The caller sets a deadline.

@@ -45,7 +45,7 @@ pub(crate) struct Reloading<T> {
     load: Box<Load<T>>,
     current: watch::Sender<Arc<T>>,
     /// The contents that `current` was loaded from.
-    in_force: Mutex<Contents>,
+    loaded_from: Mutex<Contents>,
     /// The problem that was logged last, while it lasts.
     reported: Mutex<Option<String>>,
 }
@@ -74,7 +74,7 @@ impl<T: Loaded> Reloading<T> {
             paths,
             current: watch::Sender::new(Arc::new(load(&contents)?)),
             load: Box::new(load),
-            in_force: Mutex::new(contents),
+            loaded_from: Mutex::new(contents),
             reported: Mutex::default(),
         });
         reloading.report(Ok(()));
@@ -89,7 +89,7 @@ impl<T: Loaded> Reloading<T> {
             paths: Vec::new(),
             load: Box::new(|_| Err(TlsError::NoCertificate(PathBuf::new()))),
             current: watch::Sender::new(Arc::new(value)),
-            in_force: Mutex::default(),
+            loaded_from: Mutex::default(),
             reported: Mutex::default(),
         })
     }
@@ -99,14 +99,14 @@ impl<T: Loaded> Reloading<T> {
     }
 
     /// Loads changed files if they are suitable, and returns the remaining problem, if any. Blocks.
-    pub(crate) fn look(&self) -> Option<String> {
+    pub(crate) fn poll(&self) -> Option<String> {
         self.report(self.reload())
     }
 
     /// Refused files are tried again each time, as a certificate may become valid.
     fn reload(&self) -> Result<(), TlsError> {
-        let mut in_force = self.in_force.lock();
-        let Some(contents) = read_if_changed(Some(&*in_force), || read(&self.paths))? else {
+        let mut loaded_from = self.loaded_from.lock();
+        let Some(contents) = read_if_changed(Some(&*loaded_from), || read(&self.paths))? else {
             return Ok(());
         };
         let (new, current, now) = ((self.load)(&contents)?, self.current(), UnixTime::now());
@@ -118,7 +118,7 @@ impl<T: Loaded> Reloading<T> {
             }
         }
         self.current.send_replace(Arc::new(new));
-        *in_force = contents;
+        *loaded_from = contents;
         tracing::info!(purpose = self.purpose, "reloaded certificates");
         Ok(())
     }
@@ -186,6 +186,6 @@ async fn follow<T: Loaded>(reloading: Weak<Reloading<T>>) {
             return;
         };
         // Polling blocks on file reads and on the settle time.
-        let _ = tokio::task::spawn_blocking(move || reloading.look()).await;
+        let _ = tokio::task::spawn_blocking(move || reloading.poll()).await;
     }
 }

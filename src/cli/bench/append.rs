@@ -66,7 +66,7 @@ pub(super) fn run(args: &AppendArgs) -> Result<(), BenchError> {
         ("size", json!(args.size)),
         ("nodes", json!(streams.addresses.len())),
     ];
-    let work = report::Work {
+    let work = report::WorkloadInfo {
         name: "append",
         operations: "appends",
         rate: args.rate.rate,

@@ -62,7 +62,7 @@ pub(super) fn run(args: &CatchUpArgs) -> Result<(), BenchError> {
         ("size", json!(args.size)),
         ("nodes", json!(streams.addresses.len())),
     ];
-    let work = report::Work {
+    let work = report::WorkloadInfo {
         name: "catch-up",
         operations: "streams",
         rate: args.rate.rate,

@@ -57,7 +57,7 @@ pub(super) fn run(args: &CreateArgs) -> Result<(), BenchError> {
         ("size", json!(args.size)),
         ("nodes", json!(addresses.len())),
     ];
-    let work = report::Work {
+    let work = report::WorkloadInfo {
         name: "create",
         operations: "streams",
         rate: args.rate.rate,

@@ -59,7 +59,7 @@ pub(super) fn measure(
         ("size", json!(args.size)),
         ("nodes", json!(streams.addresses.len())),
     ];
-    let work = report::Work {
+    let work = report::WorkloadInfo {
         name,
         operations: "deliveries",
         rate: Some(args.rate),

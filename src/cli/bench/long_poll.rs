@@ -67,7 +67,7 @@ struct Reader {
 
 /// A reader's position.
 #[derive(Debug, Default)]
-struct Place {
+struct Position {
     offset: String,
     cursor: Option<String>,
 }
@@ -90,13 +90,13 @@ impl Reader {
     async fn follow(&mut self, window: &Window, first: Connection) {
         let mut link = Some(first);
         // The stream belongs to this run, so `-1` skips nothing.
-        let mut place = Place {
+        let mut position = Position {
             offset: "-1".to_owned(),
             cursor: None,
         };
         while !self.receiver.is_over {
             let patience = self.client.timeout + SILENCE;
-            let outcome = tokio::time::timeout(patience, self.poll(window, &mut link, &mut place)).await;
+            let outcome = tokio::time::timeout(patience, self.poll(window, &mut link, &mut position)).await;
             let Err(failed) = outcome.unwrap_or(Err(Failed::Timeout)) else {
                 continue;
             };
@@ -108,13 +108,18 @@ impl Reader {
         }
     }
 
-    async fn poll(&mut self, window: &Window, link: &mut Option<Connection>, place: &mut Place) -> Result<(), Failed> {
+    async fn poll(
+        &mut self,
+        window: &Window,
+        link: &mut Option<Connection>,
+        position: &mut Position,
+    ) -> Result<(), Failed> {
         let connection = match link {
             Some(connection) => connection,
             None => link.insert(connect(&self.address, BUFFER_BYTES).await?),
         };
-        let mut query = format!("offset={}&live=long-poll", place.offset);
-        if let Some(cursor) = &place.cursor {
+        let mut query = format!("offset={}&live=long-poll", position.offset);
+        if let Some(cursor) = &position.cursor {
             query = format!("{query}&cursor={cursor}");
         }
         let request = target::get(&self.address, &self.path, &query);
@@ -130,8 +135,8 @@ impl Reader {
             connection.body(&head, |bytes| page.extend_from_slice(bytes)).await?;
             self.receiver.take(window, &page);
         }
-        place.offset = progress.next_offset.ok_or(Failed::Wrong("no Stream-Next-Offset"))?;
-        place.cursor = progress.cursor;
+        position.offset = progress.next_offset.ok_or(Failed::Wrong("no Stream-Next-Offset"))?;
+        position.cursor = progress.cursor;
         if head.closes {
             *link = None;
         }

@@ -38,7 +38,7 @@ struct Token<'a> {
 
 /// The content of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Note {
+pub(super) struct Message {
     /// When it should have been sent, in nanoseconds since the clients began.
     pub(super) sent_nanos: u64,
     /// Its number in the stream, from 0.
@@ -47,7 +47,7 @@ pub(super) struct Note {
     pub(super) is_last: bool,
 }
 
-impl Note {
+impl Message {
     /// Encodes the message in `size` bytes, which are at least 48.
     pub(super) fn write(self, format: Format, size: usize, message: &mut Vec<u8>) {
         let flag = if self.is_last { 'L' } else { '-' };
@@ -105,7 +105,7 @@ impl Receiver {
             self.part.extend_from_slice(piece);
             bytes = rest;
             if self.part.len() == self.size {
-                self.message(Note::read(&self.part), window, now);
+                self.message(Message::read(&self.part), window, now);
                 self.part.clear();
             }
         }
@@ -119,11 +119,11 @@ impl Receiver {
             return;
         };
         for Token { token } in tokens {
-            self.message(Note::read(token.as_bytes()), window, now);
+            self.message(Message::read(token.as_bytes()), window, now);
         }
     }
 
-    fn message(&mut self, note: Option<Note>, window: &Window, now: Instant) {
+    fn message(&mut self, note: Option<Message>, window: &Window, now: Instant) {
         let mut tally = self.tally.lock();
         tally.seen += 1;
         let Some(note) = note else {
@@ -148,17 +148,17 @@ impl Receiver {
 mod tests {
     use super::*;
 
-    fn messages(notes: &[Note]) -> Vec<u8> {
+    fn messages(notes: &[Message]) -> Vec<u8> {
         let mut message = Vec::new();
-        let mut write = |note: &Note| {
+        let mut write = |note: &Message| {
             note.write(Format::Text, 48, &mut message);
             message.clone()
         };
         notes.iter().flat_map(&mut write).collect()
     }
 
-    fn note(number: u64, is_last: bool) -> Note {
-        Note {
+    fn note(number: u64, is_last: bool) -> Message {
+        Message {
             sent_nanos: 1_000_000,
             number,
             is_last,

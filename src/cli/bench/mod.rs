@@ -57,11 +57,11 @@ pub(crate) use error::BenchError;
 #[derive(Debug, Args)]
 pub(crate) struct BenchArgs {
     #[command(subcommand)]
-    work: Work,
+    work: Workload,
 }
 
 #[derive(Debug, Subcommand)]
-enum Work {
+enum Workload {
     Append(append::AppendArgs),
     CatchUp(catch_up::CatchUpArgs),
     LongPoll(long_poll::LongPollArgs),
@@ -75,12 +75,12 @@ impl BenchArgs {
     pub(crate) fn run(&self) -> Result<(), BenchError> {
         weir_server::open_files::raise_limit();
         match &self.work {
-            Work::Append(args) => append::run(args),
-            Work::CatchUp(args) => catch_up::run(args),
-            Work::LongPoll(args) => long_poll::run(args),
-            Work::Sse(args) => sse::run(args),
-            Work::Tokens(args) => tokens::run(args),
-            Work::Create(args) => create::run(args),
+            Workload::Append(args) => append::run(args),
+            Workload::CatchUp(args) => catch_up::run(args),
+            Workload::LongPoll(args) => long_poll::run(args),
+            Workload::Sse(args) => sse::run(args),
+            Workload::Tokens(args) => tokens::run(args),
+            Workload::Create(args) => create::run(args),
         }
     }
 }

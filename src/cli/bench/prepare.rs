@@ -67,7 +67,7 @@ impl Streams {
 /// When a server does not respond or refuses.
 pub(super) fn streams(options: &Options, count: u64, content_type: &str) -> Result<Streams, BenchError> {
     let addresses = options.addresses()?;
-    let maker = Arc::new(Maker {
+    let maker = Arc::new(Creator {
         target: options.target,
         prefix: options.prefix(),
         content_type: content_type.to_owned(),
@@ -78,7 +78,9 @@ pub(super) fn streams(options: &Options, count: u64, content_type: &str) -> Resu
     let runtime = Builder::new_current_thread().enable_all().build();
     let made = runtime.map_err(BenchError::Thread)?.block_on(async {
         let connections = 0..CONNECTIONS.min(count);
-        let mut makers: JoinSet<_> = connections.map(|index| make_some(Arc::clone(&maker), index)).collect();
+        let mut makers: JoinSet<_> = connections
+            .map(|index| create_share(Arc::clone(&maker), index))
+            .collect();
         let mut made = Vec::new();
         while let Some(some) = makers.join_next().await {
             made.extend(some.map_err(|_| BenchError::ThreadFailed)??);
@@ -91,7 +93,7 @@ pub(super) fn streams(options: &Options, count: u64, content_type: &str) -> Resu
     Ok(Streams { addresses, streams })
 }
 
-struct Maker {
+struct Creator {
     target: Target,
     prefix: String,
     content_type: String,
@@ -100,7 +102,7 @@ struct Maker {
     addresses: Vec<String>,
 }
 
-async fn make_some(maker: Arc<Maker>, index: u64) -> Result<Vec<(u64, Stream)>, BenchError> {
+async fn create_share(maker: Arc<Creator>, index: u64) -> Result<Vec<(u64, Stream)>, BenchError> {
     let nodes = maker.addresses.len();
     let mut connections: Vec<Option<Connection>> = (0..nodes).map(|_| None).collect();
     let mut made = Vec::new();
@@ -118,7 +120,7 @@ async fn make_some(maker: Arc<Maker>, index: u64) -> Result<Vec<(u64, Stream)>, 
     }
 }
 
-impl Maker {
+impl Creator {
     /// Creates a stream, trying `node` first. Returns the node that created it.
     async fn make(
         &self,
@@ -128,15 +130,15 @@ impl Maker {
     ) -> Result<usize, BenchError> {
         let mut last = String::new();
         for _ in 0..ATTEMPTS {
-            match self.try_make(path, node, &mut connections[node]).await {
-                Ok(Answer::Made) => return Ok(node),
-                Ok(Answer::Elsewhere(other)) => {
+            match self.try_create(path, node, &mut connections[node]).await {
+                Ok(CreateOutcome::Made) => return Ok(node),
+                Ok(CreateOutcome::Elsewhere(other)) => {
                     node = other;
                     "307".clone_into(&mut last);
                     continue;
                 }
-                Ok(Answer::Later(status)) => last = status.to_string(),
-                Ok(Answer::Refused(status)) => {
+                Ok(CreateOutcome::Later(status)) => last = status.to_string(),
+                Ok(CreateOutcome::Refused(status)) => {
                     last = status.to_string();
                     break;
                 }
@@ -154,7 +156,12 @@ impl Maker {
         })
     }
 
-    async fn try_make(&self, path: &str, node: usize, connection: &mut Option<Connection>) -> Result<Answer, Failed> {
+    async fn try_create(
+        &self,
+        path: &str,
+        node: usize,
+        connection: &mut Option<Connection>,
+    ) -> Result<CreateOutcome, Failed> {
         let address = &self.addresses[node];
         let connected = match connection {
             Some(connected) => connected,
@@ -172,13 +179,13 @@ impl Maker {
             *connection = None;
         }
         Ok(match head.status {
-            200 | 201 => Answer::Made,
+            200 | 201 => CreateOutcome::Made,
             307 => {
                 let other = location.and_then(|location| self.node_of(&location));
-                other.map_or(Answer::Refused(307), Answer::Elsewhere)
+                other.map_or(CreateOutcome::Refused(307), CreateOutcome::Elsewhere)
             }
-            429 | 500.. => Answer::Later(head.status),
-            status => Answer::Refused(status),
+            429 | 500.. => CreateOutcome::Later(head.status),
+            status => CreateOutcome::Refused(status),
         })
     }
 
@@ -247,7 +254,7 @@ impl Filler {
     }
 }
 
-enum Answer {
+enum CreateOutcome {
     Made,
     Elsewhere(usize),
     Later(u16),

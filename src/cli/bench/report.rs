@@ -12,7 +12,7 @@ use crate::format::size;
 
 /// The workload, besides the shared options.
 #[derive(Debug)]
-pub(super) struct Work {
+pub(super) struct WorkloadInfo {
     /// Its name on the command line.
     pub(super) name: &'static str,
     /// The name of its operations.
@@ -27,7 +27,7 @@ pub(super) struct Work {
 ///
 /// # Errors
 /// When stdout cannot be written to, or no operation succeeded.
-pub(super) fn print(options: &Options, work: &Work, measured: &Measured) -> Result<(), BenchError> {
+pub(super) fn print(options: &Options, work: &WorkloadInfo, measured: &Measured) -> Result<(), BenchError> {
     let mut out = io::stdout().lock();
     if options.json {
         writeln!(out, "{}", json(options, work, measured))?;
@@ -43,7 +43,7 @@ pub(super) fn print(options: &Options, work: &Work, measured: &Measured) -> Resu
 
 const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99_9", 0.999)];
 
-fn json(options: &Options, work: &Work, measured: &Measured) -> Value {
+fn json(options: &Options, work: &WorkloadInfo, measured: &Measured) -> Value {
     let tally = &measured.tally;
     let latency = &tally.latency;
     let mut micros: Map<String, Value> = QUANTILES
@@ -77,7 +77,7 @@ fn json(options: &Options, work: &Work, measured: &Measured) -> Value {
     })
 }
 
-fn text(options: &Options, work: &Work, measured: &Measured) -> String {
+fn text(options: &Options, work: &WorkloadInfo, measured: &Measured) -> String {
     let tally = &measured.tally;
     let settings: Vec<String> = work
         .settings

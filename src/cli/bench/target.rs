@@ -49,7 +49,7 @@ impl Target {
 }
 
 /// The `Authorization` header, with the token of `WEIR_TOKEN` or `WEIR_TOKEN_FILE`. Empty without one.
-static LOGIN: LazyLock<String> = LazyLock::new(|| {
+static AUTHORIZATION: LazyLock<String> = LazyLock::new(|| {
     let token = TokenArgs::from_environment()
         .find(false)
         .ok()
@@ -62,7 +62,7 @@ pub(super) fn request_with_body(method: &str, address: &str, path: &str, content
     let mut request = format!(
         "{method} {path} HTTP/1.1\r\nHost: {address}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\n{}\r\n",
         body.len(),
-        *LOGIN
+        *AUTHORIZATION
     )
     .into_bytes();
     request.extend_from_slice(body);
@@ -71,7 +71,11 @@ pub(super) fn request_with_body(method: &str, address: &str, path: &str, content
 
 /// Encodes a read.
 pub(super) fn get(address: &str, path: &str, query: &str) -> Vec<u8> {
-    format!("GET {path}?{query} HTTP/1.1\r\nHost: {address}\r\n{}\r\n", *LOGIN).into_bytes()
+    format!(
+        "GET {path}?{query} HTTP/1.1\r\nHost: {address}\r\n{}\r\n",
+        *AUTHORIZATION
+    )
+    .into_bytes()
 }
 
 /// What a response's headers tell a reader.

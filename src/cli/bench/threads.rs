@@ -19,10 +19,10 @@ use super::options::Options;
 use super::tally::{Shared, Tally};
 
 /// A running client.
-pub(super) type Work = Pin<Box<dyn Future<Output = Result<(), BenchError>> + Send>>;
+pub(super) type ClientFuture = Pin<Box<dyn Future<Output = Result<(), BenchError>> + Send>>;
 
 /// Starts a client.
-pub(super) type Start = Box<dyn FnOnce(Client) -> Work + Send>;
+pub(super) type Start = Box<dyn FnOnce(Client) -> ClientFuture + Send>;
 
 /// A client that repeats one operation.
 pub(super) fn client<O: Operation>(operation: O) -> Start {
@@ -55,7 +55,7 @@ pub(super) fn run(options: &Options, rate: Option<f64>, starts: Vec<Start>) -> R
     });
     let threads = usize::from(options.threads).min(clients);
     let tallies: Vec<Arc<Shared>> = (0..threads).map(|_| Arc::default()).collect();
-    let mut shares: Vec<Vec<Work>> = (0..threads).map(|_| Vec::new()).collect();
+    let mut shares: Vec<Vec<ClientFuture>> = (0..threads).map(|_| Vec::new()).collect();
     for (index, start) in starts.into_iter().enumerate() {
         shares[index % threads].push(start(Client {
             index,
@@ -71,7 +71,7 @@ pub(super) fn run(options: &Options, rate: Option<f64>, starts: Vec<Start>) -> R
         let sender = sender.clone();
         let thread = thread::Builder::new().name("bench".to_owned());
         // The receiver is gone if another thread has failed.
-        let work = move || drop(sender.send(work_off(share)));
+        let work = move || drop(sender.send(run_clients(share)));
         thread.spawn(work).map_err(BenchError::Thread)?;
     }
     drop(sender);
@@ -79,7 +79,7 @@ pub(super) fn run(options: &Options, rate: Option<f64>, starts: Vec<Start>) -> R
 }
 
 /// Runs one thread's clients.
-fn work_off(share: Vec<Work>) -> Result<(), BenchError> {
+fn run_clients(share: Vec<ClientFuture>) -> Result<(), BenchError> {
     let runtime = Builder::new_current_thread().enable_all().build();
     runtime.map_err(BenchError::Thread)?.block_on(async {
         let mut clients: JoinSet<_> = share.into_iter().collect();

@@ -64,7 +64,7 @@ pub(super) fn run(args: &TokensArgs) -> Result<(), BenchError> {
         ("size", json!(args.size)),
         ("nodes", json!(streams.addresses.len())),
     ];
-    let work = report::Work {
+    let work = report::WorkloadInfo {
         name: "tokens",
         operations: "deliveries",
         rate,

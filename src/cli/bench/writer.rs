@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::client::{Client, Failed, connect, unreachable_at};
 use super::connection::Connection;
 use super::error::BenchError;
-use super::message::{Format, Note};
+use super::message::{Format, Message};
 use super::pace::Pace;
 use super::target;
 use super::threads::Start;
@@ -70,7 +70,7 @@ impl Writer {
                 self.client.tally.lock().failed(Cow::Borrowed("not sent in time"), late);
                 return Ok(());
             }
-            let note = Note {
+            let note = Message {
                 sent_nanos: nanos(start.saturating_duration_since(window.opened)),
                 number: numbers[stream],
                 is_last: false,
@@ -88,7 +88,7 @@ impl Writer {
             }
         }
         for (stream, link) in links.iter_mut().enumerate() {
-            let note = Note {
+            let note = Message {
                 sent_nanos: 0,
                 number: numbers[stream],
                 is_last: true,

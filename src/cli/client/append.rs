@@ -75,7 +75,7 @@ pub(crate) async fn run(client: &Client, args: &AppendArgs) -> Result<(), Client
         is_argument,
     } = input::open(args.data.as_deref(), args.file.as_deref())?;
     if let Some(data) = args.data.as_deref().filter(|data| Path::new(data).is_file()) {
-        output::say(format!(
+        output::print_stderr(format!(
             "weir: this appends the text '{data}'; --file {data} appends the file"
         ));
     }
@@ -112,19 +112,25 @@ pub(crate) async fn run(client: &Client, args: &AppendArgs) -> Result<(), Client
     }
     bar.finish_and_clear();
     match pieces.was_one_array().filter(|_| !args.elements && upload.appends > 0) {
-        Some(false) => output::say("weir: the line is one message; --elements appends each element of its array"),
-        Some(true) => output::say("weir: each element of the array is a message; [[...]] appends an array as one"),
+        Some(false) => {
+            output::print_stderr("weir: the line is one message; --elements appends each element of its array")
+        }
+        Some(true) => {
+            output::print_stderr("weir: each element of the array is a message; [[...]] appends an array as one")
+        }
         None => {}
     }
     let names_encoding = upload.content_type.contains("charset") && !upload.content_type.contains("utf-8");
     if let Some(odd) = pieces.odd_text().filter(|_| !names_encoding) {
-        output::say(format!(
+        output::print_stderr(format!(
             "weir: the input {odd}, and is stored as it is; readers of {} expect plain UTF-8",
             upload.content_type
         ));
     }
     if split != Split::Json && args.data.as_deref().is_some_and(|data| data.ends_with('\r')) {
-        output::say("weir: the data ends with a carriage return, as in a script with Windows line ends; it is stored");
+        output::print_stderr(
+            "weir: the data ends with a carriage return, as in a script with Windows line ends; it is stored",
+        );
     }
     if args.close && !upload.closed {
         upload.close().await.map_err(|cause| upload.partly(cause))?;

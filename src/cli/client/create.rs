@@ -10,7 +10,7 @@ use weir_protocol::{StreamName, headers};
 use weir_server::config;
 
 use crate::client::error::ClientError;
-use crate::client::http::{Answer, Client};
+use crate::client::http::{Client, FullResponse};
 use crate::client::output;
 use crate::client::stream_name::{self, Named};
 
@@ -136,7 +136,9 @@ pub(crate) async fn run(client: &Client, args: &CreateArgs) -> Result<(), Client
     match client.send(request).await {
         Ok(response) => {
             if args.data.is_some() && response.status != StatusCode::CREATED {
-                output::say("weir: the stream already exists, so --data was not stored; use append to add to it");
+                output::print_stderr(
+                    "weir: the stream already exists, so --data was not stored; use append to add to it",
+                );
             }
             report(&args.name, &response, args.json)
         }
@@ -146,7 +148,7 @@ pub(crate) async fn run(client: &Client, args: &CreateArgs) -> Result<(), Client
 
 /// Adds both content types to the error if they differ. The server's response names neither.
 async fn with_types(client: &Client, args: &CreateArgs, error: ClientError) -> ClientError {
-    let ClientError::Answered { status, .. } = &error else {
+    let ClientError::ErrorResponse { status, .. } = &error else {
         return error;
     };
     let head = match *status {
@@ -161,7 +163,7 @@ async fn with_types(client: &Client, args: &CreateArgs, error: ClientError) -> C
 }
 
 /// Prints the result of a PUT.
-pub(crate) fn report(name: &StreamName, response: &Answer, json: bool) -> Result<(), ClientError> {
+pub(crate) fn report(name: &StreamName, response: &FullResponse, json: bool) -> Result<(), ClientError> {
     let created = response.status == StatusCode::CREATED;
     let next_offset = response.next_offset()?;
     let content_type = response.content_type().unwrap_or_default();

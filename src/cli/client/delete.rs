@@ -55,7 +55,7 @@ pub(crate) async fn run(client: &Client, args: &DeleteArgs) -> Result<(), Client
         let names = list::names(client, &prefix.value).await?;
         if names.is_empty() {
             stream_name::refuse_mistake(prefix)?;
-            output::say(format!("weir: no stream's name begins with '{}'", prefix.value));
+            output::print_stderr(format!("weir: no stream's name begins with '{}'", prefix.value));
         } else if !args.yes {
             ask(client, &names)?;
         }
@@ -65,16 +65,16 @@ pub(crate) async fn run(client: &Client, args: &DeleteArgs) -> Result<(), Client
 }
 
 fn ask(client: &Client, names: &[StreamName]) -> Result<(), ClientError> {
-    output::say(format!(
+    output::print_stderr(format!(
         "This deletes {} on {}:",
         count(names.len() as u64, "stream"),
         client.url()
     ));
     for (index, name) in names.iter().enumerate() {
         if index < SHOWN_NAMES || index + SHOWN_NAMES >= names.len() {
-            output::say(format!("  {name}"));
+            output::print_stderr(format!("  {name}"));
         } else if index == SHOWN_NAMES {
-            output::say("  ...");
+            output::print_stderr("  ...");
         }
     }
     confirm("Delete permanently?")
@@ -83,7 +83,7 @@ fn ask(client: &Client, names: &[StreamName]) -> Result<(), ClientError> {
 async fn delete_all(client: &Client, names: &[StreamName], json: bool) -> Result<(), ClientError> {
     let delete = async |name| {
         let request = || client.stream(Method::DELETE, name);
-        (name, retry::send(client, retry::READ_PATIENCE, request).await)
+        (name, retry::send(client, retry::READ_RETRY_TIME, request).await)
     };
     let mut results = stream::iter(names).map(delete).buffered(CONCURRENT_DELETES);
     let (mut left, mut failure) = (names.len(), None);
@@ -91,7 +91,7 @@ async fn delete_all(client: &Client, names: &[StreamName], json: bool) -> Result
         match result {
             // A missing stream has expired, or an attempt without a response has deleted it.
             Err(error) if error.exit() != Exit::NotFound => {
-                output::say(format!("weir: {error}"));
+                output::print_stderr(format!("weir: {error}"));
                 failure.get_or_insert(error.exit());
                 if error.is_transient() {
                     break;

@@ -49,7 +49,7 @@ pub(crate) enum ClientError {
     },
     /// The server responded with an error.
     #[error("{title}{}{detail}", if detail.is_empty() { "" } else { ": " })]
-    Answered {
+    ErrorResponse {
         /// The status.
         status: StatusCode,
         /// The protocol's code, where it has one: of the control paths.
@@ -166,7 +166,7 @@ impl ClientError {
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::Unreachable { .. } => true,
-            Self::Answered { status, .. } => matches!(
+            Self::ErrorResponse { status, .. } => matches!(
                 *status,
                 StatusCode::REQUEST_TIMEOUT
                     | StatusCode::TOO_MANY_REQUESTS
@@ -182,7 +182,7 @@ impl ClientError {
 
     /// Adds to the details of a response.
     pub(crate) fn and(mut self, more: &str) -> Self {
-        if let Self::Answered { detail, .. } = &mut self {
+        if let Self::ErrorResponse { detail, .. } = &mut self {
             let separator = if detail.is_empty() { "" } else { "; " };
             detail.push_str(separator);
             detail.push_str(more);
@@ -193,15 +193,15 @@ impl ClientError {
     /// The status, if the server responded.
     pub(crate) fn status(&self) -> Option<StatusCode> {
         match self {
-            Self::Answered { status, .. } => Some(*status),
+            Self::ErrorResponse { status, .. } => Some(*status),
             _ => None,
         }
     }
 
-    /// See `Answered`.
+    /// See `ErrorResponse`.
     pub(crate) fn code(&self) -> Option<&str> {
         match self {
-            Self::Answered { code, .. } => code.as_deref(),
+            Self::ErrorResponse { code, .. } => code.as_deref(),
             _ => None,
         }
     }
@@ -209,7 +209,7 @@ impl ClientError {
     /// How long the server asks to wait before a retry.
     pub(crate) fn retry_after(&self) -> Option<Duration> {
         match self {
-            Self::Answered { retry_after, .. } => *retry_after,
+            Self::ErrorResponse { retry_after, .. } => *retry_after,
             _ => None,
         }
     }
@@ -221,7 +221,7 @@ impl ClientError {
                 Exit::Usage
             }
             Self::Unreachable { .. } | Self::Untrusted { .. } => Exit::Unreachable,
-            Self::Answered { status, .. } => match *status {
+            Self::ErrorResponse { status, .. } => match *status {
                 StatusCode::NOT_FOUND | StatusCode::GONE => Exit::NotFound,
                 StatusCode::FORBIDDEN | StatusCode::CONFLICT => Exit::Conflict,
                 StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => Exit::ServerFailed,

@@ -11,7 +11,7 @@ use weir_server::is_this_machine;
 use weir_server::text::{self, Place};
 
 use crate::client::error::ClientError;
-use crate::client::problem::{self, Asked};
+use crate::client::problem::{self, Requested};
 use crate::client::token::{Found, TokenArgs};
 use crate::trust::TrustArgs;
 
@@ -38,7 +38,7 @@ pub(crate) struct Client {
 
 /// A successful response.
 #[derive(Debug, Clone)]
-pub(crate) struct Answer {
+pub(crate) struct FullResponse {
     pub(crate) status: StatusCode,
     headers: HeaderMap,
     pub(crate) body: Bytes,
@@ -152,7 +152,7 @@ impl Client {
     }
 
     /// A POST to the admin API whose response may take any time.
-    pub(crate) fn long_order(&self, path: &str) -> RequestBuilder {
+    pub(crate) fn long_post(&self, path: &str) -> RequestBuilder {
         self.live.post(self.resource(path))
     }
 
@@ -187,11 +187,11 @@ impl Client {
     ///
     /// # Errors
     /// When there is no response, or one without a success status.
-    pub(crate) async fn send(&self, request: RequestBuilder) -> Result<Answer, ClientError> {
+    pub(crate) async fn send(&self, request: RequestBuilder) -> Result<FullResponse, ClientError> {
         let mut response = self.begin(request).await?;
         let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
         let body = response.bytes().await.map_err(|error| self.broken(&error))?;
-        Ok(Answer { status, headers, body })
+        Ok(FullResponse { status, headers, body })
     }
 
     /// Sends a request once, and returns the response before its body has arrived.
@@ -200,7 +200,7 @@ impl Client {
         let (http, request) = request.build_split();
         let request = request.map_err(|error| unsendable(&error))?;
         let offset = request.url().query_pairs().find(|(key, _)| key == "offset");
-        let asked = Asked {
+        let requested = Requested {
             stream: self.stream_of(request.url()),
             offset: offset.map(|(_, value)| value.into_owned()),
             headers: request.headers().clone(),
@@ -212,7 +212,7 @@ impl Client {
         }
         let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
         let body = response.bytes().await.map_err(broken)?;
-        let refusal = problem::answered(status, &headers, &body, &asked);
+        let refusal = problem::from_response(status, &headers, &body, &requested);
         let refusal = match &self.unreadable {
             Some(unreadable) if status == StatusCode::UNAUTHORIZED => refusal.and(unreadable),
             _ => refusal,
@@ -227,7 +227,7 @@ impl Client {
     async fn reason(&self, mut url: Url) -> Option<ClientError> {
         url.query_pairs_mut().append_pair("offset", "now");
         let refusal = Box::pin(self.begin(self.http.get(url))).await.err();
-        refusal.filter(|error| matches!(error, ClientError::Answered { .. }))
+        refusal.filter(|error| matches!(error, ClientError::ErrorResponse { .. }))
     }
 
     /// Converts the error of a missing or incomplete response.
@@ -236,7 +236,7 @@ impl Client {
     }
 }
 
-impl Answer {
+impl FullResponse {
     /// The status and headers of a response whose body is still to come.
     pub(super) fn head_of(response: &Response) -> Self {
         Self {
@@ -262,7 +262,7 @@ impl Answer {
     }
 
     /// Whether a header's value is `true`.
-    pub(crate) fn says(&self, name: &str) -> bool {
+    pub(crate) fn is_true(&self, name: &str) -> bool {
         self.header(name)
             .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
@@ -284,7 +284,7 @@ impl Answer {
 
     /// Whether the stream is closed.
     pub(crate) fn closed(&self) -> bool {
-        self.says(headers::STREAM_CLOSED)
+        self.is_true(headers::STREAM_CLOSED)
     }
 
     /// Whether messages of this content type are JSON values.

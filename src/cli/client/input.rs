@@ -13,25 +13,25 @@ use crate::client::error::ClientError;
 /// An input that can tell whether its writer pauses.
 pub(super) trait Input: Read {
     /// Waits until there is more to read, or the input ends. Returns false if nothing arrived by `deadline`.
-    fn goes_on(&self, deadline: Instant) -> bool;
+    fn wait_readable(&self, deadline: Instant) -> bool;
 }
 
 impl<I: Input + ?Sized> Input for Box<I> {
-    fn goes_on(&self, deadline: Instant) -> bool {
-        (**self).goes_on(deadline)
+    fn wait_readable(&self, deadline: Instant) -> bool {
+        (**self).wait_readable(deadline)
     }
 }
 
 /// An argument is always complete.
 impl Input for io::Cursor<String> {
-    fn goes_on(&self, _: Instant) -> bool {
+    fn wait_readable(&self, _: Instant) -> bool {
         true
     }
 }
 
 /// A regular file always has more data, or ends.
 impl Input for File {
-    fn goes_on(&self, deadline: Instant) -> bool {
+    fn wait_readable(&self, deadline: Instant) -> bool {
         let left = deadline.saturating_duration_since(Instant::now());
         let timeout = Timespec {
             tv_sec: left.as_secs().try_into().unwrap_or(i64::MAX),

@@ -49,7 +49,7 @@ pub(crate) use create::RetentionArgs;
 pub(crate) use error::ClientError;
 pub(crate) use http::{Client, in_incarnation, server_address};
 pub(crate) use list::{Listing, each_page, print_lines};
-pub(crate) use output::{page as print_page, report, say};
+pub(crate) use output::{page as print_page, print_stderr, report};
 pub(crate) use pages::Pages;
 pub(crate) use retry::delays;
 pub(crate) use stream_name::{Named, existing as existing_stream};

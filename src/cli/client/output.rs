@@ -26,7 +26,7 @@ pub(crate) fn report(json: bool, value: &Value, text: &str) -> Result<(), Client
 }
 
 /// Prints a message on stderr. Failures are ignored, as stderr may be closed.
-pub(crate) fn say(text: impl Display) {
+pub(crate) fn print_stderr(text: impl Display) {
     let _ = writeln!(io::stderr(), "{}", text::shown_lines(&text.to_string()));
 }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use weir_protocol::{StreamName, headers};
 
 use crate::client::error::ClientError;
-use crate::client::http::{Answer, Client, in_incarnation};
+use crate::client::http::{Client, FullResponse, in_incarnation};
 use crate::client::retry;
 
 /// Reads from an offset to the tail.
@@ -72,7 +72,7 @@ impl<'a> Pages<'a> {
             in_incarnation(read, self.incarnation.as_deref())
         };
         let response = if self.begun {
-            retry::send(self.client, retry::READ_PATIENCE, request).await?
+            retry::send(self.client, retry::READ_RETRY_TIME, request).await?
         } else {
             retry::begin(self.client, request).await?
         };
@@ -84,14 +84,14 @@ impl<'a> Pages<'a> {
         }))
     }
 
-    fn advance(&mut self, response: &Answer) -> Result<(), ClientError> {
+    fn advance(&mut self, response: &FullResponse) -> Result<(), ClientError> {
         self.offset = response.next_offset()?;
         self.closed = response.closed();
         if self.incarnation.is_none() {
             self.incarnation = response.incarnation().map(ToOwned::to_owned);
         }
         // A server may send nothing without saying that this is the tail. It must not be asked for ever.
-        self.done = self.closed || response.says(headers::STREAM_UP_TO_DATE) || response.body.is_empty();
+        self.done = self.closed || response.is_true(headers::STREAM_UP_TO_DATE) || response.body.is_empty();
         Ok(())
     }
 }

@@ -51,13 +51,13 @@ const LONGEST_TEXT: usize = 200;
 
 /// What the refused request asked for.
 #[derive(Debug, Default)]
-pub(super) struct Asked {
+pub(super) struct Requested {
     pub(super) stream: Option<StreamName>,
     pub(super) offset: Option<String>,
     pub(super) headers: HeaderMap,
 }
 
-impl Asked {
+impl Requested {
     /// The value that a problem of this type is about.
     fn refused(&self, kind: &str) -> Option<&str> {
         let header = |name: &str| self.headers.get(name)?.to_str().ok();
@@ -74,10 +74,15 @@ impl Asked {
 }
 
 /// Converts an error response.
-pub(super) fn answered(status: StatusCode, headers: &HeaderMap, body: &[u8], asked: &Asked) -> ClientError {
+pub(super) fn from_response(
+    status: StatusCode,
+    headers: &HeaderMap,
+    body: &[u8],
+    requested: &Requested,
+) -> ClientError {
     let document = serde_json::from_slice(body);
     let document = document.or_else(|_| serde_json::from_slice::<Control>(body).map(Document::from));
-    let mut problem = document.unwrap_or_else(|_| plain(status, body, asked.stream.as_ref()));
+    let mut problem = document.unwrap_or_else(|_| plain(status, body, requested.stream.as_ref()));
     // The server avoids 403 only for the sake of other producers.
     let status = if problem.kind.ends_with(":producer-forbidden") {
         StatusCode::FORBIDDEN
@@ -89,10 +94,10 @@ pub(super) fn answered(status: StatusCode, headers: &HeaderMap, body: &[u8], ask
         problem.detail.clear();
     }
     let quoted = |value: &str| Some(format!("'{value}'")).filter(|quoted| !problem.detail.contains(quoted));
-    let name = asked.stream.as_ref().and_then(|name| quoted(name.as_str()));
-    let refused = asked.refused(&problem.kind).and_then(quoted);
+    let name = requested.stream.as_ref().and_then(|name| quoted(name.as_str()));
+    let refused = requested.refused(&problem.kind).and_then(quoted);
     let is_missing = matches!(status, StatusCode::NOT_FOUND);
-    let hint = match &asked.stream {
+    let hint = match &requested.stream {
         Some(name) if is_missing => input::stream(name.as_str())
             .ok()
             .and_then(|name| name.advice)
@@ -117,7 +122,7 @@ pub(super) fn answered(status: StatusCode, headers: &HeaderMap, body: &[u8], ask
     let seconds = headers
         .get(RETRY_AFTER)
         .and_then(|value| value.to_str().ok()?.parse().ok());
-    ClientError::Answered {
+    ClientError::ErrorResponse {
         status,
         code: problem.code,
         title,
@@ -176,25 +181,28 @@ fn plain(status: StatusCode, body: &[u8], stream: Option<&StreamName>) -> Docume
 mod tests {
     use super::*;
 
-    fn told(status: StatusCode, body: &str, stream: Option<&str>) -> String {
-        let mut asked = Asked {
+    fn message_of(status: StatusCode, body: &str, stream: Option<&str>) -> String {
+        let mut requested = Requested {
             stream: stream.map(|name| StreamName::new(name).unwrap()),
             offset: Some("0".to_owned()),
-            ..Asked::default()
+            ..Requested::default()
         };
-        asked.headers.insert(CONTENT_TYPE, "json".parse().unwrap());
-        answered(status, &HeaderMap::new(), body.as_bytes(), &asked).to_string()
+        requested.headers.insert(CONTENT_TYPE, "json".parse().unwrap());
+        from_response(status, &HeaderMap::new(), body.as_bytes(), &requested).to_string()
     }
 
     #[test]
     fn a_problem_is_told_once_and_names_the_stream() {
         let missing = r#"{"type":"urn:weir:problem:stream-not-found","title":"The stream does not exist","status":404,"detail":"the stream does not exist"}"#;
         let told_missing = "The stream does not exist: 'x'";
-        assert_eq!(told(StatusCode::NOT_FOUND, missing, Some("x")), told_missing);
-        assert_eq!(told(StatusCode::NOT_FOUND, "", Some("x")), told_missing);
-        assert_eq!(told(StatusCode::NOT_FOUND, missing, None), "The stream does not exist");
+        assert_eq!(message_of(StatusCode::NOT_FOUND, missing, Some("x")), told_missing);
+        assert_eq!(message_of(StatusCode::NOT_FOUND, "", Some("x")), told_missing);
+        assert_eq!(
+            message_of(StatusCode::NOT_FOUND, missing, None),
+            "The stream does not exist"
+        );
         let advised = "The stream does not exist: 'v1/stream/x'; a stream's name is what follows /v1/stream/: 'x'";
-        assert_eq!(told(StatusCode::NOT_FOUND, "", Some("v1/stream/x")), advised);
+        assert_eq!(message_of(StatusCode::NOT_FOUND, "", Some("v1/stream/x")), advised);
     }
 
     #[test]
@@ -212,14 +220,14 @@ mod tests {
             ),
         ] {
             let body = format!(r#"{{"type":"urn:weir:problem:{kind}","title":"{title}","detail":"it is odd"}}"#);
-            assert_eq!(told(StatusCode::BAD_REQUEST, &body, Some("x")), expected);
+            assert_eq!(message_of(StatusCode::BAD_REQUEST, &body, Some("x")), expected);
         }
     }
 
     #[test]
     fn a_refusal_of_a_control_path_is_told_by_its_message() {
         let refused = br#"{"error":{"code":"FENCED","message":"the wake is over"}}"#;
-        let error = answered(StatusCode::CONFLICT, &HeaderMap::new(), refused, &Asked::default());
+        let error = from_response(StatusCode::CONFLICT, &HeaderMap::new(), refused, &Requested::default());
         assert_eq!(
             (error.to_string().as_str(), error.code()),
             ("the wake is over", Some("FENCED"))
@@ -244,7 +252,7 @@ mod tests {
                 "stream 'x': HTTP 503 Service Unavailable: the server is temporarily unavailable",
             ),
         ] {
-            assert_eq!(told(status, body, stream), expected);
+            assert_eq!(message_of(status, body, stream), expected);
         }
     }
 }

@@ -39,7 +39,7 @@ pub(crate) async fn run(client: &Client, args: &ReadArgs) -> Result<(), ClientEr
     }
     if args.show_offset {
         let closed = if pages.closed { " (closed)" } else { "" };
-        output::say(format!("next offset: {}{closed}", pages.offset));
+        output::print_stderr(format!("next offset: {}{closed}", pages.offset));
     }
     Ok(())
 }

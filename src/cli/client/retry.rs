@@ -6,7 +6,7 @@ use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder, Retrya
 use reqwest::RequestBuilder;
 
 use crate::client::error::ClientError;
-use crate::client::http::{Answer, Client};
+use crate::client::http::{Client, FullResponse};
 use crate::client::output;
 
 const FIRST_DELAY: Duration = Duration::from_millis(100);
@@ -14,7 +14,7 @@ const FIRST_DELAY: Duration = Duration::from_millis(100);
 const LONGEST_DELAY: Duration = Duration::from_secs(1);
 
 /// How long reads are retried.
-pub(crate) const READ_PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const READ_RETRY_TIME: Duration = Duration::from_secs(30);
 
 fn policy() -> ExponentialBuilder {
     ExponentialBuilder::default()
@@ -38,15 +38,15 @@ pub(crate) async fn send(
     client: &Client,
     patience: Duration,
     request: impl Fn() -> RequestBuilder,
-) -> Result<Answer, ClientError> {
+) -> Result<FullResponse, ClientError> {
     send_while(client, patience, request, ClientError::is_transient).await
 }
 
 /// Sends the first request of a read-only command. Retries if the server is temporarily unavailable, as during an
 /// election. An unreachable server is reported at once.
-pub(crate) async fn begin(client: &Client, request: impl Fn() -> RequestBuilder) -> Result<Answer, ClientError> {
+pub(crate) async fn begin(client: &Client, request: impl Fn() -> RequestBuilder) -> Result<FullResponse, ClientError> {
     let is_there = |error: &ClientError| error.is_transient() && !matches!(error, ClientError::Unreachable { .. });
-    send_while(client, READ_PATIENCE, request, is_there).await
+    send_while(client, READ_RETRY_TIME, request, is_there).await
 }
 
 async fn send_while(
@@ -54,7 +54,7 @@ async fn send_while(
     patience: Duration,
     request: impl Fn() -> RequestBuilder,
     is_worth_it: impl FnMut(&ClientError) -> bool,
-) -> Result<Answer, ClientError> {
+) -> Result<FullResponse, ClientError> {
     if patience.is_zero() {
         return client.send(request()).await;
     }
@@ -62,7 +62,7 @@ async fn send_while(
         .retry(policy().with_total_delay(Some(patience)))
         .when(is_worth_it)
         .adjust(|error, delay| delay.map(|delay| delay.max(error.retry_after().unwrap_or_default())))
-        .notify(|error, delay| output::say(format!("weir: {error}; retrying in {}", show(delay))))
+        .notify(|error, delay| output::print_stderr(format!("weir: {error}; retrying in {}", show(delay))))
         .await
 }
 

@@ -183,7 +183,7 @@ impl<R: Input> Pieces<R> {
             let is_beginning = self.split == Split::Json && self.read_bytes == 0;
             let patience = if is_beginning { BEGINNING } else { Duration::ZERO };
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + patience);
-            self.paused = !self.ended && !self.input.goes_on(deadline);
+            self.paused = !self.ended && !self.input.wait_readable(deadline);
             if self.ended || self.paused || self.buffer.len() >= target {
                 return Ok(());
             }
@@ -259,7 +259,7 @@ mod tests {
     struct Portions<'a>(&'a [u8], usize, bool);
 
     impl Input for Portions<'_> {
-        fn goes_on(&self, _: Instant) -> bool {
+        fn wait_readable(&self, _: Instant) -> bool {
             self.2
         }
     }

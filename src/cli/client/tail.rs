@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use weir_protocol::{Offset, StreamName, headers};
 
 use crate::client::error::ClientError;
-use crate::client::http::{Answer, Client, in_incarnation, is_text};
+use crate::client::http::{Client, FullResponse, in_incarnation, is_text};
 use crate::client::pages::Pages;
 use crate::client::stream_name::{self, Named};
 use crate::client::{offset, output, retry};
@@ -63,12 +63,12 @@ const FIRST_WINDOW: u64 = 64 * 1024;
 const LARGEST_WINDOW: u64 = 64 * 1024 * 1024;
 
 /// The position where following begins.
-struct Place {
+struct Position {
     offset: String,
     closed: bool,
 }
 
-impl From<Pages<'_>> for Place {
+impl From<Pages<'_>> for Position {
     fn from(pages: Pages<'_>) -> Self {
         Self {
             offset: pages.offset,
@@ -87,19 +87,19 @@ pub(crate) async fn run(client: &Client, args: &TailArgs) -> Result<(), ClientEr
         wraps_bytes: args.json && !head.is_json(),
     };
     let is_text = head.content_type().is_some_and(|kind| is_text(&kind));
-    let place = match (&args.offset, args.lines) {
+    let position = match (&args.offset, args.lines) {
         (Some(typed), _) if typed != "now" => tail.from(&offset::resolve(client, &args.name, typed).await?, 0).await?,
         (None, Lines::Without(count)) => tail.from("-1", count).await?,
         (None, Lines::Last(count @ 1..)) if tail.is_json => tail.last_messages(count).await?,
         (None, Lines::Last(count @ 1..)) => tail.last_lines(count, &head.next_offset()?, is_text).await?,
         // Not the server's `now`: if that response got lost, so would all messages appended meanwhile.
-        _ => Place {
+        _ => Position {
             offset: head.next_offset()?,
             closed: false,
         },
     };
-    if args.follow && !place.closed {
-        Follower::new(tail, place).run().await?;
+    if args.follow && !position.closed {
+        Follower::new(tail, position).run().await?;
     }
     Ok(())
 }
@@ -139,7 +139,7 @@ impl<'a> Tail<'a> {
     }
 
     /// Prints everything from `offset` on, except for the first `without` lines.
-    async fn from(&self, offset: &str, mut without: usize) -> Result<Place, ClientError> {
+    async fn from(&self, offset: &str, mut without: usize) -> Result<Position, ClientError> {
         let mut pages = self.pages(offset);
         while let Some(page) = pages.next().await? {
             if without == 0 {
@@ -162,7 +162,7 @@ impl<'a> Tail<'a> {
     }
 
     /// Prints the last `count` messages. A server that ignores `tail` sends more.
-    async fn last_messages(&self, count: usize) -> Result<Place, ClientError> {
+    async fn last_messages(&self, count: usize) -> Result<Position, ClientError> {
         let mut pages = Pages::last(self.client, self.name, count).of(self.incarnation);
         let mut last = VecDeque::new();
         while let Some(page) = pages.next().await? {
@@ -175,7 +175,7 @@ impl<'a> Tail<'a> {
 
     /// Prints the last `count` lines, reading back from the tail in growing steps. A stream of another type may still
     /// contain text. If it does not, a message on stderr says so.
-    async fn last_lines(&self, count: usize, tail: &str, is_text: bool) -> Result<Place, ClientError> {
+    async fn last_lines(&self, count: usize, tail: &str, is_text: bool) -> Result<Position, ClientError> {
         let mut window = FIRST_WINDOW;
         loop {
             let mut start = start_of_window(tail, window);
@@ -197,7 +197,7 @@ impl<'a> Tail<'a> {
             let is_binary = !is_text && !looks_like_text(&text);
             if is_binary || begin > 0 || start == "-1" || window >= LARGEST_WINDOW {
                 if is_binary {
-                    output::say(format!(
+                    output::print_stderr(format!(
                         "weir: '{}' is not text, so it has no last lines; --offset -1 prints all of it",
                         self.name
                     ));
@@ -240,31 +240,31 @@ fn begin_of_last_lines(text: &[u8], count: usize) -> usize {
 /// Prints new messages until the stream is closed.
 struct Follower<'a> {
     tail: Tail<'a>,
-    place: Place,
+    position: Position,
     cursor: Option<String>,
     /// The backoff while the server is unreachable.
     outage: Option<ExponentialBackoff>,
 }
 
 impl<'a> Follower<'a> {
-    fn new(tail: Tail<'a>, place: Place) -> Self {
+    fn new(tail: Tail<'a>, position: Position) -> Self {
         Self {
             tail,
-            place,
+            position,
             cursor: None,
             outage: None,
         }
     }
 
     async fn run(mut self) -> Result<(), ClientError> {
-        while !self.place.closed {
+        while !self.position.closed {
             let Tail {
                 client,
                 name,
                 incarnation,
                 ..
             } = self.tail;
-            let request = client.long_poll(name, &self.place.offset, self.cursor.as_deref());
+            let request = client.long_poll(name, &self.position.offset, self.cursor.as_deref());
             match client.send(in_incarnation(request, incarnation)).await {
                 Ok(response) => self.take(&response)?,
                 Err(error) if error.is_transient() => self.wait(&error).await,
@@ -275,23 +275,23 @@ impl<'a> Follower<'a> {
     }
 
     /// Prints a response. It is always complete, so nothing is printed twice.
-    fn take(&mut self, response: &Answer) -> Result<(), ClientError> {
+    fn take(&mut self, response: &FullResponse) -> Result<(), ClientError> {
         if self.outage.take().is_some() {
-            output::say(format!("weir: reconnected, resuming at {}", self.place.offset));
+            output::print_stderr(format!("weir: reconnected, resuming at {}", self.position.offset));
         }
         let next_offset = response.next_offset()?;
         if response.status != StatusCode::NO_CONTENT {
             self.tail.print_page(&response.body)?;
         }
-        self.place.offset = next_offset;
-        self.place.closed = response.closed();
+        self.position.offset = next_offset;
+        self.position.closed = response.closed();
         self.cursor = response.header(headers::STREAM_CURSOR).map(ToOwned::to_owned);
         Ok(())
     }
 
     async fn wait(&mut self, error: &ClientError) {
         if self.outage.is_none() {
-            output::say(format!("weir: {error}; retrying until the server responds"));
+            output::print_stderr(format!("weir: {error}; retrying until the server responds"));
         }
         let delay = self
             .outage

@@ -32,7 +32,7 @@ pub(crate) async fn run(client: &Client, args: &TrimArgs) -> Result<(), ClientEr
     let earliest = response.header(headers::STREAM_EARLIEST_OFFSET);
     let earliest = earliest.ok_or(ClientError::NoStreamServer("Stream-Earliest-Offset"))?;
     if Offset::parse(&before).is_ok() && earliest < before.as_str() {
-        output::say("weir: the offset lies inside a message, which stays whole");
+        output::print_stderr("weir: the offset lies inside a message, which stays whole");
     }
     let value = json!({ "stream": args.name.as_str(), "earliest_offset": earliest });
     output::report(args.json, &value, &format!("{}: begins at {earliest}", args.name))

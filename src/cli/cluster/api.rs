@@ -147,18 +147,18 @@ pub(super) struct Replica {
 /// Sends a GET request. Returns the response as JSON and as its type.
 pub(crate) async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<(Value, T), ClientError> {
     let response = client.send(client.admin(Method::GET, path)).await?;
-    understand(client, &response.body)
+    parse_response(client, &response.body)
 }
 
 /// Sends a POST request, without retries.
-pub(crate) async fn post(client: &Client, path: &str, order: &Value) -> Result<Value, ClientError> {
+pub(crate) async fn post(client: &Client, path: &str, body: &Value) -> Result<Value, ClientError> {
     let request = client.admin(Method::POST, path);
-    let request = request.header(CONTENT_TYPE, "application/json").body(order.to_string());
+    let request = request.header(CONTENT_TYPE, "application/json").body(body.to_string());
     let response = client.send(request).await?;
-    Ok(understand::<Value>(client, &response.body)?.0)
+    Ok(parse_response::<Value>(client, &response.body)?.0)
 }
 
-pub(crate) fn understand<T: DeserializeOwned>(client: &Client, body: &[u8]) -> Result<(Value, T), ClientError> {
+pub(crate) fn parse_response<T: DeserializeOwned>(client: &Client, body: &[u8]) -> Result<(Value, T), ClientError> {
     let strange = |_| ClientError::NoAdminPort(client.url().to_owned());
     let value: Value = serde_json::from_slice(body).map_err(strange)?;
     let typed = T::deserialize(&value).map_err(strange)?;

@@ -13,7 +13,7 @@ use weir_cluster::{BackupTarget, BackupToken, GroupFile, Manifest, Series};
 use weir_server::data_dir::create_files_private;
 use weir_server::exit::Exit;
 
-use crate::client::{Client, ClientError, report, say};
+use crate::client::{Client, ClientError, print_stderr, report};
 
 use super::api::{self, Status};
 use super::download::Download;
@@ -85,7 +85,7 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
     let recorded = sources.ask(|_| true, async |client, _| record(client).await).await;
     drop(sources);
     if let Err(error) = recorded {
-        say(format_args!(
+        print_stderr(format_args!(
             "weir: the backup is complete, but the cluster's metrics do not show it: {error}"
         ));
     }
@@ -98,7 +98,7 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
         exit: Exit::Failed,
     });
     for removed in pruned? {
-        say(format_args!("weir: removed {removed}"));
+        print_stderr(format_args!("weir: removed {removed}"));
     }
     reported
 }

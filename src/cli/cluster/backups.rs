@@ -9,7 +9,7 @@ use weir_server::exit::Exit;
 use weir_server::text::shown_lines;
 
 use super::backup::folder;
-use crate::client::{ClientError, report, say};
+use crate::client::{ClientError, print_stderr, report};
 use crate::format::{size, table};
 
 /// List the backups in a directory or a bucket.
@@ -76,10 +76,10 @@ pub(super) fn latest(argument: &Path, action: &str) -> Result<LatestBackup, Clie
     let series = Series(folder(argument)?);
     let latest = series.find_latest()?;
     if latest.folder.path() != series.0.path() {
-        say(format_args!("weir: {action} {latest}"));
+        print_stderr(format_args!("weir: {action} {latest}"));
     }
     for warning in &latest.warnings {
-        say(format_args!("weir: {warning}"));
+        print_stderr(format_args!("weir: {warning}"));
     }
     Ok(latest)
 }

@@ -80,22 +80,24 @@ pub(super) async fn upgrade(client: &Client, json: bool) -> Result<(), ClientErr
 }
 
 /// Longer than an election. After this time the request is sent again.
-const TRANSFER_PATIENCE: Duration = Duration::from_secs(3);
+const TRANSFER_RETRY_AFTER: Duration = Duration::from_secs(3);
 
 pub(super) async fn transfer(client: &Client, args: &TransferArgs, json: bool) -> Result<(), ClientError> {
     let TransferArgs { group, to, wait } = *args;
     let path = format!("/v1/cluster/groups/{group}/transfer");
-    let order = json!({ "node": to });
+    let body = json!({ "node": to });
     if !wait {
-        let response = api::post(client, &path, &order).await?;
+        let response = api::post(client, &path, &body).await?;
         return report(json, &response, &format!("node {to} was asked to lead group {group}"));
     }
     let mut given: Option<(Instant, Value)> = None;
     let ask = async || {
         // A replica that lacks an entry at that moment does not take over, and nothing reports this.
-        let is_fresh = given.as_ref().is_some_and(|(at, _)| at.elapsed() < TRANSFER_PATIENCE);
+        let is_fresh = given
+            .as_ref()
+            .is_some_and(|(at, _)| at.elapsed() < TRANSFER_RETRY_AFTER);
         if !is_fresh {
-            given = Some((Instant::now(), api::post(client, &path, &order).await?));
+            given = Some((Instant::now(), api::post(client, &path, &body).await?));
         }
         Ok(api::groups(client).await?.1)
     };
@@ -127,7 +129,7 @@ pub(super) async fn move_replica(client: &Client, args: &MoveArgs, json: bool) -
         let under_way = known
             .change
             .as_ref()
-            .filter(|change| change.ends_with(&names(to_replica, to)));
+            .filter(|change| change.ends_with(&describe_replica(to_replica, to)));
         match under_way {
             Some(change) => Some(format!("group {group}: {change}")),
             None if seen => None,
@@ -145,7 +147,7 @@ pub(super) async fn move_replica(client: &Client, args: &MoveArgs, json: bool) -
 }
 
 /// The admin API's text for a move's new replica.
-fn names(replica: u64, node: u64) -> String {
+fn describe_replica(replica: u64, node: u64) -> String {
     format!("replica {replica} on node {node}")
 }
 
@@ -163,12 +165,12 @@ async fn until_group(
 }
 
 pub(super) async fn decommission(client: &Client, args: &WaitNodeArgs, json: bool) -> Result<(), ClientError> {
-    let response = about_node(client, args.node, "decommission", &json!({})).await?;
+    let response = post_for_node(client, args.node, "decommission", &json!({})).await?;
     leaving(client, args.node, args.wait, json, &response).await
 }
 
 pub(super) async fn replace(client: &Client, args: &ReplaceArgs, json: bool) -> Result<(), ClientError> {
-    let response = about_node(client, args.node, "replace", &json!({ "with": args.with })).await?;
+    let response = post_for_node(client, args.node, "replace", &json!({ "with": args.with })).await?;
     leaving(client, args.node, args.wait, json, &response).await
 }
 
@@ -183,7 +185,7 @@ async fn leaving(client: &Client, node: u64, wait: bool, json: bool, response: &
     }
     let ask = async || Ok(api::nodes(client).await?.1);
     let missing = |nodes: &Vec<Node>| match nodes.iter().find(|known| known.id == node) {
-        Some(known) => in_the_way(known),
+        Some(known) => removal_blockers(known),
         None => Some(format!("node {node} is not known")),
     };
     wait::until(ask, missing).await?;
@@ -195,7 +197,7 @@ async fn leaving(client: &Client, node: u64, wait: bool, json: bool, response: &
 }
 
 /// What still prevents the node's removal. The reasons could fill a screen, so they are counted.
-fn in_the_way(node: &Node) -> Option<String> {
+fn removal_blockers(node: &Node) -> Option<String> {
     let id = node.id;
     match &node.in_the_way {
         Some(reasons) if reasons.is_empty() => None,
@@ -218,12 +220,12 @@ fn in_the_way(node: &Node) -> Option<String> {
 }
 
 pub(super) async fn activate(client: &Client, args: &NodeArgs, json: bool) -> Result<(), ClientError> {
-    let response = about_node(client, args.node, "activate", &json!({})).await?;
+    let response = post_for_node(client, args.node, "activate", &json!({})).await?;
     report(json, &response, &format!("node {} is active", args.node))
 }
 
 pub(super) async fn remove(client: &Client, args: &NodeArgs, json: bool) -> Result<(), ClientError> {
-    let response = about_node(client, args.node, "remove", &json!({})).await?;
+    let response = post_for_node(client, args.node, "remove", &json!({})).await?;
     let text = format!(
         "node {} is removed; its data directory must be emptied before it can join again",
         args.node
@@ -231,6 +233,6 @@ pub(super) async fn remove(client: &Client, args: &NodeArgs, json: bool) -> Resu
     report(json, &response, &text)
 }
 
-async fn about_node(client: &Client, node: u64, order: &str, body: &Value) -> Result<Value, ClientError> {
-    api::post(client, &format!("/v1/cluster/nodes/{node}/{order}"), body).await
+async fn post_for_node(client: &Client, node: u64, action: &str, body: &Value) -> Result<Value, ClientError> {
+    api::post(client, &format!("/v1/cluster/nodes/{node}/{action}"), body).await
 }

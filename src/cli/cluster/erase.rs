@@ -15,7 +15,7 @@ const PATH: &str = "/v1/cluster/erase";
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// How long a node may be unreachable, once the others are done. It begins again after a restart.
-const PATIENCE: Duration = Duration::from_secs(10);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often an erasure may be repeated because replicas or leaders have moved.
 const REPEATS: usize = 10;
@@ -84,7 +84,7 @@ pub(super) async fn erase(client: &Client, args: &EraseArgs, json: bool) -> Resu
         if erasure.state == "running" {
             running_at = Instant::now();
         }
-        let may_return = erasure.count("unreachable") > 0 && running_at.elapsed() < PATIENCE;
+        let may_return = erasure.count("unreachable") > 0 && running_at.elapsed() < UNREACHABLE_TIMEOUT;
         if !args.wait || !(erasure.state == "running" || may_return) {
             break (value, erasure, summary);
         }

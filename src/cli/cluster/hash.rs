@@ -53,7 +53,7 @@ impl Verdict {
 }
 
 /// Compares one response per replica.
-fn judge(responses: &[Option<Hashed>]) -> Verdict {
+fn compare_hashes(responses: &[Option<Hashed>]) -> Verdict {
     let mut by_index: BTreeMap<u64, &str> = BTreeMap::new();
     for response in responses.iter().flatten() {
         let known = by_index.entry(response.applied).or_insert(&response.hash);
@@ -158,7 +158,7 @@ async fn compare_group(
             // An advertised address such as 127.0.0.1 may belong to another node here, whose response must not count.
             responses.push(response.filter(|response| response.node == *node));
         }
-        let verdict = judge(&responses);
+        let verdict = compare_hashes(&responses);
         outcome = (responses, verdict);
         if matches!(verdict, Verdict::Equal | Verdict::Different) {
             break;
@@ -202,7 +202,7 @@ mod tests {
             ),
         ];
         for (responses, expected) in cases {
-            assert_eq!(judge(&responses), expected, "{responses:?}");
+            assert_eq!(compare_hashes(&responses), expected, "{responses:?}");
         }
     }
 }

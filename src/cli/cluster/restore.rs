@@ -10,7 +10,7 @@ use weir_server::data_dir;
 
 use super::backup::folder;
 use super::backups;
-use crate::client::{ClientError, report, say};
+use crate::client::{ClientError, print_stderr, report};
 use crate::format::count;
 
 /// Create the data directory of a new cluster from a backup.
@@ -40,7 +40,7 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
     let taken = data_dir::take_new(&args.data_dir)?;
     let latest = backups::latest(&args.backup, "restoring")?;
     if let Err(error) = Restore::remove_orphans(&args.data_dir) {
-        say(format_args!(
+        print_stderr(format_args!(
             "weir: cannot remove the objects of an interrupted restore; delete their folder by hand: {error}"
         ));
     }
@@ -52,7 +52,7 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
     if !left_out.is_empty() {
         let names = left_out.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ");
         let more = if left_out.len() > NAMED { ", ..." } else { "" };
-        say(format_args!(
+        print_stderr(format_args!(
             "weir: left out {}, created or deleted while the backup was written: {names}{more}",
             count(left_out.len() as u64, "fork")
         ));

@@ -15,7 +15,7 @@ const PATH: &str = "/v1/cluster/scrub";
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// How long a node may be unreachable before its scrub is given up.
-const PATIENCE: Duration = Duration::from_secs(5);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
 struct Scrub {
@@ -97,7 +97,7 @@ pub(super) async fn scrub(client: &Client, json: bool) -> Result<(), ClientError
         if is_reachable {
             reachable_at = Instant::now();
         }
-        if !scrub.is_running() && (is_reachable || reachable_at.elapsed() >= PATIENCE) {
+        if !scrub.is_running() && (is_reachable || reachable_at.elapsed() >= UNREACHABLE_TIMEOUT) {
             break (value, scrub);
         }
     };

@@ -13,12 +13,12 @@ use crate::progress::Progress;
 const ROUNDS: u32 = 4;
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
 
-const MAX_PATIENCE: Duration = Duration::from_secs(300);
+const MAX_RETRY_TIME: Duration = Duration::from_secs(300);
 
 /// How long to retry a failure before giving up the work that started at `began`: the more work would be lost, the
 /// longer.
 pub(super) fn patience(began: Instant) -> Duration {
-    began.elapsed().min(MAX_PATIENCE)
+    began.elapsed().min(MAX_RETRY_TIME)
 }
 
 /// The nodes that a command asks, by id. The one that was named comes first, and one that fails goes to the end.

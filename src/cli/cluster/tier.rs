@@ -94,9 +94,9 @@ pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result
         Some(Operation::Repair { from }) => return tier_repair::repair(client, from, json).await,
         Some(Operation::Prune { yes }) => return tier_repair::prune(client, *yes, json).await,
         Some(Operation::Relocate { yes }) => return tier_repair::relocate(client, *yes, json).await,
-        Some(Operation::Resume) => return order(client, "resume", "uploads of old data have resumed", json).await,
+        Some(Operation::Resume) => return post(client, "resume", "uploads of old data have resumed", json).await,
         Some(Operation::Recall { wait: false }) => {
-            return order(
+            return post(
                 client,
                 "recall",
                 "the data is being recalled; `weir cluster tier` shows how much is left",
@@ -117,8 +117,8 @@ pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result
     report(json, value.get("tier").unwrap_or(&Value::Null), text.trim_end())
 }
 
-async fn order(client: &Client, order: &str, text: &str, json: bool) -> Result<(), ClientError> {
-    let response = api::post(client, &format!("/v1/cluster/tier/{order}"), &json!({})).await?;
+async fn post(client: &Client, action: &str, text: &str, json: bool) -> Result<(), ClientError> {
+    let response = api::post(client, &format!("/v1/cluster/tier/{action}"), &json!({})).await?;
     report(json, &response, text)
 }
 

@@ -68,16 +68,16 @@ impl<'a> Replicas<'a> {
         let path = format!("/v1/cluster/groups/{}/tier/{action}", group.id);
         let hosts = |node| group.replicas.iter().any(|replica| replica.node == node);
         let send = async |client: &Client, _: &mut _| {
-            api::understand(client, &client.send(request(client, &path)).await?.body)
+            api::parse_response(client, &client.send(request(client, &path)).await?.body)
         };
         self.0.ask(hosts, send).await
     }
 
-    async fn order<T: DeserializeOwned>(&mut self, group: &Group, action: &str) -> Result<T, ClientError> {
+    async fn post<T: DeserializeOwned>(&mut self, group: &Group, action: &str) -> Result<T, ClientError> {
         self.0.progress.show(format!("group {}: {action}", group.id));
         let post = |client: &Client, path: &str| {
             client
-                .long_order(path)
+                .long_post(path)
                 .header(CONTENT_TYPE, "application/json")
                 .body("{}")
         };
@@ -88,7 +88,7 @@ impl<'a> Replicas<'a> {
     async fn check(&mut self, groups: &[Group]) -> Result<Check, ClientError> {
         let mut total = Check::default();
         for group in groups {
-            let check: Check = self.order(group, "check").await?;
+            let check: Check = self.post(group, "check").await?;
             total.lost_bytes += check.lost_bytes;
             total.lost_streams += check.lost_streams;
             total.unknown_objects += check.unknown_objects;
@@ -181,7 +181,7 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
             replicas.0.progress.show(progress);
             let Some(blocks) = search.next_blocks()? else { break };
             let post = |client: &Client, path: &str| {
-                let request = client.long_order(path).header(CONTENT_TYPE, "application/octet-stream");
+                let request = client.long_post(path).header(CONTENT_TYPE, "application/octet-stream");
                 request.body(blocks.clone())
             };
             let (_, response): (_, Value) = replicas.ask(group, "blocks", post).await?;
@@ -225,7 +225,7 @@ pub(super) async fn prune(client: &Client, yes: bool, json: bool) -> Result<(), 
     }
     let mut deleted = 0;
     for group in &groups {
-        let response: Value = replicas.order(group, "prune").await?;
+        let response: Value = replicas.post(group, "prune").await?;
         deleted += response["deleted_objects"].as_u64().unwrap_or_default();
     }
     drop(replicas);

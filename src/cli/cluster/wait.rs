@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::client::{ClientError, say};
+use crate::client::{ClientError, print_stderr};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
@@ -27,7 +27,7 @@ pub(super) async fn until<T>(
             Err(error) => return Err(error),
         };
         if missing != said {
-            say(format_args!("weir: {missing}"));
+            print_stderr(format_args!("weir: {missing}"));
             said = missing;
         }
         sleep(POLL_INTERVAL).await;

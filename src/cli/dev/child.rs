@@ -88,7 +88,7 @@ async fn follow(number: usize, mut child: Child, events: UnboundedSender<Event>)
             forward(number, BufReader::new(stderr)).await;
         }
     };
-    let told = async {
+    let ready = async {
         let Some(stdout) = stdout else { return };
         let mut stdout = BufReader::new(stdout);
         let client = announced(number, &mut stdout, "weir: listening on ").await;
@@ -100,7 +100,7 @@ async fn follow(number: usize, mut child: Child, events: UnboundedSender<Event>)
         forward(number, stdout).await;
     };
     // Forwards the node's last lines before it reports the end.
-    tokio::join!(log, told);
+    tokio::join!(log, ready);
     let ended = child.wait().await;
     let _ = events.send(Event::Ended(number, ended));
 }

@@ -12,12 +12,12 @@ use weir_server::data_dir::{self, DataDirError};
 use weir_server::exit::Exit;
 use weir_server::signals::{Parent, Signals};
 
-use crate::client::say;
+use crate::client::print_stderr;
 
 use super::child::{Announced, Event, Node};
 use super::first_steps::{self, Access};
 use super::plan::{NodePlan, plan};
-use super::scheduling::take_turns;
+use super::scheduling::use_batch_scheduling;
 
 /// How long the nodes may take to end beyond their `drain_timeout`: their own time limit and a margin.
 const END_TIMEOUT: Duration = Duration::from_secs(15);
@@ -63,7 +63,7 @@ pub(crate) enum ManyError {
     Ungraceful(String),
     /// A second signal ended all nodes at once.
     #[error("a second signal ({name}) ended all nodes at once")]
-    Impatient {
+    SecondSignal {
         /// Its name.
         name: &'static str,
         /// Its number.
@@ -80,7 +80,7 @@ impl ManyError {
             Self::Setup(_) | Self::Start { .. } | Self::NoneLeft => Exit::Failed,
             Self::NotReady { exit, .. } => *exit,
             Self::Ungraceful(_) => Exit::Shutdown,
-            Self::Impatient { number, .. } => return u8::try_from(128 + number).unwrap_or(Exit::Failed as u8),
+            Self::SecondSignal { number, .. } => return u8::try_from(128 + number).unwrap_or(Exit::Failed as u8),
         };
         exit as u8
     }
@@ -91,27 +91,27 @@ pub(super) async fn run(config: &Config, given: &ConfigArgs, count: u16, base_po
     let plans = plan(config, given, count, base_port)?;
     data_dir::check_for_several(&config.data_dir)?;
     let mut signals = Signals::install(Parent::Any).map_err(ManyError::Setup)?;
-    take_turns();
-    let mut family = Family::start(plans)?;
+    use_batch_scheduling();
+    let mut supervisor = Supervisor::start(plans)?;
     let outcome = tokio::select! {
-        outcome = family.watch(config) => outcome,
+        outcome = supervisor.watch(config) => outcome,
         (signal, _) = signals.next() => {
-            say(format_args!("weir: {signal}: stopping all nodes"));
+            print_stderr(format_args!("weir: {signal}: stopping all nodes"));
             Ok(())
         }
     };
-    let ended = family.end(config.drain_timeout + END_TIMEOUT, &mut signals).await;
+    let ended = supervisor.end(config.drain_timeout + END_TIMEOUT, &mut signals).await;
     outcome.and(ended)
 }
 
 /// All nodes and their events.
-struct Family {
+struct Supervisor {
     plans: Vec<NodePlan>,
     nodes: Vec<Node>,
     events: UnboundedReceiver<Event>,
 }
 
-impl Family {
+impl Supervisor {
     fn start(plans: Vec<NodePlan>) -> Result<Self, ManyError> {
         let (sender, events) = unbounded_channel();
         let start = |(number, plan)| {
@@ -144,7 +144,7 @@ impl Family {
                         return Err(ManyError::NotReady { number, exit, how });
                     }
                     let command = self.plans[number - 1].command();
-                    say(format_args!(
+                    print_stderr(format_args!(
                         "weir: node {number} ended ({how}); to start it again:\n  {command}"
                     ));
                     if !self.nodes.iter().any(Node::runs) {
@@ -166,7 +166,7 @@ impl Family {
                 event = timeout_at(deadline, self.events.recv()) => event,
                 (name, number) = signals.next() => {
                     self.nodes.iter().for_each(Node::kill);
-                    return Err(ManyError::Impatient { name, number: number.unwrap_or_default() });
+                    return Err(ManyError::SecondSignal { name, number: number.unwrap_or_default() });
                 }
             };
             match event {

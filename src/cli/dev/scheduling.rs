@@ -13,7 +13,7 @@ mod linux {
     /// `SCHED_BATCH`: a task that wakes up does not preempt the running one.
     const POLICY: ThreadSchedulePolicy = ThreadSchedulePolicy::Normal(NormalThreadSchedulePolicy::Batch);
 
-    pub(super) fn take_turns() -> io::Result<()> {
+    pub(super) fn use_batch_scheduling() -> io::Result<()> {
         let nice = getpriority_process(None)?;
         let priority = priority_of(nice).ok_or(io::ErrorKind::Unsupported)?;
         set_thread_priority_and_policy(thread_native_id(), priority, POLICY).map_err(io::Error::other)
@@ -45,9 +45,9 @@ mod linux {
 /// processors do a sixth more writes, with less than a tenth of the preemptions.
 ///
 /// If the system does not support or allow this, the nodes start all the same, and are slower.
-pub(super) fn take_turns() {
+pub(super) fn use_batch_scheduling() {
     #[cfg(target_os = "linux")]
-    if let Err(cause) = linux::take_turns() {
-        crate::client::say(format_args!("weir: cannot set the nodes' scheduling policy: {cause}"));
+    if let Err(cause) = linux::use_batch_scheduling() {
+        crate::client::print_stderr(format_args!("weir: cannot set the nodes' scheduling policy: {cause}"));
     }
 }

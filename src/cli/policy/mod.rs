@@ -13,7 +13,7 @@ use serde_json::json;
 use weir_server::config;
 use weir_server::exit::Exit;
 
-use crate::client::{Client, ClientError, RetentionArgs, report, say};
+use crate::client::{Client, ClientError, RetentionArgs, print_stderr, report};
 use crate::cluster::{AdminArgs, api};
 use crate::confirm::confirm;
 use crate::format::{count, size, table};
@@ -148,7 +148,7 @@ impl PolicyArgs {
         let removed = current.removed_by(&new);
         let effect = format!("{prefix}: {}\n{}", preview.describe(&new), current.describe(&new));
         if !args.dry_run {
-            say(&effect);
+            print_stderr(&effect);
             if !args.yes && (preview.drops.bytes > 0 || !removed.is_empty()) {
                 confirm(if preview.drops.bytes > 0 {
                     "Drop these messages permanently?"

@@ -26,7 +26,7 @@ pub(super) struct Subscription {
     pub(super) description: Option<String>,
     pub(super) wake: Option<Wake>,
     pub(super) delivery: Option<Delivery>,
-    last_answer: Option<Answer>,
+    last_answer: Option<LastResponse>,
     created_by: Option<Login>,
     pub(super) suspended: Option<String>,
     #[serde(default)]
@@ -68,7 +68,7 @@ pub(super) struct Delivery {
 }
 
 #[derive(Debug, Deserialize)]
-struct Answer {
+struct LastResponse {
     status: Option<u16>,
     at: String,
     failure: Option<String>,
@@ -93,7 +93,7 @@ impl Subscription {
 
     /// The webhook's last response, and its time.
     pub(super) fn last_answer(&self) -> Option<String> {
-        let Answer { status, at, failure } = self.last_answer.as_ref()?;
+        let LastResponse { status, at, failure } = self.last_answer.as_ref()?;
         let what = match (status, failure) {
             (Some(status), _) => status.to_string(),
             (None, Some(_)) => "none".to_owned(),
@@ -110,7 +110,7 @@ impl Subscription {
     }
 
     /// Describes the last delivery attempts, if they failed.
-    pub(super) fn trouble(&self) -> Option<String> {
+    pub(super) fn delivery_failure(&self) -> Option<String> {
         let Delivery { failures, last_failure } = self.delivery.as_ref()?;
         Some(format!("{last_failure} (failures in a row: {failures})"))
     }
@@ -127,7 +127,7 @@ pub(super) fn shown(path: &str) -> String {
 }
 
 /// Sends a request. Returns the response as JSON and as its type.
-pub(super) async fn ask<T: DeserializeOwned>(
+pub(super) async fn request_json<T: DeserializeOwned>(
     client: &Client,
     request: RequestBuilder,
 ) -> Result<(Value, T), ClientError> {
@@ -143,5 +143,5 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<(Value, T), Clie
 
 /// Fetches a subscription.
 pub(super) async fn get(client: &Client, id: &str) -> Result<(Value, Subscription), ClientError> {
-    ask(client, client.subscription(Method::GET, &[id])).await
+    request_json(client, client.subscription(Method::GET, &[id])).await
 }

@@ -39,17 +39,17 @@ pub(super) struct WorkerArgs {
 
 /// A wake that this worker holds.
 #[derive(Debug, Deserialize)]
-pub(super) struct Held {
+pub(super) struct HeldWake {
     wake_id: String,
     generation: u64,
     token: String,
     lease_ttl_ms: u64,
-    pub(super) streams: Vec<Work>,
+    pub(super) streams: Vec<WakeStream>,
 }
 
 /// A stream of a wake.
 #[derive(Debug, Deserialize)]
-pub(super) struct Work {
+pub(super) struct WakeStream {
     pub(super) path: String,
     pub(super) acked_offset: String,
     tail_offset: String,
@@ -62,13 +62,13 @@ struct Acknowledged {
 }
 
 /// Claims the wake. Also returns the response as JSON.
-pub(super) async fn claim(client: &Client, id: &str, worker: &WorkerArgs) -> Result<(Value, Held), ClientError> {
+pub(super) async fn claim(client: &Client, id: &str, worker: &WorkerArgs) -> Result<(Value, HeldWake), ClientError> {
     let request = client.subscription(Method::POST, &[id, "claim"]);
-    api::ask(client, request.body(json!({ "worker": worker.name }).to_string())).await
+    api::request_json(client, request.body(json!({ "worker": worker.name }).to_string())).await
 }
 
-impl Held {
-    async fn say<'a>(
+impl HeldWake {
+    async fn post<'a>(
         &self,
         client: &Client,
         (id, action): (&str, &str),
@@ -92,19 +92,19 @@ impl Held {
         acks: impl Iterator<Item = (&'a str, &'a str)>,
         done: bool,
     ) -> Result<bool, ClientError> {
-        let answer = self.say(client, (id, "ack"), acks, done).await?;
+        let answer = self.post(client, (id, "ack"), acks, done).await?;
         let (_, answer): (_, Acknowledged) = api::parse(&answer)?;
         Ok(answer.next_wake)
     }
 
     /// Releases the wake.
     pub(super) async fn release(&self, client: &Client, id: &str) -> Result<(), ClientError> {
-        self.say(client, (id, "release"), std::iter::empty(), false)
+        self.post(client, (id, "release"), std::iter::empty(), false)
             .await
             .map(drop)
     }
 
-    fn pending(&self) -> impl Iterator<Item = &Work> {
+    fn pending(&self) -> impl Iterator<Item = &WakeStream> {
         self.streams.iter().filter(|stream| stream.has_pending)
     }
 }

@@ -11,7 +11,7 @@ use weir_subscription::Headers;
 
 use super::api::{self, Subscription};
 use super::update::headers_file;
-use crate::client::{Client, ClientError, Named, existing_stream, report, say};
+use crate::client::{Client, ClientError, Named, existing_stream, print_stderr, report};
 
 /// Create a subscription, or confirm that it exists as described.
 ///
@@ -94,7 +94,7 @@ pub(super) async fn run(client: &Client, args: &CreateArgs) -> Result<(), Client
     let text = format!("{}: {verb}, {}, linked streams: {streams}", args.id, subscription.kind);
     report(args.json, &value, &text)?;
     for warning in &subscription.warnings {
-        say(format!("weir: {warning}"));
+        print_stderr(format!("weir: {warning}"));
     }
     let Some(stream) = &args.wake_stream else {
         return Ok(());
@@ -102,7 +102,7 @@ pub(super) async fn run(client: &Client, args: &CreateArgs) -> Result<(), Client
     if let Err(error) = client.send(client.stream(Method::HEAD, stream)).await
         && matches!(error.exit(), Exit::NotFound)
     {
-        say(format!(
+        print_stderr(format!(
             "weir: the wake stream does not exist yet: weir stream create {stream} --content-type application/json"
         ));
     }

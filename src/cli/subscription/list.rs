@@ -50,7 +50,7 @@ fn row(subscription: &Subscription) -> [String; 5] {
     let remark = subscription
         .suspended
         .clone()
-        .or_else(|| subscription.trouble())
+        .or_else(|| subscription.delivery_failure())
         .or(answer);
     let remark = remark.map(|remark| format!(": {remark}"));
     [

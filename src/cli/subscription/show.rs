@@ -55,7 +55,7 @@ fn described(subscription: &Subscription) -> String {
         ("created by", subscription.created_by()),
         ("suspended", subscription.suspended.clone()),
         ("condition", Some(subscription.condition().to_owned())),
-        ("delivery", subscription.trouble()),
+        ("delivery", subscription.delivery_failure()),
         ("last response", subscription.last_answer()),
         ("wake", wake),
         ("behind", Some(behind)),

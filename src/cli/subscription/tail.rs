@@ -9,8 +9,8 @@ use weir_protocol::{StreamName, headers};
 use weir_server::exit::Exit;
 
 use super::api;
-use super::claim::{self, Held, WorkerArgs};
-use crate::client::{Client, ClientError, Pages, delays, in_incarnation, print_page, say};
+use super::claim::{self, HeldWake, WorkerArgs};
+use crate::client::{Client, ClientError, Pages, delays, in_incarnation, print_page, print_stderr};
 
 /// Process every wake until Ctrl-C: print the streams' new messages, and acknowledge them.
 ///
@@ -108,7 +108,7 @@ struct Worker<'a> {
     client: &'a Client,
     args: &'a TailArgs,
     wakes: Wakes,
-    held: Option<Held>,
+    held: Option<HeldWake>,
     /// The stream that was printed last.
     printed: Option<String>,
 }
@@ -121,7 +121,7 @@ impl Worker<'_> {
                 Ok(()) => outage = None,
                 Err(error) if error.is_transient() => {
                     if outage.is_none() {
-                        say(format!("weir: {error}; retrying until the server responds"));
+                        print_stderr(format!("weir: {error}; retrying until the server responds"));
                     }
                     let delay = outage.get_or_insert_with(delays).next().unwrap_or_default();
                     sleep(delay.max(error.retry_after().unwrap_or_default())).await;
@@ -137,7 +137,7 @@ impl Worker<'_> {
             return match self.work().await {
                 Err(error) if error.code() == Some("FENCED") => {
                     self.held = None;
-                    say("weir: the lease has expired; unacknowledged messages may be repeated");
+                    print_stderr("weir: the lease has expired; unacknowledged messages may be repeated");
                     Ok(())
                 }
                 result => result,
@@ -176,13 +176,13 @@ impl Worker<'_> {
                         if error.exit() == Exit::NotFound
                             || error.status() == Some(StatusCode::PRECONDITION_FAILED) =>
                     {
-                        say(format!("weir: {error}"));
+                        print_stderr(format!("weir: {error}"));
                         break;
                     }
                     Err(error) => return Err(error),
                 };
                 if !page.body.is_empty() && self.printed.as_deref() != Some(name.as_str()) {
-                    say(format!("==> {name} <=="));
+                    print_stderr(format!("==> {name} <=="));
                     self.printed = Some(name.to_string());
                 }
                 print_page(page.is_json, &page.body)?;

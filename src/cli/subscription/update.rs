@@ -60,6 +60,6 @@ pub(super) async fn run(client: &Client, args: &UpdateArgs) -> Result<(), Client
     let headers = headers.or(args.no_headers.then(BTreeMap::new));
     let body = json!({"webhook": {"url": args.webhook, "headers": headers}, "pending_only": args.pending_only});
     let request = client.subscription(Method::POST, &[&args.id, "update"]);
-    let (value, _) = api::ask::<Subscription>(client, request.body(body.to_string())).await?;
+    let (value, _) = api::request_json::<Subscription>(client, request.body(body.to_string())).await?;
     report(args.json, &value, &format!("{}: updated", args.id))
 }

@@ -23,8 +23,8 @@ use super::cluster::{node, number, response};
 use super::problem::{Code, Problem};
 
 /// A body consists of a few numbers.
-const MAX_ORDER_BYTES: usize = 16 * 1024;
-const ORDER_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_BODY_BYTES: usize = 16 * 1024;
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Routes for changes.
 pub(super) fn routes() -> Router<Admin> {
@@ -53,12 +53,12 @@ async fn transfer(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let order: Transfer = parse(&headers, body).await?;
+    let request: Transfer = parse(&headers, body).await?;
     let group = number("group", &group)?;
-    node(&admin)?.transfer(group, order.node).await?;
+    node(&admin)?.transfer(group, request.node).await?;
     Ok(response(
         StatusCode::ACCEPTED,
-        &json!({ "group": group, "node": order.node }),
+        &json!({ "group": group, "node": request.node }),
     ))
 }
 
@@ -77,12 +77,12 @@ async fn move_replica(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let order: MoveReplica = parse(&headers, body).await?;
+    let request: MoveReplica = parse(&headers, body).await?;
     let group = number("group", &group)?;
-    let from = match (order.from_replica, order.from_node) {
+    let from = match (request.from_replica, request.from_node) {
         (Some(_), Some(_)) => {
             let detail = "give either from_replica or from_node, not both";
-            return Err(Problem::new(Code::InvalidOrder, detail));
+            return Err(Problem::new(Code::InvalidRequest, detail));
         }
         (Some(replica), None) => Some(replica),
         (None, Some(from)) => Some(replica_on(node(&admin)?, group, from).await?),
@@ -91,7 +91,7 @@ async fn move_replica(
     let command = MetaCommand::StartMove {
         group: GroupId(group),
         from: from.map(ReplicaId),
-        to: order.to_node.map(NodeId),
+        to: request.to_node.map(NodeId),
     };
     let outcome = node(&admin)?.run(&command).await?;
     let to = match outcome.detail {
@@ -102,7 +102,7 @@ async fn move_replica(
         "group": group,
         "from_replica": from,
         "to_replica": to.map(|replica| replica.id.0),
-        "to_node": order.to_node,
+        "to_node": request.to_node,
         "version": outcome.version,
     });
     Ok(response(StatusCode::ACCEPTED, &body))
@@ -121,17 +121,17 @@ async fn replica_on(admin: &weir_cluster::Admin, group: u64, node: u64) -> Resul
 /// A request without arguments.
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Nothing {}
+pub(super) struct NoArguments {}
 
 /// Raises the cluster version to the newest one that all nodes support.
 async fn upgrade(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
-    let Nothing {} = parse(&headers, body).await?;
+    let NoArguments {} = parse(&headers, body).await?;
     let version = node(&admin)?.upgrade().await?;
     Ok(response(StatusCode::OK, &json!({ "cluster_version": version })))
 }
 
 async fn scrub(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
-    let Nothing {} = parse(&headers, body).await?;
+    let NoArguments {} = parse(&headers, body).await?;
     Ok(response(
         StatusCode::ACCEPTED,
         &json!({ "nodes": node(&admin)?.start_scrub().await }),
@@ -156,7 +156,7 @@ async fn decommission(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    about_node(admin, node, headers, body, MetaCommand::SetDraining).await
+    change_node(admin, node, headers, body, MetaCommand::SetDraining).await
 }
 
 async fn activate(
@@ -165,21 +165,21 @@ async fn activate(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    about_node(admin, node, headers, body, MetaCommand::SetActive).await
+    change_node(admin, node, headers, body, MetaCommand::SetActive).await
 }
 
 async fn remove(admin: State<Admin>, node: Path<String>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
-    about_node(admin, node, headers, body, MetaCommand::RemoveNode).await
+    change_node(admin, node, headers, body, MetaCommand::RemoveNode).await
 }
 
-async fn about_node(
+async fn change_node(
     State(admin): State<Admin>,
     Path(id): Path<String>,
     headers: HeaderMap,
     body: Body,
     command: impl FnOnce(NodeId) -> MetaCommand,
 ) -> Result<Response, Problem> {
-    let Nothing {} = parse(&headers, body).await?;
+    let NoArguments {} = parse(&headers, body).await?;
     let id = number("node", &id)?;
     let MetaOutcome { version, .. } = node(&admin)?.run(&command(NodeId(id))).await?;
     Ok(response(StatusCode::OK, &json!({ "node": id, "version": version })))
@@ -198,18 +198,18 @@ async fn replace(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let order: Replace = parse(&headers, body).await?;
+    let request: Replace = parse(&headers, body).await?;
     let id = number("node", &id)?;
     let command = MetaCommand::ReplaceNode {
         old: NodeId(id),
-        new: NodeId(order.with),
+        new: NodeId(request.with),
     };
     let outcome = node(&admin)?.run(&command).await?;
     let groups: Vec<u64> = match outcome.detail {
         Detail::Replacing(groups) => groups.into_iter().map(|group| group.0).collect(),
         _ => Vec::new(),
     };
-    let body = json!({ "node": id, "with": order.with, "groups": groups, "version": outcome.version });
+    let body = json!({ "node": id, "with": request.with, "groups": groups, "version": outcome.version });
     Ok(response(StatusCode::ACCEPTED, &body))
 }
 
@@ -220,12 +220,12 @@ pub(super) async fn parse<T: DeserializeOwned>(headers: &HeaderMap, body: Body) 
     if !essence.trim().eq_ignore_ascii_case("application/json") {
         return Err(Problem::new(Code::NotJson, "send Content-Type: application/json"));
     }
-    let invalid = |text: String| Problem::new(Code::InvalidOrder, text);
-    let received = timeout(ORDER_TIMEOUT, axum::body::to_bytes(body, MAX_ORDER_BYTES)).await;
-    let received = received.map_err(|_| invalid(format!("the body took longer than {ORDER_TIMEOUT:?} to arrive")))?;
+    let invalid = |text: String| Problem::new(Code::InvalidRequest, text);
+    let received = timeout(BODY_TIMEOUT, axum::body::to_bytes(body, MAX_BODY_BYTES)).await;
+    let received = received.map_err(|_| invalid(format!("the body took longer than {BODY_TIMEOUT:?} to arrive")))?;
     let received = received.map_err(|_| {
         invalid(format!(
-            "the body is incomplete, or has more than {MAX_ORDER_BYTES} bytes"
+            "the body is incomplete, or has more than {MAX_BODY_BYTES} bytes"
         ))
     })?;
     let text: &[u8] = if received.is_empty() { b"{}" } else { &received };

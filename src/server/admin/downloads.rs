@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep_until};
 use weir_bucket::BucketError;
 
 use super::Admin;
-use super::changes::{Nothing, parse};
+use super::changes::{NoArguments, parse};
 use super::cluster::{node, number, response};
 use super::problem::{Code, Problem};
 
@@ -58,7 +58,7 @@ async fn begin(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let Nothing {} = parse(&headers, body).await?;
+    let NoArguments {} = parse(&headers, body).await?;
     let group = number("group", &group)?;
     let id = admin.downloads.begin(group, node(&admin)?.backup(group).await?);
     Ok(response(StatusCode::OK, &json!({ "download": id })))
@@ -72,7 +72,7 @@ struct Position {
 
 async fn piece(State(admin): State<Admin>, Path(id): Path<String>, uri: Uri) -> Result<Response, Problem> {
     let position = Query::<Position>::try_from_uri(&uri);
-    let position = position.map_err(|_| Problem::new(Code::InvalidOrder, "the offset must be a number of bytes"))?;
+    let position = position.map_err(|_| Problem::new(Code::InvalidRequest, "the offset must be a number of bytes"))?;
     Ok((HEADERS, admin.downloads.read(&id, position.offset).await?).into_response())
 }
 

@@ -10,7 +10,7 @@ use serde_json::json;
 use weir_cluster::NextKey;
 
 use super::Admin;
-use super::changes::{Nothing, parse};
+use super::changes::{NoArguments, parse};
 use super::cluster::{node, response};
 use super::problem::Problem;
 
@@ -20,7 +20,7 @@ pub(super) fn routes() -> Router<Admin> {
 }
 
 async fn rotate(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
-    let Nothing {} = parse(&headers, body).await?;
+    let NoArguments {} = parse(&headers, body).await?;
     let NextKey { id, signs_in_ms } = node(&admin)?.rotate_signing_key().await?;
     tracing::info!(key = id, signs_in_ms, "published a new webhook signing key");
     let signs_in_seconds = signs_in_ms.div_ceil(1000);

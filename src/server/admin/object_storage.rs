@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use weir_protocol::StreamName;
 
 use super::Admin;
-use super::changes::{Nothing, parse};
+use super::changes::{NoArguments, parse};
 use super::cluster::{node, number, response};
 use super::problem::{Code, Problem};
 
@@ -47,19 +47,19 @@ async fn set_recalls(
     body: Body,
     recalls: bool,
 ) -> Result<Response, Problem> {
-    let Nothing {} = parse(&headers, body).await?;
+    let NoArguments {} = parse(&headers, body).await?;
     node(&admin)?.set_recalls(recalls).await?;
     Ok(response(StatusCode::ACCEPTED, &json!({ "recalls": recalls })))
 }
 
 async fn record_backup(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
-    let Nothing {} = parse(&headers, body).await?;
+    let NoArguments {} = parse(&headers, body).await?;
     node(&admin)?.record_backup().await?;
     Ok(response(StatusCode::OK, &json!({})))
 }
 
 async fn relocate(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
-    let Nothing {} = parse(&headers, body).await?;
+    let NoArguments {} = parse(&headers, body).await?;
     let url = node(&admin)?.relocate_tier().await?;
     Ok(response(StatusCode::OK, &json!({ "url": url })))
 }
@@ -70,7 +70,7 @@ async fn check(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let Nothing {} = parse(&headers, body).await?;
+    let NoArguments {} = parse(&headers, body).await?;
     let checked = node(&admin)?.check_tier(number("group", &group)?).await?;
     Ok(response(StatusCode::OK, &checked))
 }
@@ -81,13 +81,13 @@ async fn prune(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let Nothing {} = parse(&headers, body).await?;
+    let NoArguments {} = parse(&headers, body).await?;
     let deleted = node(&admin)?.prune_tier(number("group", &group)?).await?;
     Ok(response(StatusCode::OK, &json!({ "deleted_objects": deleted })))
 }
 
 fn query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
-    let parsed = Query::try_from_uri(uri).map_err(|error| Problem::new(Code::InvalidOrder, error.body_text()));
+    let parsed = Query::try_from_uri(uri).map_err(|error| Problem::new(Code::InvalidRequest, error.body_text()));
     Ok(parsed?.0)
 }
 
@@ -100,7 +100,7 @@ struct AfterStream {
 async fn lost_streams(State(admin): State<Admin>, Path(group): Path<String>, uri: Uri) -> Result<Response, Problem> {
     let AfterStream { after } = query(&uri)?;
     let after = after.as_deref().map(StreamName::new).transpose();
-    let after = after.map_err(|error| Problem::new(Code::InvalidOrder, format!("after: {error}")))?;
+    let after = after.map_err(|error| Problem::new(Code::InvalidRequest, format!("after: {error}")))?;
     let page = node(&admin)?.lost_streams(number("group", &group)?, after).await?;
     Ok(response(StatusCode::OK, &page))
 }
@@ -129,7 +129,7 @@ async fn restore_blocks(
     let group = number("group", &group)?;
     let invalid = || {
         let text = format!("the body must be {BLOCKS_TYPE} with the blocks that `weir cluster tier repair` sends");
-        Problem::new(Code::InvalidOrder, text)
+        Problem::new(Code::InvalidRequest, text)
     };
     // A page of another site cannot send this type.
     if headers.get(CONTENT_TYPE).is_none_or(|given| given != BLOCKS_TYPE) {

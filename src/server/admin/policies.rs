@@ -61,7 +61,7 @@ struct Set {
 
 impl Set {
     fn policy(&self, prefix: &str) -> Result<Policy, Problem> {
-        let invalid = |text| Err(Problem::new(Code::InvalidOrder, text));
+        let invalid = |text| Err(Problem::new(Code::InvalidRequest, text));
         let limits = Limits {
             bytes: self.retain_bytes.map(u64::from),
             seconds: self.retain_seconds.map(u64::from),
@@ -88,7 +88,7 @@ fn explicit_prefix(text: &str) -> Result<Input<String>, Problem> {
     let prefix = parse_prefix(text)?;
     if prefix.value.is_empty() && text != "/" {
         return Err(Problem::new(
-            Code::InvalidOrder,
+            Code::InvalidRequest,
             "the prefix is empty; '/' covers all streams",
         ));
     }

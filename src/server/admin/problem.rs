@@ -24,7 +24,7 @@ pub(super) enum Code {
     /// The content type is not JSON.
     NotJson,
     /// The request's body or query is invalid.
-    InvalidOrder,
+    InvalidRequest,
     /// The path does not exist.
     UnknownPath,
     /// The path does not support this method.
@@ -51,7 +51,7 @@ impl Code {
         Self::CrossSite,
         Self::UnknownHost,
         Self::NotJson,
-        Self::InvalidOrder,
+        Self::InvalidRequest,
         Self::UnknownPath,
         Self::MethodNotAllowed,
         Self::Unknown,
@@ -75,7 +75,7 @@ impl Code {
                 "not-json",
                 "The Content-Type must be application/json",
             ),
-            Self::InvalidOrder => (StatusCode::BAD_REQUEST, "invalid-order", "The request is invalid"),
+            Self::InvalidRequest => (StatusCode::BAD_REQUEST, "invalid-order", "The request is invalid"),
             Self::UnknownPath => (
                 StatusCode::NOT_FOUND,
                 "unknown-path",

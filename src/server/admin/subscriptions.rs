@@ -25,7 +25,7 @@ async fn list(State(admin): State<Admin>, uri: Uri) -> Result<Response, Problem>
 
 fn problem(refusal: Refusal) -> Problem {
     let code = match refusal.code {
-        Reason::InvalidRequest => Code::InvalidOrder,
+        Reason::InvalidRequest => Code::InvalidRequest,
         Reason::NotSupported => Code::Refused,
         _ => Code::Unavailable,
     };

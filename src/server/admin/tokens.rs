@@ -13,7 +13,7 @@ use weir_cluster::BackupToken;
 use weir_cluster::meta::{MetaCommand, TokenInfo};
 
 use super::Admin;
-use super::changes::{Nothing, parse};
+use super::changes::{NoArguments, parse};
 use super::cluster::{node, response};
 use super::problem::{Code, Problem};
 
@@ -53,25 +53,26 @@ struct Create {
 }
 
 async fn create(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
-    let order: Create = parse(&headers, body).await?;
-    let invalid = |text: String| Problem::new(Code::InvalidOrder, text);
-    let grants = Grants::parse(order.grants.iter().map(String::as_str)).map_err(|error| invalid(error.to_string()))?;
-    let hash = unhex(&order.hash).ok_or_else(|| invalid("hash must have 64 hexadecimal digits".to_owned()))?;
-    check_expiry(order.expires_at.unwrap_or(0)).map_err(|error| invalid(error.to_string()))?;
+    let request: Create = parse(&headers, body).await?;
+    let invalid = |text: String| Problem::new(Code::InvalidRequest, text);
+    let grants =
+        Grants::parse(request.grants.iter().map(String::as_str)).map_err(|error| invalid(error.to_string()))?;
+    let hash = unhex(&request.hash).ok_or_else(|| invalid("hash must have 64 hexadecimal digits".to_owned()))?;
+    check_expiry(request.expires_at.unwrap_or(0)).map_err(|error| invalid(error.to_string()))?;
     let token = TokenInfo {
         hash,
         grants: grants.to_texts(),
-        expires_at: order.expires_at,
+        expires_at: request.expires_at,
     };
     let command = MetaCommand::CreateToken {
-        name: order.name.clone(),
+        name: request.name.clone(),
         token,
     };
     node(&admin)?.run(&command).await?;
-    tracing::info!(name = order.name, grants = ?grants.to_texts(), "token created");
+    tracing::info!(name = request.name, grants = ?grants.to_texts(), "token created");
     Ok(response(
         StatusCode::OK,
-        &json!({ "name": order.name, "grants": grants.to_texts(), "expires_at": order.expires_at }),
+        &json!({ "name": request.name, "grants": grants.to_texts(), "expires_at": request.expires_at }),
     ))
 }
 
@@ -81,7 +82,7 @@ async fn revoke(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let Nothing {} = parse(&headers, body).await?;
+    let NoArguments {} = parse(&headers, body).await?;
     let node = node(&admin)?;
     if !node.states().borrow().tokens().contains_key(&name) {
         return Err(Problem::new(Code::Unknown, format!("there is no token '{name}'")));

@@ -32,7 +32,7 @@ struct Parameters {
 }
 
 async fn usage(State(admin): State<Admin>, uri: Uri) -> Result<Response, Problem> {
-    let invalid = |text| Problem::new(Code::InvalidOrder, text);
+    let invalid = |text| Problem::new(Code::InvalidRequest, text);
     let Query(Parameters { prefix, limit }) = Query::try_from_uri(&uri).map_err(|error| invalid(error.body_text()))?;
     let (prefix, limit) = (parse_prefix(&prefix)?, limit.unwrap_or(DEFAULT_LIMIT));
     if !(1..=MAX_LIMIT).contains(&limit) {
@@ -47,7 +47,7 @@ async fn usage(State(admin): State<Admin>, uri: Uri) -> Result<Response, Problem
 
 /// A prefix as the cluster stores it: without a slash at either end.
 pub(super) fn parse_prefix(text: &str) -> Result<Input<String>, Problem> {
-    let invalid = |text| Problem::new(Code::InvalidOrder, format!("prefix: {text}"));
+    let invalid = |text| Problem::new(Code::InvalidRequest, format!("prefix: {text}"));
     let prefix = input::path(text).map_err(|error| invalid(error.to_string()))?;
     // The URL may be that of another cluster.
     if prefix.server.is_some() {
@@ -63,7 +63,7 @@ pub(super) fn parse_prefix(text: &str) -> Result<Input<String>, Problem> {
 pub(super) fn refuse_mistake(prefix: &Input<String>) -> Result<(), Problem> {
     prefix.advice.as_ref().map_or(Ok(()), |advice| {
         let text = format!("the prefix '{}' covers no stream; {advice}", prefix.value);
-        Err(Problem::new(Code::InvalidOrder, text))
+        Err(Problem::new(Code::InvalidRequest, text))
     })
 }
 

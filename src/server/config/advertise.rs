@@ -38,7 +38,7 @@ pub struct Unreachable {
 impl Config {
     /// Whether this is a standalone node: it serves clients on a wildcard address, and has no settings for peers. `weir
     /// dev` never counts as standalone, since it has always accepted peers.
-    pub(crate) fn is_alone(&self, mode: Mode) -> bool {
+    pub(crate) fn is_standalone(&self, mode: Mode) -> bool {
         let knows_none = self.nodes.is_empty() && self.join.is_empty() && self.peer_advertise.is_none();
         mode == Mode::Serve && knows_none && self.peer_listen.is_none() && self.listen.ip().is_unspecified()
     }
@@ -46,7 +46,7 @@ impl Config {
     /// The address for other nodes: by default the port before that of `listen`, on the same IP address. A standalone
     /// node listens on loopback, as this port has no authentication.
     pub(crate) fn peer_listen(&self, mode: Mode) -> SocketAddr {
-        let ip = if self.is_alone(mode) {
+        let ip = if self.is_standalone(mode) {
             loopback(self.listen.ip())
         } else {
             self.listen.ip()
@@ -71,7 +71,7 @@ impl Config {
     /// When none of these gives an address.
     pub(crate) fn advertised(&self, bound: &Bound, mode: Mode) -> Result<Advertised, Unreachable> {
         let peer_host = self.peer_advertise.as_deref().and_then(|peer| peer.rsplit_once(':'));
-        let is_local = mode == Mode::Dev || self.is_alone(mode);
+        let is_local = mode == Mode::Dev || self.is_standalone(mode);
         let resolve = |key, configured: &Option<String>, bound: SocketAddr| {
             if let Some(configured) = configured {
                 return Ok(configured.to_ascii_lowercase());

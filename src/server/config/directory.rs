@@ -12,7 +12,7 @@ use crate::data_dir;
 pub(super) fn read(written: &str, value: &str) -> Option<String> {
     let is_plain = written == value && !value.starts_with(UNUSUAL);
     if !is_plain && data_dir::has_streams(Path::new(written)) {
-        return Some(to_the_letter(written));
+        return Some(literal_path(written));
     }
     if value.is_empty() || value.contains(char::is_control) || value.contains("://") {
         return None;
@@ -33,7 +33,7 @@ pub(super) fn read(written: &str, value: &str) -> Option<String> {
 const UNUSUAL: [char; 6] = ['~', '$', '"', '\'', '“', '‘'];
 
 /// The same path in a spelling that parsing leaves unchanged.
-fn to_the_letter(path: &str) -> String {
+fn literal_path(path: &str) -> String {
     let begin = if path.starts_with('/') { "" } else { "./" };
     let end = if path.ends_with('/') { "" } else { "/" };
     format!("{begin}{path}{end}")

@@ -59,7 +59,7 @@ const MIB: u64 = 1024 * 1024;
 const GIB: u64 = 1024 * MIB;
 
 /// A duration that must not be zero, as a wait would end before it began.
-const SOME_TIME: Kind = Kind::Duration {
+const NON_ZERO_DURATION: Kind = Kind::Duration {
     min: Duration::from_millis(1),
     max: Duration::from_secs(3600),
 };
@@ -362,31 +362,31 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "long_poll_timeout",
-        kind: SOME_TIME,
+        kind: NON_ZERO_DURATION,
         default: "20s",
         help: "How long a long-poll waits for new messages",
     },
     Key {
         name: "sse_max_duration",
-        kind: SOME_TIME,
+        kind: NON_ZERO_DURATION,
         default: "60s",
         help: "How long an SSE response lasts at most",
     },
     Key {
         name: "sse_keep_alive",
-        kind: SOME_TIME,
+        kind: NON_ZERO_DURATION,
         default: "15s",
         help: "The interval of keep-alive comments in an idle SSE response",
     },
     Key {
         name: "request_timeout",
-        kind: SOME_TIME,
+        kind: NON_ZERO_DURATION,
         default: "30s",
         help: "How long a request's body may stall",
     },
     Key {
         name: "header_timeout",
-        kind: SOME_TIME,
+        kind: NON_ZERO_DURATION,
         // More than the 60 s after which proxies usually close an idle connection. If the server closed it first, the proxy
         // might send a request into a closing connection.
         default: "75s",

@@ -402,8 +402,8 @@ impl Config {
 
     /// Where the keys that sign JWTs are.
     pub(crate) fn key_set(&self) -> Option<KeySet> {
-        self.auth_jwks.clone().map(|place| KeySet {
-            place,
+        self.auth_jwks.clone().map(|location| KeySet {
+            location,
             authorities: self.auth_jwks_ca.clone(),
         })
     }

@@ -156,7 +156,8 @@ struct Collector {
 impl Collector {
     fn failed(&self, cause: String) -> io::Error {
         let error = io::Error::other(cause);
-        self.failures.note("spans could not be exported", &self.origin, &error);
+        self.failures
+            .record("spans could not be exported", &self.origin, &error);
         error
     }
 }

@@ -161,18 +161,18 @@ async fn a_cluster_moves_from_one_authority_to_the_next() {
     };
     for node in &nodes {
         std::fs::write(node.dir.path().join("ca.crt"), &both).unwrap();
-        node.tls.look();
+        node.tls.poll();
         all_meet("both authorities are trusted").await;
     }
     for node in &nodes {
         new.write(node.dir.path(), NAME, LATER);
         std::fs::write(node.dir.path().join("ca.crt"), &both).unwrap();
-        node.tls.look();
+        node.tls.poll();
         all_meet("certificates of the new authority").await;
     }
     for node in &nodes {
         std::fs::write(node.dir.path().join("ca.crt"), &new.pem).unwrap();
-        node.tls.look();
+        node.tls.poll();
         all_meet("the old authority is gone").await;
     }
     assert!(meet(&old.node(NAME, LATER), &nodes[0]).await.1.is_err());
@@ -197,7 +197,7 @@ async fn broken_files_change_nothing() {
         ),
     ] {
         std::fs::write(path(name), content).unwrap();
-        node.tls.look();
+        node.tls.poll();
         assert_eq!(meet(&node, &other).await, (Ok(2), Ok(1)), "{name}: {content}");
         assert!(MembersTls::open(files(&node), NAME).is_err(), "{name}: {content}");
         for (path, content) in &good {
@@ -205,7 +205,7 @@ async fn broken_files_change_nothing() {
         }
     }
     std::fs::remove_file(path("node.key")).unwrap();
-    node.tls.look();
+    node.tls.poll();
     assert_eq!(meet(&node, &other).await, (Ok(2), Ok(1)));
 }
 

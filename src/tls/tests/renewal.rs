@@ -47,7 +47,7 @@ async fn a_node_keeps_its_certificate_if_members_would_refuse_the_new_one() {
         (&theirs, |_| (), "not from a trusted"),
     ] {
         fs::write(issuer.write_with(node.dir.path(), NAME, change).authorities, &ours.pem).unwrap();
-        assert_names(node.tls.look(), reason);
+        assert_names(node.tls.poll(), reason);
         assert_eq!(meet(&node, &other).await, (Ok(2), Ok(1)), "{reason}");
         assert_eq!(meet(&other, &node).await, (Ok(2), Ok(1)), "{reason}");
     }
@@ -56,7 +56,7 @@ async fn a_node_keeps_its_certificate_if_members_would_refuse_the_new_one() {
         &ours.write(node.dir.path(), NAME, LATER).authorities,
         &Authority::below(None, 2001).pem,
     );
-    assert_eq!(node.tls.look(), None);
+    assert_eq!(node.tls.poll(), None);
 }
 
 #[tokio::test]
@@ -86,12 +86,12 @@ async fn a_server_keeps_its_certificate_if_clients_would_refuse_the_new_one() {
         (&expired, SERVER_ONLY, &expired.pem, "has expired"),
     ] {
         append(&signer.write_with(dir.path(), NAME, change).certificate, chain);
-        assert_names(server.look(), reason);
+        assert_names(server.poll(), reason);
         visit(&server, &client, NAME).await.expect(reason);
     }
     let unordered = [&*root.pem, &expired.pem, &next.pem].concat();
     append(&next.write_with(dir.path(), NAME, SERVER_ONLY).certificate, &unordered);
-    assert_eq!(server.look(), None);
+    assert_eq!(server.poll(), None);
     visit(&server, &client, NAME).await.unwrap();
 }
 
@@ -99,14 +99,14 @@ async fn a_server_keeps_its_certificate_if_clients_would_refuse_the_new_one() {
 async fn a_certificate_takes_effect_when_it_becomes_valid() {
     let ours = Authority::new();
     let node = ours.node(NAME, 2001);
-    assert_names(node.tls.look(), "has expired");
+    assert_names(node.tls.poll(), "has expired");
     let delay = Duration::from_secs(2);
     ours.write_with(node.dir.path(), NAME, |params| {
         params.not_before = (SystemTime::now() + delay).into()
     });
-    node.tls.look();
+    node.tls.poll();
     tokio::time::sleep(delay).await;
-    assert_eq!(node.tls.look(), None);
+    assert_eq!(node.tls.poll(), None);
     assert_eq!(meet(&node, &ours.node(NAME, LATER)).await, (Ok(2), Ok(1)));
 }
 

@@ -64,13 +64,13 @@ async fn a_connection_ends_when_its_authority_leaves_the_directory() {
     let stream = visit(&server, &client(&files(&node), files(&ann)), NAME).await.unwrap();
     let mut distrusted = pin!(server.distrusted(&stream));
     fs::write(path("new.crt"), &new.pem).unwrap();
-    assert_eq!(server.look(), None);
+    assert_eq!(server.poll(), None);
     assert!(timeout(Duration::ZERO, &mut distrusted).await.is_err());
     fs::rename(path("old.crt"), path(".old.crt")).unwrap();
-    assert_eq!(server.look(), None);
+    assert_eq!(server.poll(), None);
     assert!(timeout(PATIENCE, distrusted).await.unwrap().contains("UnknownIssuer"));
     fs::copy(files(&ann).certificate, path("new.crt")).unwrap();
-    assert!(server.look().unwrap().contains("no CA"));
+    assert!(server.poll().unwrap().contains("no CA"));
 }
 
 #[tokio::test]

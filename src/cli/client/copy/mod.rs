@@ -195,7 +195,7 @@ fn stop_signal() -> Result<oneshot::Receiver<()>, CopyError> {
     let (sender, receiver) = oneshot::channel();
     tokio::spawn(async move {
         signals.next().await;
-        output::say("weir: making a last pass; Ctrl-C again aborts it");
+        output::print_stderr("weir: making a last pass; Ctrl-C again aborts it");
         signals.end_at_once_on_the_next();
         let _ = sender.send(());
     });

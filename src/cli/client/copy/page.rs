@@ -4,7 +4,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use reqwest::{RequestBuilder, Response};
 
 use crate::client::error::ClientError;
-use crate::client::http::{Answer, Client};
+use crate::client::http::{Client, FullResponse};
 
 /// No Weir server accepts a larger body.
 const MAX_MESSAGE_BYTES: usize = 1 << 30;
@@ -22,7 +22,7 @@ pub(super) enum Framing {
 
 /// One response to a read.
 pub(super) struct Page<'a> {
-    pub(super) head: Answer,
+    pub(super) head: FullResponse,
     client: &'a Client,
     /// `None` after the end of the body.
     response: Option<Response>,
@@ -39,7 +39,7 @@ impl<'a> Page<'a> {
     ) -> Result<Self, ClientError> {
         let response = client.begin(request).await?;
         Ok(Self {
-            head: Answer::head_of(&response),
+            head: FullResponse::head_of(&response),
             client,
             response: Some(response),
             framing,

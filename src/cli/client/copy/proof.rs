@@ -4,7 +4,7 @@ use weir_protocol::{Offset, headers};
 
 use super::error::CopyError;
 use super::target::{all_trimmed, earliest, has_retention, next_offset};
-use crate::client::http::Answer;
+use crate::client::http::FullResponse;
 
 pub(super) const TARGET_REPLACED: CopyError =
     CopyError::Outdated("the target was deleted, re-created or restored during the copy");
@@ -30,8 +30,8 @@ impl Checkpoint {
     pub(super) fn compare(
         &self,
         was_closed: bool,
-        source: Option<&Answer>,
-        target: &Answer,
+        source: Option<&FullResponse>,
+        target: &FullResponse,
     ) -> Result<Gaps, CopyError> {
         let target_tail = next_offset(target)?;
         if target.incarnation() != Some(&self.target_incarnation) || target_tail < self.target {
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     /// The response to a HEAD.
-    fn head(incarnation: &str, earliest: u64, tail: u64, more: Option<(&'static str, &str)>) -> Answer {
+    fn head(incarnation: &str, earliest: u64, tail: u64, more: Option<(&'static str, &str)>) -> FullResponse {
         let offset = |position| Offset::new(position).unwrap().to_string();
         let (from, until) = (offset(earliest), offset(tail));
         let always = [
@@ -84,7 +84,7 @@ mod tests {
             (headers::STREAM_NEXT_OFFSET, &until),
         ];
         let trimmed = (earliest > 0).then_some((headers::STREAM_EARLIEST_OFFSET, from.as_str()));
-        Answer::with_headers(always.into_iter().chain(trimmed).chain(more))
+        FullResponse::with_headers(always.into_iter().chain(trimmed).chain(more))
     }
 
     #[test]

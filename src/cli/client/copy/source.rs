@@ -15,7 +15,7 @@ use weir_server::text;
 
 use super::error::CopyError;
 use crate::client::error::ClientError;
-use crate::client::http::{Answer, Client, server_address};
+use crate::client::http::{Client, FullResponse, server_address};
 use crate::client::stream_name::{self, Prefix};
 use crate::client::{list, token};
 use crate::trust::TrustArgs;
@@ -222,7 +222,7 @@ fn copies_its_copies() -> ClientError {
     ClientError::Argument("the copies would be among the streams to copy, as the target is the same cluster".to_owned())
 }
 
-fn is_same_incarnation(one: &Answer, other: &Answer) -> bool {
+fn is_same_incarnation(one: &FullResponse, other: &FullResponse) -> bool {
     one.incarnation().is_some() && one.incarnation() == other.incarnation()
 }
 

@@ -11,7 +11,7 @@ use super::error::CopyError;
 use super::page::{Framing, Page};
 use crate::client::create::DEFAULT_TYPE;
 use crate::client::error::ClientError;
-use crate::client::http::Answer;
+use crate::client::http::FullResponse;
 use crate::client::retry;
 
 /// A target stream. Positions are those of [`Offset`], so a JSON message counts one byte more than its length.
@@ -46,7 +46,7 @@ impl<'a> Target<'a> {
     pub(super) async fn open(
         context: &'a Context<'a>,
         name: &'a StreamName,
-        source: &'a Answer,
+        source: &'a FullResponse,
     ) -> Result<Self, CopyError> {
         let client = context.target;
         let content_type = source.header(CONTENT_TYPE.as_str()).unwrap_or(DEFAULT_TYPE);
@@ -272,7 +272,7 @@ impl<'a> Target<'a> {
     }
 
     /// Retries by itself, as a new attempt of the transfer would read the source's page again.
-    async fn send(&self, request: impl Fn() -> RequestBuilder) -> Result<Answer, CopyError> {
+    async fn send(&self, request: impl Fn() -> RequestBuilder) -> Result<FullResponse, CopyError> {
         let request = || request().header(headers::STREAM_INCARNATION, &self.incarnation);
         retry::send(self.context.target, self.context.args.retry_for, request)
             .await
@@ -304,12 +304,12 @@ pub(super) fn all_trimmed() -> CopyError {
     CopyError::Differs("as all its messages were trimmed".to_owned())
 }
 
-pub(super) fn has_retention(head: &Answer) -> bool {
+pub(super) fn has_retention(head: &FullResponse) -> bool {
     let limits = [headers::WEIR_RETAIN_BYTES, headers::WEIR_RETAIN_SECONDS];
     limits.iter().any(|limit| head.header(limit).is_some())
 }
 
-pub(super) fn earliest(head: &Answer) -> Offset {
+pub(super) fn earliest(head: &FullResponse) -> Offset {
     offset_in(head, headers::STREAM_EARLIEST_OFFSET).unwrap_or_default()
 }
 
@@ -320,11 +320,11 @@ fn failed(error: ClientError) -> CopyError {
     }
 }
 
-fn offset_in(response: &Answer, header: &str) -> Option<Offset> {
+fn offset_in(response: &FullResponse, header: &str) -> Option<Offset> {
     Offset::parse(response.header(header)?).ok()
 }
 
-pub(super) fn next_offset(response: &Answer) -> Result<Offset, CopyError> {
+pub(super) fn next_offset(response: &FullResponse) -> Result<Offset, CopyError> {
     offset_in(response, headers::STREAM_NEXT_OFFSET).ok_or(CopyError::Unsupported)
 }
 

@@ -13,7 +13,7 @@ use super::proof::{self, Checkpoint};
 use super::source::name_in;
 use super::target::Target;
 use crate::client::error::ClientError;
-use crate::client::http::{Answer, in_incarnation};
+use crate::client::http::{FullResponse, in_incarnation};
 use crate::client::{output, retry};
 use crate::format::size;
 
@@ -115,7 +115,7 @@ impl Transfer {
     }
 
     /// The source's metadata; `None` if it has existed and is gone.
-    async fn head(&self, context: &Context<'_>) -> Result<Option<Answer>, CopyError> {
+    async fn head(&self, context: &Context<'_>) -> Result<Option<FullResponse>, CopyError> {
         let has_existed = self.state != State::New || context.source.is_listed();
         let request = context.source.request(Method::HEAD, self.url.clone());
         match context.source.client.send(request).await {
@@ -204,7 +204,7 @@ impl Transfer {
     async fn copy(
         &mut self,
         context: &Context<'_>,
-        head: &Answer,
+        head: &FullResponse,
         tail: &str,
         target: &mut Target<'_>,
     ) -> Result<(), CopyError> {
