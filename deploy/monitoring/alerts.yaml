@@ -23,7 +23,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "group {{ $labels.group }} has no leader: its streams take no writes and answer no default reads"
+          summary: "group {{ $labels.group }} has no leader: its streams accept no writes and serve only eventual reads"
           action: "A majority of its replicas is needed: weir cluster groups. Group 0 is the meta group; without it nothing can be moved, but streams work."
 
       - alert: WeirReplicaDamaged
@@ -45,7 +45,7 @@ groups:
         expr: increase(weir_rejoins_total[1h]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} found its journal, identity or meta state damaged, and has returned as a new node"
+          summary: "{{ $labels.instance }} found its journal, identity or meta state damaged, and has rejoined as a new node"
           action: "Its log names the file. Wait for weir cluster status --wait before you restart another node, and check the disk."
 
       - alert: WeirNoRoom
@@ -53,8 +53,8 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} refuses writes for want of space (507)"
-          action: "Free space on its volume or enlarge it; writes go on by themselves."
+          summary: "{{ $labels.instance }} refuses writes for lack of disk space (507)"
+          action: "Free space on its volume or enlarge it; writes resume automatically."
 
       - alert: WeirClockWrong
         expr: abs(weir_clock_offset_seconds) > 5
@@ -62,7 +62,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the clock of {{ $labels.instance }} differs from most other nodes' by more than 5 s"
-          action: "Set it right (NTP). Until then the node leads no groups; streams end by the time that most nodes have."
+          action: "Correct it (NTP). Until then the node leads no groups; streams expire by the time that most nodes have."
 
       - alert: WeirCertificateExpires
         expr: weir_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400 or weir_tls_files_refused == 1
@@ -77,7 +77,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} cannot use its {{ $labels.source }}, so logins fail or rest on outdated keys"
+          summary: "{{ $labels.instance }} cannot use its {{ $labels.source }}, so authentication fails or uses outdated keys"
           action: "Its log says what is wrong with auth_token_file, auth_jwt_secret_file or auth_jwks. It reads them again by itself."
 
       - alert: WeirVolumeFillsUp
@@ -85,14 +85,14 @@ groups:
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "the volume of {{ $labels.instance }} is full within a day if it goes on so"
+          summary: "the volume of {{ $labels.instance }} will be full within a day at this rate"
 
       - alert: WeirSlowDisk
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(weir_journal_write_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "one write in 100 of {{ $labels.instance }} takes more than 250 ms to be on disk"
+          summary: "one write in 100 of {{ $labels.instance }} takes more than 250 ms to sync"
           action: "Every append waits for a majority of such writes. At more than a second leaders change."
 
       - alert: WeirReplicaLags
@@ -100,14 +100,14 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "a replica of group {{ $labels.group }} lacks more than 50,000 entries"
-          action: "weir cluster groups says which. Until it has caught up, the group survives one loss less."
+          summary: "a replica of group {{ $labels.group }} is more than 50,000 entries behind"
+          action: "weir cluster groups says which. Until it has caught up, the group tolerates one failure fewer."
 
       - alert: WeirLeadersChange
         expr: max by (job, group) (weir_group_term) - max by (job, group) (weir_group_term offset 15m) > 5
         labels: { severity: warning }
         annotations:
-          summary: "group {{ $labels.group }} elects again and again"
+          summary: "group {{ $labels.group }} keeps electing new leaders"
           action: "Nodes that pause (CPU limits, slow disks) or a network that loses packets; else raise election_timeout."
 
       - alert: WeirSubscriptionsStuck
@@ -117,8 +117,8 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "subscriptions are {{ $labels.condition }} ({{ $value }}): their workers do not learn of new messages, or do not come"
-          action: "weir subscription list says which, and what their webhooks answered; held up: weir cluster groups says which group does not respond. Nothing is lost: the wakes are repeated."
+          summary: "subscriptions are {{ $labels.condition }} ({{ $value }}): their wakes are not delivered, or not claimed"
+          action: "weir subscription list says which, and their webhooks' last responses. If they are held up, weir cluster groups says which group does not respond. Nothing is lost: the wakes are repeated."
 
       - alert: WeirQuotaExceeded
         expr: max by (job) (weir_quotas_exceeded) > 0
@@ -172,7 +172,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the background task {{ $labels.task }} on {{ $labels.instance }} has panicked, and was restarted"
-          action: "This is a bug in Weir. Report it with the node's log, which has the message and its place."
+          action: "This is a bug in Weir. Report it with the node's log, which has the message and its source location."
 
       - alert: WeirErrors
         expr: |
@@ -181,4 +181,4 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "more than one request in 100 is answered with 5xx"
+          summary: "more than one request in 100 gets a 5xx"
