@@ -106,7 +106,11 @@ impl Kind {
             Self::Text => "any text on one line".to_owned(),
             Self::OneOf(words) => words.join(", "),
             Self::Integer { min, max } => format!("an integer from {min} to {max}"),
-            Self::Bytes { min, max } => format!("a size from {min} to {max} bytes, such as 67108864 or 64MiB"),
+            Self::Bytes { min, max } => format!(
+                "a size from {} to {}, such as 67108864 or 64MiB",
+                units::format_bytes(*min),
+                units::format_bytes(*max)
+            ),
             Self::Duration { min, max } => format!(
                 "a duration from {} to {}, such as 500ms, 1s or 2m",
                 humantime::format_duration(*min),

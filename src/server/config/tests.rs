@@ -3,6 +3,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::keys::KEYS;
+use super::kind::Kind;
 use super::layers::{Setting, apply_environment, apply_file, apply_flags, defaults};
 use super::*;
 
@@ -234,7 +235,7 @@ fn what_cannot_be_is_refused_with_its_place_and_what_can_be() {
         ),
         (
             file("cache_bytes = \"1000\"\n"),
-            &["cache_bytes: invalid value '1000' in file DIR/weir.toml; allowed: a size from 1048576 to"],
+            &["cache_bytes: invalid value '1000' in file DIR/weir.toml; allowed: a size from 1MiB to 1TiB"],
         ),
         (
             file("cache_bytes = 5500000.5\n"),
@@ -685,12 +686,11 @@ fn the_reference_has_every_key_and_no_other() {
     for key in KEYS {
         let allowed = key.kind.allowed().replace('|', "\\|");
         let allowed = allowed.split(", such as").next().unwrap();
-        let row = format!(
-            "| `{}` | `{}` | {allowed} | {} |",
-            key.name,
-            key.kind.to_toml(key.default),
-            key.help
-        );
+        let default = match (&key.kind, key.default.parse::<u64>()) {
+            (Kind::Bytes { .. }, Ok(bytes @ 1..)) => super::units::format_bytes(bytes).into(),
+            _ => key.kind.to_toml(key.default),
+        };
+        let row = format!("| `{}` | `{default}` | {allowed} | {} |", key.name, key.help);
         assert!(rows.contains(&row.as_str()), "configuration.md should have:\n{row}");
     }
     assert_eq!(rows.len(), KEYS.len(), "configuration.md has rows of unknown keys");

@@ -39,6 +39,16 @@ pub fn bytes(text: &str) -> Result<u64, String> {
     size.ok_or_else(|| "a size is a number of bytes, or has a unit such as 64KiB or 16MiB".to_owned())
 }
 
+/// Formats a size exactly, in the largest binary unit that divides it. [`bytes`] parses the result.
+pub(super) fn format_bytes(bytes: u64) -> String {
+    let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
+    let fits = |(shift, _): &(u32, &str)| bytes > 0 && bytes.trailing_zeros() >= *shift;
+    match units.into_iter().find(fits) {
+        Some((shift, unit)) => format!("{}{unit}", bytes >> shift),
+        None => bytes.to_string(),
+    }
+}
+
 /// Parses a duration, such as `1m 30s`.
 ///
 /// # Errors
@@ -55,6 +65,13 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn formatted_sizes_parse_to_the_same_value() {
+        for (size, text) in [(0, "0"), (1000, "1000"), (1536 << 10, "1536KiB"), (1 << 40, "1TiB")] {
+            assert_eq!((format_bytes(size).as_str(), bytes(text)), (text, Ok(size)));
+        }
+    }
 
     #[test]
     fn sizes_have_units() {
