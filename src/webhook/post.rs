@@ -215,10 +215,13 @@ mod tests {
     #[tokio::test]
     async fn a_name_that_leads_inwards_is_not_called() {
         let inwards = poster(&["127.0.0.1"]);
-        let url = "https://hooks.example.org/in";
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let url = &format!("https://hooks.example.org:{}/in", listener.local_addr().unwrap().port());
         assert_eq!(inwards.check(url).await.unwrap_err().code, Code::WebhookUrlRejected);
         let failure = inwards.post(webhook(url.to_owned())).await.unwrap_err();
         assert!(failure.contains("may not reach"), "{failure}");
+        assert_eq!(listener.accept().unwrap_err().kind(), io::ErrorKind::WouldBlock);
         assert!(poster(&["1.1.1.1"]).check(url).await.is_ok());
     }
 
