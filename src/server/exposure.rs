@@ -77,7 +77,7 @@ mod tests {
         for ip in ["0.0.0.0", "::", "10.0.0.1", "::ffff:10.0.0.1"] {
             let all = ["listen", "admin_listen", "peer_listen"];
             assert_eq!(open(Switch::Off, PeerTls::Off, ip), all, "{ip}");
-            // Logins of clients do not protect the port between nodes.
+            // Client authentication does not protect the peer port.
             for step in [PeerTls::Off, PeerTls::Accept, PeerTls::Use] {
                 assert_eq!(open(Switch::On, step, ip), ["peer_listen"], "{ip}, {step:?}");
             }
