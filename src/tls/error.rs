@@ -66,7 +66,7 @@ pub(crate) enum Defect {
     OtherNames,
     #[error("the certificate lacks the name {0}, which identifies the cluster's nodes")]
     NotAMember(String),
-    #[error("it has no currently valid CA")]
+    #[error("it has no CA that is valid now")]
     NoAuthority,
     #[error("{}", explain_verification(.0))]
     Verification(#[from] webpki::Error),
