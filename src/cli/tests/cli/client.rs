@@ -190,7 +190,7 @@ fn the_help_explains_a_command_and_keeps_the_flags_for_the_server_apart() {
             "Input for a JSON stream is a sequence of JSON values",
         ),
         (["stream", "tail"], "A line of a JSON stream is a message"),
-        (["subscription", "claim"], "Unless it does so within the lease"),
+        (["subscription", "claim"], "If it does not do so within the lease"),
         (["bench", "create"], "Nothing is deleted afterwards"),
     ] {
         let help = run(&[&command[..], &["--help"]].concat()).ok();

@@ -177,7 +177,7 @@ fn a_node_alone_cannot_go_and_can_stay_after_all() {
     });
     let complaint = server.cluster(&["remove", "1"]).refused(5);
     assert!(
-        complaint.starts_with("error: The cluster refuses this: node 1 cannot be removed yet: "),
+        complaint.starts_with("error: The cluster refuses this change: node 1 cannot be removed yet: "),
         "{complaint}"
     );
     server.cluster(&["activate", "1"]).ok();

@@ -92,11 +92,11 @@ fn a_node_of_every_storage_has_tokens_and_keeps_them() {
         );
         for args in [&["read", "chat/a"][..], &["tail", "chat/a"], &["append", "chat/a", "x"]] {
             let refusal = stream("", args).refused(6);
-            assert!(refusal.contains("needs a valid login: "), "{args:?}: {refusal}");
+            assert!(refusal.contains("Authentication is required: "), "{args:?}: {refusal}");
         }
         for args in [&["tail", "other"][..], &["append", "other", "x"]] {
             let refusal = stream(&chat, args).refused(5);
-            assert!(refusal.contains("does not allow it: "), "{args:?}: {refusal}");
+            assert!(refusal.contains("Permission denied: "), "{args:?}: {refusal}");
         }
         stream(OPERATOR, &["create", "public/a"]).ok();
         assert_eq!(stream("", &["read", "public/a"]).ok(), "");

@@ -62,7 +62,7 @@ fn a_node_that_waits_for_others_says_which_and_why() {
             .arg(home.path())
             .args(waiting);
         let mut node = Running::start(command);
-        node.until_it_says(&format!("goes on trying asked=[\"{address}: "));
+        node.until_it_says(&format!("retrying asked=[\"{address}: "));
         node.kill();
     }
 }
