@@ -94,7 +94,10 @@ impl Report {
             *subscriptions.entry(condition).or_default() += count;
         }
         let mut stores = DiskUsage::default();
-        for usage in local.iter().filter_map(|(_, local)| local.machine.store().disk_usage()) {
+        for usage in local
+            .iter()
+            .filter_map(|(_, local)| local.machine.with_replica_store(|store| store.disk_usage()))
+        {
             stores.live_bytes += usage.live_bytes;
             stores.reusable_bytes += usage.reusable_bytes;
         }

@@ -174,7 +174,7 @@ impl Admin {
         let page = known.read_after_barrier(move |store| {
             let has_losses = tier::bucket_state(store)?.lost_bytes > 0;
             if has_losses {
-                store.scan_lost(after.as_ref())
+                store.require_replica()?.scan_lost(after.as_ref())
             } else {
                 Ok(tier::LostPage::default())
             }

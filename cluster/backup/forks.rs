@@ -23,9 +23,9 @@ pub(super) struct Forks {
 impl Forks {
     /// Adds what the store of a group has.
     pub(super) fn add(&mut self, group: u64, store: &dyn Storage) -> Result<(), StorageError> {
-        if let Some(export) = store.export()? {
-            self.forks.extend(export.forks()?.into_iter().map(|fork| (group, fork)));
-        }
+        let Some(store) = store.replica() else { return Ok(()) };
+        let forks = store.export()?.forks()?;
+        self.forks.extend(forks.into_iter().map(|fork| (group, fork)));
         let mut after = None;
         loop {
             let page = store.references(after.as_ref(), PAGE)?;

@@ -127,7 +127,11 @@ impl Restore {
         copy: &mut Option<TierCopy<'_>>,
         group: u64,
     ) -> Result<(), BackupError> {
-        let needed = store.run(|streams| streams.export()?.map_or(Ok(Vec::new()), |export| export.objects()))?;
+        let needed = store.run(|streams| {
+            streams
+                .replica()
+                .map_or(Ok(Vec::new()), |store| store.export()?.objects())
+        })?;
         let needed = needed.into_iter().map(|object| (object.id, object)).collect();
         verify_objects(file, needed, |id, data| {
             let needs_tier = || BackupError::NeedsTier(self.backup.path().to_owned());

@@ -55,12 +55,15 @@ async fn copy(local: &LocalReplica, request: Request) -> io::Result<pb::CopyRepl
     let mut reply = pb::CopyReply::default();
     match request {
         Request::Estimate(_) => {
-            reply.estimated_bytes = blocking(move || store.copy_bytes()).await?.map_err(io_error)?
+            reply.estimated_bytes = blocking(move || store.require_replica()?.copy_bytes())
+                .await?
+                .map_err(io_error)?
         }
         Request::Chunk(request) => (reply.data, reply.next_cursor) = chunk(local, request).await?,
         Request::Rows(pb::CopyRows { stream_id, from, until }) => {
             let positions = from..until.min(from.saturating_add(MAX_COPIED_ROWS_BYTES));
-            let rows = blocking(move || store.export_rows(&RowRange { stream_id, positions })).await?;
+            let rows =
+                blocking(move || store.require_replica()?.export_rows(&RowRange { stream_id, positions })).await?;
             reply.data = rows
                 .map_err(io_error)?
                 .ok_or_else(|| io::Error::other("the replica lacks these rows"))?;

@@ -15,6 +15,7 @@ use crate::limits::READ_TIMEOUT;
 use crate::peer::{MemoryPermit, Method, Status};
 
 const MISSING: &str = "the source of a fork is missing";
+const ONE_GROUP: Fault = Fault::Unavailable("this backend has no streams of several groups");
 
 impl Group {
     /// Whether the local replica leads.
@@ -28,7 +29,9 @@ impl Group {
         let local = self.local().ok_or(NOT_SERVING)?;
         let at = local.read_time(&self.context.time);
         let wanted = name.clone();
-        let inherited = self.with_storage(&local, move |storage| storage.inherited_windowed(&wanted, at.now));
+        let inherited = self.with_storage(&local, move |storage| {
+            storage.replica().ok_or(ONE_GROUP)?.inherited(&wanted, at.now)
+        });
         let inherited = inherited.await??;
         renew::renew(self, name, read, (at, inherited.ttl_deadline)).await?;
         Ok(inherited)
@@ -83,7 +86,12 @@ impl Group {
     ) -> Result<Fetched, ReadError> {
         let local = self.local().ok_or(NOT_SERVING)?;
         let place = place.clone();
-        let fetch = move |storage: &dyn Storage, blocks: &Blocks| storage.fetch_tiered(&place, from, max_bytes, blocks);
+        let fetch = move |storage: &dyn Storage, blocks: &Blocks| {
+            storage
+                .replica()
+                .ok_or(ONE_GROUP)?
+                .fetch(&place, from, max_bytes, blocks)
+        };
         self.read_tiered(&local, max_bytes, permit, fetch).await
     }
 
@@ -101,7 +109,7 @@ impl Group {
 
     /// Pending releases in the local replica's outbox.
     pub(crate) async fn outbox(&self, limit: usize) -> Result<Vec<Reference>, Fault> {
-        self.read_store(move |storage| storage.outbox(limit)).await
+        self.read_replica_store(move |storage| storage.outbox(limit)).await
     }
 
     /// References to streams of the local replica.
@@ -110,7 +118,7 @@ impl Group {
         after: Option<ReferenceCursor>,
         limit: usize,
     ) -> Result<ReferencePage, Fault> {
-        self.read_store(move |storage| storage.references(after.as_ref(), limit))
+        self.read_replica_store(move |storage| storage.references(after.as_ref(), limit))
             .await
     }
 }

@@ -107,7 +107,13 @@ impl Group {
             return false;
         };
         let storage = local.machine.store();
-        let flushed = blocking(move || storage.flush().map_err(std::io::Error::other)).await;
+        let flushed = blocking(move || {
+            storage
+                .replica()
+                .map_or(Ok(false), |store| store.flush())
+                .map_err(std::io::Error::other)
+        })
+        .await;
         flushed.flatten().unwrap_or_else(|error| {
             self.fail(&local, "a flush failed", &error.to_string());
             false

@@ -187,7 +187,7 @@ impl LocalReplica {
 
     /// Whether the store has free pages that it has not returned to the disk.
     fn can_reuse_space(&self) -> bool {
-        self.machine.store().reusable_bytes() >= MIN_REUSABLE_BYTES
+        self.machine.with_replica_store(|store| store.reusable_bytes()) >= MIN_REUSABLE_BYTES
     }
 
     /// Whether the replica has caught up since it was opened. See the field.

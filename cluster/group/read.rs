@@ -7,6 +7,7 @@ use weir_protocol::{
     Consistency, Fault, HeadError, ListError, ListPage, ListRequest, Read, ReadError, ReadResult, StreamMetadata,
     StreamName, Windowed,
 };
+use weir_storage::replica::ReplicaStore;
 use weir_storage::tier::Blocks;
 use weir_storage::{Export, Moment, Storage, StorageError};
 
@@ -47,13 +48,17 @@ impl Group {
         permit.acquire(read.max_bytes).await?;
         let at = local.read_time(&self.context.time);
         let now = at.now;
-        let cached = local.machine.store().try_read(name, read.from, read.max_bytes, now);
+        let cached = local
+            .machine
+            .with_replica_store(|store| store.try_read(name, read.from, read.max_bytes, now));
         let result = if let Some(result) = cached {
             result?
         } else {
             let (name, Read { from, max_bytes, .. }) = (name.clone(), read);
-            let read =
-                move |storage: &dyn Storage, blocks: &Blocks| storage.read_tiered(&name, from, max_bytes, now, blocks);
+            let read = move |storage: &dyn Storage, blocks: &Blocks| match storage.replica() {
+                Some(store) => store.read_tiered(&name, from, max_bytes, now, blocks),
+                None => storage.read_windowed(&name, from, max_bytes, now),
+            };
             self.read_tiered(&local, max_bytes, permit, read).await?
         };
         // Renewing may take a while, so excess memory is returned first.
@@ -79,7 +84,7 @@ impl Group {
     ) -> Result<Windowed<StreamMetadata>, HeadError> {
         let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
         let now = local.now(&self.context.time);
-        if let Some(result) = local.machine.store().try_head(name, now) {
+        if let Some(result) = local.machine.with_replica_store(|store| store.try_head(name, now)) {
             return result;
         }
         let name = name.clone();
@@ -121,8 +126,8 @@ impl Group {
     /// All that the replica here holds, with whatever was acknowledged before; none of a backend that has no such form.
     pub(crate) async fn export(&self) -> Result<Option<Box<dyn Export>>, Fault> {
         let local = self.barrier().await?;
-        let exported = self.with_storage(&local, |storage| storage.export()).await?;
-        Ok(exported?)
+        let exported = self.with_storage(&local, |storage| storage.replica().map(ReplicaStore::export));
+        Ok(exported.await?.transpose()?)
     }
 
     /// Waits until the replica here may be read, and says which that is; none if others have to be asked.
@@ -162,6 +167,15 @@ impl Group {
     ) -> Result<T, Fault> {
         let local = self.local().ok_or(NOT_SERVING)?;
         Ok(self.with_storage(&local, read).await??)
+    }
+
+    /// As [`Group::read_store`]. A backend without a [`ReplicaStore`] has nothing to read, so the result is empty.
+    pub(crate) async fn read_replica_store<T: Default + Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn ReplicaStore) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, Fault> {
+        self.read_store(|storage| storage.replica().map_or_else(|| Ok(T::default()), read))
+            .await
     }
 
     /// Runs `read` where it may block.

@@ -11,23 +11,32 @@ use crate::limits::MAINTENANCE_PAUSE;
 /// Returns what is due.
 pub(super) async fn reclaim(group: &Group, local: &Arc<LocalReplica>) -> Result<(), StorageError> {
     let disk = &group.context.disk;
-    while group.is_current(local) {
+    while group.is_current(local) && local.machine.store().replica().is_some() {
         let pressure = if disk.has_plenty() && !group.context.tier.wants_space(disk) {
             DiskPressure::Low
         } else {
             DiskPressure::High
         };
         let (store, now) = (local.machine.store(), tokio::time::Instant::now().into_std());
-        match blocking(move || store.reclaim(now, pressure)).await?? {
+        match blocking(move || store.require_replica()?.reclaim(now, pressure)).await?? {
             Reclaimed::More => tokio::time::sleep(MAINTENANCE_PAUSE).await,
             Reclaimed::WorthRewriting => {
-                let usage = local.machine.store().disk_usage().unwrap_or_default();
+                let usage = local
+                    .machine
+                    .with_replica_store(|store| store.disk_usage())
+                    .unwrap_or_default();
                 let fits = || disk.has_room_for(2 * usage.live_bytes);
-                return copy_if(group, local, fits, |store| store.rewrite()).await;
+                return copy_if(group, local, fits, |store| store.require_replica()?.rewrite()).await;
             }
             // The last resort, and the only one on a file system without holes. Writes are refused by now anyway.
             Reclaimed::Done => {
-                return copy_if(group, local, || !disk.has_room(), |store| store.shrink()).await;
+                return copy_if(
+                    group,
+                    local,
+                    || !disk.has_room(),
+                    |store| store.require_replica()?.shrink(),
+                )
+                .await;
             }
         }
     }

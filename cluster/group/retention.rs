@@ -36,7 +36,11 @@ impl Group {
     /// Waits until the sources in other groups know of the forks that are deleted in these. Gives up after a while: a source
     /// whose group cannot be told can be neither erased nor backed up.
     pub(crate) async fn await_releases(groups: Vec<Arc<Self>>) {
-        let outbox = |store: &dyn Storage| store.outbox(AWAITED_RELEASES);
+        let outbox = |store: &dyn Storage| {
+            store
+                .replica()
+                .map_or(Ok(Vec::new()), |store| store.outbox(AWAITED_RELEASES))
+        };
         let delivered = groups.into_iter().map(|group| async move {
             let mut left = group.read_after_barrier(outbox).await.unwrap_or_default();
             while !left.is_empty() {

@@ -166,7 +166,7 @@ mod tests {
             target.replace_file(|store| {
                 scope.spawn(|| target.install(staged, position).unwrap());
                 std::thread::sleep(std::time::Duration::from_millis(300));
-                assert_eq!(store.rewrite(), Ok(true));
+                assert_eq!(store.replica().unwrap().rewrite(), Ok(true));
             });
         });
         drop(target);

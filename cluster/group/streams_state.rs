@@ -13,8 +13,9 @@ use weir_journal::Leader;
 use weir_proto::entry::{self as pb, proposal};
 use weir_proto::raft;
 use weir_protocol::Timestamp;
+use weir_storage::replica::ReplicaStore;
 use weir_storage::{
-    Applied, Export, ExtendedBatch, ExtendedOp, MemtableBudget, Moment, Outcome, ProducerTable, RedbOptions,
+    Applied, Batch, Export, ExtendedBatch, ExtendedOp, MemtableBudget, Moment, Outcome, ProducerTable, RedbOptions,
     RedbStorage, RulesVersion, Storage, StorageError, StoreFiles,
 };
 use xxhash_rust::xxh3::Xxh3;
@@ -193,7 +194,7 @@ impl StreamsState {
 
     /// Counts the store's memtables against the node's budget.
     pub(crate) fn sharing(self, budget: Arc<MemtableBudget>) -> Self {
-        self.store().share_budget(Arc::clone(&budget));
+        self.with_replica_store(|store| store.share_budget(Arc::clone(&budget)));
         Self {
             memtables: Some(budget),
             ..self
@@ -262,6 +263,11 @@ impl StreamsState {
         Arc::clone(&self.store.read())
     }
 
+    /// Calls a method of the current store that does not block. Returns the default if the backend has no [`ReplicaStore`].
+    pub(crate) fn with_replica_store<T: Default>(&self, call: impl FnOnce(&dyn ReplicaStore) -> T) -> T {
+        self.store().replica().map(call).unwrap_or_default()
+    }
+
     /// Runs work that replaces the store's file with a copy. No snapshot is installed meanwhile: the copy would overwrite it.
     pub(crate) fn replace_file<T>(&self, work: impl FnOnce(&dyn Storage) -> T) -> T {
         let _replacing = self.replacing.lock();
@@ -288,7 +294,12 @@ impl StreamsState {
     fn export(&self) -> io::Result<(Box<dyn Export>, Replicated)> {
         // Nothing is applied while the lock is held, so the two belong together.
         let replicated = self.replicated();
-        let export = self.store().export().map_err(io_error)?;
+        let export = self
+            .store()
+            .replica()
+            .map(ReplicaStore::export)
+            .transpose()
+            .map_err(io_error)?;
         let export =
             export.ok_or_else(|| io::Error::other("this backend serves one node only: there is nothing to compare"))?;
         Ok((export, replicated.clone()))
@@ -405,6 +416,19 @@ fn encode_whole(replicated: &Replicated) -> Bytes {
     )
 }
 
+/// A backend without memtables makes the whole checkpoint in the first step.
+fn begin_checkpoint(store: &dyn Storage, applied: Bytes) -> Result<weir_storage::PendingCheckpoint, StorageError> {
+    if let Some(store) = store.replica() {
+        return store.begin_checkpoint(applied);
+    }
+    store.apply(Batch {
+        commands: Vec::new(),
+        applied: Some(applied),
+        durable: true,
+    })?;
+    Ok(Box::new(|| Ok(())))
+}
+
 fn load(store: &dyn Storage) -> io::Result<Replicated> {
     let rules = store.rules().map_err(io_error)?;
     let Some(bytes) = store.applied().map_err(io_error)? else {
@@ -436,7 +460,11 @@ impl ReplicatedState for StreamsState {
     }
 
     fn has_room(&self, bytes: u64) -> io::Result<bool> {
-        let has_room = self.store().has_room(bytes).map_err(io_error)?;
+        let has_room = self
+            .store()
+            .replica()
+            .map_or(Ok(true), |store| store.has_room(bytes))
+            .map_err(io_error)?;
         match (self.is_short.swap(!has_room, Ordering::Relaxed), has_room) {
             (false, false) => tracing::warn!("committed entries wait for disk space"),
             (true, true) => tracing::info!("disk space is available again, and committed entries are applied"),
@@ -487,7 +515,7 @@ impl ReplicatedState for StreamsState {
     fn begin_checkpoint(&self, log_end: u64) -> io::Result<PendingCheckpoint> {
         let replicated = self.replicated();
         let applied = encode_whole(&replicated);
-        let pending = self.store().begin_checkpoint(applied).map_err(io_error)?;
+        let pending = begin_checkpoint(&*self.store(), applied).map_err(io_error)?;
         let mark = self.mark.clone().filter(|_| replicated.position.index() <= log_end);
         let times_set = mark.as_ref().map_or(0, |mark| mark.times_set());
         Ok(Box::new(move || {
@@ -497,7 +525,12 @@ impl ReplicatedState for StreamsState {
     }
 
     fn snapshot(&self) -> io::Result<(Position, Arc<dyn SnapshotSource>)> {
-        let export = self.store().export().map_err(io_error)?;
+        let export = self
+            .store()
+            .replica()
+            .map(ReplicaStore::export)
+            .transpose()
+            .map_err(io_error)?;
         let export = export.ok_or_else(|| io::Error::other("this backend cannot send its streams to another node"));
         let position = self.replicated().position.clone();
         let source: Arc<dyn SnapshotSource> = match export {
@@ -569,7 +602,7 @@ impl ReplicatedState for StreamsState {
         files.replace(staged.path(), &options.path)?;
         let store = RedbStorage::open_in(options, Arc::clone(files)).map_err(io_error)?;
         if let Some(budget) = &self.memtables {
-            store.share_budget(Arc::clone(budget));
+            ReplicaStore::share_budget(&store, Arc::clone(budget));
         }
         *self.store.write() = Arc::new(store);
         self.tell(&loaded);

@@ -39,8 +39,10 @@ impl Group {
 
     async fn local_boundary_here(&self, query: BoundaryQuery) -> Result<LocalBoundary, Fault> {
         let local = self.serving().ok_or(NOT_SERVING)?;
-        let found = self.with_storage(&local, move |storage| storage.local_boundary(&query));
-        Ok(found.await??)
+        let found = self.with_storage(&local, move |storage| {
+            storage.replica().map(|store| store.local_boundary(&query))
+        });
+        Ok(found.await?.transpose()?.unwrap_or_default())
     }
 
     pub(super) async fn serve_local_boundary(&self, body: Bytes) -> Result<(Status, Bytes), Malformed> {

@@ -31,7 +31,15 @@ async fn flush_largest(manager: &ReplicaManager) -> bool {
     let mut due: Vec<_> = manager
         .groups()
         .into_iter()
-        .filter_map(|group| Some((group.local()?.machine.store().memtable_bytes(), group)))
+        .filter_map(|group| {
+            Some((
+                group
+                    .local()?
+                    .machine
+                    .with_replica_store(|store| store.memtable_bytes()),
+                group,
+            ))
+        })
         .filter(|(bytes, _)| manager.options().memtables.is_flush_due(*bytes))
         .collect();
     due.sort_by_key(|(bytes, _)| Reverse(*bytes));

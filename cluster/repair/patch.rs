@@ -39,6 +39,7 @@ impl Repairs {
         let disk = Arc::clone(&self.manager.context().disk);
         let rewritten = blocking(move || {
             local.machine.replace_file(|store| {
+                let store = store.replica().ok_or(RepairError::NoIntactCopy)?;
                 if !disk.has_room_for(store.copy_bytes()?) {
                     return Err(RepairError::NoSpace);
                 }
@@ -56,7 +57,8 @@ async fn patch_range(store: &Arc<dyn Storage>, sources: &[Source<'_>], range: Ro
         for source in sources {
             if let Ok(reply) = source.copy(Request::Rows(CopyRows { stream_id, from, until })).await {
                 let (store, positions) = (Arc::clone(store), from..until);
-                blocking(move || store.patch_rows(&RowRange { stream_id, positions }, reply.data)).await??;
+                let range = RowRange { stream_id, positions };
+                blocking(move || store.require_replica()?.patch_rows(&range, reply.data)).await??;
                 continue 'parts;
             }
         }

@@ -97,7 +97,8 @@ impl Repairs {
         let path = path.to_owned();
         let full = blocking(move || {
             let measured = full.map(|store| {
-                let (file_bytes, copy_bytes) = (fs::metadata(path)?.blocks() * 512, store.copy_bytes()?);
+                let file_bytes = fs::metadata(path)?.blocks() * 512;
+                let copy_bytes = store.require_replica()?.copy_bytes()?;
                 Ok::<_, RepairError>(FullStore { file_bytes, copy_bytes })
             });
             measured.transpose()

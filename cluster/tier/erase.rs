@@ -115,7 +115,8 @@ impl GroupTier {
         loop {
             let scan = || {
                 let after = after.clone();
-                self.group.read_store(move |store| store.scan_cuts(after.as_ref()))
+                self.group
+                    .read_replica_store(move |store| store.scan_cuts(after.as_ref()))
             };
             let (page, mut attempts) = (scan().await?, Attempts::default());
             let mut cuts = page.cuts;

@@ -100,7 +100,7 @@ pub(super) async fn watch_node(manager: Arc<ReplicaManager>) {
         let looked = blocking(move || {
             let (mut report, mut reusable_bytes) = (pb::TierReport::default(), 0);
             for (head, is_current, store) in groups {
-                let usage = store.disk_usage().unwrap_or_default();
+                let usage = store.replica().and_then(|store| store.disk_usage()).unwrap_or_default();
                 reusable_bytes += usage.reusable_bytes;
                 let Ok((state, bucket)) = states(&*store) else { continue };
                 let is_elsewhere = url.is_empty() || !(bucket.location.is_empty() || bucket.location == url);
@@ -190,7 +190,7 @@ pub(crate) async fn losses(group: &Group) -> Result<pb::Losses, weir_protocol::F
         let scan = move |store: &dyn Storage| -> Result<_, StorageError> {
             let has_losses = tier::bucket_state(store)?.lost_bytes > 0;
             if has_losses {
-                store.scan_lost(after.as_ref())
+                store.require_replica()?.scan_lost(after.as_ref())
             } else {
                 Ok(Default::default())
             }

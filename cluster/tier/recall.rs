@@ -40,7 +40,7 @@ impl GroupTier {
             let page = after.clone();
             let cuts = self
                 .group
-                .read_store(move |store| store.scan_cuts(page.as_ref()))
+                .read_replica_store(move |store| store.scan_cuts(page.as_ref()))
                 .await?
                 .cuts;
             match self

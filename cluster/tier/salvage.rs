@@ -83,7 +83,7 @@ impl GroupTier {
         while let Some(name) = after {
             let page = self
                 .group
-                .read_store(move |store| store.scan_cuts(name.as_ref()))
+                .read_replica_store(move |store| store.scan_cuts(name.as_ref()))
                 .await?;
             for cut in page.cuts.iter().filter(|cut| salvage.wants(&cut.extent)) {
                 let Extent {

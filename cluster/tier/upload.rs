@@ -119,7 +119,7 @@ impl GroupTier {
     pub(super) async fn scan(&self, after: Option<StreamName>, age: Duration) -> Result<ScanPage, Fault> {
         let now = self.group.now();
         self.group
-            .read_store(move |store| store.scan_tier(after.as_ref(), age, now))
+            .read_replica_store(move |store| store.scan_tier(after.as_ref(), age, now))
             .await
     }
 
@@ -154,6 +154,7 @@ impl GroupTier {
     async fn add_rows(&self, mut pack: Pack, due: &mut Due) -> Result<Pack, Fault> {
         let mut streams = std::mem::take(&mut due.0);
         let packed = self.group.read_store(move |store| {
+            let store = store.require_replica()?;
             while let Some(stream) = streams.front_mut().filter(|_| !pack.is_full()) {
                 match store.pack(&mut pack, stream) {
                     Ok(()) if stream.due_bytes > 0 => continue,

@@ -36,7 +36,7 @@ pub enum StorageError {
     /// An earlier failure made the store refuse all writes.
     #[error("the store failed earlier: {0}")]
     Failed(String),
-    /// The payload is in the cold tier: see [`crate::Storage::read_tiered`].
+    /// The payload is in the cold tier: see [`crate::replica::ReplicaStore::read_tiered`].
     #[error("the payload is in object storage")]
     Tiered,
 }

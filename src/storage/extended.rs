@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use crate::command::{Batch, Command, Op};
+use crate::error::StorageError;
 use crate::moment::Moment;
 use crate::tier;
 
@@ -51,11 +52,13 @@ pub struct ExtendedBatch {
 }
 
 impl ExtendedBatch {
-    /// The batch, if all its operations are of versions 1 to 5.
-    pub(crate) fn into_basic(self) -> Option<Batch> {
+    /// Fails unless all operations are of versions 1 to 5.
+    pub(crate) fn into_basic(self) -> Result<Batch, StorageError> {
         let basic = |(at, op): (Moment, ExtendedOp)| op.into_basic().map(|op| Command { at, op });
-        Some(Batch {
-            commands: self.commands.into_iter().map(basic).collect::<Option<_>>()?,
+        let commands: Option<_> = self.commands.into_iter().map(basic).collect();
+        let unknown = || StorageError::Io("this backend has only the operations of versions 1 to 5".to_owned());
+        Ok(Batch {
+            commands: commands.ok_or_else(unknown)?,
             applied: self.applied,
             durable: self.durable,
         })

@@ -3,6 +3,8 @@
 //! | file | contents |
 //! |---|---|
 //! | `contract` | the trait [`Storage`], which every backend implements |
+//! | `replica` | the trait [`replica::ReplicaStore`]: what a cluster needs besides, and only redb implements |
+//! | `provided`, `deprecated` | bodies of the contract's provided methods; forwards for released methods that have moved |
 //! | `command` | commands, batches and their outcomes |
 //! | `extended` | the same from version 6 of the rules on, in types that can grow |
 //! | `error` | errors of a backend |
@@ -45,6 +47,7 @@ mod command;
 pub mod compression;
 mod contract;
 mod damage;
+mod deprecated;
 mod disk_usage;
 mod entry;
 mod erasure;
@@ -57,10 +60,12 @@ mod memtable_budget;
 mod meta;
 mod moment;
 mod overlay;
+mod provided;
 mod read_buffers;
 mod record;
 mod redb;
 mod reference;
+pub mod replica;
 pub mod retention;
 mod row;
 mod rows;
@@ -70,7 +75,7 @@ pub mod tier;
 mod version;
 
 pub use command::{Applied, Batch, Change, Command, Expired, Op, Outcome, Retain};
-pub use contract::{Export, Import, Inherited, PendingCheckpoint, ProducerTable, Storage};
+pub use contract::Storage;
 pub use damage::{Damage, RowRange, ScrubCursor, Scrubbed};
 pub use disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 pub use entry::{Entry, KeyRange};
@@ -87,4 +92,5 @@ pub use reference::{
     Boundary, Fetched, ForkOf, Probed, RETAINED_FOR_MS, Reference, ReferenceCursor, ReferencePage, RemoteRange,
     ResolvedOrigin, Retained,
 };
+pub use replica::{Export, Import, Inherited, PendingCheckpoint, ProducerTable};
 pub use version::RulesVersion;

@@ -151,7 +151,7 @@ fn rows(path: &Path) -> Vec<u8> {
         waits_for_space: false,
     })
     .unwrap();
-    let export = store.export().unwrap().unwrap();
+    let export = store.replica().unwrap().export().unwrap();
     let (mut rows, mut cursor) = (Vec::new(), Default::default());
     loop {
         let (mut piece, next) = export.piece(&cursor, 1 << 20).unwrap();

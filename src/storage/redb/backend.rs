@@ -78,7 +78,7 @@ impl Control {
             .map_or(Ok(self.file_bytes()), |file| file.disk_bytes())
     }
 
-    /// See [`crate::Storage::disk_usage`].
+    /// See [`crate::replica::ReplicaStore::disk_usage`].
     pub(super) fn usage(&self) -> Option<DiskUsage> {
         *self.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -185,7 +185,7 @@ mod tests {
     }
 
     fn digest(storage: &RedbStorage) -> u128 {
-        storage.export().unwrap().unwrap().digest().unwrap()
+        storage.replica().unwrap().export().unwrap().digest().unwrap()
     }
 
     fn create(name: &str) -> Op {
@@ -224,7 +224,7 @@ mod tests {
             };
             storage.apply(batch).unwrap();
             // An export flushes, so every batch gets rows of its own.
-            storage.export().unwrap();
+            storage.replica().unwrap().export().unwrap();
         }
     }
 
@@ -243,7 +243,7 @@ mod tests {
         let digest_of_one = digest(&one);
         assert_eq!(digest_of_one, digest(&many));
         let stored = |storage: &RedbStorage| {
-            let export = storage.export().unwrap().unwrap();
+            let export = storage.replica().unwrap().export().unwrap();
             export.piece(&Bytes::new(), usize::MAX).unwrap().0
         };
         let before = stored(&one);

@@ -20,6 +20,7 @@ use super::{RedbOptions, RedbStorage, backend, fault, maintain};
 use crate::contract::Storage as _;
 use crate::erasure::{Erasure, Phase};
 use crate::error::StorageError;
+use crate::replica::ReplicaStore;
 
 /// About how much one step copies. Checkpoints wait meanwhile.
 const STEP_BYTES: u64 = 1 << 20;
@@ -88,7 +89,7 @@ impl RedbStorage {
         erasure.phase = match std::mem::take(&mut erasure.phase) {
             Phase::Counting => return self.with_view(|view| erasure.count(view)),
             Phase::Due | Phase::Logs(_) => {
-                if self.store.space.free_bytes()? < self.copy_bytes()? {
+                if self.store.space.free_bytes()? < ReplicaStore::copy_bytes(self)? {
                     return Err(StorageError::Full);
                 }
                 self.store

@@ -19,12 +19,12 @@ use super::tables::{
     ENTRIES, EXPIRY, FORKS, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS, decode_entry, decode_record, decode_row,
     row_head, row_key, row_start, row_stream,
 };
-use crate::contract::{Export, ProducerTable};
 use crate::damage::Damage;
 use crate::entry;
 use crate::error::StorageError;
 use crate::record::{State, StreamRecord};
 use crate::reference::ForkOf;
+use crate::replica::{Export, ProducerTable};
 use crate::rules::unmarked;
 use crate::tier::{Key, Object};
 

@@ -329,10 +329,10 @@ mod tests {
         let store = RedbStorage::open_in(&options, Arc::new(files.clone())).unwrap();
         create(&store);
         store.checkpoint().unwrap();
-        let digest = |store: &RedbStorage| store.export().unwrap().unwrap().digest().unwrap();
+        let digest = |store: &RedbStorage| store.replica().unwrap().export().unwrap().digest().unwrap();
         let before = digest(&store);
         append_bytes(&store, 15 << 20);
-        assert_eq!(store.flush(), Ok(true));
+        assert_eq!(store.replica().unwrap().flush(), Ok(true));
         let Content { now, synced, .. } = files.0.lock().unwrap().files[&options.path].clone();
         let unsynced_pages = now
             .chunks(4096)
@@ -385,14 +385,17 @@ mod tests {
         create(&store);
         // This leaves committed pages in redb's write buffer, which readers lock and write out.
         append_bytes(&store, 2 << 20);
-        assert_eq!(store.flush(), Ok(true));
+        assert_eq!(store.replica().unwrap().flush(), Ok(true));
         files.0.lock().unwrap().is_full = true;
         assert!(start(&store, |store| assert_intact(store, 2 << 20))(PATIENCE));
         assert!(files.0.lock().unwrap().refused_writes > 0);
 
         // This extends the file.
         append_bytes(&store, 10 << 20);
-        assert!(start(&store, |store| assert_eq!(store.flush(), Ok(true)))(PATIENCE));
+        assert!(start(&store, |store| assert_eq!(
+            store.replica().unwrap().flush(),
+            Ok(true)
+        ))(PATIENCE));
         let checkpoint_ends = start(&store, |store| store.checkpoint().unwrap());
         assert!(!checkpoint_ends(Duration::from_millis(500)));
         assert!(start(&store, |store| assert_intact(store, 12 << 20))(PATIENCE));

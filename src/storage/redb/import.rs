@@ -12,8 +12,8 @@ use super::export::by_text;
 use super::files::{self, StoreFiles};
 use super::tables::{self, EXPIRY, FORKS, GARBAGE, OUTBOX, PRODUCERS, ROWS};
 use super::{backend, fault};
-use crate::contract::Import;
 use crate::error::StorageError;
+use crate::replica::Import;
 
 /// A store that is being imported. It is unusable before [`Import::finish`].
 pub(super) struct RedbImport {

@@ -143,7 +143,7 @@ impl<R: Rows> Rows for MergedView<R> {
 }
 
 impl MergedView<MergedView<Arc<View>>> {
-    /// See [`crate::Storage::outbox`].
+    /// See [`crate::replica::ReplicaStore::outbox`].
     pub(super) fn outbox(&self, limit: usize) -> Result<Vec<Reference>, StorageError> {
         let (newer, older) = (&self.memtable.outbox, &self.lower.memtable.outbox);
         let mut outbox = BTreeMap::new();

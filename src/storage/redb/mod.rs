@@ -5,6 +5,7 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `replica` | the methods of [`ReplicaStore`] |
 //! | `store` | the memtables over the file; locks, flushes, checkpoints |
 //! | `memtable`, `merged_view` | applied changes that are not in the file yet, and reads through them |
 //! | `commit` | writing a memtable as one transaction |
@@ -48,6 +49,7 @@ mod page_set;
 mod pages;
 mod patch;
 mod reclaim;
+mod replica;
 mod scrub;
 mod shrink;
 mod space;
@@ -58,16 +60,14 @@ mod tests;
 mod view;
 mod walk;
 
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use ::redb::{Builder, Database, ReadableTable as _, TableHandle as _};
 use bytes::Bytes;
 use weir_protocol::{
-    AsFault, Fault, HeadError, ListError, ListPage, ListRequest, Offset, ReadError, ReadFrom, ReadResult,
-    StreamMetadata, StreamName, Windowed,
+    AsFault, Fault, HeadError, ListError, ListPage, ListRequest, ReadError, ReadFrom, ReadResult, StreamMetadata,
+    StreamName, Windowed,
 };
 
 use self::cached_read::CachedView;
@@ -76,7 +76,6 @@ pub(crate) use self::chunk::{visit_exported_entries, visit_exported_rows};
 use self::commit::End;
 use self::containment::contain;
 pub(crate) use self::erase::Copying;
-use self::export::RedbExport;
 pub use self::files::{RealFiles, SparseFile, StoreFiles};
 use self::import::RedbImport;
 pub(crate) use self::pages::PageCursor;
@@ -84,25 +83,19 @@ use self::space::Space;
 use self::store::{Snapshot, Store};
 use self::tables::{ENTRIES, FORMAT_KEY, META, decode_format, encode_format};
 use crate::command::{Applied, Batch};
-use crate::contract::{Export, Import, Inherited, PendingCheckpoint, Storage};
-use crate::damage::{Damage, Phase, RowRange, ScrubCursor, Scrubbed};
-use crate::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
+use crate::contract::Storage;
+use crate::damage::{Damage, Phase, ScrubCursor, Scrubbed};
 use crate::entry::{Entry, KeyRange};
 use crate::erasure::Erasure;
 use crate::error::StorageError;
 use crate::extended::ExtendedBatch;
-use crate::memtable_budget::MemtableBudget;
 use crate::moment::Moment;
-use crate::reference::{Fetched, Reference, ReferenceCursor, ReferencePage, RemoteRange};
-use crate::retention::{Usage, UsageQuery, ranges, usage};
-use crate::rows::{Mutations, Rows as _};
+use crate::replica::{Import, ReplicaStore};
+use crate::retention::{Usage, UsageQuery, usage};
+use crate::rows::Rows as _;
 use crate::rules;
-use crate::tier::read::WithBlocks;
-use crate::tier::{self, Blocks, BoundaryQuery, Candidate, CutPage, LocalBoundary, LostPage, Pack, ScanPage};
+use crate::tier::Blocks;
 use crate::version::RulesVersion;
-
-/// About how much a stream takes besides its name and payload.
-const RECORD_BYTES: u64 = 128;
 
 /// Options for opening a store.
 #[derive(Debug, Clone)]
@@ -275,6 +268,18 @@ fn prepare(database: &Database) -> Result<RulesVersion, StorageError> {
 }
 
 impl Storage for RedbStorage {
+    fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64, now: Moment) -> Result<ReadResult, ReadError> {
+        Ok(self.read_windowed(name, from, max_bytes, now)?.value)
+    }
+
+    fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
+        Ok(self.head_windowed(name, now)?.value)
+    }
+
+    fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
+        self.serve(None, |view| rules::list(view, request, now))
+    }
+
     fn apply(&self, batch: Batch) -> Result<Applied, StorageError> {
         self.apply_extended(batch.into())
     }
@@ -306,8 +311,12 @@ impl Storage for RedbStorage {
         self.store.may_block()
     }
 
-    fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64, now: Moment) -> Result<ReadResult, ReadError> {
-        Ok(self.read_windowed(name, from, max_bytes, now)?.value)
+    fn applied(&self) -> Result<Option<Bytes>, StorageError> {
+        self.with_view(|view| view.applied())
+    }
+
+    fn rules(&self) -> Result<RulesVersion, StorageError> {
+        self.store.write(|writer| Ok(writer.rules))
     }
 
     fn read_windowed(
@@ -317,97 +326,11 @@ impl Storage for RedbStorage {
         max_bytes: u64,
         now: Moment,
     ) -> Result<Windowed<ReadResult>, ReadError> {
-        self.read_tiered(name, from, max_bytes, now, &Blocks::default())
-    }
-
-    fn try_read(
-        &self,
-        name: &StreamName,
-        from: ReadFrom,
-        max_bytes: u64,
-        now: Moment,
-    ) -> Option<Result<Windowed<ReadResult>, ReadError>> {
-        self.try_serve(|view| rules::read_if_short(view, name, from, max_bytes, now))
-    }
-
-    fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Windowed<StreamMetadata>, HeadError>> {
-        self.try_serve(|view| Some(rules::head(view, name, now)))
-    }
-
-    fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
-        Ok(self.head_windowed(name, now)?.value)
+        ReplicaStore::read_tiered(self, name, from, max_bytes, now, &Blocks::default())
     }
 
     fn head_windowed(&self, name: &StreamName, now: Moment) -> Result<Windowed<StreamMetadata>, HeadError> {
         self.serve(Some(name), |view| rules::head(view, name, now))
-    }
-
-    fn inherited(&self, name: &StreamName, now: Moment) -> Result<Inherited, ReadError> {
-        Ok(self.inherited_windowed(name, now)?.value)
-    }
-
-    fn inherited_windowed(&self, name: &StreamName, now: Moment) -> Result<Windowed<Inherited>, ReadError> {
-        self.serve(Some(name), |view| rules::inherited(view, name, now))
-    }
-
-    fn fetch(&self, place: &RemoteRange, from: Offset, max_bytes: u64) -> Result<Fetched, ReadError> {
-        self.fetch_tiered(place, from, max_bytes, &Blocks::default())
-    }
-
-    fn read_tiered(
-        &self,
-        name: &StreamName,
-        from: ReadFrom,
-        max_bytes: u64,
-        now: Moment,
-        blocks: &Blocks,
-    ) -> Result<Windowed<ReadResult>, ReadError> {
-        self.serve(Some(name), |view| {
-            blocks.separate_loss(rules::read(&WithBlocks { view, blocks }, name, from, max_bytes, now))
-        })?
-    }
-
-    fn fetch_tiered(
-        &self,
-        place: &RemoteRange,
-        from: Offset,
-        max_bytes: u64,
-        blocks: &Blocks,
-    ) -> Result<Fetched, ReadError> {
-        self.serve(Some(&place.source), |view| {
-            blocks.separate_loss(rules::fetch(&WithBlocks { view, blocks }, place, from, max_bytes))
-        })?
-    }
-
-    fn local_boundary(&self, query: &BoundaryQuery) -> Result<LocalBoundary, StorageError> {
-        self.with_view(|view| tier::boundary::find(view, query))
-    }
-
-    fn scan_tier(&self, after: Option<&StreamName>, age: Duration, now: Moment) -> Result<ScanPage, StorageError> {
-        self.with_view(|view| tier::scan::scan(view, after, age, now))
-    }
-
-    fn scan_lost(&self, after: Option<&StreamName>) -> Result<LostPage, StorageError> {
-        self.with_view(|view| tier::lost::scan(view, after))
-    }
-
-    fn scan_cuts(&self, after: Option<&StreamName>) -> Result<CutPage, StorageError> {
-        self.with_view(|view| tier::cut::scan(view, after))
-    }
-
-    fn pack(&self, pack: &mut Pack, stream: &mut Candidate) -> Result<(), StorageError> {
-        self.with_view(|view| tier::pack::pack(view, pack, stream))
-    }
-
-    fn outbox(&self, limit: usize) -> Result<Vec<Reference>, StorageError> {
-        self.with_view(|view| view.outbox(limit))
-    }
-
-    fn references(&self, after: Option<&ReferenceCursor>, limit: usize) -> Result<ReferencePage, StorageError> {
-        if self.store.snapshot()?.has_fork_changes() {
-            self.store.write(|_| self.store.flush())?;
-        }
-        self.with_view(|view| view.lower.lower.references(after, limit))
     }
 
     fn usage(&self, query: &UsageQuery, now: Moment) -> Result<Usage, StorageError> {
@@ -418,28 +341,12 @@ impl Storage for RedbStorage {
         self.with_view(|view| rules::fork_names(view, source, request))
     }
 
-    fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
-        self.serve(None, |view| rules::list(view, request, now))
-    }
-
-    fn applied(&self) -> Result<Option<Bytes>, StorageError> {
-        self.with_view(|view| view.applied())
-    }
-
-    fn rules(&self) -> Result<RulesVersion, StorageError> {
-        self.store.write(|writer| Ok(writer.rules))
-    }
-
     fn entries(&self, from: &str, until: &str, limit: usize) -> Result<Vec<Entry>, StorageError> {
         self.with_view(|view| view.entries(from, until, limit))
     }
 
     fn entries_of(&self, first: &KeyRange, second: &KeyRange, limit: usize) -> Result<Vec<Entry>, StorageError> {
         self.with_view(|view| rules::entries_of(view, first, second, limit))
-    }
-
-    fn has_room(&self, payload_bytes: u64) -> Result<bool, StorageError> {
-        self.store.has_room(payload_bytes)
     }
 
     fn checkpoint(&self) -> Result<(), StorageError> {
@@ -451,48 +358,8 @@ impl Storage for RedbStorage {
         })
     }
 
-    fn begin_checkpoint(&self, applied: Bytes) -> Result<PendingCheckpoint, StorageError> {
-        self.store.write(|writer| {
-            let mutations = Mutations {
-                applied: Some(applied),
-                ..Mutations::default()
-            };
-            self.store.check_room()?;
-            self.store.insert(writer, mutations)?;
-            self.store.freeze(End::Checkpoint)
-        })?;
-        let store = Arc::clone(&self.store);
-        Ok(Box::new(move || store.latch(|| store.write_immutable())))
-    }
-
-    fn reusable_bytes(&self) -> u64 {
-        self.store.reusable_bytes()
-    }
-
-    fn share_budget(&self, budget: Arc<MemtableBudget>) {
-        self.store.share_budget(budget);
-    }
-
-    fn flush(&self) -> Result<bool, StorageError> {
-        self.store.flush_in_background()
-    }
-
-    fn memtable_bytes(&self) -> u64 {
-        self.store.memtable_bytes()
-    }
-
     fn has_due(&self, cutoff: Moment) -> Result<bool, StorageError> {
         self.with_view(|view| view.has_due(cutoff))
-    }
-
-    fn export(&self) -> Result<Option<Box<dyn Export>>, StorageError> {
-        let export = self.store.write(|_| {
-            self.store.check_room()?;
-            self.store.flush()?;
-            // Only a failed write makes the store refuse further ones.
-            Ok(RedbExport::begin(&self.store.open()))
-        })??;
-        Ok(Some(Box::new(export)))
     }
 
     fn maintain(&self) -> Result<bool, StorageError> {
@@ -506,35 +373,8 @@ impl Storage for RedbStorage {
         })
     }
 
-    fn reclaim(&self, now: Instant, pressure: DiskPressure) -> Result<Reclaimed, StorageError> {
-        self.housekeeping(|| self.store.reclaim(now, pressure))
-    }
-
-    fn disk_usage(&self) -> Option<DiskUsage> {
-        self.store.open().control.usage()
-    }
-
-    fn shrink(&self) -> Result<bool, StorageError> {
-        self.housekeeping(|| self.store.shrink(&self.options, &self.files))
-    }
-
     fn erase(&self, erasure: &mut Erasure) -> Result<(), StorageError> {
         self.erase_step(erasure)
-    }
-
-    fn copy_bytes(&self) -> Result<u64, StorageError> {
-        let mut bytes = 0;
-        self.with_view(|view| {
-            view.streams("", None, &mut |name, record| {
-                bytes += RECORD_BYTES + name.as_str().len() as u64 + ranges::size(&record.local());
-                ControlFlow::Continue(())
-            })
-        })?;
-        Ok(shrink::copy_bytes(bytes))
-    }
-
-    fn damage(&self) -> Option<Damage> {
-        self.store.open().control.damage()
     }
 
     fn scrub(&self, cursor: &mut ScrubCursor, max_bytes: u64) -> Result<Scrubbed, StorageError> {
@@ -550,16 +390,12 @@ impl Storage for RedbStorage {
         Ok(step)
     }
 
-    fn export_rows(&self, range: &RowRange) -> Result<Option<Bytes>, StorageError> {
-        self.with_view(|view| patch::export_rows(view, range))
+    fn damage(&self) -> Option<Damage> {
+        self.store.open().control.damage()
     }
 
-    fn patch_rows(&self, range: &RowRange, rows: Bytes) -> Result<(), StorageError> {
-        self.store.patch_rows(range, rows)
-    }
-
-    fn rewrite(&self) -> Result<bool, StorageError> {
-        self.housekeeping(|| self.store.rewrite(&self.options, &self.files))
+    fn replica(&self) -> Option<&dyn ReplicaStore> {
+        Some(self)
     }
 }
 

@@ -16,7 +16,7 @@ use crate::error::StorageError;
 
 use crate::rows::Lookup;
 
-/// See [`crate::Storage::export_rows`].
+/// See [`crate::replica::ReplicaStore::export_rows`].
 pub(super) fn export_rows(view: &impl Lookup, range: &RowRange) -> Result<Option<Bytes>, StorageError> {
     let (mut at, until) = (range.positions.start, range.positions.end);
     let mut chunk = BytesMut::new();
@@ -39,7 +39,7 @@ pub(super) fn export_rows(view: &impl Lookup, range: &RowRange) -> Result<Option
 }
 
 impl Store {
-    /// See [`crate::Storage::patch_rows`].
+    /// See [`crate::replica::ReplicaStore::patch_rows`].
     pub(super) fn patch_rows(&self, range: &RowRange, mut chunk: Bytes) -> Result<(), StorageError> {
         let mut file = self.lock_file()?;
         let (open, id) = (self.open(), range.stream_id);

@@ -53,7 +53,7 @@ pub(super) struct Progress {
 }
 
 impl Store {
-    /// See [`crate::Storage::reclaim`].
+    /// See [`crate::replica::ReplicaStore::reclaim`].
     pub(super) fn reclaim(&self, now: Instant, pressure: DiskPressure) -> Result<Reclaimed, StorageError> {
         let open = self.open();
         let mut progress = open.control.progress.lock().map_err(|_| StorageError::panicked())?;

@@ -12,9 +12,9 @@ use super::export::RedbExport;
 use super::pages::PageCursor;
 use super::store::Open;
 use super::view::View;
-use crate::contract::Export as _;
 use crate::damage::{Damage, Phase, ScrubCursor, Scrubbed, StreamCursor, continue_if};
 use crate::error::StorageError;
+use crate::replica::Export as _;
 use crate::rows::Rows as _;
 
 /// See [`crate::Storage::scrub`].

@@ -18,8 +18,8 @@ use super::import::RedbImport;
 use super::store::{File, Open, Store};
 use super::tables::ROWS;
 use super::{RedbOptions, backend, fault};
-use crate::contract::{Export as _, Import as _};
 use crate::error::StorageError;
+use crate::replica::{Export as _, Import as _};
 
 /// Less is not worth a copy.
 const MIN_GAIN_BYTES: u64 = 4 << 20;
@@ -254,21 +254,24 @@ mod tests {
         };
         let file_bytes = || std::fs::metadata(&options.path).unwrap().len();
         settle();
-        assert!(!storage.shrink().unwrap(), "nothing was deleted");
+        assert!(!storage.replica().unwrap().shrink().unwrap(), "nothing was deleted");
         let full_bytes = file_bytes();
         for number in 0..7 {
             storage.delete(&name(number), now).unwrap();
         }
         settle();
-        let export = storage.export().unwrap().unwrap();
+        let export = storage.replica().unwrap().export().unwrap();
         let content = export.digest().unwrap();
         storage.checkpoint().unwrap();
-        assert!(storage.shrink().unwrap());
+        assert!(storage.replica().unwrap().shrink().unwrap());
         assert!(file_bytes() < full_bytes / 2, "{} of {full_bytes}", file_bytes());
         // Reads of the old file go on.
         assert_eq!(export.digest().unwrap(), content);
-        assert_eq!(storage.export().unwrap().unwrap().digest().unwrap(), content);
-        assert!(!storage.shrink().unwrap(), "there is nothing more to give");
+        assert_eq!(storage.replica().unwrap().export().unwrap().digest().unwrap(), content);
+        assert!(
+            !storage.replica().unwrap().shrink().unwrap(),
+            "there is nothing more to give"
+        );
         // It takes writes, and a crash finds them.
         storage.delete(&name(7), now).unwrap();
         storage.checkpoint().unwrap();

@@ -216,7 +216,7 @@ impl Store {
         self.cached_reads.attempt(|| read(&snapshot))
     }
 
-    /// See [`crate::Storage::share_budget`].
+    /// See [`crate::replica::ReplicaStore::share_budget`].
     pub(super) fn share_budget(&self, budget: Arc<MemtableBudget>) {
         let mut layers = self.layers();
         layers.share = Some(BudgetShare::new(budget));
@@ -270,7 +270,7 @@ impl Store {
         layers.lazy_bytes + immutable + layers.active.payload_bytes()
     }
 
-    /// See [`crate::Storage::has_room`].
+    /// See [`crate::replica::ReplicaStore::has_room`].
     pub(super) fn has_room(&self, payload_bytes: u64) -> Result<bool, StorageError> {
         if self.open().control.waits() && self.memtable_bytes() + payload_bytes <= MAX_MEMTABLE_BYTES_WITHOUT_SPACE {
             return Ok(true);
@@ -334,7 +334,7 @@ impl Store {
         self.write_immutable()
     }
 
-    /// See [`crate::Storage::flush`].
+    /// See [`crate::replica::ReplicaStore::flush`].
     pub(super) fn flush_in_background(&self) -> Result<bool, StorageError> {
         if self.file.try_read().is_err() || !self.space.has_room(self.unsynced_bytes())? {
             return Ok(false);
@@ -344,7 +344,7 @@ impl Store {
         Ok(true)
     }
 
-    /// See [`crate::Storage::reusable_bytes`]. Half of the removed bytes: pages are never quite full, and some are copied
+    /// See [`crate::replica::ReplicaStore::reusable_bytes`]. Half of the removed bytes: pages are never quite full, and some are copied
     /// before others are free.
     pub(super) fn reusable_bytes(&self) -> u64 {
         self.reusable_bytes.load(Ordering::Relaxed) / 2
@@ -359,7 +359,7 @@ impl Store {
         self.freed_bytes.load(Ordering::Relaxed)
     }
 
-    /// See [`crate::Storage::memtable_bytes`].
+    /// See [`crate::replica::ReplicaStore::memtable_bytes`].
     pub(super) fn memtable_bytes(&self) -> u64 {
         self.memtable_bytes.load(Ordering::Relaxed)
     }

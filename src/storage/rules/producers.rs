@@ -195,10 +195,10 @@ mod tests {
             for ops in ops.chunks(size) {
                 outcomes.extend(apply(&storage, ops));
                 // An export flushes.
-                storage.export().unwrap();
+                storage.replica().unwrap().export().unwrap();
             }
             assert_eq!(outcomes, expected);
-            let export = storage.export().unwrap().unwrap();
+            let export = storage.replica().unwrap().export().unwrap();
             let remembered: usize = export
                 .producers()
                 .unwrap()

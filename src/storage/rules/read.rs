@@ -7,12 +7,12 @@ use weir_protocol::{
     Fault, Lifetime, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName, Timestamp, Windowed,
 };
 
-use crate::contract::Inherited;
 use crate::error::StorageError;
 use crate::moment::Moment;
 use crate::read_buffers;
 use crate::record::{State, StreamRecord};
 use crate::reference::{Fetched, RemoteRange};
+use crate::replica::Inherited;
 use crate::row::PayloadRef;
 use crate::rows::Lookup;
 use crate::rules::chain::{self, Piece};

@@ -1,6 +1,7 @@
 //! Forks between groups. Each store is one group, and the tests send the commands that the cluster would send.
 
 use weir_protocol::{CreateError, CreateStreamResult, Fault, ForkRequest, Lifetime, Offset, ReadError, ReadFrom};
+use weir_storage::tier::Blocks;
 use weir_storage::{
     Boundary, Fetched, Op, Outcome, Probed, RETAINED_FOR_MS, RedbOptions, RedbStorage, Reference, RemoteRange,
     ResolvedOrigin, Retain, Retained, Storage,
@@ -35,11 +36,11 @@ fn references(store: &Store) -> Vec<Reference> {
     let (mut all, mut after) = (Vec::new(), None);
     loop {
         // One entry at a time, so that the cursor stops at each.
-        let page = store.storage().references(after.as_ref(), 1).unwrap();
+        let page = store.replica().references(after.as_ref(), 1).unwrap();
         all.extend(page.references);
         after = page.next;
         if after.is_none() {
-            assert_eq!(store.storage().references(None, 1000).unwrap().references, all);
+            assert_eq!(store.replica().references(None, 1000).unwrap().references, all);
             return all;
         }
     }
@@ -82,7 +83,10 @@ fn a_source_is_kept_until_its_reference_is_released() {
     };
     store.reopen();
     assert_eq!(references(&store), std::slice::from_ref(&retained.reference));
-    let fetched = store.storage().fetch(&place, Offset::ZERO, 100).unwrap();
+    let fetched = store
+        .replica()
+        .fetch(&place, Offset::ZERO, 100, &Blocks::default())
+        .unwrap();
     let Fetched::Messages { runs, next_offset } = fetched else {
         panic!("{fetched:?}");
     };
@@ -103,7 +107,10 @@ fn a_source_is_kept_until_its_reference_is_released() {
             ..place.clone()
         },
     ] {
-        assert_eq!(store.storage().fetch(&place, Offset::ZERO, 100), Ok(Fetched::Behind));
+        assert_eq!(
+            store.replica().fetch(&place, Offset::ZERO, 100, &Blocks::default()),
+            Ok(Fetched::Behind)
+        );
     }
     let other = Reference {
         fork_id: 8,
@@ -144,11 +151,11 @@ fn a_retain_is_refused_as_its_create_would_be() {
 fn a_fork_that_goes_leaves_a_release_behind() {
     let (_, retained) = kept();
     let mut store = with_fork(&retained);
-    assert_eq!(store.storage().outbox(10), Ok(Vec::new()));
+    assert_eq!(store.replica().outbox(10), Ok(Vec::new()));
     one(&store, Op::Create(name("branch"), fork("fork", None, 0)));
     one(&store, Op::Delete(name("fork")));
     assert_eq!(
-        store.storage().outbox(10),
+        store.replica().outbox(10),
         Ok(Vec::new()),
         "a hidden fork needs its source"
     );
@@ -162,7 +169,7 @@ fn a_fork_that_goes_leaves_a_release_behind() {
     );
     one(&store, Op::Delete(name("branch")));
     store.reopen();
-    assert_eq!(store.storage().outbox(10), Ok(vec![retained.reference.clone()]));
+    assert_eq!(store.replica().outbox(10), Ok(vec![retained.reference.clone()]));
     let probed = one(&store, Op::Probe(retained.reference.clone()));
     assert_eq!(
         probed,
@@ -172,9 +179,9 @@ fn a_fork_that_goes_leaves_a_release_behind() {
         })
     );
     one(&store, Op::Acknowledge { fork_id: 8 });
-    assert_eq!(store.storage().outbox(10), Ok(vec![retained.reference]));
+    assert_eq!(store.replica().outbox(10), Ok(vec![retained.reference]));
     one(&store, Op::Acknowledge { fork_id: 7 });
-    assert_eq!(store.storage().outbox(10), Ok(Vec::new()));
+    assert_eq!(store.replica().outbox(10), Ok(Vec::new()));
 }
 
 #[test]
@@ -195,7 +202,7 @@ fn an_expired_fork_leaves_a_release_behind() {
                 },
             );
         }
-        assert_eq!(store.storage().outbox(10), Ok(vec![retained.reference.clone()]));
+        assert_eq!(store.replica().outbox(10), Ok(vec![retained.reference.clone()]));
     }
 }
 
@@ -237,11 +244,11 @@ fn what_a_fork_inherited_is_elsewhere() {
         assert_eq!(store.read(stream, ReadFrom::Start, ALL), Err(ReadError::Elsewhere));
         let own = store.read(stream, ReadFrom::At(retained.base), ALL).unwrap();
         assert_eq!(own.into_chunks().concat(), b"z");
-        let inherited = store.storage().inherited(&name(stream), store.at()).unwrap();
+        let inherited = store.replica().inherited(&name(stream), store.at()).unwrap().value;
         assert_eq!((inherited.place, inherited.tail.position()), (place.clone(), 3));
     }
     assert!(matches!(
-        store.storage().inherited(&name("none"), store.at()),
+        store.replica().inherited(&name("none"), store.at()),
         Err(ReadError::NotFound)
     ));
     // This store does not know where the source's message ends. The request must include the boundary.
@@ -277,7 +284,7 @@ fn references_and_outbox_are_exported() {
     one(&forks, Op::Delete(name("fork")));
     one(&sources, Op::Create(name("local"), fork("source", None, 0)));
     for store in [&sources, &forks] {
-        let export = store.storage().export().unwrap().unwrap();
+        let export = store.replica().export().unwrap();
         let dir = tempfile::tempdir().unwrap();
         let options = RedbOptions {
             path: dir.path().join("copy.redb"),
@@ -293,8 +300,11 @@ fn references_and_outbox_are_exported() {
         }
         import.finish().unwrap();
         let copy = RedbStorage::open(&options).unwrap();
-        assert_eq!(copy.outbox(10), store.storage().outbox(10));
-        assert_eq!(copy.references(None, 10), store.storage().references(None, 10));
+        assert_eq!(copy.replica().unwrap().outbox(10), store.replica().outbox(10));
+        assert_eq!(
+            copy.replica().unwrap().references(None, 10),
+            store.replica().references(None, 10)
+        );
     }
-    assert_eq!(forks.storage().outbox(10).unwrap().len(), 1);
+    assert_eq!(forks.replica().outbox(10).unwrap().len(), 1);
 }

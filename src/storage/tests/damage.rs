@@ -108,7 +108,7 @@ fn scrub(store: &dyn Storage) -> Vec<Damage> {
 }
 
 fn export(store: &dyn Storage) -> Result<Bytes, StorageError> {
-    Ok(store.export()?.unwrap().piece(&Bytes::new(), usize::MAX)?.0)
+    Ok(store.require_replica()?.export()?.piece(&Bytes::new(), usize::MAX)?.0)
 }
 
 /// Checks that nothing wrong is returned, and that the scrub finds whatever reads meet. Returns whether they met damage.
@@ -275,20 +275,22 @@ fn damaged_payload_is_not_copied_and_a_patch_restores_it() {
     assert_eq!(texts(&read(0, from.position()).unwrap()).len(), 5);
     assert!(texts(&read(resume.position(), 1).unwrap())[0].starts_with("message 08"));
     assert!(export(&store).unwrap_err().to_string().contains(r#"stream "long""#));
-    assert_eq!(store.rewrite(), Ok(false));
+    assert_eq!(store.replica().unwrap().rewrite(), Ok(false));
     for store in [&store, &other] {
         apply(store, [Op::Append(name("long"), text("more"))]);
     }
 
     let lost = scrub(&store).remove(0).rows.unwrap();
-    assert!(store.export_rows(&lost).is_err());
-    assert!(store.patch_rows(&lost, Bytes::new()).is_err());
+    assert!(store.replica().unwrap().export_rows(&lost).is_err());
+    assert!(store.replica().unwrap().patch_rows(&lost, Bytes::new()).is_err());
     store
-        .patch_rows(&lost, other.export_rows(&lost).unwrap().unwrap())
+        .replica()
+        .unwrap()
+        .patch_rows(&lost, other.replica().unwrap().export_rows(&lost).unwrap().unwrap())
         .unwrap();
-    assert_eq!(store.rewrite(), Ok(true));
+    assert_eq!(store.replica().unwrap().rewrite(), Ok(true));
     assert_eq!((scrub(&store), store.damage()), (vec![], None));
-    let digest = |store: &RedbStorage| store.export().unwrap().unwrap().digest().unwrap();
+    let digest = |store: &RedbStorage| store.replica().unwrap().export().unwrap().digest().unwrap();
     assert_eq!(digest(&store), digest(&other));
 }
 
@@ -322,8 +324,9 @@ fn an_import_refuses_damaged_and_missing_records() {
         Bytes::from(chunk)
     };
     let cut = store
-        .export()
+        .replica()
         .unwrap()
+        .export()
         .unwrap()
         .piece(&Bytes::new(), positions(&intact, "payload 050")[0])
         .unwrap()
@@ -371,7 +374,10 @@ fn a_copy_that_is_larger_than_estimated_is_not_shrunk_again() {
         ]
     });
     apply(&store, ops);
-    assert_eq!((store.shrink(), store.shrink()), (Ok(true), Ok(false)));
+    assert_eq!(
+        (store.replica().unwrap().shrink(), store.replica().unwrap().shrink()),
+        (Ok(true), Ok(false))
+    );
 }
 
 #[test]
@@ -389,7 +395,7 @@ fn a_trim_past_damaged_rows_makes_the_store_whole_again() {
             Op::Trim(name("long"), offset(4 * 50_011)),
         ],
     );
-    assert!(store.rewrite().unwrap());
+    assert!(store.replica().unwrap().rewrite().unwrap());
     assert_eq!(scrub(&store), []);
     let rest = store.read(&name("long"), ReadFrom::Start, u64::MAX, Moment::default());
     assert_eq!(texts(&rest.unwrap()).len(), 8);

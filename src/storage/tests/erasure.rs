@@ -96,7 +96,7 @@ fn an_erasure_that_is_abandoned_or_overtaken_leaves_no_copy() {
         }
         assert_eq!(store.files().len(), 2);
         if is_overtaken {
-            assert!(store.storage().rewrite().unwrap());
+            assert!(store.replica().rewrite().unwrap());
             store.storage().erase(&mut erasure).unwrap_err();
         }
         drop(erasure);
@@ -112,7 +112,7 @@ fn an_export_has_nothing_that_was_dropped() {
     tiered.store.reopen();
     tiered.apply(Op::Trim(name("a"), offset(GONE.len() as u64)));
     tiered.apply(Op::Delete(name("deleted")));
-    let export = tiered.store.storage().export().unwrap().unwrap();
+    let export = tiered.store.replica().export().unwrap();
     let (chunk, _) = export.piece(&Bytes::new(), usize::MAX).unwrap();
     assert!(has(&chunk, "<rest>") && !has(&chunk, GONE));
 }
@@ -136,7 +136,7 @@ fn a_block_is_cut_to_what_its_stream_and_a_fork_need() {
     assert_eq!(dirty(&tiered), []);
     tiered.apply(Op::Trim(name("a"), offset(14)));
     tiered.apply(Op::Delete(name("deleted")));
-    let cut = tiered.store.storage().scan_cuts(None).unwrap().cuts.remove(0);
+    let cut = tiered.store.replica().scan_cuts(None).unwrap().cuts.remove(0);
     let recalled = Block::extract(&cut.extent, &original, 0)
         .unwrap()
         .masked(&cut.extent, &cut.kept);

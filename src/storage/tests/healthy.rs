@@ -43,14 +43,20 @@ fn churn(store: &dyn Storage, round: u64) {
         ..Batch::default()
     };
     store.apply(batch).unwrap();
-    store.flush().unwrap();
+    store.replica().unwrap().flush().unwrap();
     while store.maintain().unwrap() {}
     if round % 2 == 1 {
         store.checkpoint().unwrap();
-        while store.reclaim(Instant::now(), DiskPressure::High).unwrap() == Reclaimed::More {}
+        while store
+            .replica()
+            .unwrap()
+            .reclaim(Instant::now(), DiskPressure::High)
+            .unwrap()
+            == Reclaimed::More
+        {}
     }
     if round % 16 == 15 {
-        assert_eq!(store.rewrite(), Ok(true));
+        assert_eq!(store.replica().unwrap().rewrite(), Ok(true));
     }
 }
 

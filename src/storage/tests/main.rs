@@ -2,6 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `released` | programs that call or override the deprecated methods of `Storage` |
 //! | `create`, `append`, `producers`, `deletes`, `expiry`, `forks` | writes, with every backend |
 //! | `reads`, `lists`, `batches`, `versions` | reads, batches and versions of the rules, with every backend |
 //! | `trims` | what trims free and keep, and the precision of age limits |
@@ -42,6 +43,7 @@ mod model;
 mod producers;
 mod reads;
 mod recovery;
+mod released;
 mod subscription_rules;
 mod subscriptions;
 mod support;

@@ -9,6 +9,7 @@ use weir_protocol::{
     Append, AppendError, Appended, ContentType, Create, CreateError, CreateStreamResult, Created, ForkRequest,
     Lifetime, Offset, Payload, ProducerHeaders, ReadError, ReadFrom, ReadResult, StreamName, StreamSeq, Timestamp,
 };
+use weir_storage::replica::ReplicaStore;
 use weir_storage::{
     Applied, Batch, Command, FileOptions, FileStorage, MemoryStorage, Moment, Op, RedbOptions, RedbStorage,
     ScrubCursor, Storage, StorageError,
@@ -74,6 +75,10 @@ impl Store {
 
     pub(crate) fn storage(&self) -> &Arc<dyn Storage> {
         self.storage.as_ref().unwrap()
+    }
+
+    pub(crate) fn replica(&self) -> &dyn ReplicaStore {
+        self.storage().replica().unwrap()
     }
 
     /// Makes a checkpoint, closes the store and opens it again, if the backend is persistent.

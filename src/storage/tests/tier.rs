@@ -113,7 +113,7 @@ impl Tiered {
 
     fn candidates(&self, age: Duration) -> Vec<tier::Candidate> {
         self.store
-            .storage()
+            .replica()
             .scan_tier(None, age, self.store.at())
             .unwrap()
             .candidates
@@ -132,7 +132,7 @@ impl Tiered {
         let (mut pack, storage) = (self.new_pack(), self.store.storage());
         for mut stream in self.candidates(Duration::ZERO) {
             stream.until = stream.until * permille / 1000;
-            storage.pack(&mut pack, &mut stream).unwrap();
+            self.store.replica().pack(&mut pack, &mut stream).unwrap();
         }
         for object in tier::repack_queue(&**storage, permille as usize % 3).unwrap() {
             for extent in tier::extents_in(&**storage, object.id).unwrap() {
@@ -145,7 +145,7 @@ impl Tiered {
     /// Stores an object with what trims have left of blocks.
     pub(crate) fn cut(&mut self) -> Option<Publish> {
         let mut pack = self.new_pack();
-        for cut in self.store.storage().scan_cuts(None).unwrap().cuts {
+        for cut in self.store.replica().scan_cuts(None).unwrap().cuts {
             pack.add_cut(&cut, &[self.block(&cut.extent)]);
         }
         self.put(pack)
@@ -167,7 +167,7 @@ impl Tiered {
     }
 
     pub(crate) fn recall(&mut self, extents: usize) {
-        let (mut recalls, cuts) = (Vec::new(), self.store.storage().scan_cuts(None).unwrap().cuts);
+        let (mut recalls, cuts) = (Vec::new(), self.store.replica().scan_cuts(None).unwrap().cuts);
         for stream in self.candidates(Duration::ZERO) {
             let Some(tiered) = stream.last_tiered else { continue };
             for extent in tier::last_extents(&**self.store.storage(), stream.id, tiered, (extents, 4 << 20)).unwrap() {
@@ -196,7 +196,7 @@ impl Tiered {
         loop {
             let result = self
                 .store
-                .storage()
+                .replica()
                 .read_tiered(name, from, max_bytes, self.store.at(), &blocks);
             let Some(missing) = blocks.take_missing() else {
                 return result.map(|result| result.value);
@@ -228,7 +228,7 @@ fn check_local_boundary(plain: &Store, tiered: &Store, stream: &str) {
     let middle = starts.get(starts.len() / 2).copied().unwrap_or(tail);
     for from in [all.start.position(), middle, middle + 1] {
         let query = BoundaryQuery::new(&name(stream), all.incarnation.id, from..tail);
-        let found = tiered.storage().local_boundary(&query).unwrap().position;
+        let found = tiered.replica().local_boundary(&query).unwrap().position;
         assert_eq!(found, local.iter().copied().find(|start| *start >= from), "{query:?}");
     }
 }
@@ -248,7 +248,7 @@ fn flat(result: Result<ReadResult, ReadError>) -> Result<(Vec<String>, ReadResul
 
 /// Verifies and scrubs a store, and returns its hash.
 fn verified_digest(store: &Store) -> u128 {
-    let export = store.storage().export().unwrap().unwrap();
+    let export = store.replica().export().unwrap();
     let mut verifier = ExportVerifier::default();
     verifier
         .put(export.piece(&Bytes::new(), usize::MAX).unwrap().0)
@@ -374,7 +374,7 @@ fn run(rules: RulesVersion, steps: Vec<Step>) {
             Step::Cut(true) if rules.has_bucket_state() => {
                 let publish = tiered.cut();
                 tiered.publish(publish);
-                assert_eq!(tiered.store.storage().scan_cuts(None).unwrap().cuts, []);
+                assert_eq!(tiered.store.replica().scan_cuts(None).unwrap().cuts, []);
             }
             Step::Cut(false) if rules.has_bucket_state() => uploaded.extend(tiered.cut()),
             Step::LoseAndRepair(_) | Step::Cut(_) => {}
@@ -490,7 +490,7 @@ fn rows_leave_the_file_and_a_wrong_block_is_not_taken() {
     tiered.offload();
     tiered.store.reopen();
     tiered.store.maintain();
-    let export = tiered.store.storage().export().unwrap().unwrap();
+    let export = tiered.store.replica().export().unwrap();
     assert!(export.piece(&Bytes::new(), usize::MAX).unwrap().0.len() < 2000);
     assert_eq!(tiered.store.read("a", ReadFrom::Start, ALL), Err(TIERED.into()));
 

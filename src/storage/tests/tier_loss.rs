@@ -58,7 +58,7 @@ fn damage(tiered: &Tiered, stream: &str, from: u64) -> (u64, u64) {
 
 /// The lost streams, whether each is deleted, its ranges and its forks.
 fn report(tiered: &Tiered) -> Vec<String> {
-    let streams = tiered.store.storage().scan_lost(None).unwrap().streams.into_iter();
+    let streams = tiered.store.replica().scan_lost(None).unwrap().streams.into_iter();
     let line = |lost: tier::LostStream| {
         let forks = Vec::from_iter(lost.forks.iter().map(|fork| fork.as_str()));
         format!("{} {} {:?} {forks:?}", lost.name, lost.is_deleted, lost.ranges)
@@ -241,7 +241,7 @@ fn trims_and_deletes_end_a_loss() {
 }
 
 fn export(tiered: &Tiered) -> Bytes {
-    let export = tiered.store.storage().export().unwrap().unwrap();
+    let export = tiered.store.replica().export().unwrap();
     export.piece(&Bytes::new(), usize::MAX).unwrap().0
 }
 

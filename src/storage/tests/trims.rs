@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use weir_protocol::{CreateError, Lifetime, ReadError, Retention, Timestamp, Unmet, Window};
 use weir_storage::retention::{self, Command, Limits, Policy, PolicySet, Sweep, UsageQuery};
+use weir_storage::tier::Blocks;
 use weir_storage::{Fetched, Op, Outcome, RedbOptions, RedbStorage, RemoteRange, Retain, RulesVersion, Storage};
 
 use crate::suite;
@@ -223,7 +224,7 @@ fn exports_and_hashes_do_not_depend_on_the_removal_of_rows() {
     store.created("early", fork("s", Some(7), 0));
     trim(&store, "s", 450_000);
     let export = |storage: &dyn Storage| {
-        let export = storage.export().unwrap().unwrap();
+        let export = storage.replica().unwrap().export().unwrap();
         (
             export.digest().unwrap(),
             export.piece(&Bytes::new(), usize::MAX).unwrap().0,
@@ -272,7 +273,7 @@ fn a_reader_that_outlives_its_remote_fork_reports_no_damage() {
     };
     trim(&store, "s", 500_000);
     settle(&mut store);
-    let fetched = store.storage().fetch(&range, earliest, ALL);
+    let fetched = store.replica().fetch(&range, earliest, ALL, &Blocks::default());
     assert!(matches!(fetched, Ok(Fetched::Messages { next_offset, .. }) if next_offset == range.until));
     store.apply(vec![
         Op::Release(retained.reference.clone()),
@@ -280,6 +281,9 @@ fn a_reader_that_outlives_its_remote_fork_reports_no_damage() {
     ]);
     sweep(&store);
     settle(&mut store);
-    assert_eq!(store.storage().fetch(&range, earliest, ALL), Err(ReadError::NotFound));
+    assert_eq!(
+        store.replica().fetch(&range, earliest, ALL, &Blocks::default()),
+        Err(ReadError::NotFound)
+    );
     assert_eq!((store.storage().damage(), stored(&store)), (None, 0));
 }

@@ -49,7 +49,7 @@ pub struct LocalBoundary {
     pub elsewhere: Option<BoundaryQuery>,
 }
 
-/// See [`crate::Storage::local_boundary`].
+/// See [`crate::replica::ReplicaStore::local_boundary`].
 pub(crate) fn find(view: &impl Lookup, query: &BoundaryQuery) -> Result<LocalBoundary, StorageError> {
     let (mut found, mut query) = (LocalBoundary::default(), query.clone());
     while let Ok(name) = StreamName::new(&query.stream) {

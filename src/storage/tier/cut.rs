@@ -28,7 +28,7 @@ pub struct Cut {
     pub kept: Vec<Range<u64>>,
 }
 
-/// A page of [`crate::Storage::scan_cuts`].
+/// A page of [`crate::replica::ReplicaStore::scan_cuts`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CutPage {
@@ -38,7 +38,7 @@ pub struct CutPage {
     pub next: Option<StreamName>,
 }
 
-/// See [`crate::Storage::scan_cuts`].
+/// See [`crate::replica::ReplicaStore::scan_cuts`].
 pub(crate) fn scan(view: &impl Rows, after: Option<&StreamName>) -> Result<CutPage, StorageError> {
     let (mut page, mut trimmed, mut visited) = (CutPage::default(), Vec::new(), 0);
     view.streams("", after.map(StreamName::as_str), &mut |name, record| {

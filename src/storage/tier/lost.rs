@@ -35,7 +35,7 @@ pub struct LostStream {
     pub forks: Vec<StreamName>,
 }
 
-/// A page of [`Storage::scan_lost`].
+/// A page of [`crate::replica::ReplicaStore::scan_lost`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LostPage {
@@ -117,7 +117,7 @@ pub(super) fn lost_ranges(
     }
 }
 
-/// See [`Storage::scan_lost`].
+/// See [`crate::replica::ReplicaStore::scan_lost`].
 pub(crate) fn scan(view: &impl Rows, after: Option<&StreamName>) -> Result<LostPage, StorageError> {
     let (mut page, mut tiered, mut visited) = (LostPage::default(), Vec::new(), 0);
     view.streams("", after.map(StreamName::as_str), &mut |name, record| {

@@ -210,7 +210,7 @@ impl Pack {
     }
 }
 
-/// See [`crate::Storage::pack`].
+/// See [`crate::replica::ReplicaStore::pack`].
 pub(crate) fn pack(view: &impl Lookup, pack: &mut Pack, stream: &mut Candidate) -> Result<(), StorageError> {
     let record = view.stream(&stream.name)?.filter(|record| record.id == stream.id);
     let mut left = record.map_or_else(Vec::new, |record| record.local_before(stream.until));

@@ -44,7 +44,7 @@ pub struct ScanPage {
     pub next: Option<StreamName>,
 }
 
-/// See [`crate::Storage::scan_tier`].
+/// See [`crate::replica::ReplicaStore::scan_tier`].
 pub(crate) fn scan(
     view: &impl Rows,
     after: Option<&StreamName>,

@@ -14,7 +14,7 @@ const MIB: u64 = 1 << 20;
 fn sharing(budget: &Arc<MemtableBudget>) -> (RedbStorage, TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let store = open(&dir);
-    store.share_budget(Arc::clone(budget));
+    store.replica().unwrap().share_budget(Arc::clone(budget));
     create(&store);
     (store, dir)
 }
@@ -31,7 +31,10 @@ fn writers_keep_the_budget_without_background_flushes() {
     for (store, _) in stores.iter().cycle().take(12) {
         append(store);
         assert!(budget.used_bytes() < 3 * MIB);
-        let sum: u64 = stores.iter().map(|(store, _)| store.memtable_bytes()).sum();
+        let sum: u64 = stores
+            .iter()
+            .map(|(store, _)| store.replica().unwrap().memtable_bytes())
+            .sum();
         assert_eq!(budget.used_bytes(), sum);
     }
     assert!(stores.iter().all(|(store, _)| tail(store) == 3 * MIB));
@@ -50,9 +53,9 @@ fn a_background_flush_is_requested_at_half_and_is_not_durable() {
     append(&store);
     assert!(requests.try_recv().is_ok());
     let file = store.store.lock_file().unwrap();
-    assert_eq!(store.flush(), Ok(false));
+    assert_eq!(store.replica().unwrap().flush(), Ok(false));
     drop(file);
-    assert_eq!(store.flush(), Ok(true));
+    assert_eq!(store.replica().unwrap().flush(), Ok(true));
     assert_eq!((budget.used_bytes(), tail(&store)), (0, 2 * MIB));
     drop(store);
     assert_eq!(tail(&open(&dir)), 0);
@@ -68,7 +71,7 @@ fn a_small_batch_flushes_only_after_a_warning_and_never_in_a_quiet_store() {
     }
     assert!(busy.may_block() && budget.used_bytes() > MIB);
     append_bytes(&quiet, 100);
-    assert!(!quiet.may_block() && quiet.memtable_bytes() > 0);
+    assert!(!quiet.may_block() && quiet.replica().unwrap().memtable_bytes() > 0);
     append_bytes(&busy, 100);
-    assert_eq!(busy.memtable_bytes(), 0);
+    assert_eq!(busy.replica().unwrap().memtable_bytes(), 0);
 }

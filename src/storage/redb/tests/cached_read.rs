@@ -13,7 +13,7 @@ fn name() -> StreamName {
 /// The size of a cached read, which must equal an ordinary one.
 fn try_read(store: &RedbStorage, position: u64) -> Option<u64> {
     let (from, now) = (ReadFrom::At(Offset::new(position).unwrap()), Moment::default());
-    let result = store.try_read(&name(), from, u64::MAX, now)?;
+    let result = store.replica().unwrap().try_read(&name(), from, u64::MAX, now)?;
     assert_eq!(result, store.read_windowed(&name(), from, u64::MAX, now));
     Some(result.unwrap().stored_bytes())
 }
@@ -40,9 +40,12 @@ fn a_page_outside_the_cache_is_not_read() {
     let head = store.head_windowed(&name(), Moment::default());
     assert_eq!(try_read(&store, 0), None);
     for _ in 0..SKIPPED_AFTER_MISS {
-        assert_eq!(store.try_head(&name(), Moment::default()), None);
+        assert_eq!(store.replica().unwrap().try_head(&name(), Moment::default()), None);
     }
-    assert_eq!(store.try_head(&name(), Moment::default()), Some(head));
+    assert_eq!(
+        store.replica().unwrap().try_head(&name(), Moment::default()),
+        Some(head)
+    );
     // The miss has left the store usable.
     warm_up(&store);
     append_bytes(&store, 1);
@@ -62,7 +65,7 @@ fn only_memtables_are_read_while_redb_may_write() {
     let file = store.store.lock_file().unwrap();
     assert_eq!((try_read(&store, 0), try_read(&store, 100)), (None, Some(10)));
     drop(file);
-    assert_eq!(store.flush(), Ok(true));
+    assert_eq!(store.replica().unwrap().flush(), Ok(true));
     warm_up(&store);
     assert_eq!(try_read(&store, 0), None);
     store.checkpoint().unwrap();

@@ -75,7 +75,7 @@ fn flushes_and_compactions_may_block() {
     drop(file);
     assert!(!storage.may_block());
     // A frozen memtable that is not being written yet blocks nobody.
-    let pending = storage.begin_checkpoint(Bytes::new()).unwrap();
+    let pending = storage.replica().unwrap().begin_checkpoint(Bytes::new()).unwrap();
     assert!(!storage.may_block());
     pending().unwrap();
     assert!(!storage.may_block());
@@ -93,8 +93,8 @@ fn the_batch_that_will_be_written_to_the_file_with_all_before_it_is_told_beforeh
         assert!(quick < 100);
     }
     assert!(quick > 16, "{quick} batches");
-    let memtable = storage.memtable_bytes();
-    while storage.memtable_bytes() >= memtable {
+    let memtable = storage.replica().unwrap().memtable_bytes();
+    while storage.replica().unwrap().memtable_bytes() >= memtable {
         assert!(storage.may_block());
         append(&storage);
     }

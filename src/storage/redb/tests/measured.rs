@@ -99,7 +99,7 @@ fn a_checkpoint_does_not_wait_while_the_store_is_measured() {
     let measured = Arc::clone(&storage);
     let measuring = thread::spawn(move || {
         GATE.set(Some((reached, may_go_on)));
-        measured.shrink()
+        measured.replica().unwrap().shrink()
     });
     has_reached.recv_timeout(PATIENCE).unwrap();
     append(&storage);

@@ -92,7 +92,7 @@ fn verified(store: &RedbStorage) -> impl PartialEq + std::fmt::Debug + use<> {
         assert_eq!(store.scrub(&mut cursor, u64::MAX).unwrap().damage, []);
     }
     assert_eq!(store.damage(), None);
-    store.export().unwrap().unwrap().digest().unwrap()
+    store.replica().unwrap().export().unwrap().digest().unwrap()
 }
 
 impl Fixture {
@@ -129,7 +129,7 @@ impl Fixture {
     fn reclaim_after(&self, wait: Duration, pressure: DiskPressure) -> Reclaimed {
         let mut now = self.now.lock().unwrap();
         *now += wait;
-        let steps = std::iter::repeat_with(|| self.store.reclaim(*now, pressure).unwrap());
+        let steps = std::iter::repeat_with(|| self.store.replica().unwrap().reclaim(*now, pressure).unwrap());
         steps.take(10_000).find(|step| *step != Reclaimed::More).unwrap()
     }
 
@@ -145,7 +145,7 @@ impl Fixture {
     }
 
     fn usage_mib(&self) -> (u64, u64) {
-        let usage = self.store.disk_usage().unwrap();
+        let usage = self.store.replica().unwrap().disk_usage().unwrap();
         (usage.live_bytes / MIB, usage.reusable_bytes / MIB)
     }
 }
@@ -179,7 +179,7 @@ fn an_idle_store_returns_dead_space_and_then_writes_nothing() {
     assert_eq!((fixture.usage_mib(), fixture.disk_mib()), ((2, 0), 2));
     assert_eq!(verified(&fixture.store), content);
 
-    assert!(fixture.store.rewrite().unwrap());
+    assert!(fixture.store.replica().unwrap().rewrite().unwrap());
     fixture.mark();
     let written_bytes = fixture.store.store.open().control.written_bytes();
     for pressure in [DiskPressure::Low, DiskPressure::High, DiskPressure::Low] {
@@ -193,9 +193,12 @@ fn a_nearly_full_disk_gets_its_space_at_once_though_no_copy_fits() {
     let fixture = Fixture::with_streams(16);
     set_free_bytes(5 * MIB);
     fixture.delete((0..16).step_by(2));
-    assert!(!fixture.store.shrink().unwrap());
+    assert!(!fixture.store.replica().unwrap().shrink().unwrap());
     fixture.reclaim_after(Duration::ZERO, DiskPressure::High);
-    assert_eq!((fixture.disk_mib(), fixture.store.reusable_bytes()), (8, 0));
+    assert_eq!(
+        (fixture.disk_mib(), fixture.store.replica().unwrap().reusable_bytes()),
+        (8, 0)
+    );
 }
 
 #[test]
@@ -223,7 +226,7 @@ fn a_reader_keeps_its_pages_until_it_ends() {
     let fixture = Fixture::with_streams(9);
     fixture.delete(0..4);
     fixture.mark();
-    let export = fixture.store.export().unwrap().unwrap();
+    let export = fixture.store.replica().unwrap().export().unwrap();
     let content = export.digest().unwrap();
     fixture.delete(4..8);
     for _ in 0..2 {
@@ -267,7 +270,13 @@ fn a_crash_finds_the_last_checkpoint_whichever_holes_and_writes_survive() {
         let store = RedbStorage::open(&options(&crashed)).unwrap();
         assert_eq!(verified(&store), durable);
         // Dead space is found without a memory of the deletes.
-        while store.reclaim(Instant::now(), DiskPressure::High).unwrap() == Reclaimed::More {}
+        while store
+            .replica()
+            .unwrap()
+            .reclaim(Instant::now(), DiskPressure::High)
+            .unwrap()
+            == Reclaimed::More
+        {}
         assert_eq!(file.disk_bytes().unwrap() / MIB, 6);
     }
 }

@@ -181,9 +181,10 @@ impl Run {
     /// Continues with a copy of the store, as a replica does after a snapshot. Neither that nor housekeeping changes the hash.
     fn snapshot(&mut self) {
         self.end_checkpoints();
-        let Some(export) = self.store.storage().export().unwrap() else {
+        let Some(replica) = self.store.storage().replica() else {
             return;
         };
+        let export = replica.export().unwrap();
         let dir = tempfile::tempdir().unwrap();
         let options = RedbOptions {
             path: dir.path().join("store.redb"),
@@ -199,7 +200,7 @@ impl Run {
         import.finish().unwrap();
         let expected = export.digest().unwrap();
         drop(export);
-        let digest = |store: &Store| store.storage().export().unwrap().unwrap().digest().unwrap();
+        let digest = |store: &Store| store.replica().export().unwrap().digest().unwrap();
         self.store.maintain();
         assert_eq!(digest(&self.store), expected, "after housekeeping");
         let _old_dir = std::mem::replace(&mut self.store.dir, dir);
@@ -262,12 +263,13 @@ impl Run {
             Step::Checkpoint => self.store.storage().checkpoint().unwrap(),
             Step::BeginCheckpoint { applied } => {
                 let applied = Bytes::from(vec![*applied; 3]);
+                #[expect(deprecated, reason = "this form works with every backend")]
                 let pending = self.store.storage().begin_checkpoint(applied.clone());
                 self.pending.push(pending.unwrap());
                 self.applied = Some(applied);
             }
             Step::EndCheckpoints => self.end_checkpoints(),
-            Step::Export => drop(self.store.storage().export().unwrap()),
+            Step::Export => drop(self.store.storage().replica().map(|replica| replica.export().unwrap())),
             Step::Upgrade => {
                 self.rules = RulesVersion::NEWEST;
                 self.apply(Op::Upgrade(self.rules));

@@ -1,0 +1,173 @@
+//! Implements [`ReplicaStore`].
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use weir_protocol::{HeadError, Offset, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName, Windowed};
+
+use super::commit::End;
+use super::export::RedbExport;
+use super::{RedbStorage, patch, shrink};
+use crate::replica::ReplicaStore;
+use crate::retention::ranges;
+use crate::rows::{Mutations, Rows as _};
+use crate::tier::read::WithBlocks;
+use crate::tier::{self, Blocks, BoundaryQuery, Candidate, CutPage, LocalBoundary, LostPage, Pack, ScanPage};
+use crate::{
+    DiskPressure, DiskUsage, Export, Fetched, Inherited, MemtableBudget, Moment, PendingCheckpoint, Reclaimed,
+    Reference, ReferenceCursor, ReferencePage, RemoteRange, RowRange, StorageError, rules,
+};
+
+/// About how much a stream takes besides its name and payload.
+const RECORD_BYTES: u64 = 128;
+
+impl ReplicaStore for RedbStorage {
+    fn try_read(
+        &self,
+        name: &StreamName,
+        from: ReadFrom,
+        max_bytes: u64,
+        now: Moment,
+    ) -> Option<Result<Windowed<ReadResult>, ReadError>> {
+        self.try_serve(|view| rules::read_if_short(view, name, from, max_bytes, now))
+    }
+
+    fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Windowed<StreamMetadata>, HeadError>> {
+        self.try_serve(|view| Some(rules::head(view, name, now)))
+    }
+
+    fn inherited(&self, name: &StreamName, now: Moment) -> Result<Windowed<Inherited>, ReadError> {
+        self.serve(Some(name), |view| rules::inherited(view, name, now))
+    }
+
+    fn fetch(&self, range: &RemoteRange, from: Offset, max_bytes: u64, blocks: &Blocks) -> Result<Fetched, ReadError> {
+        self.serve(Some(&range.source), |view| {
+            blocks.separate_loss(rules::fetch(&WithBlocks { view, blocks }, range, from, max_bytes))
+        })?
+    }
+
+    fn outbox(&self, limit: usize) -> Result<Vec<Reference>, StorageError> {
+        self.with_view(|view| view.outbox(limit))
+    }
+
+    fn references(&self, after: Option<&ReferenceCursor>, limit: usize) -> Result<ReferencePage, StorageError> {
+        if self.store.snapshot()?.has_fork_changes() {
+            self.store.write(|_| self.store.flush())?;
+        }
+        self.with_view(|view| view.lower.lower.references(after, limit))
+    }
+
+    fn read_tiered(
+        &self,
+        name: &StreamName,
+        from: ReadFrom,
+        max_bytes: u64,
+        now: Moment,
+        blocks: &Blocks,
+    ) -> Result<Windowed<ReadResult>, ReadError> {
+        self.serve(Some(name), |view| {
+            blocks.separate_loss(rules::read(&WithBlocks { view, blocks }, name, from, max_bytes, now))
+        })?
+    }
+
+    fn local_boundary(&self, query: &BoundaryQuery) -> Result<LocalBoundary, StorageError> {
+        self.with_view(|view| tier::boundary::find(view, query))
+    }
+
+    fn scan_tier(&self, after: Option<&StreamName>, age: Duration, now: Moment) -> Result<ScanPage, StorageError> {
+        self.with_view(|view| tier::scan::scan(view, after, age, now))
+    }
+
+    fn scan_lost(&self, after: Option<&StreamName>) -> Result<LostPage, StorageError> {
+        self.with_view(|view| tier::lost::scan(view, after))
+    }
+
+    fn scan_cuts(&self, after: Option<&StreamName>) -> Result<CutPage, StorageError> {
+        self.with_view(|view| tier::cut::scan(view, after))
+    }
+
+    fn pack(&self, pack: &mut Pack, stream: &mut Candidate) -> Result<(), StorageError> {
+        self.with_view(|view| tier::pack::pack(view, pack, stream))
+    }
+
+    fn begin_checkpoint(&self, applied: Bytes) -> Result<PendingCheckpoint, StorageError> {
+        self.store.write(|writer| {
+            let mutations = Mutations {
+                applied: Some(applied),
+                ..Mutations::default()
+            };
+            self.store.check_room()?;
+            self.store.insert(writer, mutations)?;
+            self.store.freeze(End::Checkpoint)
+        })?;
+        let store = Arc::clone(&self.store);
+        Ok(Box::new(move || store.latch(|| store.write_immutable())))
+    }
+
+    fn share_budget(&self, budget: Arc<MemtableBudget>) {
+        self.store.share_budget(budget);
+    }
+
+    fn memtable_bytes(&self) -> u64 {
+        self.store.memtable_bytes()
+    }
+
+    fn flush(&self) -> Result<bool, StorageError> {
+        self.store.flush_in_background()
+    }
+
+    fn has_room(&self, payload_bytes: u64) -> Result<bool, StorageError> {
+        self.store.has_room(payload_bytes)
+    }
+
+    fn reusable_bytes(&self) -> u64 {
+        self.store.reusable_bytes()
+    }
+
+    fn reclaim(&self, now: Instant, pressure: DiskPressure) -> Result<Reclaimed, StorageError> {
+        self.housekeeping(|| self.store.reclaim(now, pressure))
+    }
+
+    fn disk_usage(&self) -> Option<DiskUsage> {
+        self.store.open().control.usage()
+    }
+
+    fn shrink(&self) -> Result<bool, StorageError> {
+        self.housekeeping(|| self.store.shrink(&self.options, &self.files))
+    }
+
+    fn export(&self) -> Result<Box<dyn Export>, StorageError> {
+        let export = self.store.write(|_| {
+            self.store.check_room()?;
+            self.store.flush()?;
+            // Only a failed write makes the store refuse further ones.
+            Ok(RedbExport::begin(&self.store.open()))
+        })??;
+        Ok(Box::new(export))
+    }
+
+    fn copy_bytes(&self) -> Result<u64, StorageError> {
+        let mut bytes = 0;
+        self.with_view(|view| {
+            view.streams("", None, &mut |name, record| {
+                bytes += RECORD_BYTES + name.as_str().len() as u64 + ranges::size(&record.local());
+                ControlFlow::Continue(())
+            })
+        })?;
+        Ok(shrink::copy_bytes(bytes))
+    }
+
+    fn export_rows(&self, range: &RowRange) -> Result<Option<Bytes>, StorageError> {
+        self.with_view(|view| patch::export_rows(view, range))
+    }
+
+    fn patch_rows(&self, range: &RowRange, rows: Bytes) -> Result<(), StorageError> {
+        self.store.patch_rows(range, rows)
+    }
+
+    fn rewrite(&self) -> Result<bool, StorageError> {
+        self.housekeeping(|| self.store.rewrite(&self.options, &self.files))
+    }
+}
