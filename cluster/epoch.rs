@@ -7,13 +7,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use tokio::sync::watch;
 use weir_meta::{MetaCommand, MetaState};
+use weir_protocol::service::{StreamService, WriteOptions};
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, HeadError, Incarnation,
-    ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom, ReadResult,
-    Retention, StreamMetadata, StreamName, Streams, TailWatch, TrimError, Unmet, Windowed, WriteError, WriteResult,
+    ListError, ListFilter, ListPage, ListRequest, Offset, Read, ReadError, ReadFrom, ReadResult, StreamMetadata,
+    StreamName, TailWatch, TrimError, Unmet, Windowed, WriteError, WriteResult,
 };
 
 use crate::streams::ClusterStreams;
@@ -38,11 +38,10 @@ impl EpochStreams {
         incarnation.id = incarnation.id.wrapping_add(self.states.borrow().epoch());
     }
 
-    fn stored(&self, mut precondition: Precondition) -> Precondition {
-        precondition.incarnation = precondition
-            .incarnation
-            .map(|incarnation| self.stored_incarnation(incarnation));
-        precondition
+    fn stored(&self, mut options: WriteOptions) -> WriteOptions {
+        let incarnation = &mut options.precondition.incarnation;
+        *incarnation = incarnation.map(|incarnation| self.stored_incarnation(incarnation));
+        options
     }
 
     fn stored_incarnation(&self, mut incarnation: Incarnation) -> Incarnation {
@@ -63,76 +62,41 @@ impl EpochStreams {
     }
 }
 
-#[async_trait]
-impl Streams for EpochStreams {
-    async fn create(&self, name: &StreamName, create: Create) -> Result<Created, CreateError> {
-        self.streams.create(name, create).await
-    }
-
-    async fn append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
-        self.streams.append(name, append).await
-    }
-
-    async fn delete(&self, name: &StreamName) -> Result<(), DeleteError> {
-        self.streams.delete(name).await
-    }
-
-    async fn create_if(
+impl StreamService for EpochStreams {
+    async fn create(
         &self,
         name: &StreamName,
         create: Create,
-        retention: Retention,
-        precondition: Precondition,
+        options: WriteOptions,
     ) -> WriteResult<Created, CreateError> {
-        self.published(
-            self.streams
-                .create_if(name, create, retention, self.stored(precondition))
-                .await,
-        )
+        self.published(self.streams.create(name, create, self.stored(options)).await)
     }
 
-    async fn append_if(
+    async fn append(
         &self,
         name: &StreamName,
         append: Append,
-        precondition: Precondition,
+        options: WriteOptions,
     ) -> WriteResult<Appended, AppendError> {
-        self.published(self.streams.append_if(name, append, self.stored(precondition)).await)
+        self.published(self.streams.append(name, append, self.stored(options)).await)
     }
 
-    async fn delete_if(&self, name: &StreamName, precondition: Precondition) -> WriteResult<(), DeleteError> {
-        self.published(self.streams.delete_if(name, self.stored(precondition)).await)
+    async fn delete(&self, name: &StreamName, options: WriteOptions) -> WriteResult<(), DeleteError> {
+        self.published(self.streams.delete(name, self.stored(options)).await)
     }
 
-    async fn trim(
-        &self,
-        name: &StreamName,
-        before: ReadFrom,
-        precondition: Precondition,
-    ) -> WriteResult<Offset, TrimError> {
-        self.published(self.streams.trim(name, before, self.stored(precondition)).await)
+    async fn trim(&self, name: &StreamName, before: ReadFrom, options: WriteOptions) -> WriteResult<Offset, TrimError> {
+        self.published(self.streams.trim(name, before, self.stored(options)).await)
     }
 
-    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {
-        Ok(self.head_windowed(name, consistency).await?.value)
-    }
-
-    async fn head_windowed(
-        &self,
-        name: &StreamName,
-        consistency: Consistency,
-    ) -> Result<Windowed<StreamMetadata>, HeadError> {
-        let mut metadata = self.streams.head_windowed(name, consistency).await?;
+    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Windowed<StreamMetadata>, HeadError> {
+        let mut metadata = self.streams.head(name, consistency).await?;
         self.publish(&mut metadata.incarnation);
         Ok(metadata)
     }
 
-    async fn read(&self, name: &StreamName, read: Read) -> Result<ReadResult, ReadError> {
-        Ok(self.read_windowed(name, read).await?.value)
-    }
-
-    async fn read_windowed(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
-        let mut result = self.streams.read_windowed(name, read).await?;
+    async fn read(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
+        let mut result = self.streams.read(name, read).await?;
         self.publish(&mut result.incarnation);
         Ok(result)
     }
@@ -151,17 +115,13 @@ impl Streams for EpochStreams {
         self.streams.watch(name).await
     }
 
-    async fn list(&self, request: ListRequest, consistency: Consistency) -> Result<ListPage, ListError> {
-        self.list_filtered(request, &ListFilter::All, consistency).await
-    }
-
-    async fn list_filtered(
+    async fn list(
         &self,
         request: ListRequest,
         filter: &ListFilter,
         consistency: Consistency,
     ) -> Result<ListPage, ListError> {
-        let mut page = self.streams.list_filtered(request, filter, consistency).await?;
+        let mut page = self.streams.list(request, filter, consistency).await?;
         for stream in &mut page.streams {
             self.publish(&mut stream.metadata.incarnation);
         }

@@ -1,16 +1,16 @@
-//! Implements the trait [`Streams`]. Each operation goes to the stream's group, and forks between groups go to [`Forks`].
+//! Implements the trait [`StreamService`]. Each operation goes to the stream's group, and forks between groups go to [`Forks`].
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use prost::Message as _;
 use weir_proto::entry as pb;
+use weir_protocol::service::{StreamService, WriteOptions};
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError,
     Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom,
-    ReadResult, Retention, StreamMetadata, StreamName, Streams, TailWatch, TrimError, Window, Windowed, WriteResult,
+    ReadResult, StreamMetadata, StreamName, TailWatch, TrimError, Window, Windowed, WriteResult,
 };
 use weir_storage::Op;
 use weir_storage::tier::{BoundaryQuery, LocalBoundary};
@@ -84,32 +84,14 @@ impl ClusterStreams {
     }
 }
 
-#[async_trait]
-impl Streams for ClusterStreams {
-    async fn create(&self, name: &StreamName, create: Create) -> Result<Created, CreateError> {
-        let written = self
-            .create_if(name, create, Retention::default(), Precondition::default())
-            .await;
-        written.map(|written| written.result).map_err(write::unconditional)
-    }
-
-    async fn append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
-        let written = self.append_if(name, append, Precondition::default()).await;
-        written.map(|written| written.result).map_err(write::unconditional)
-    }
-
-    async fn delete(&self, name: &StreamName) -> Result<(), DeleteError> {
-        let written = self.delete_if(name, Precondition::default()).await;
-        written.map(|written| written.result).map_err(write::unconditional)
-    }
-
-    async fn create_if(
+impl StreamService for ClusterStreams {
+    async fn create(
         &self,
         name: &StreamName,
         create: Create,
-        retention: Retention,
-        precondition: Precondition,
+        options: WriteOptions,
     ) -> WriteResult<Created, CreateError> {
+        let (precondition, retention) = (options.precondition, options.retention);
         if retention.is_limited() {
             self.router.require_retention().map_err(CreateError::from)?;
         }
@@ -132,52 +114,35 @@ impl Streams for ClusterStreams {
         self.router.write(name, op, precondition, write::created).await
     }
 
-    async fn append_if(
+    async fn append(
         &self,
         name: &StreamName,
         append: Append,
-        precondition: Precondition,
+        options: WriteOptions,
     ) -> WriteResult<Appended, AppendError> {
         if !append.payload.is_empty()
             && let Err(refusal) = self.quotas.admit_append(name)
         {
-            return Box::pin(self.deduplicate_only(name, append, precondition, refusal)).await;
+            return Box::pin(self.deduplicate_only(name, append, options.precondition, refusal)).await;
         }
         let op = Op::Append(name.clone(), append);
-        self.router.write(name, op, precondition, write::appended).await
+        self.router.write(name, op, options.precondition, write::appended).await
     }
 
-    async fn delete_if(&self, name: &StreamName, precondition: Precondition) -> WriteResult<(), DeleteError> {
+    async fn delete(&self, name: &StreamName, options: WriteOptions) -> WriteResult<(), DeleteError> {
         let op = Op::Delete(name.clone());
-        self.router.write(name, op, precondition, write::deleted).await
+        self.router.write(name, op, options.precondition, write::deleted).await
     }
 
-    async fn trim(
-        &self,
-        name: &StreamName,
-        before: ReadFrom,
-        precondition: Precondition,
-    ) -> WriteResult<Offset, TrimError> {
-        retention::trim(self, name, before, precondition).await
+    async fn trim(&self, name: &StreamName, before: ReadFrom, options: WriteOptions) -> WriteResult<Offset, TrimError> {
+        retention::trim(self, name, before, options.precondition).await
     }
 
-    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {
-        Ok(self.head_windowed(name, consistency).await?.value)
-    }
-
-    async fn head_windowed(
-        &self,
-        name: &StreamName,
-        consistency: Consistency,
-    ) -> Result<Windowed<StreamMetadata>, HeadError> {
+    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Windowed<StreamMetadata>, HeadError> {
         self.router.group(name)?.head(name, consistency).await
     }
 
-    async fn read(&self, name: &StreamName, read: Read) -> Result<ReadResult, ReadError> {
-        Ok(self.read_windowed(name, read).await?.value)
-    }
-
-    async fn read_windowed(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
+    async fn read(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
         let group = self.router.group(name)?;
         match self.read_from(&group, name, read, &mut MemoryPermit::default()).await {
             // A replica that lags may not know an offset that another replica returned, or even its stream. Only an
@@ -212,11 +177,7 @@ impl Streams for ClusterStreams {
         Ok(self.router.group(name)?.watch(name))
     }
 
-    async fn list(&self, request: ListRequest, consistency: Consistency) -> Result<ListPage, ListError> {
-        self.list_filtered(request, &ListFilter::All, consistency).await
-    }
-
-    async fn list_filtered(
+    async fn list(
         &self,
         request: ListRequest,
         filter: &ListFilter,

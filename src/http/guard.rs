@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use weir_auth::{LiveRead, Range, Right, Use};
+use weir_protocol::service::{StreamService, WriteOptions};
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError,
-    Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom,
-    ReadResult, Retention, StreamMetadata, StreamName, Streams, TailEvent, TailWatch, TrimError, Windowed, WriteResult,
+    Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Read, ReadError, ReadFrom, ReadResult,
+    StreamMetadata, StreamName, Streams, TailEvent, TailWatch, TrimError, Windowed, WriteResult,
 };
 
 use crate::login::Session;
@@ -42,94 +43,50 @@ pub(crate) fn check_delete(session: &Session, name: &StreamName) -> Result<(), F
     session.require(Right::Delete, name.as_str())
 }
 
-impl Guard {
-    fn admit_create(&self, name: &StreamName, create: &Create) -> Result<(), CreateError> {
-        check_create(&self.session, name, create)?;
-        self.session.spend(Use::Create)?;
-        Ok(self.session.spend(Use::Bytes(create.payload.stored_bytes()))?)
-    }
-
-    fn admit_append(&self, name: &StreamName, append: &Append) -> Result<(), AppendError> {
-        check_append(&self.session, name)?;
-        Ok(self.session.spend(Use::Bytes(append.payload.stored_bytes()))?)
-    }
-
-    fn admit_delete(&self, name: &StreamName) -> Result<(), DeleteError> {
-        Ok(check_delete(&self.session, name)?)
-    }
-}
-
-#[async_trait]
-impl Streams for Guard {
-    async fn create(&self, name: &StreamName, create: Create) -> Result<Created, CreateError> {
-        self.admit_create(name, &create)?;
-        self.streams.create(name, create).await
-    }
-
-    async fn append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
-        self.admit_append(name, &append)?;
-        self.streams.append(name, append).await
-    }
-
-    async fn delete(&self, name: &StreamName) -> Result<(), DeleteError> {
-        self.admit_delete(name)?;
-        self.streams.delete(name).await
-    }
-
-    async fn create_if(
+impl StreamService for Guard {
+    async fn create(
         &self,
         name: &StreamName,
         create: Create,
-        retention: Retention,
-        precondition: Precondition,
+        options: WriteOptions,
     ) -> WriteResult<Created, CreateError> {
-        self.admit_create(name, &create)?;
-        self.streams.create_if(name, create, retention, precondition).await
+        check_create(&self.session, name, &create)
+            .and_then(|()| self.session.spend(Use::Create))
+            .and_then(|()| self.session.spend(Use::Bytes(create.payload.stored_bytes())))
+            .map_err(CreateError::from)?;
+        self.streams
+            .create_if(name, create, options.retention, options.precondition)
+            .await
     }
 
-    async fn append_if(
+    async fn append(
         &self,
         name: &StreamName,
         append: Append,
-        precondition: Precondition,
+        options: WriteOptions,
     ) -> WriteResult<Appended, AppendError> {
-        self.admit_append(name, &append)?;
-        self.streams.append_if(name, append, precondition).await
+        check_append(&self.session, name)
+            .and_then(|()| self.session.spend(Use::Bytes(append.payload.stored_bytes())))
+            .map_err(AppendError::from)?;
+        self.streams.append_if(name, append, options.precondition).await
     }
 
-    async fn delete_if(&self, name: &StreamName, precondition: Precondition) -> WriteResult<(), DeleteError> {
-        self.admit_delete(name)?;
-        self.streams.delete_if(name, precondition).await
+    async fn delete(&self, name: &StreamName, options: WriteOptions) -> WriteResult<(), DeleteError> {
+        check_delete(&self.session, name).map_err(DeleteError::from)?;
+        self.streams.delete_if(name, options.precondition).await
     }
 
-    async fn trim(
-        &self,
-        name: &StreamName,
-        before: ReadFrom,
-        precondition: Precondition,
-    ) -> WriteResult<Offset, TrimError> {
+    async fn trim(&self, name: &StreamName, before: ReadFrom, options: WriteOptions) -> WriteResult<Offset, TrimError> {
         check_delete(&self.session, name).map_err(TrimError::from)?;
-        self.streams.trim(name, before, precondition).await
+        self.streams.trim(name, before, options.precondition).await
     }
 
-    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {
-        Ok(self.head_windowed(name, consistency).await?.value)
-    }
-
-    async fn head_windowed(
-        &self,
-        name: &StreamName,
-        consistency: Consistency,
-    ) -> Result<Windowed<StreamMetadata>, HeadError> {
+    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Windowed<StreamMetadata>, HeadError> {
         self.session.require_any(&METADATA, name.as_str())?;
         self.streams.head_windowed(name, consistency).await
     }
 
-    async fn read(&self, name: &StreamName, read: Read) -> Result<ReadResult, ReadError> {
-        Ok(self.read_windowed(name, read).await?.value)
-    }
-
-    async fn read_windowed(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
+    async fn read(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
         self.session.require(Right::Read, name.as_str())?;
         // Handlers count what they send: one response may take several reads.
         self.streams.read_windowed(name, read).await
@@ -156,13 +113,9 @@ impl Streams for Guard {
         }))
     }
 
-    async fn list(&self, request: ListRequest, consistency: Consistency) -> Result<ListPage, ListError> {
-        self.list_filtered(request, &ListFilter::All, consistency).await
-    }
-
     /// Lists only what the login may read, range by range, so that a page costs the same however many other streams there
     /// are.
-    async fn list_filtered(
+    async fn list(
         &self,
         mut request: ListRequest,
         filter: &ListFilter,

@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `streams` | the trait [`Streams`], between the front end and whatever stores the streams |
+//! | `service` | the trait [`service::StreamService`], the shorter way to implement it |
 //! | `operation`, `error` | its requests, results and errors |
 //! | `precondition` | conditional writes |
 //! | `retention` | the readable part of a trimmed stream, and its limits |
@@ -47,6 +48,7 @@ pub mod payload;
 pub mod precondition;
 pub mod producer;
 pub mod retention;
+pub mod service;
 pub mod sse;
 pub mod stream_seq;
 pub mod streams;

@@ -18,6 +18,8 @@ use crate::retention::{Retention, Windowed};
 const NO_RETENTION: Fault = Fault::Unsupported("this server does not trim streams");
 
 /// All operations on streams. A write is durable when its call returns.
+///
+/// To support all of Weir's extensions, implement [`crate::service::StreamService`] instead.
 #[async_trait]
 pub trait Streams: Send + Sync + 'static {
     /// Creates a stream or a fork, or confirms that it exists with this configuration.

@@ -1,0 +1,214 @@
+//! The trait that Weir's own layers implement in place of [`Streams`], which has two methods for most operations.
+
+use std::ops::Range;
+
+use async_trait::async_trait;
+
+use crate::{
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError,
+    Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom,
+    ReadResult, Retention, StreamMetadata, StreamName, Streams, TailWatch, TrimError, Windowed, WriteError,
+    WriteResult,
+};
+
+/// Weir's extensions of a write. The default has none. A new extension is a new field, not a new method.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct WriteOptions {
+    /// What must hold for the write to take effect.
+    pub precondition: Precondition,
+    /// The limits of a new stream. Only a create has any.
+    pub retention: Retention,
+}
+
+impl From<Precondition> for WriteOptions {
+    fn from(precondition: Precondition) -> Self {
+        Self {
+            precondition,
+            ..Self::default()
+        }
+    }
+}
+
+/// All operations on streams, with one method each. Every implementation is also [`Streams`], which callers use.
+pub trait StreamService: Send + Sync + 'static {
+    /// See [`Streams::create_if`].
+    fn create(
+        &self,
+        name: &StreamName,
+        create: Create,
+        options: WriteOptions,
+    ) -> impl Future<Output = WriteResult<Created, CreateError>> + Send;
+
+    /// See [`Streams::append_if`].
+    fn append(
+        &self,
+        name: &StreamName,
+        append: Append,
+        options: WriteOptions,
+    ) -> impl Future<Output = WriteResult<Appended, AppendError>> + Send;
+
+    /// See [`Streams::delete_if`].
+    fn delete(
+        &self,
+        name: &StreamName,
+        options: WriteOptions,
+    ) -> impl Future<Output = WriteResult<(), DeleteError>> + Send;
+
+    /// See [`Streams::trim`].
+    fn trim(
+        &self,
+        name: &StreamName,
+        before: ReadFrom,
+        options: WriteOptions,
+    ) -> impl Future<Output = WriteResult<Offset, TrimError>> + Send;
+
+    /// See [`Streams::head_windowed`].
+    fn head(
+        &self,
+        name: &StreamName,
+        consistency: Consistency,
+    ) -> impl Future<Output = Result<Windowed<StreamMetadata>, HeadError>> + Send;
+
+    /// See [`Streams::read_windowed`].
+    fn read(
+        &self,
+        name: &StreamName,
+        read: Read,
+    ) -> impl Future<Output = Result<Windowed<ReadResult>, ReadError>> + Send;
+
+    /// See [`Streams::local_boundary`].
+    fn local_boundary(
+        &self,
+        name: &StreamName,
+        incarnation: Incarnation,
+        range: Range<Offset>,
+    ) -> impl Future<Output = Option<Offset>> + Send;
+
+    /// See [`Streams::watch`].
+    fn watch(&self, name: &StreamName) -> impl Future<Output = Result<Box<dyn TailWatch>, ReadError>> + Send;
+
+    /// See [`Streams::list_filtered`].
+    fn list(
+        &self,
+        request: ListRequest,
+        filter: &ListFilter,
+        consistency: Consistency,
+    ) -> impl Future<Output = Result<ListPage, ListError>> + Send;
+}
+
+#[async_trait]
+impl<S: StreamService> Streams for S {
+    async fn create(&self, name: &StreamName, create: Create) -> Result<Created, CreateError> {
+        unconditional(
+            self.create_if(name, create, Retention::default(), Precondition::default())
+                .await,
+        )
+    }
+
+    async fn create_if(
+        &self,
+        name: &StreamName,
+        create: Create,
+        retention: Retention,
+        precondition: Precondition,
+    ) -> WriteResult<Created, CreateError> {
+        StreamService::create(
+            self,
+            name,
+            create,
+            WriteOptions {
+                precondition,
+                retention,
+            },
+        )
+        .await
+    }
+
+    async fn append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
+        unconditional(self.append_if(name, append, Precondition::default()).await)
+    }
+
+    async fn append_if(
+        &self,
+        name: &StreamName,
+        append: Append,
+        precondition: Precondition,
+    ) -> WriteResult<Appended, AppendError> {
+        StreamService::append(self, name, append, precondition.into()).await
+    }
+
+    async fn delete(&self, name: &StreamName) -> Result<(), DeleteError> {
+        unconditional(self.delete_if(name, Precondition::default()).await)
+    }
+
+    async fn delete_if(&self, name: &StreamName, precondition: Precondition) -> WriteResult<(), DeleteError> {
+        StreamService::delete(self, name, precondition.into()).await
+    }
+
+    async fn trim(
+        &self,
+        name: &StreamName,
+        before: ReadFrom,
+        precondition: Precondition,
+    ) -> WriteResult<Offset, TrimError> {
+        StreamService::trim(self, name, before, precondition.into()).await
+    }
+
+    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {
+        Ok(self.head_windowed(name, consistency).await?.value)
+    }
+
+    async fn head_windowed(
+        &self,
+        name: &StreamName,
+        consistency: Consistency,
+    ) -> Result<Windowed<StreamMetadata>, HeadError> {
+        StreamService::head(self, name, consistency).await
+    }
+
+    async fn read(&self, name: &StreamName, read: Read) -> Result<ReadResult, ReadError> {
+        Ok(self.read_windowed(name, read).await?.value)
+    }
+
+    async fn read_windowed(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
+        StreamService::read(self, name, read).await
+    }
+
+    async fn local_boundary(
+        &self,
+        name: &StreamName,
+        incarnation: Incarnation,
+        range: Range<Offset>,
+    ) -> Option<Offset> {
+        StreamService::local_boundary(self, name, incarnation, range).await
+    }
+
+    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
+        StreamService::watch(self, name).await
+    }
+
+    async fn list(&self, request: ListRequest, consistency: Consistency) -> Result<ListPage, ListError> {
+        self.list_filtered(request, &ListFilter::All, consistency).await
+    }
+
+    async fn list_filtered(
+        &self,
+        request: ListRequest,
+        filter: &ListFilter,
+        consistency: Consistency,
+    ) -> Result<ListPage, ListError> {
+        StreamService::list(self, request, filter, consistency).await
+    }
+}
+
+/// The result of a write without a precondition.
+fn unconditional<T, E: From<Fault>>(result: WriteResult<T, E>) -> Result<T, E> {
+    match result {
+        Ok(written) => Ok(written.result),
+        Err(WriteError::Failed(error)) => Err(error),
+        Err(WriteError::Unmet(unmet)) => {
+            Err(Fault::Storage(format!("an unconditional write was refused: {unmet}")).into())
+        }
+    }
+}
