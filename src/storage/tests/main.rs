@@ -2,6 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `example` | the three backends as a library |
 //! | `released` | programs that call or override the deprecated methods of `Storage` |
 //! | `create`, `append`, `producers`, `deletes`, `expiry`, `forks` | writes, with every backend |
 //! | `reads`, `lists`, `batches`, `versions` | reads, batches and versions of the rules, with every backend |
@@ -32,6 +33,7 @@ mod create;
 mod damage;
 mod deletes;
 mod erasure;
+mod example;
 mod expiry;
 mod forks;
 mod healthy;
