@@ -17,7 +17,7 @@ const PLACES: [(&str, &str, usize); 26] = [
     ("DropLastOnTruncate", "cluster/raft/log_store.rs", 2),
     ("SkipRowInSnapshot", "src/storage/redb/export.rs", 1),
     ("SkipRowInSnapshot", "src/storage/redb/chunk.rs", 1),
-    ("SkipVerification", "src/storage/redb/pages.rs", 1),
+    ("SkipVerification", "src/storage/redb/internals/pages.rs", 1),
     ("SkipVerification", "src/storage/redb/tables.rs", 1),
     ("ExpireByLocalClock", "src/storage/rules/expire.rs", 1),
     ("SkipAfterReconnect", "src/http/live/sse.rs", 1),

@@ -12,11 +12,12 @@ use ::redb::{Database, Key, ReadTransaction, TableDefinition, TableError, Value,
 
 use super::commit::{self, End};
 use super::files::{self, StoreFiles};
+use super::internals::backend;
 use super::memtable::Memtable;
 use super::space::Headroom;
 use super::store::File;
 use super::tables::{self, ENTRIES, EXPIRY, FORKS, FREED, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS};
-use super::{RedbOptions, RedbStorage, backend, fault, maintain};
+use super::{RedbOptions, RedbStorage, fault, maintain};
 use crate::contract::Storage as _;
 use crate::erasure::{Erasure, Phase};
 use crate::error::StorageError;

@@ -13,7 +13,7 @@ use weir_protocol::producer::ProducerState;
 use super::chunk::{self, PRODUCERS_TABLE, ROWS_TABLE, number, pair, put};
 use super::fault;
 use super::freed::Freed;
-use super::scrub::stream_name;
+use super::internals::scrub::stream_name;
 use super::store::Open;
 use super::tables::{
     ENTRIES, EXPIRY, FORKS, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS, decode_entry, decode_record, decode_row,

@@ -9,9 +9,10 @@ use bytes::Bytes;
 use super::chunk::{self, ExportVerifier, Needed, malformed, number, pair};
 use super::commit::{self, End};
 use super::export::by_text;
+use super::fault;
 use super::files::{self, StoreFiles};
+use super::internals::backend;
 use super::tables::{self, EXPIRY, FORKS, GARBAGE, OUTBOX, PRODUCERS, ROWS};
-use super::{backend, fault};
 use crate::error::StorageError;
 use crate::replica::Import;
 

@@ -12,45 +12,31 @@
 //! | `tables`, `view` | the file's tables and values; reading them |
 //! | `maintain`, `compaction_candidates` | removing garbage, joining small rows |
 //! | `freed` | trimmed or tiered ranges whose rows are still in the file |
-//! | `reclaim`, `allocator`, `page_set` | returning free pages to the file system; finding them |
 //! | `shrink` | copying the store into a smaller file |
 //! | `erase` | copying it without what was dropped, while writes go on |
 //! | `space` | checking the disk's free space before writes |
-//! | `deferred` | writes that wait in memory while the disk is full |
 //! | `export`, `import`, `chunk` | copying a whole store in chunks; their format and verification |
 //! | `digest` | the hash of a store |
-//! | `pages`, `page_format` | verifying each page that redb reads |
-//! | `walk` | following redb's trees in the file itself |
-//! | `containment` | failing only the read that meets a damaged page |
-//! | `cached_read` | reads that must not wait for the disk |
-//! | `scrub`, `patch` | verifying a whole store; replacing damaged rows |
-//! | `backend`, `files` | the file under redb; the file system behind a trait |
+//! | `patch` | replacing damaged rows |
+//! | `files` | the file system behind a trait |
+//! | `internals/` | all that depends on redb's private file format: verifying pages, returning free ones |
 //! | `tests/` | a store whose locks are held; the shared budget; cached reads; reclaiming, with crashes |
 
-mod allocator;
-mod backend;
-mod cached_read;
 mod chunk;
 mod commit;
 mod compaction_candidates;
-mod containment;
-mod deferred;
 mod digest;
 mod erase;
 mod export;
 mod files;
 mod freed;
 mod import;
+mod internals;
 mod maintain;
 mod memtable;
 mod merged_view;
-mod page_format;
-mod page_set;
-mod pages;
 mod patch;
-mod reclaim;
 mod replica;
-mod scrub;
 mod shrink;
 mod space;
 mod store;
@@ -58,7 +44,6 @@ mod tables;
 #[cfg(test)]
 mod tests;
 mod view;
-mod walk;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -70,15 +55,16 @@ use weir_protocol::{
     StreamName, Windowed,
 };
 
-use self::cached_read::CachedView;
 pub use self::chunk::ExportVerifier;
 pub(crate) use self::chunk::{visit_exported_entries, visit_exported_rows};
 use self::commit::End;
-use self::containment::contain;
 pub(crate) use self::erase::Copying;
 pub use self::files::{RealFiles, SparseFile, StoreFiles};
 use self::import::RedbImport;
-pub(crate) use self::pages::PageCursor;
+pub(crate) use self::internals::PageCursor;
+use self::internals::cached_read::CachedView;
+use self::internals::containment::contain;
+use self::internals::{backend, scrub};
 use self::space::Space;
 use self::store::{Snapshot, Store};
 use self::tables::{ENTRIES, FORMAT_KEY, META, decode_format, encode_format};

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use super::chunk::{self, ROWS_TABLE};
 use super::commit::{self, End};
 use super::fault;
-use super::scrub::stream_name;
+use super::internals::scrub::stream_name;
 use super::store::Store;
 use super::tables::{ROWS, decode_row, row_head, row_key};
 use crate::damage::{RowRange, continue_if};

@@ -15,9 +15,10 @@ use super::erase::mirror_path;
 use super::export::RedbExport;
 use super::files::{self, StoreFiles};
 use super::import::RedbImport;
+use super::internals::backend;
 use super::store::{File, Open, Store};
 use super::tables::ROWS;
-use super::{RedbOptions, backend, fault};
+use super::{RedbOptions, fault};
 use crate::error::StorageError;
 use crate::replica::{Export as _, Import as _};
 

@@ -11,11 +11,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockWri
 
 use ::redb::{Database, ReadTransaction, ReadableDatabase as _};
 
-use super::backend::Control;
-use super::cached_read::{CachedReads, CachedView};
 use super::commit::{self, End};
 use super::compaction_candidates::CompactionCandidates;
 use super::erase::Mirror;
+use super::internals::backend::Control;
+use super::internals::cached_read::{CachedReads, CachedView};
 use super::memtable::Memtable;
 use super::merged_view::MergedView;
 use super::shrink::Look;

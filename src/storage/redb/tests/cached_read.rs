@@ -3,7 +3,7 @@
 use weir_protocol::{Offset, ReadFrom, StreamName};
 
 use super::may_block::{append, append_bytes, create, open};
-use crate::redb::cached_read::SKIPPED_AFTER_MISS;
+use crate::redb::internals::cached_read::SKIPPED_AFTER_MISS;
 use crate::{Moment, RedbOptions, RedbStorage, Storage as _};
 
 fn name() -> StreamName {

@@ -12,8 +12,8 @@ use ::redb::StorageBackend;
 use weir_protocol::{ContentType, Create, Lifetime, Payload, StreamName};
 
 use super::may_block::apply;
-use crate::redb::allocator::Allocator;
-use crate::redb::reclaim::{GRACE, MEASURE_INTERVAL};
+use crate::redb::internals::allocator::Allocator;
+use crate::redb::internals::reclaim::{GRACE, MEASURE_INTERVAL};
 use crate::redb::space::set_free_bytes;
 use crate::{
     DiskPressure, Op, RealFiles, Reclaimed, RedbOptions, RedbStorage, ScrubCursor, SparseFile, Storage as _, StoreFiles,

@@ -30,8 +30,8 @@ const REGION_KEY: u8 = 3;
 
 /// The allocator's state at the last durable commit.
 #[derive(Debug, Default)]
-pub(super) struct Allocator {
-    pub(super) allocated_bytes: u64,
+pub(in crate::redb) struct Allocator {
+    pub(in crate::redb) allocated_bytes: u64,
     /// Whether another commit may free more pages.
     pub(super) has_pending_frees: bool,
 }
@@ -39,7 +39,7 @@ pub(super) struct Allocator {
 impl Allocator {
     /// Reads the state, and calls `on_free` with the numbers of free pages. `None` if the last durable commit was no
     /// checkpoint, or its state has an unknown form. No commit may run meanwhile.
-    pub(super) fn read(
+    pub(in crate::redb) fn read(
         file: &dyn StorageBackend,
         on_free: &mut dyn FnMut(Range<u64>),
     ) -> Result<Option<Self>, StorageError> {

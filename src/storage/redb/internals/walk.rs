@@ -6,8 +6,8 @@ use ::redb::StorageBackend;
 use super::backend::{is_unreadable, read_header};
 use super::page_format::{Child, PAGE_BYTES, Regions};
 use super::pages::DamagedPage;
-use super::tables::ROWS_NAME;
 use crate::error::StorageError;
+use crate::redb::tables::ROWS_NAME;
 
 fn read(file: &dyn StorageBackend, child: Child) -> Result<Vec<u8>, StorageError> {
     let damaged = || StorageError::Damaged(DamagedPage::at(child.offset).to_string());

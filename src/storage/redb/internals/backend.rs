@@ -21,8 +21,6 @@ use ::redb::{BackendError, Builder, Database, StorageBackend};
 use super::cached_read;
 use super::containment::{contain, reject};
 use super::deferred::Deferred;
-use super::fault;
-use super::files::{SparseFile, StoreFiles};
 use super::page_format::{HEADER_BYTES, Header, PAGE_BYTES};
 use super::page_set::PageSet;
 use super::pages::{DamagedPage, PageCursor, Pages, ScrubbedPages};
@@ -30,6 +28,8 @@ use super::reclaim::Progress;
 use crate::damage::Damage;
 use crate::disk_usage::DiskUsage;
 use crate::error::StorageError;
+use crate::redb::fault;
+use crate::redb::files::{SparseFile, StoreFiles};
 
 /// Pause between two attempts of a write that waits for space.
 const SPACE_PAUSE: Duration = Duration::from_millis(100);
@@ -39,7 +39,7 @@ const BYTES_PER_SYNC: u64 = 2 << 20;
 
 /// The state that a store shares with its file.
 #[derive(Debug, Default)]
-pub(super) struct Control {
+pub(in crate::redb) struct Control {
     is_abandoned: AtomicBool,
     waits_for_space: AtomicBool,
     file_bytes: AtomicU64,
@@ -58,7 +58,7 @@ pub(super) struct Control {
 
 impl Control {
     /// The state for the existing file at `path`.
-    pub(super) fn of(files: &dyn StoreFiles, path: &Path) -> io::Result<Arc<Self>> {
+    pub(in crate::redb) fn of(files: &dyn StoreFiles, path: &Path) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             sparse: files.open_sparse(path)?,
             ..Self::default()
@@ -66,25 +66,25 @@ impl Control {
     }
 
     /// The file itself, without redb's cache and the deferred writes.
-    pub(super) fn file(&self) -> Result<&dyn StorageBackend, StorageError> {
+    pub(in crate::redb) fn file(&self) -> Result<&dyn StorageBackend, StorageError> {
         let file = self.file.get().map(|file| &**file);
         file.ok_or_else(|| StorageError::Io("the file is not open".to_owned()))
     }
 
     /// The disk space that the file takes.
-    pub(super) fn disk_bytes(&self) -> io::Result<u64> {
+    pub(in crate::redb) fn disk_bytes(&self) -> io::Result<u64> {
         self.sparse
             .as_ref()
             .map_or(Ok(self.file_bytes()), |file| file.disk_bytes())
     }
 
     /// See [`crate::replica::ReplicaStore::disk_usage`].
-    pub(super) fn usage(&self) -> Option<DiskUsage> {
+    pub(in crate::redb) fn usage(&self) -> Option<DiskUsage> {
         *self.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records how much of the file is in use. The rest of its disk space is reusable.
-    pub(super) fn set_live_bytes(&self, live_bytes: u64) -> io::Result<()> {
+    pub(in crate::redb) fn set_live_bytes(&self, live_bytes: u64) -> io::Result<()> {
         let reusable_bytes = self.disk_bytes()?.saturating_sub(live_bytes);
         *self.usage.lock().unwrap_or_else(PoisonError::into_inner) = Some(DiskUsage {
             live_bytes,
@@ -113,32 +113,32 @@ impl Control {
     }
 
     /// Fails all later writes and syncs.
-    pub(super) fn abandon(&self) {
+    pub(in crate::redb) fn abandon(&self) {
         self.is_abandoned.store(true, Ordering::Release);
     }
 
     /// Whether a write waits for space on a full disk.
-    pub(super) fn waits(&self) -> bool {
+    pub(in crate::redb) fn waits(&self) -> bool {
         self.waits_for_space.load(Ordering::Acquire)
     }
 
     /// How long the file is.
-    pub(super) fn file_bytes(&self) -> u64 {
+    pub(in crate::redb) fn file_bytes(&self) -> u64 {
         self.file_bytes.load(Ordering::Relaxed)
     }
 
     /// How much was written to the file since it was opened.
-    pub(super) fn written_bytes(&self) -> u64 {
+    pub(in crate::redb) fn written_bytes(&self) -> u64 {
         self.written_bytes.load(Ordering::Relaxed)
     }
 
     /// See [`crate::Storage::damage`].
-    pub(super) fn damage(&self) -> Option<Damage> {
+    pub(in crate::redb) fn damage(&self) -> Option<Damage> {
         self.damage.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Records damage. The first report stays, unless a later one can name the stream.
-    pub(super) fn record_damage(&self, damage: Damage) {
+    pub(in crate::redb) fn record_damage(&self, damage: Damage) {
         let mut first = self.damage.lock().unwrap_or_else(PoisonError::into_inner);
         if first
             .as_ref()
@@ -149,14 +149,14 @@ impl Control {
     }
 
     /// Records `error` if it is damage.
-    pub(super) fn record_error(&self, error: &StorageError) {
+    pub(in crate::redb) fn record_error(&self, error: &StorageError) {
         if let Some(cause) = error.damage() {
             self.record_damage(Damage::new(cause));
         }
     }
 
     /// Runs a read of the file, and records the damage that it meets.
-    pub(super) fn read<T>(&self, read: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
+    pub(in crate::redb) fn read<T>(&self, read: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
         contain(read).flatten().inspect_err(|error| self.record_error(error))
     }
 
@@ -168,13 +168,13 @@ impl Control {
     }
 
     /// From now on a write that finds no space waits for it.
-    pub(super) fn wait_for_space(&self) {
+    pub(in crate::redb) fn wait_for_space(&self) {
         self.waits_for_space.store(true, Ordering::Release);
     }
 }
 
 /// Opens or creates a store in `file`.
-pub(super) fn open(
+pub(in crate::redb) fn open(
     builder: &Builder,
     file: Box<dyn StorageBackend>,
     control: &Arc<Control>,

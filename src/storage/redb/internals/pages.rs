@@ -21,8 +21,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::backend::is_unreadable;
 use super::page_format::{Child, Header, PAGE_BYTES, Regions, RowsLeaf, Tree};
-use super::tables::{decode_row, row_start, row_stream};
 use super::walk;
+use crate::redb::tables::{decode_row, row_start, row_stream};
 
 /// How many pages one step of a scrub considers.
 const PAGES_PER_STEP: usize = 1024;

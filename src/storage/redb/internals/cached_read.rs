@@ -10,13 +10,13 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use weir_protocol::StreamName;
 
-use super::view::View;
 use crate::error::StorageError;
 use crate::record::StreamRecord;
+use crate::redb::view::View;
 use crate::rows::{Lookup, VisitRow};
 
 /// Reads that use only the memtables after a miss. Unwinding is slow, and a store much larger than its cache mostly misses.
-pub(super) const SKIPPED_AFTER_MISS: u8 = 8;
+pub(in crate::redb) const SKIPPED_AFTER_MISS: u8 = 8;
 
 thread_local! {
     static IS_CACHE_ONLY: Cell<bool> = const { Cell::new(false) };
@@ -25,7 +25,7 @@ thread_local! {
 struct Miss;
 
 /// The file under a cached read. Without a view, every lookup fails.
-pub(super) struct CachedView(pub(super) Option<Arc<View>>);
+pub(in crate::redb) struct CachedView(pub(in crate::redb) Option<Arc<View>>);
 
 impl CachedView {
     fn view(&self) -> Result<&Arc<View>, StorageError> {
@@ -47,13 +47,13 @@ impl Lookup for CachedView {
 
 /// The cached reads of one store.
 #[derive(Default)]
-pub(super) struct CachedReads {
+pub(in crate::redb) struct CachedReads {
     to_skip: AtomicU8,
 }
 
 impl CachedReads {
     /// Whether the next read should try redb's cache.
-    pub(super) fn admit(&self) -> bool {
+    pub(in crate::redb) fn admit(&self) -> bool {
         let skipped = self
             .to_skip
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
@@ -61,7 +61,7 @@ impl CachedReads {
     }
 
     /// Runs `read`, which must not use a write transaction. Returns `None` if it needs the file.
-    pub(super) fn attempt<T>(&self, read: impl FnOnce() -> Option<T>) -> Option<T> {
+    pub(in crate::redb) fn attempt<T>(&self, read: impl FnOnce() -> Option<T>) -> Option<T> {
         IS_CACHE_ONLY.set(true);
         let result = catch_unwind(AssertUnwindSafe(read));
         IS_CACHE_ONLY.set(false);

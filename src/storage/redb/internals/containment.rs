@@ -19,7 +19,7 @@ thread_local! {
 ///
 /// # Errors
 /// [`StorageError::Damaged`] when it meets a damaged page.
-pub(super) fn contain<T>(read: impl FnOnce() -> T) -> Result<T, StorageError> {
+pub(in crate::redb) fn contain<T>(read: impl FnOnce() -> T) -> Result<T, StorageError> {
     let was_contained = IS_CONTAINED.replace(true);
     let result = catch_unwind(AssertUnwindSafe(read));
     IS_CONTAINED.set(was_contained);

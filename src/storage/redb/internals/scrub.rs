@@ -8,17 +8,21 @@ use std::sync::Arc;
 use weir_protocol::StreamName;
 
 use super::containment::contain;
-use super::export::RedbExport;
 use super::pages::PageCursor;
-use super::store::Open;
-use super::view::View;
 use crate::damage::{Damage, Phase, ScrubCursor, Scrubbed, StreamCursor, continue_if};
 use crate::error::StorageError;
+use crate::redb::export::RedbExport;
+use crate::redb::store::Open;
+use crate::redb::view::View;
 use crate::replica::Export as _;
 use crate::rows::Rows as _;
 
 /// See [`crate::Storage::scrub`].
-pub(super) fn scrub(file: &Arc<Open>, cursor: &mut ScrubCursor, max_bytes: u64) -> Result<Scrubbed, StorageError> {
+pub(in crate::redb) fn scrub(
+    file: &Arc<Open>,
+    cursor: &mut ScrubCursor,
+    max_bytes: u64,
+) -> Result<Scrubbed, StorageError> {
     let mut step = Scrubbed::default();
     cursor.0 = match contain(|| advance(file, cursor.0.clone(), max_bytes, &mut step)).flatten() {
         Ok(next) => next,
@@ -68,7 +72,7 @@ fn advance(file: &Arc<Open>, phase: Phase, max_bytes: u64, step: &mut Scrubbed) 
 }
 
 /// Finds a stream by its id, for a report of damage. Reads all records.
-pub(super) fn stream_name(file: &Arc<Open>, id: u64) -> Option<StreamName> {
+pub(in crate::redb) fn stream_name(file: &Arc<Open>, id: u64) -> Option<StreamName> {
     let mut found = None;
     let searched = contain(|| {
         View::begin(file)?.streams("", None, &mut |name, record| {

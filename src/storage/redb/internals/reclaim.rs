@@ -11,20 +11,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::allocator::Allocator;
-use super::commit::{self, End};
 use super::page_format::PAGE_BYTES;
 use super::page_set::PageSet;
-use super::space::Headroom;
-use super::store::{File, Open, Store};
-use super::{fault, latched};
 use crate::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 use crate::error::StorageError;
+use crate::redb::commit::{self, End};
+use crate::redb::space::Headroom;
+use crate::redb::store::{File, Open, Store};
+use crate::redb::{fault, latched};
 
 /// How long a free page must stay unused before it is returned.
-pub(super) const GRACE: Duration = Duration::from_secs(60);
+pub(in crate::redb) const GRACE: Duration = Duration::from_secs(60);
 
 /// How often a store is measured. Longer than the time between the checkpoints of a busy one.
-pub(super) const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
+pub(in crate::redb) const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A pass needs this much to gain and, unless the disk is nearly full, this part of the live bytes.
 const MIN_GAIN_BYTES: u64 = 1 << 20;
@@ -54,7 +54,7 @@ pub(super) struct Progress {
 
 impl Store {
     /// See [`crate::replica::ReplicaStore::reclaim`].
-    pub(super) fn reclaim(&self, now: Instant, pressure: DiskPressure) -> Result<Reclaimed, StorageError> {
+    pub(in crate::redb) fn reclaim(&self, now: Instant, pressure: DiskPressure) -> Result<Reclaimed, StorageError> {
         let open = self.open();
         let mut progress = open.control.progress.lock().map_err(|_| StorageError::panicked())?;
         let is_over = |since: Instant, wait| pressure == DiskPressure::High || now.duration_since(since) >= wait;
