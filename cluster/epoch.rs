@@ -1,6 +1,6 @@
 //! Gives every stream a new incarnation after a restore or a forced new cluster.
 //!
-//! Both can lose acknowledged writes, so that an offset later refers to other bytes. Both draw a random epoch, and
+//! Both can lose acknowledged writes, so that an offset later refers to other bytes. Both choose a random epoch, and
 //! clients see each incarnation's id with the epoch added. Stores are not rewritten: forks and subscriptions keep
 //! referring to the stored ids. The initial epoch is 0, so an upgrade changes no entity tag.
 
@@ -19,7 +19,7 @@ use weir_protocol::{
 use crate::streams::ClusterStreams;
 
 /// The command that begins a new epoch. A counter would repeat when one backup is restored twice.
-pub(crate) fn draw() -> MetaCommand {
+pub(crate) fn new_epoch() -> MetaCommand {
     MetaCommand::SetEpoch(uuid::Uuid::new_v4().as_u64_pair().1)
 }
 

@@ -210,7 +210,7 @@ fn fill(
 
     let tokens = manifest.tokens.iter().cloned();
     identity.restored = tokens.map(|token| token.command().encode()).collect();
-    identity.restored.insert(0, crate::epoch::draw().encode());
+    identity.restored.insert(0, crate::epoch::new_epoch().encode());
     identity.member = Some(Member {
         cluster: bootstrap.cluster,
         node: NODE,

@@ -108,7 +108,7 @@ pub(super) async fn take_over(
     run(MetaCommand::RegisterNode(own.clone())).await?;
     // The epoch and the lineage of tier objects need recent versions, and no node is left that has to agree.
     run(MetaCommand::Upgrade { to: version }).await?;
-    run(crate::epoch::draw()).await?;
+    run(crate::epoch::new_epoch()).await?;
     // After a crash, the node serves clients from its stored state, which must have the new epoch.
     let stored = commands.replica().checkpoint(true).await;
     stored.map_err(|error| OpenError::Replica(error.to_string()))?;

@@ -1,4 +1,4 @@
-//! Checks the rights of every operation. With logins, handlers reach the streams only through [`Guard`].
+//! Checks the permissions of every operation. With authentication, handlers reach the streams only through [`Guard`].
 
 use std::ops;
 use std::pin::Pin;
@@ -15,16 +15,16 @@ use weir_protocol::{
 
 use crate::login::Session;
 
-/// The rights of which any one shows a stream's metadata. Writers learn it from the responses to their writes as well.
+/// Any one of these permissions shows a stream's metadata. Writers learn it from the responses to their writes as well.
 const METADATA: [Right; 3] = [Right::Read, Right::Append, Right::Create];
 
-/// The streams as far as a login allows.
+/// The streams as far as a session's permissions allow.
 pub(crate) struct Guard {
     pub(crate) streams: Arc<dyn Streams>,
     pub(crate) session: Arc<Session>,
 }
 
-/// Whether a session may create this stream. A fork contains its source's messages, so it needs the right to read them.
+/// Whether a session may create this stream. A fork contains its source's messages, so it needs permission to read them.
 pub(crate) fn check_create(session: &Session, name: &StreamName, create: &Create) -> Result<(), Fault> {
     session.require(Right::Create, name.as_str())?;
     match &create.fork {
@@ -113,7 +113,7 @@ impl StreamService for Guard {
         }))
     }
 
-    /// Lists only what the login may read, range by range, so that a page costs the same however many other streams there
+    /// Lists only what the session may read, range by range, so that a page costs the same however many other streams there
     /// are.
     async fn list(
         &self,
@@ -185,10 +185,10 @@ pub(crate) fn within(request: &ListRequest, range: &Range, limit: usize) -> Opti
     }
 }
 
-/// A watch that ends with its login.
+/// A watch that ends with its session.
 struct GuardedWatch {
     watch: Box<dyn TailWatch>,
-    /// `None` after the login has ended.
+    /// `None` after the session has ended.
     end: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     _counted: Option<LiveRead>,
 }

@@ -38,9 +38,10 @@ impl ContentType {
         let parameters = text.get(essence.len()..).unwrap_or_default();
         if is_token(kind) && is_token(subtype) && are_parameters(parameters) {
             // Every append has a content type, and nearly all are in lower case already.
-            Ok(Self(match essence.bytes().any(|byte| byte.is_ascii_uppercase()) {
-                true => format!("{}{parameters}", essence.to_ascii_lowercase()).into(),
-                false => text.into(),
+            Ok(Self(if essence.bytes().any(|byte| byte.is_ascii_uppercase()) {
+                format!("{}{parameters}", essence.to_ascii_lowercase()).into()
+            } else {
+                text.into()
             }))
         } else {
             Err(ContentTypeError)

@@ -40,17 +40,11 @@ pub enum InputError {
 }
 
 /// Parses a stream.
-///
-/// # Errors
-/// [`InputError`].
 pub fn stream(text: &str) -> Result<Input<StreamName>, InputError> {
     parse(text, |name, is_encoded| Ok(decode(name, is_encoded)?))
 }
 
 /// Parses the beginning of names, as lists use it: `chat` also selects `chatter`, and the empty text all streams.
-///
-/// # Errors
-/// [`InputError`].
 pub fn prefix(text: &str) -> Result<Input<String>, InputError> {
     parse(text, |prefix, is_encoded| {
         let whole = decode(prefix, is_encoded).map(|name| name.to_string());
@@ -60,9 +54,6 @@ pub fn prefix(text: &str) -> Result<Input<String>, InputError> {
 
 /// Parses a path of whole segments, as policies use it: `chat` covers `chat/1`, but not `chatter`. The result has no slash
 /// at either end, and is empty for `/`.
-///
-/// # Errors
-/// [`InputError`].
 pub fn path(text: &str) -> Result<Input<String>, InputError> {
     let is_rooted = below_root(text).is_some();
     let text = text.strip_prefix('/').filter(|_| !is_rooted).unwrap_or(text);

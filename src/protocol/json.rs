@@ -42,9 +42,12 @@ pub enum JsonError {
 /// [`JsonError::Invalid`] unless the whole body is one JSON value, [`JsonError::TooDeep`] if readers could not parse a
 /// message, [`JsonError::TooLarge`] if a message is too large.
 pub fn split(body: &Bytes) -> Result<Payload, JsonError> {
-    let invalid = |error: serde_json::Error| match body.starts_with(BYTE_ORDER_MARK) {
-        true => JsonError::Invalid("it begins with a byte order mark: remove that".to_owned()),
-        false => JsonError::Invalid(error.to_string()),
+    let invalid = |error: serde_json::Error| {
+        if body.starts_with(BYTE_ORDER_MARK) {
+            JsonError::Invalid("it begins with a byte order mark: remove that".to_owned())
+        } else {
+            JsonError::Invalid(error.to_string())
+        }
     };
     let mut framing = Framing {
         // In an array, a comma or bracket follows each message and makes room for its framing comma. A single value

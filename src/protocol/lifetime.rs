@@ -32,9 +32,6 @@ pub enum LifetimeError {
 
 impl Lifetime {
     /// Parses a create's two headers. Without them the result is [`Lifetime::Forever`].
-    ///
-    /// # Errors
-    /// The [`LifetimeError`] for the invalid header.
     pub fn parse(ttl: Option<&str>, expires_at: Option<&str>) -> Result<Self, LifetimeError> {
         match (ttl, expires_at) {
             (None, None) => Ok(Self::Forever),

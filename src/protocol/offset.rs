@@ -88,9 +88,6 @@ pub enum ReadFrom {
 
 impl ReadFrom {
     /// The offset in a stream that can be read from `earliest` to `tail`.
-    ///
-    /// # Errors
-    /// [`ReadError::OffsetTrimmed`] and [`ReadError::OffsetBeyondTail`].
     pub fn resolve(self, earliest: Offset, tail: Offset) -> Result<Offset, ReadError> {
         match self {
             Self::Start => Ok(earliest),

@@ -40,9 +40,6 @@ pub enum ProducerHeadersError {
 
 impl ProducerHeaders {
     /// Parses the three headers. `None` if all are absent.
-    ///
-    /// # Errors
-    /// The [`ProducerHeadersError`] for the invalid header.
     pub fn parse(
         id: Option<&str>,
         epoch: Option<&str>,

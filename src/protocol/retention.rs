@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 
 use crate::offset::Offset;
 
-/// How much of a stream is kept. A message goes once it is beyond either limit. The default keeps everything.
+/// How much of a stream is kept. A message is dropped once it is beyond either limit. The default keeps everything.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Retention {
     /// Keep the whole messages that make up the last so many stored bytes.

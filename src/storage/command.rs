@@ -181,7 +181,7 @@ pub struct Applied {
     pub outcomes: Vec<Outcome>,
     /// Events for the streams' subscribers, in order.
     pub changes: Vec<Change>,
-    /// Whether leaders have something new to do for subscriptions.
+    /// Whether the batch queued work for subscriptions.
     pub has_work: bool,
 }
 

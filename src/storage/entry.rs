@@ -12,10 +12,10 @@ use crate::rows::Rows;
 /// A key and its value.
 pub type Entry = (String, Bytes);
 
-/// Changed entries, `None` where one goes.
+/// Changed entries, `None` where one is removed.
 pub(crate) type ChangedEntries = BTreeMap<String, Option<Bytes>>;
 
-/// Keys from the first on, up to the second, which does not belong to them.
+/// A range of keys. The end is exclusive.
 pub type KeyRange = (String, String);
 
 /// The smallest key after `key`.

@@ -17,7 +17,7 @@ pub const LATE_FORK: &str = "the fork's source was kept for it for too long";
 pub const UNSETTLED_END: &str =
     "whether the stream of this name has expired is not certain yet: the clock may be wrong";
 
-/// By how much two right clocks may differ about the length of a stream's life, in milliseconds.
+/// By how much two correct clocks may differ about the length of a stream's life, in milliseconds.
 pub(crate) const MAX_LIFE_ERROR_MS: u64 = 1000;
 
 /// The most forks in a chain. A read from the beginning of the last one visits all of them.
@@ -32,7 +32,7 @@ pub(crate) const MAX_CASCADE: usize = 1000;
 /// This many removed forks in the memtable cause a flush: checking whether a stream has forks left visits each of them.
 pub(crate) const MAX_REMOVED_FORKS: usize = 1024;
 
-/// How many watchers of a stream are read at a time to find those who do not know yet that it has changed.
+/// How many watchers of a stream are read at a time to find those that still need a notification.
 pub(crate) const WATCHERS_PER_READ: usize = 1024;
 
 /// Subscriptions that one step of a repair covers, and quiet links of each. Both are part of the rules.

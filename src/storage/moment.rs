@@ -45,13 +45,13 @@ impl From<Timestamp> for Moment {
 
 impl fmt::Debug for Moment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.steady == self.wall {
-            true => self.wall.fmt(f)?,
-            false => write!(f, "{:?}/{:?}", self.steady, self.wall)?,
+        if self.steady != self.wall {
+            write!(f, "{:?}/", self.steady)?;
         }
-        match self.settled == self.wall {
-            true => Ok(()),
-            false => write!(f, " settled {:?}", self.settled),
+        self.wall.fmt(f)?;
+        if self.settled != self.wall {
+            write!(f, " settled {:?}", self.settled)?;
         }
+        Ok(())
     }
 }

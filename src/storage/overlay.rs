@@ -199,7 +199,7 @@ impl<'a, R: Rows> Overlay<'a, R> {
     }
 
     /// Adds an event for the stream's subscribers.
-    pub(crate) fn tell(&mut self, name: &StreamName, event: TailEvent) {
+    pub(crate) fn notify(&mut self, name: &StreamName, event: TailEvent) {
         self.changes.push(Change {
             name: name.clone(),
             event,
@@ -264,9 +264,10 @@ impl<R: Rows> Overlay<'_, R> {
             |visit| self.view.producers(id, after, visit),
             &mut |producer, state| {
                 producers.push((producer, state));
-                match producers.len() < limit {
-                    true => ControlFlow::Continue(()),
-                    false => ControlFlow::Break(()),
+                if producers.len() < limit {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
                 }
             },
         )?;

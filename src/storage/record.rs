@@ -39,11 +39,11 @@ pub(crate) struct StreamRecord {
     /// Its deadline in the expiry index. A renewal leaves the index as it is; the expiry sweep corrects it.
     pub(crate) indexed_deadline: Option<Timestamp>,
     pub(crate) fork: Option<ForkRecord>,
-    /// Whether subscriptions are to be told of the next change.
+    /// Whether subscriptions must be notified of the next change.
     pub(crate) is_watched: bool,
     /// How many producers it remembers. Those from before version 4 of the rules do not count.
     pub(crate) producers: u32,
-    /// The last producer that was looked at, to forget one. Empty before the first.
+    /// The last producer that the eviction cursor passed. Empty before the first.
     pub(crate) producer_cursor: String,
     pub(crate) history: History,
 }
@@ -182,13 +182,11 @@ impl StreamRecord {
         let deadline = self.lifetime.deadline(self.touched_at)?;
         let is_steady = rules.has_steady_clock() && matches!(self.lifetime, Lifetime::Ttl(_));
         // Otherwise the sweep finds TTLs of millions of years again and again.
-        let last = match rules.has_endless_ttls() {
-            true => !STEADY,
-            false => u64::MAX,
-        };
-        Some(match is_steady {
-            true => Timestamp::from_millis(deadline.as_millis().min(last) | STEADY),
-            false => deadline,
+        let last = if rules.has_endless_ttls() { !STEADY } else { u64::MAX };
+        Some(if is_steady {
+            Timestamp::from_millis(deadline.as_millis().min(last) | STEADY)
+        } else {
+            deadline
         })
     }
 

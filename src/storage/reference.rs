@@ -46,11 +46,11 @@ pub struct ForkOf {
     pub source: StreamName,
     /// Which life of the source, in the source's group.
     pub source_id: u64,
-    /// By which the source is kept for it, if that is in another group.
+    /// The reference that keeps its source, if that is in another group.
     pub reference: Option<Reference>,
 }
 
-/// What a source answered to a retain: all that the fork needs to know of it.
+/// The result of a retain: all that the fork needs to know about its source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Retained {
     /// The reference that keeps the source.

@@ -70,7 +70,7 @@ pub(crate) trait Rows: Lookup {
     /// Visits the streams after `after` whose names begin with `prefix`, in order, tombstones included.
     fn streams(&self, prefix: &str, after: Option<&str>, visit: VisitStream<'_>) -> Result<(), StorageError>;
 
-    /// Up to `limit` entries of subscriptions from a key on, up to another one, in order.
+    /// Up to `limit` entries with keys in `from..until`, in order.
     fn entries(&self, from: &str, until: &str, limit: usize) -> Result<Vec<Entry>, StorageError>;
 
     /// The next stream id to give away; 1 in a new store.
@@ -94,9 +94,9 @@ pub(crate) struct Mutations {
     pub(crate) deadlines: BTreeMap<(Timestamp, StreamName), bool>,
     /// What is kept for subscriptions and retention.
     pub(crate) entries: ChangedEntries,
-    /// Stream ids whose rows and producers nobody will ask for again.
+    /// Stream ids whose rows and producers are no longer needed.
     pub(crate) discarded: Vec<u64>,
-    /// Trimmed or tiered positions whose rows nobody will read again, with their stream ids. They may lie in `rows`.
+    /// Trimmed or tiered positions whose rows are no longer needed, with their stream ids. They may lie in `rows`.
     pub(crate) freed: Vec<(u64, Range<u64>)>,
     /// Rows from the cold tier. They override `freed`.
     pub(crate) recalled: Recalled,

@@ -9,7 +9,7 @@
 //! | 1 | |
 //! | 2 | a TTL counts on the steady clock and an instant on the wall clock ([`crate::Moment`]); a create that confirms an existing stream renews its TTL; deleting the last fork of a long chain takes several commands |
 //! | 3 | none here: subscriptions, and tokens in the meta group |
-//! | 4 | a create does not replace a stream whose instant may not have passed (`rules/create`); limits on the length of a fork chain and on the producers that a stream remembers; limits on subscriptions and their links, their owners, the last answer of a webhook, and replacing the key that signs it; subscriptions can watch an expired stream until it is removed |
+//! | 4 | a create does not replace a stream whose instant may not have passed (`rules/create`); limits on the length of a fork chain and on the producers that a stream remembers; limits on subscriptions and their links, their owners, the last response of a webhook, and replacing the key that signs it; subscriptions can watch an expired stream until it is removed |
 //! | 5 | conditional writes; trims, retention and quotas; the cold tier; the changes to subscriptions that [`Rules::V5`] lists |
 //! | 6 | the cold tier records its location, lost extents and the progress of scrubs; objects have an index, and compressed blocks; a block can be cut to what a trim has left; each group has its own steady clock, so a fork's reference is dated by the clock of the fork's group |
 

@@ -21,7 +21,7 @@ const COPIED_PER_WRITE: u64 = 4 << 20;
 
 impl FileStorage {
     /// See [`crate::Storage::maintain`]. One step frees some logs and copies one.
-    pub(super) fn maintain_piece(&self) -> Result<bool, StorageError> {
+    pub(super) fn maintain_step(&self) -> Result<bool, StorageError> {
         let _only_one = self.maintenance.lock().map_err(|_| StorageError::panicked())?;
         let more_trash = self.files.empty_trash(FREED_PER_PIECE)?;
         let Some((id, name)) = write(&self.tables)?.wasteful.pop_first() else {
@@ -183,7 +183,7 @@ impl Copier {
             written.collect::<Vec<_>>()
         })?;
         for (start, position) in positions {
-            self.log.note_row(start, position);
+            self.log.index_row(start, position);
         }
         Ok(())
     }

@@ -22,22 +22,19 @@ pub(super) fn sync(file: &File) -> Result<(), StorageError> {
 }
 
 /// Makes a file's content durable, but not metadata such as its times.
-///
-/// # Errors
-/// As [`sync`].
 pub(super) fn sync_data(file: &File) -> Result<(), StorageError> {
     settled(before_sync().and_then(|()| file.sync_data()))
 }
 
 /// Whether [`sync_all`] reports lost writes. Up to Linux 5.7 it succeeds in spite of them.
 #[cfg(target_os = "linux")]
-pub(super) fn sync_all_tells() -> bool {
-    static TELLS: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
-    *TELLS.get_or_init(|| tells(&rustix::system::uname().release().to_string_lossy()))
+pub(super) fn sync_all_reports_errors() -> bool {
+    static REPORTS: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
+    *REPORTS.get_or_init(|| syncfs_reports_errors(&rustix::system::uname().release().to_string_lossy()))
 }
 
 #[cfg(target_os = "linux")]
-fn tells(release: &str) -> bool {
+fn syncfs_reports_errors(release: &str) -> bool {
     let mut numbers = release.split(|letter: char| !letter.is_ascii_digit());
     let mut next = || numbers.next().and_then(|number| number.parse::<u32>().ok());
     matches!((next(), next()), (Some(major), Some(minor)) if (major, minor) >= (5, 8))
@@ -45,7 +42,7 @@ fn tells(release: &str) -> bool {
 
 #[cfg(all(test, target_os = "linux"))]
 #[test]
-fn only_newer_kernels_tell_of_lost_writes() {
+fn only_newer_kernels_report_lost_writes() {
     let releases = [
         "4.19.0-26-amd64",
         "5.7.19",
@@ -54,13 +51,13 @@ fn only_newer_kernels_tell_of_lost_writes() {
         "6.18.44-fc",
         "next",
     ];
-    assert_eq!(releases.map(tells), [false, false, true, true, true, false]);
+    assert_eq!(
+        releases.map(syncfs_reports_errors),
+        [false, false, true, true, true, false]
+    );
 }
 
 /// Makes a whole file system durable.
-///
-/// # Errors
-/// As [`sync`].
 #[cfg(target_os = "linux")]
 pub(super) fn sync_all(any_file: &File) -> Result<(), StorageError> {
     settled(before_sync().and_then(|()| Ok(rustix::fs::syncfs(any_file)?)))

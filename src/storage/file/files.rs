@@ -23,11 +23,11 @@ pub(super) struct Files {
     /// Held open so that a failed write-back of any file is reported to [`Files::sync`].
     streams_dir: File,
     trash_dir: File,
-    open: Mutex<Open>,
+    open: Mutex<OpenFiles>,
 }
 
 #[derive(Debug, Default)]
-struct Open {
+struct OpenFiles {
     files: HashMap<u64, (Arc<File>, u64)>,
     /// Counts uses, to find the least recently used file.
     uses: u64,
@@ -145,7 +145,7 @@ impl Files {
     /// Never [`StorageError::Full`]: after a failed sync for any reason, the disk's content is unknown.
     pub(super) fn sync(&self, ids: impl ExactSizeIterator<Item = u64>) -> Result<(), StorageError> {
         #[cfg(target_os = "linux")]
-        if ids.len() >= SYNC_ALL_FROM && disk::sync_all_tells() {
+        if ids.len() >= SYNC_ALL_FROM && disk::sync_all_reports_errors() {
             return disk::sync_all(&self.streams_dir);
         }
         for id in ids {

@@ -49,7 +49,7 @@ impl Log {
     }
 
     /// Adds a row to the index, if it is far enough from the last entry.
-    pub(super) fn note_row(&mut self, start: u64, position: u64) {
+    pub(super) fn index_row(&mut self, start: u64, position: u64) {
         let is_far = |(_, last): &(u64, u64)| position - last >= INDEX_SPACING_BYTES;
         if self.index.last().is_none_or(is_far) {
             self.index.push((start, position));

@@ -263,7 +263,7 @@ impl Storage for FileStorage {
     }
 
     fn maintain(&self) -> Result<bool, StorageError> {
-        self.maintain_piece()
+        self.maintain_step()
     }
 
     fn erase(&self, erasure: &mut Erasure) -> Result<(), StorageError> {

@@ -160,7 +160,7 @@ impl Reader {
                     return None;
                 }
                 self.rows_end = ranges::skip(row.end(), &self.holes);
-                self.log.note_row(row.start, at);
+                self.log.index_row(row.start, at);
             }
             Kind::Producer => {
                 let (producer, state) = frame.producer()?;

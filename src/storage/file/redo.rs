@@ -21,7 +21,7 @@ use crate::error::StorageError;
 use crate::meta::Meta;
 use crate::version::RulesVersion;
 
-/// When so many bytes came to the redo log, the logs are synced and it begins anew. What it holds is read when the store is
+/// At this size of the redo log, the logs are synced and it is replaced. What it holds is read when the store is
 /// opened.
 const RESET_BYTES: u64 = 64 << 20;
 
@@ -45,7 +45,7 @@ pub(super) enum Op {
     Rules(RulesVersion),
     /// See [`crate::Batch::applied`].
     Applied(Bytes),
-    /// An entry of a subscription, `None` where it goes.
+    /// An entry; `None` removes it.
     Entry(String, Option<Bytes>),
 }
 
@@ -329,9 +329,10 @@ impl Redo {
             let is_later = magic.starts_with(LATER_MAGIC)
                 && file.read_exact_at(&mut sum, MAGIC.len() as u64).is_ok()
                 && u32::from_le_bytes(sum) == crc32c::crc32c(&magic);
-            return Err(match is_later {
-                true => StorageError::Newer(u32::from(magic[LATER_MAGIC.len()])),
-                false => damaged(0),
+            return Err(if is_later {
+                StorageError::Newer(u32::from(magic[LATER_MAGIC.len()]))
+            } else {
+                damaged(0)
             });
         }
         let mut at = MAGIC.len() as u64;

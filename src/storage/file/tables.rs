@@ -144,7 +144,7 @@ impl Tables {
             log.dead += write.dead;
             log.record_bytes = write.record_bytes;
             for (start, position) in write.rows {
-                log.note_row(start, position);
+                log.index_row(start, position);
             }
             if log.is_wasteful() {
                 self.wasteful.insert(write.id, write.name);

@@ -12,12 +12,12 @@ use super::tables::Tables;
 use crate::error::StorageError;
 use crate::rows::Mutations;
 
-/// So many bytes may wait for a sync before they are written to the logs; they take memory.
+/// At most this many bytes may wait for a sync before they are written to the logs; they take memory.
 const MAX_WAITING_BYTES: usize = 8 << 20;
 
 /// A change to a log that the redo log already has.
 #[derive(Debug)]
-enum Work {
+enum LogChange {
     Write { id: u64, position: u64, frames: Bytes },
     Discard { id: u64 },
 }
@@ -25,8 +25,8 @@ enum Work {
 #[derive(Debug)]
 pub(super) struct Writer {
     redo: Redo,
-    work: VecDeque<Work>,
-    /// Size of the frames in `work`.
+    pending: VecDeque<LogChange>,
+    /// Size of the frames in `pending`.
     waiting_bytes: usize,
     /// Logs that were written to since the redo log was created.
     dirty: BTreeSet<u64>,
@@ -38,7 +38,7 @@ impl Writer {
     pub(super) fn new(redo: Redo) -> Self {
         Self {
             redo,
-            work: VecDeque::new(),
+            pending: VecDeque::new(),
             waiting_bytes: 0,
             dirty: BTreeSet::new(),
             failure: None,
@@ -83,14 +83,14 @@ impl Writer {
         for write in &writes {
             let frames = write.frames(&record);
             self.waiting_bytes += frames.len();
-            self.work.push_back(Work::Write {
+            self.pending.push_back(LogChange::Write {
                 id: write.id,
                 position: write.position,
                 frames,
             });
         }
-        let discards = mutations.discarded.iter().map(|id| Work::Discard { id: *id });
-        self.work.extend(discards);
+        let discards = mutations.discarded.iter().map(|id| LogChange::Discard { id: *id });
+        self.pending.extend(discards);
         write(tables)?.commit(mutations, writes, &record);
         if durable {
             self.settle(tables, files);
@@ -108,7 +108,7 @@ impl Writer {
     }
 
     /// Moves durable changes from the redo log to the logs. The batches stay applied whatever the result: on a full disk
-    /// the work stays queued, and any other failure stops all writes.
+    /// the changes stay queued, and any other failure stops all writes.
     fn settle(&mut self, tables: &RwLock<Tables>, files: &Files) {
         let mut result = self.flush(tables, files);
         if result.is_ok() && self.redo.is_long() {
@@ -144,21 +144,21 @@ impl Writer {
         files: &Files,
         written: &mut Vec<u64>,
     ) -> Result<(), StorageError> {
-        while let Some(work) = self.work.front() {
-            match work {
-                Work::Discard { id } => {
+        while let Some(change) = self.pending.front() {
+            match change {
+                LogChange::Discard { id } => {
                     files.discard(*id)?;
                     self.dirty.remove(id);
                 }
                 // A stream that was discarded later needs no more writes.
-                Work::Write { id, position, frames } if read(tables)?.logs.contains_key(id) => {
+                LogChange::Write { id, position, frames } if read(tables)?.logs.contains_key(id) => {
                     disk::write(&*files.log(*id, *position == 0)?, frames, *position)?;
                     self.dirty.insert(*id);
                     written.push(*id);
                 }
-                Work::Write { .. } => {}
+                LogChange::Write { .. } => {}
             }
-            if let Some(Work::Write { frames, .. }) = self.work.pop_front() {
+            if let Some(LogChange::Write { frames, .. }) = self.pending.pop_front() {
                 self.waiting_bytes -= frames.len();
             }
         }

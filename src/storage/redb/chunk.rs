@@ -130,9 +130,6 @@ pub struct ExportVerifier {
 
 impl ExportVerifier {
     /// Verifies the next chunk.
-    ///
-    /// # Errors
-    /// [`StorageError::Damaged`] and [`StorageError::Newer`].
     pub fn put(&mut self, mut chunk: Bytes) -> Result<(), StorageError> {
         while let Some(record) = take(&mut chunk)? {
             self.admit(&record)?;
@@ -211,9 +208,6 @@ impl ExportVerifier {
     }
 
     /// Verifies that nothing is missing after the last chunk.
-    ///
-    /// # Errors
-    /// [`StorageError::Damaged`].
     pub fn finish(&self) -> Result<(), StorageError> {
         let mut incomplete = self.incomplete.values().chain(self.unindexed.values());
         incomplete.next().map_or(Ok(()), |stream| Err(stream.error()))

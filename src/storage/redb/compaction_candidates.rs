@@ -30,7 +30,7 @@ impl Default for CompactionCandidates {
 
 impl CompactionCandidates {
     /// Counts the small rows of a memtable that was written.
-    pub(super) fn note(&mut self, memtable: &Memtable) {
+    pub(super) fn record(&mut self, memtable: &Memtable) {
         for (id, rows) in &memtable.rows {
             // The commit joins these rows, so only the remainder forms a small one.
             let bytes: usize = rows.values().map(|row| row.payload.len()).sum();

@@ -39,7 +39,7 @@ pub(super) fn digest(transaction: &ReadTransaction) -> Result<u128, StorageError
                 // The first version is left out, so that stores that never had another one keep their hash.
                 META_TABLE if key == FORMAT_KEY.as_bytes() => value != encode_format(RulesVersion::FIRST),
                 META_TABLE => key == NEXT_ID_KEY.as_bytes(),
-                // Nothing that is told to anybody may depend on them.
+                // The hash is shown to operators, so it must not depend on secrets.
                 ENTRIES_TABLE => Kind::of(key) != Some(Kind::Secrets),
                 PRODUCERS_TABLE => !garbage.contains(&stream_id(key)),
                 _ => true,

@@ -14,7 +14,7 @@ use super::chunk::{self, PRODUCERS_TABLE, ROWS_TABLE, number, pair, put};
 use super::fault;
 use super::freed::Freed;
 use super::internals::scrub::stream_name;
-use super::store::Open;
+use super::store::OpenFile;
 use super::tables::{
     ENTRIES, EXPIRY, FORKS, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS, decode_entry, decode_record, decode_row,
     row_head, row_key, row_start, row_stream,
@@ -36,7 +36,7 @@ const MIN_STALE_BYTES: u64 = 16 << 20;
 /// A view of a store. The store cannot reuse the pages it shows, so it should not live longer than necessary.
 pub(super) struct RedbExport {
     transaction: ReadTransaction,
-    file: Arc<Open>,
+    file: Arc<OpenFile>,
     /// The file's count of written bytes at which the view becomes stale.
     stale_at_bytes: u64,
 }
@@ -45,7 +45,7 @@ impl RedbExport {
     /// The cursor after the last possible row.
     pub(super) const AFTER_ROWS: &[u8] = b"\x02\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff";
 
-    pub(super) fn begin(file: &Arc<Open>) -> Result<Self, StorageError> {
+    pub(super) fn begin(file: &Arc<OpenFile>) -> Result<Self, StorageError> {
         Ok(Self {
             transaction: file.begin_read()?,
             file: Arc::clone(file),

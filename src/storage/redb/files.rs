@@ -13,22 +13,13 @@ use ::redb::backends::FileBackend;
 /// The file operations of a store.
 pub trait StoreFiles: Debug + Send + Sync + 'static {
     /// Whether the file exists.
-    ///
-    /// # Errors
-    /// The file system's.
     fn exists(&self, path: &Path) -> io::Result<bool>;
 
     /// Opens or creates a file. The name of a new file is durable on return: if a power loss removed the store, the log
     /// could not restore it, because its applied entries are purged.
-    ///
-    /// # Errors
-    /// The file system's.
     fn open(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>>;
 
     /// Opens an existing file for punching holes. `None` if these files have no holes.
-    ///
-    /// # Errors
-    /// The file system's.
     fn open_sparse(&self, _path: &Path) -> io::Result<Option<Box<dyn SparseFile>>> {
         Ok(None)
     }
@@ -40,30 +31,18 @@ pub trait StoreFiles: Debug + Send + Sync + 'static {
     fn remove(&self, path: &Path) -> io::Result<()>;
 
     /// Makes a closed file durable, its size included.
-    ///
-    /// # Errors
-    /// The file system's.
     fn sync(&self, path: &Path) -> io::Result<()>;
 
     /// Moves a file over another one in the same directory, durably.
-    ///
-    /// # Errors
-    /// The file system's.
     fn replace(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Free space on the file system of a directory, in bytes.
-    ///
-    /// # Errors
-    /// The file system's.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
 }
 
 /// A file whose unused parts need no disk space.
 pub trait SparseFile: Debug + Send + Sync {
     /// The disk space that the file takes, in bytes.
-    ///
-    /// # Errors
-    /// The file system's.
     fn disk_bytes(&self) -> io::Result<u64>;
 
     /// Frees the disk space of these bytes, which then read as zeros. The file keeps its length.

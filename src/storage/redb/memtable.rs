@@ -105,7 +105,7 @@ impl Memtable {
             self.recalled.insert(id, Arc::clone(row));
         }
         for id in mutations.discarded {
-            // Nobody reads them any more, so they need not reach the file.
+            // They are no longer readable, so they need not reach the file.
             self.rows.remove(&id);
             self.recalled.free(id, &(0..u64::MAX));
             self.producers.remove(&id);

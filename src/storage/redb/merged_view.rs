@@ -94,9 +94,12 @@ impl<R: Rows> Rows for MergedView<R> {
                 return Ok(());
             }
         }
-        self.lower.forks(id, &mut |fork| match memtable.contains_key(&fork) {
-            true => ControlFlow::Continue(()),
-            false => visit(fork),
+        self.lower.forks(id, &mut |fork| {
+            if memtable.contains_key(&fork) {
+                ControlFlow::Continue(())
+            } else {
+                visit(fork)
+            }
         })
     }
 

@@ -120,9 +120,6 @@ impl RedbStorage {
     }
 
     /// Like [`RedbStorage::open`], but with other files than the operating system's.
-    ///
-    /// # Errors
-    /// As [`RedbStorage::open`].
     pub fn open_in(options: &RedbOptions, files: Arc<dyn StoreFiles>) -> Result<Self, StorageError> {
         let mut builder = Database::builder();
         builder.set_cache_size(options.cache_bytes);
@@ -154,9 +151,6 @@ impl RedbStorage {
     }
 
     /// Like [`RedbStorage::import`], but with other files than the operating system's.
-    ///
-    /// # Errors
-    /// As [`RedbStorage::import`].
     pub fn import_in(options: &RedbOptions, files: Arc<dyn StoreFiles>) -> Result<Box<dyn Import>, StorageError> {
         Ok(Box::new(RedbImport::begin(&options.path, options.cache_bytes, files)?))
     }
@@ -354,7 +348,7 @@ impl Storage for RedbStorage {
             let room = self.store.space.headroom()?;
             let (more, freed_bytes) =
                 maintain::maintain(&self.store.open().database, &mut file, room).map_err(latched)?;
-            self.store.note_freed(freed_bytes);
+            self.store.record_freed(freed_bytes);
             Ok(more)
         })
     }

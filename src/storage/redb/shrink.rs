@@ -1,8 +1,8 @@
 //! Copies a store into a new file, which takes its place. Unlike the holes of `reclaim`, that shortens the file, packs its
 //! pages, and works on every file system.
 //!
-//! Others read meanwhile, and apply what memory holds; only who writes to the file waits for the copy. That is what the last
-//! checkpoint made durable, so a crash finds the same in either file. Nobody waits while the store's content is measured.
+//! Reads and batches continue during the copy; only writes to the file wait. The copy has the state of the last checkpoint, so
+//! recovery finds the same in either file. Measuring the store's content blocks nothing.
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -16,13 +16,13 @@ use super::export::RedbExport;
 use super::files::{self, StoreFiles};
 use super::import::RedbImport;
 use super::internals::backend;
-use super::store::{File, Open, Store};
+use super::store::{File, OpenFile, Store};
 use super::tables::ROWS;
 use super::{RedbOptions, fault};
 use crate::error::StorageError;
 use crate::replica::{Export as _, Import as _};
 
-/// Less is not worth a copy.
+/// The least space that a copy must free.
 const MIN_GAIN_BYTES: u64 = 4 << 20;
 
 /// Free space that a copy leaves on the disk, as others write to it as well.
@@ -33,9 +33,9 @@ const PIECE_BYTES: usize = 1 << 20;
 /// How many rows one transaction measures. redb reuses no page that a transaction may still read.
 const ROWS_AT_ONCE: usize = 1024;
 
-/// What is known of a file's contents.
+/// The measured size of a file's contents.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Look {
+pub(super) struct Measurement {
     /// How much had been removed from it until then.
     freed_bytes: u64,
     /// The bytes in its rows.
@@ -48,10 +48,7 @@ pub(super) fn copy_bytes(live_bytes: u64) -> u64 {
 }
 
 impl Store {
-    /// Copies the store if that gives the disk back something, and fits. Returns whether it did.
-    ///
-    /// # Errors
-    /// [`StorageError`]; none when the disk has no room for the copy.
+    /// Copies the store if that frees enough space, and the copy fits. Returns whether it did.
     pub(super) fn shrink(&self, options: &RedbOptions, files: &Arc<dyn StoreFiles>) -> Result<bool, StorageError> {
         if !self.is_worth_a_copy(&self.open())? {
             return Ok(false);
@@ -71,8 +68,8 @@ impl Store {
         let copied = fill(&open, options, &copy, files, has_room);
         if !matches!(copied, Ok(true)) {
             files::remove_any(&**files, &copy)?;
-            // It was larger than expected, or others took the space.
-            file.look = None;
+            // The copy was larger than estimated, or other writers took the space.
+            file.measurement = None;
             return match copied {
                 Err(StorageError::Full) => Ok(false),
                 other => other,
@@ -87,7 +84,7 @@ impl Store {
         Ok(true)
     }
 
-    /// Goes on in a durable `copy` of the file.
+    /// Replaces the file with a durable `copy` of it.
     pub(super) fn install(
         &self,
         file: &mut File,
@@ -104,15 +101,15 @@ impl Store {
         }
         control.set_live_bytes(control.disk_bytes()?)?;
         files.replace(copy, &options.path)?;
-        self.go_on_in(Open { database, control });
-        // It is nobody's any more, once those who read it have ended.
+        self.switch_to(OpenFile { database, control });
+        // Fails further writes to the old file; readers may finish.
         old.control.abandon();
-        (file.freed_at_copy, file.look, file.mirror) = (Some(self.freed_bytes()), None, Weak::new());
+        (file.freed_at_copy, file.measurement, file.mirror) = (Some(self.freed_bytes()), None, Weak::new());
         Ok(())
     }
 
     /// Whether a copy would be much smaller, and fits on the disk.
-    fn is_worth_a_copy(&self, open: &Open) -> Result<bool, StorageError> {
+    fn is_worth_a_copy(&self, open: &OpenFile) -> Result<bool, StorageError> {
         let is_worth = |live_bytes| {
             let copy_bytes = copy_bytes(live_bytes);
             let gain_bytes = open.control.disk_bytes()?.saturating_sub(copy_bytes);
@@ -127,18 +124,18 @@ impl Store {
         {
             return Ok(false);
         }
-        let look = self.lock_file()?.look;
-        if let Some(look) = look {
-            let removed_bytes = freed_bytes.saturating_sub(look.freed_bytes);
+        let measurement = self.lock_file()?.measurement;
+        if let Some(measurement) = measurement {
+            let removed_bytes = freed_bytes.saturating_sub(measurement.freed_bytes);
             // What was written since only makes a copy larger.
-            let is_worth = is_worth(look.live_bytes.saturating_sub(removed_bytes))?;
+            let is_worth = is_worth(measurement.live_bytes.saturating_sub(removed_bytes))?;
             if !is_worth || removed_bytes < MIN_GAIN_BYTES {
                 return Ok(is_worth);
             }
         }
         // This reads the whole store, so it must not hold the lock that checkpoints need.
         let live_bytes = open.control.read(|| live_bytes(&open.database))?;
-        self.lock_file()?.look = Some(Look {
+        self.lock_file()?.measurement = Some(Measurement {
             freed_bytes,
             live_bytes,
         });
@@ -185,7 +182,7 @@ fn live_bytes(database: &Database) -> Result<u64, StorageError> {
 
 /// Makes the copy; false when the disk had no room for it.
 fn fill(
-    open: &Arc<Open>,
+    open: &Arc<OpenFile>,
     options: &RedbOptions,
     copy: &Path,
     files: &Arc<dyn StoreFiles>,

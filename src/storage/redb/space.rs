@@ -71,7 +71,7 @@ impl Space {
     /// The free space on the disk.
     ///
     /// # Errors
-    /// [`StorageError::Io`] when the disk does not tell.
+    /// [`StorageError::Io`] when the free space is unknown.
     pub(super) fn free_bytes(&self) -> Result<u64, StorageError> {
         Ok(self.files.free_bytes(&self.dir)?)
     }

@@ -18,7 +18,7 @@ use super::internals::backend::Control;
 use super::internals::cached_read::{CachedReads, CachedView};
 use super::memtable::Memtable;
 use super::merged_view::MergedView;
-use super::shrink::Look;
+use super::shrink::Measurement;
 use super::space::{Headroom, Space};
 use super::view::View;
 use super::{fault, latched};
@@ -43,22 +43,22 @@ const MAX_MEMTABLE_BYTES_WITHOUT_SPACE: u64 = 256 << 20;
 pub(super) type Snapshot<V = Arc<View>> = MergedView<MergedView<V>>;
 
 /// An open redb file. Readers hold a reference, as redb ends reads when it is closed.
-pub(super) struct Open {
+pub(super) struct OpenFile {
     pub(super) database: Database,
     pub(super) control: Arc<Control>,
 }
 
-impl Open {
+impl OpenFile {
     /// Begins a read transaction, which reads the root of redb's catalog.
     pub(super) fn begin_read(&self) -> Result<ReadTransaction, StorageError> {
         self.control.read(|| self.database.begin_read().map_err(fault))
     }
 }
 
-/// One redb file, and what belongs over it.
+/// One redb file and its memtables.
 pub(super) struct Store {
-    /// Another one takes its place when the store is copied (`shrink`).
-    open: RwLock<Arc<Open>>,
+    /// Replaced when the store is copied (`shrink`).
+    open: RwLock<Arc<OpenFile>>,
     pub(super) space: Space,
     /// Held while a batch is applied or a checkpoint begins.
     writer: Mutex<Writer>,
@@ -72,7 +72,7 @@ pub(super) struct Store {
     reusable_bytes: AtomicU64,
     /// Bytes that were ever removed from it.
     freed_bytes: AtomicU64,
-    /// Set by the first write that failed, unless for want of space.
+    /// Set by the first write that failed, unless the disk was full.
     failure: OnceLock<StorageError>,
 }
 
@@ -100,10 +100,10 @@ pub(super) struct File {
     /// Counts the owner's checkpoints.
     pub(super) checkpoints: u64,
     /// The last measurement of whether a smaller copy is worth it.
-    pub(super) look: Option<Look>,
+    pub(super) measurement: Option<Measurement>,
     /// The count of freed bytes when the store was last copied.
     pub(super) freed_at_copy: Option<u64>,
-    /// The copy that an erasure is making. Whoever changes the file without a memtable must clear this.
+    /// The copy that an erasure is making. Code that changes the file without a memtable must clear this.
     pub(super) mirror: Weak<Mirror>,
 }
 
@@ -144,7 +144,7 @@ struct ImmutableMemtable {
 impl Store {
     pub(super) fn new(database: Database, rules: RulesVersion, space: Space, control: Arc<Control>) -> Self {
         Self {
-            open: RwLock::new(Arc::new(Open { database, control })),
+            open: RwLock::new(Arc::new(OpenFile { database, control })),
             space,
             writer: Mutex::new(Writer {
                 is_dirty: false,
@@ -162,12 +162,12 @@ impl Store {
     }
 
     /// The file as it is now.
-    pub(super) fn open(&self) -> Arc<Open> {
+    pub(super) fn open(&self) -> Arc<OpenFile> {
         Arc::clone(&self.open.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Continues in a copy of the file. Only the thread that writes to the file may call this.
-    pub(super) fn go_on_in(&self, copy: Open) {
+    /// Replaces the open file with a copy. Only the thread that writes to the file may call this.
+    pub(super) fn switch_to(&self, copy: OpenFile) {
         // A view begins under this lock, over what is in the file.
         let _layers = self.layers();
         *self.open.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(copy);
@@ -300,7 +300,7 @@ impl Store {
         }
         writer.is_dirty = true;
         writer.rules = mutations.rules.unwrap_or(writer.rules);
-        let is_much = {
+        let must_flush = {
             let mut layers = self.layers();
             let before = layers.active.payload_bytes();
             Arc::make_mut(&mut layers.active).merge(mutations);
@@ -313,7 +313,7 @@ impl Store {
                 || layers.active.removed_forks() >= MAX_REMOVED_FORKS
         };
         // A flush that waits for space would block all batches, and with them all reads.
-        if is_much && (!self.open().control.waits() || self.space.has_room(self.unsynced_bytes())?) {
+        if must_flush && (!self.open().control.waits() || self.space.has_room(self.unsynced_bytes())?) {
             self.flush()?;
         }
         Ok(())
@@ -350,7 +350,7 @@ impl Store {
         self.reusable_bytes.load(Ordering::Relaxed) / 2
     }
 
-    pub(super) fn note_freed(&self, bytes: u64) {
+    pub(super) fn record_freed(&self, bytes: u64) {
         self.reusable_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.freed_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
@@ -397,7 +397,7 @@ impl Store {
         };
         commit::commit(&self.open().database, &memtable, end).map_err(latched)?;
         file.write_to_mirror(&memtable);
-        file.candidates.note(&memtable);
+        file.candidates.record(&memtable);
         let written = memtable.payload_bytes();
         let left = |reusable: u64| Some(reusable.saturating_sub(written));
         let _ = self

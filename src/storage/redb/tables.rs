@@ -70,8 +70,6 @@ pub(super) fn encode_format(rules: RulesVersion) -> Vec<u8> {
     format!("{FORMAT}{rules}").into_bytes()
 }
 
-/// # Errors
-/// [`StorageError::Newer`] and [`StorageError::Damaged`].
 pub(super) fn decode_format(value: &[u8]) -> Result<RulesVersion, StorageError> {
     let text = String::from_utf8_lossy(value);
     let number = text.strip_prefix(FORMAT).and_then(|number| number.parse().ok());
@@ -173,7 +171,7 @@ pub(super) fn decode_entry(key: &str, value: &[u8]) -> Result<Bytes, StorageErro
     Ok(Bytes::copy_from_slice(body))
 }
 
-/// What follows the checksum, if that is right.
+/// The bytes after the checksum, if it matches.
 fn checked<'a>(key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
     let (mut sum, body) = value.split_at_checked(4)?;
     let is_intact = sum.get_u32_le() == crc32c::crc32c_append(crc32c::crc32c(key), body);

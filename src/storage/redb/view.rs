@@ -8,7 +8,7 @@ use weir_protocol::producer::ProducerState;
 use weir_protocol::{StreamName, Timestamp};
 
 use super::fault;
-use super::store::Open;
+use super::store::OpenFile;
 use super::tables::{
     ENTRIES, EXPIRY, FORKS, META, NEXT_ID_KEY, OUTBOX, PRODUCERS, ROWS, STREAMS, decode_entry, decode_record,
     decode_reference, decode_row, row_key, row_start,
@@ -29,11 +29,11 @@ pub(super) struct View {
     producers: OnceLock<Producers>,
     forks: OnceLock<ReadOnlyTable<(u64, &'static str), ()>>,
     /// After what reads it.
-    _file: Arc<Open>,
+    _file: Arc<OpenFile>,
 }
 
 impl View {
-    pub(super) fn begin(file: &Arc<Open>) -> Result<Arc<Self>, StorageError> {
+    pub(super) fn begin(file: &Arc<OpenFile>) -> Result<Arc<Self>, StorageError> {
         Ok(Arc::new(Self {
             transaction: file.begin_read()?,
             streams: OnceLock::new(),

@@ -125,7 +125,7 @@ impl History {
     }
 
     /// Dates a write. The previous one gets a mark if it belongs to an earlier interval.
-    pub(super) fn note_write(&mut self, positions: Range<u64>, now: u64) {
+    pub(super) fn record_write(&mut self, positions: Range<u64>, now: u64) {
         let last = self.written_at.unwrap_or(now);
         let now = now.max(last);
         let spacing = MIN_MARK_SPACING_MS.max(self.limits().period_ms().unwrap_or(0) / MARKS_PER_PERIOD);

@@ -79,7 +79,7 @@ pub(crate) fn created(
     record.history.own_limits = window.retention.is_limited().then(|| window.retention.into());
     record
         .history
-        .note_write(record.base.position()..record.tail.position(), now);
+        .record_write(record.base.position()..record.tail.position(), now);
     if let Some(fork) = record.fork.as_ref().filter(|fork| fork.remote.is_none()) {
         pins::pin(overlay, &fork.source, pins::ForkId::Local(record.id), record.base)?;
     }
@@ -100,7 +100,7 @@ pub(crate) fn appended(
         return Ok(());
     }
     let (now, tail) = (at.steady.as_millis(), record.tail.position());
-    record.history.note_write(start..tail, now);
+    record.history.record_write(start..tail, now);
     sweep::schedule(overlay, name, record, now);
     quota::update(overlay, name, record, |used| used.bytes += tail - start)
 }

@@ -102,9 +102,6 @@ pub fn prefixes(name: &str) -> impl Iterator<Item = &str> {
 }
 
 /// The revision of a store's policies.
-///
-/// # Errors
-/// [`StorageError`].
 pub fn revision(storage: &dyn Storage) -> Result<u64, StorageError> {
     let (from, until) = entry::only(Key::Revision.encode());
     Ok(entry::decode_all(&storage.entries(&from, &until, 1)?)?
@@ -113,9 +110,6 @@ pub fn revision(storage: &dyn Storage) -> Result<u64, StorageError> {
 }
 
 /// A store's policies.
-///
-/// # Errors
-/// [`StorageError`].
 pub fn policies(storage: &dyn Storage) -> Result<GroupPolicies, StorageError> {
     let entries = storage.entries_of(&entry::only(Key::Revision.encode()), &Key::policies(), usize::MAX)?;
     let Some(((_, revision), states)) = entries.split_first() else {
@@ -128,9 +122,6 @@ pub fn policies(storage: &dyn Storage) -> Result<GroupPolicies, StorageError> {
 }
 
 /// Whether [`super::Command::scan`] would find anything to do.
-///
-/// # Errors
-/// [`StorageError`].
 pub fn has_scans(storage: &dyn Storage) -> Result<bool, StorageError> {
     let (from, until) = Key::scans();
     Ok(!storage.entries(&from, &until, 1)?.is_empty())

@@ -33,9 +33,6 @@ pub struct Sweep {
 }
 
 /// Up to `limit` streams that were due before `now` on the steady clock, the most overdue first.
-///
-/// # Errors
-/// [`StorageError`].
 pub fn due(storage: &dyn Storage, now: Timestamp, limit: usize) -> Result<Vec<StreamName>, StorageError> {
     let (from, until) = Key::due(now.as_millis().max(1));
     let names: Vec<String> = entry::decode_all(&storage.entries(&from, &until, limit)?)?;

@@ -58,9 +58,10 @@ pub(crate) fn append<R: Rows>(
     record.message_count = record
         .message_count
         .saturating_add(append.payload.lengths().len() as u64);
-    record.updated_at = match overlay.rules().has_steady_clock() {
-        true => at.wall,
-        false => record.updated_at.max(at.wall),
+    record.updated_at = if overlay.rules().has_steady_clock() {
+        at.wall
+    } else {
+        record.updated_at.max(at.wall)
     };
     record.touch(at);
     if append.close {
@@ -83,7 +84,7 @@ pub(crate) fn append<R: Rows>(
         retention::appended(overlay, name, &mut record, start.position(), at)?;
     }
     overlay.append(record.id, start.position(), append.payload);
-    overlay.tell(
+    overlay.notify(
         name,
         TailEvent::Tail {
             next_offset: record.tail,

@@ -43,7 +43,7 @@ pub(crate) fn create<R: Rows>(
         if overlay.has_forks(record.id)? {
             return Err(Stop::Refused(CreateError::NameHeld));
         }
-        overlay.tell(name, TailEvent::Gone);
+        overlay.notify(name, TailEvent::Gone);
         delete::remove(overlay, name, record)?;
     }
     let (content_type, lifetime) = (create.content_type.as_ref(), create.lifetime);
@@ -95,7 +95,7 @@ pub(crate) fn create<R: Rows>(
         overlay.set_fork(fork.source_id, ForkKey::Local(name.clone()), true);
     }
     overlay.append(record.id, record.base.position(), create.payload);
-    overlay.tell(
+    overlay.notify(
         name,
         TailEvent::Tail {
             next_offset: record.tail,
@@ -120,7 +120,7 @@ fn is_made_by(record: &StreamRecord, name: &StreamName, given: Option<&ResolvedO
 /// would be empty once the clock is right.
 ///
 /// A request for the same instant gets the response that it would get before that: a new stream would have expired already,
-/// so replacing this one helps nobody. Any other request has to wait if the stream may not have expired. After an ordinary
+/// so replacing this one gains nothing. Any other request has to wait if the stream may not have expired. After an ordinary
 /// expiry there is no doubt, and it replaces the stream at once.
 fn keep_doubtful(
     record: &StreamRecord,

@@ -22,7 +22,7 @@ pub(crate) fn delete<R: Rows>(
     if record.state == State::Deleted {
         return Err(Stop::Refused(DeleteError::Gone));
     }
-    overlay.tell(name, TailEvent::Gone);
+    overlay.notify(name, TailEvent::Gone);
     if overlay.has_forks(record.id)? {
         bury(overlay, name, record, State::Deleted);
     } else {

@@ -45,7 +45,7 @@ pub(crate) fn expire<R: Rows>(
             overlay.put_stream(&name, record);
             continue;
         }
-        overlay.tell(&name, TailEvent::Gone);
+        overlay.notify(&name, TailEvent::Gone);
         expired.removed += 1;
         if overlay.has_forks(record.id)? {
             bury(overlay, &name, record, State::Expired);

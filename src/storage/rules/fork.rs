@@ -86,9 +86,10 @@ fn depth(source: &StreamRecord, rules: RulesVersion) -> Result<u32, CreateError>
         return Ok(0);
     }
     let before = source.fork.as_ref().map_or(0, |fork| fork.depth);
-    match before < MAX_FORK_DEPTH {
-        true => Ok(before + 1),
-        false => Err(CreateError::ForkTooDeep),
+    if before < MAX_FORK_DEPTH {
+        Ok(before + 1)
+    } else {
+        Err(CreateError::ForkTooDeep)
     }
 }
 

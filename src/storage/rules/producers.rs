@@ -2,7 +2,7 @@
 //!
 //! From version 4 on, a stream that has more than [`MAX_PRODUCERS`] forgets some. With each new one, a cursor passes a few of
 //! the others. It marks them, and a write takes the mark away. A producer that still has its mark when the cursor comes by
-//! again is forgotten. So there are at most a third too many, unless that many go on writing.
+//! again is forgotten. So the limit is exceeded by at most a third, unless more producers keep writing.
 
 use weir_protocol::producer::ProducerState;
 
@@ -12,7 +12,7 @@ use crate::overlay::Overlay;
 use crate::record::StreamRecord;
 use crate::rows::Rows;
 
-/// How many producers the cursor passes for a new one. With fewer, there would be more too many; with more, producers would
+/// How many producers the cursor passes for a new one. With fewer, the excess would be larger; with more, producers would
 /// be forgotten sooner.
 const PASSED: usize = 4;
 

@@ -15,7 +15,7 @@ crate::suite! {
     closes_and_appends_in_one_step,
     refuses_appends_to_a_closed_stream,
     closes_again_without_a_change,
-    tells_of_the_close_before_the_content_type,
+    reports_the_close_before_the_content_type,
     ignores_the_content_type_of_a_plain_close,
     keeps_stream_seq_increasing,
     compares_stream_seq_by_bytes,
@@ -92,7 +92,7 @@ fn closes_again_without_a_change(store: &mut Store) {
     assert_eq!(first.next_offset, offset(1));
 }
 
-fn tells_of_the_close_before_the_content_type(store: &mut Store) {
+fn reports_the_close_before_the_content_type(store: &mut Store) {
     store.created("a", text_stream().closed());
     let wrong_type = append("text/html", message("x")).seq("1");
     assert_eq!(

@@ -19,7 +19,7 @@ crate::suite! {
     a_refusal_does_not_end_the_batch,
     a_deadline_within_the_batch,
     one_sweep_after_another_in_one_batch,
-    tells_what_changed,
+    reports_what_changed,
     keeps_the_applied_mark,
     what_is_not_durable_is_visible,
     an_empty_batch_is_nothing,
@@ -197,7 +197,7 @@ fn one_sweep_after_another_in_one_batch(store: &mut Store) {
     assert_eq!(responses.outcomes, expected);
 }
 
-fn tells_what_changed(store: &mut Store) {
+fn reports_what_changed(store: &mut Store) {
     let changes = store.apply(vec![
         create("a", text_stream().lasting(Lifetime::Ttl(60))),
         create("a", text_stream().lasting(Lifetime::Ttl(60))),

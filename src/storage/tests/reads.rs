@@ -18,7 +18,7 @@ crate::suite! {
     an_empty_stream_is_read_to_its_tail,
     reads_messages_larger_than_a_row,
     reads_many_small_messages,
-    tells_which_life_it_read,
+    reports_the_incarnation_it_read,
     looks_up_nothing_for_now,
 }
 
@@ -171,7 +171,7 @@ fn reads_many_small_messages(store: &mut Store) {
     assert_eq!(found, framed);
 }
 
-fn tells_which_life_it_read(store: &mut Store) {
+fn reports_the_incarnation_it_read(store: &mut Store) {
     store.created("a", text_stream().with(message("x")));
     let first = store.read("a", at(0), ALL).unwrap();
     store.delete("a").unwrap();

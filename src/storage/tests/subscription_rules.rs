@@ -177,12 +177,13 @@ impl History {
             Err(HeadError::NotFound | HeadError::Gone) => Seen::default(),
             Err(error) => panic!("{error}"),
         };
-        match self.one_in(8) {
-            true => Seen {
+        if self.one_in(8) {
+            Seen {
                 tail: seen.tail / 2,
                 ..seen
-            },
-            false => seen,
+            }
+        } else {
+            seen
         }
     }
 

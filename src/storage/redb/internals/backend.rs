@@ -244,18 +244,18 @@ impl Backend {
     }
 
     fn waits_after(&self, error: &io::Error) -> bool {
-        is_space(error) && self.control.waits()
+        is_out_of_space(error) && self.control.waits()
     }
 
     fn write_with(&self, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
-        let mut is_told = false;
+        let mut has_warned = false;
         loop {
             self.check_usable()?;
             match write() {
                 Err(error) if self.waits_after(&error) => {
-                    if !is_told {
+                    if !has_warned {
                         tracing::warn!(%error, "a store is waiting for disk space");
-                        is_told = true;
+                        has_warned = true;
                     }
                     thread::sleep(SPACE_PAUSE);
                 }
@@ -265,7 +265,7 @@ impl Backend {
     }
 }
 
-fn is_space(error: &io::Error) -> bool {
+fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 

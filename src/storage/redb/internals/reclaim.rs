@@ -17,7 +17,7 @@ use crate::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 use crate::error::StorageError;
 use crate::redb::commit::{self, End};
 use crate::redb::space::Headroom;
-use crate::redb::store::{File, Open, Store};
+use crate::redb::store::{File, OpenFile, Store};
 use crate::redb::{fault, latched};
 
 /// How long a free page must stay unused before it is returned.
@@ -94,7 +94,7 @@ impl Store {
 
     fn punch_holes(
         &self,
-        open: &Open,
+        open: &OpenFile,
         progress: &mut Progress,
         pressure: DiskPressure,
     ) -> Result<Reclaimed, StorageError> {
@@ -117,7 +117,7 @@ impl Store {
     }
 }
 
-fn end_pass(open: &Open, progress: &mut Progress) -> Result<Reclaimed, StorageError> {
+fn end_pass(open: &OpenFile, progress: &mut Progress) -> Result<Reclaimed, StorageError> {
     let control = &open.control;
     *control.marked() = PageSet::default();
     progress.marked_at = None;
@@ -139,7 +139,7 @@ fn is_worth_a_pass(usage: DiskUsage, pressure: DiskPressure) -> bool {
 }
 
 /// Updates the file's usage. Needs the file lock.
-fn measure(open: &Open) -> Result<Option<Allocator>, StorageError> {
+fn measure(open: &OpenFile) -> Result<Option<Allocator>, StorageError> {
     let allocator = Allocator::read(open.control.file()?, &mut |_| {})?;
     if let Some(allocator) = &allocator {
         open.control.set_live_bytes(allocator.allocated_bytes)?;
@@ -148,7 +148,7 @@ fn measure(open: &Open) -> Result<Option<Allocator>, StorageError> {
 }
 
 /// Marks the free pages.
-fn mark(open: &Open, file: &mut File) -> Result<(), StorageError> {
+fn mark(open: &OpenFile, file: &mut File) -> Result<(), StorageError> {
     // redb allocates pages again right after it has saved their state. So writes must unmark from before the commit.
     open.control.marked().insert(0..open.control.file_bytes() / PAGE_BYTES);
     checkpoint(open, file)?;
@@ -161,7 +161,7 @@ fn mark(open: &Open, file: &mut File) -> Result<(), StorageError> {
 }
 
 /// Commits no change, which saves the allocator's state.
-fn checkpoint(open: &Open, file: &mut File) -> Result<(), StorageError> {
+fn checkpoint(open: &OpenFile, file: &mut File) -> Result<(), StorageError> {
     let transaction = commit::begin(&open.database, End::Checkpoint)?;
     transaction.commit().map_err(fault).map_err(latched)?;
     file.is_maintained = false;

@@ -12,14 +12,14 @@ use super::pages::PageCursor;
 use crate::damage::{Damage, Phase, ScrubCursor, Scrubbed, StreamCursor, continue_if};
 use crate::error::StorageError;
 use crate::redb::export::RedbExport;
-use crate::redb::store::Open;
+use crate::redb::store::OpenFile;
 use crate::redb::view::View;
 use crate::replica::Export as _;
 use crate::rows::Rows as _;
 
 /// See [`crate::Storage::scrub`].
 pub(in crate::redb) fn scrub(
-    file: &Arc<Open>,
+    file: &Arc<OpenFile>,
     cursor: &mut ScrubCursor,
     max_bytes: u64,
 ) -> Result<Scrubbed, StorageError> {
@@ -38,7 +38,7 @@ pub(in crate::redb) fn scrub(
     Ok(step)
 }
 
-fn advance(file: &Arc<Open>, phase: Phase, max_bytes: u64, step: &mut Scrubbed) -> Result<Phase, StorageError> {
+fn advance(file: &Arc<OpenFile>, phase: Phase, max_bytes: u64, step: &mut Scrubbed) -> Result<Phase, StorageError> {
     Ok(match phase {
         Phase::Start => {
             file.control.pages.begin_scrub();
@@ -72,7 +72,7 @@ fn advance(file: &Arc<Open>, phase: Phase, max_bytes: u64, step: &mut Scrubbed) 
 }
 
 /// Finds a stream by its id, for a report of damage. Reads all records.
-pub(in crate::redb) fn stream_name(file: &Arc<Open>, id: u64) -> Option<StreamName> {
+pub(in crate::redb) fn stream_name(file: &Arc<OpenFile>, id: u64) -> Option<StreamName> {
     let mut found = None;
     let searched = contain(|| {
         View::begin(file)?.streams("", None, &mut |name, record| {

@@ -82,7 +82,7 @@ fn flushes_and_compactions_may_block() {
 }
 
 #[test]
-fn the_batch_that_will_be_written_to_the_file_with_all_before_it_is_told_beforehand() {
+fn may_block_announces_the_batch_that_flushes_the_memtable() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(&dir);
     create(&storage);

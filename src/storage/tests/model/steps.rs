@@ -36,7 +36,7 @@ pub(crate) enum Step {
     },
     Read {
         name: Who,
-        from: Place,
+        from: Position,
         max_bytes: u64,
     },
     List {
@@ -69,7 +69,7 @@ pub(crate) struct Who {
 
 /// A position in a stream.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Place {
+pub(crate) enum Position {
     /// No position: the beginning for a read, the tail for a fork.
     Unnamed,
     Now,
@@ -96,7 +96,7 @@ enum What {
         lifetime: Life,
         messages: Vec<usize>,
         closed: bool,
-        fork: Option<(Who, Place, u64)>,
+        fork: Option<(Who, Position, u64)>,
     },
     Append {
         name: Who,
@@ -112,7 +112,7 @@ enum What {
     Expire {
         grace_millis: u64,
     },
-    Trim(Who, Place),
+    Trim(Who, Position),
     /// A create gets these limits; other writes stay as they are.
     Limited(Retention, Box<What>),
     /// Sets a policy, or deletes it if it is empty. A stale change has a revision that the store has seen.
@@ -297,14 +297,14 @@ fn messages(least: usize) -> impl Strategy<Value = Vec<usize>> {
     vec(length, least..4)
 }
 
-fn place() -> impl Strategy<Value = Place> {
+fn place() -> impl Strategy<Value = Position> {
     prop_oneof![
-        2 => Just(Place::Unnamed),
-        1 => Just(Place::Now),
-        1 => Just(Place::Tail),
-        1 => Just(Place::Beyond),
-        2 => any::<u8>().prop_map(Place::Part),
-        4 => any::<prop::sample::Index>().prop_map(Place::End),
+        2 => Just(Position::Unnamed),
+        1 => Just(Position::Now),
+        1 => Just(Position::Tail),
+        1 => Just(Position::Beyond),
+        2 => any::<u8>().prop_map(Position::Part),
+        4 => any::<prop::sample::Index>().prop_map(Position::End),
     ]
 }
 
@@ -312,7 +312,7 @@ pub(crate) fn all_names() -> impl Iterator<Item = StreamName> {
     NAMES.iter().map(|text| name(text))
 }
 
-impl Place {
+impl Position {
     fn offset(self, world: &World, name: &StreamName) -> Option<Offset> {
         let stream = world.streams.get(name);
         let tail = stream.map_or(0, super::world::Stream::tail);
@@ -436,7 +436,7 @@ impl What {
     }
 }
 
-fn trim(world: &World, name: StreamName, place: Place) -> Op {
+fn trim(world: &World, name: StreamName, place: Position) -> Op {
     let stream = world.streams.get(&name);
     let tail = stream.map_or(0, super::world::Stream::tail);
     let before = place.offset(world, &name).map_or(tail, Offset::position);

@@ -219,20 +219,20 @@ impl World {
         std::mem::take(&mut self.changes)
     }
 
-    fn tell(&mut self, name: &StreamName, event: TailEvent) {
+    fn notify(&mut self, name: &StreamName, event: TailEvent) {
         self.changes.push(Change {
             name: name.clone(),
             event,
         });
     }
 
-    fn tell_tail(&mut self, name: &StreamName) {
+    fn notify_tail(&mut self, name: &StreamName) {
         let stream = &self.streams[name];
         let event = TailEvent::Tail {
             next_offset: offset(stream.tail()),
             closed: stream.closed,
         };
-        self.tell(name, event);
+        self.notify(name, event);
     }
 
     fn has_forks(&self, id: u64) -> bool {
@@ -241,7 +241,7 @@ impl World {
 
     /// Deletes or expires a stream, and removes all tombstones without forks.
     fn end(&mut self, name: &StreamName, life: Life) {
-        self.tell(name, TailEvent::Gone);
+        self.notify(name, TailEvent::Gone);
         self.streams.get_mut(name).unwrap().life = life;
         while let Some(idle) = self.idle() {
             self.streams.remove(&idle);
@@ -314,7 +314,7 @@ impl World {
         stream.id = self.ids;
         let response = created(&stream, CreateStreamResult::Created);
         self.streams.insert(name.clone(), stream);
-        self.tell_tail(name);
+        self.notify_tail(name);
         Ok(response)
     }
 
@@ -462,7 +462,7 @@ impl World {
         };
         stream.renew(at);
         let response = appended(stream, tuple.map(|(_, epoch, seq)| (epoch, seq, false)));
-        self.tell_tail(name);
+        self.notify_tail(name);
         Ok(response)
     }
 
