@@ -3,17 +3,12 @@
 use std::io;
 
 use thiserror::Error;
+use weir_consensus::raft::ReplicatedState;
 use weir_journal::{Journal, ReplicaKey};
-
-use crate::raft::ReplicatedState;
 
 /// Where a data directory has the journal, and the meta group's state.
 pub(crate) const JOURNAL_DIR: &str = "journal";
 pub(crate) const META_DIR: &str = "meta";
-
-/// Tells an operator what to do about files that do not fit together.
-pub(crate) const ADVICE: &str = "If this directory was copied while its node was running, it cannot be used: use `weir cluster backup` instead. \
- Otherwise restore a backup, or empty the directory and let this node join as a new one";
 
 #[derive(Debug, Error)]
 #[error("{0}")]

@@ -10,14 +10,15 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::time::Instant;
+use weir_consensus::limits::RECONNECT_PAUSE;
+use weir_consensus::peer::{CallError, Health, Method, Peers};
+use weir_consensus::raft::Replica;
 use weir_meta::MetaState;
 use weir_proto::control as pb;
 use weir_protocol::Timestamp;
 
 use crate::control::{Commands, MetaGroupState, ReplicaManager, succeed};
-use crate::limits::{LOOK_INTERVAL, RECONNECT_PAUSE, SURVEY_TIMEOUT};
-use crate::peer::{CallError, Health, Method, Peers};
-use crate::raft::Replica;
+use crate::limits::{LOOK_INTERVAL, SURVEY_TIMEOUT};
 use crate::time::ClusterTime;
 
 /// The node that leads a replica's group. `None` if it does not respond, or a majority does not.

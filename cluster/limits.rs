@@ -14,10 +14,6 @@ pub(crate) const MAX_BATCH_BYTES: u64 = 8 * 1024 * 1024;
 /// Room for the names and headers of a batch's commands, beside their payload.
 pub(crate) const BATCH_OVERHEAD_BYTES: u64 = 4 * 1024 * 1024;
 
-/// A replica that lacks at most this many entries may become a voter or the leader. It receives the rest while that
-/// happens.
-pub(crate) const CAUGHT_UP_ENTRIES: u64 = 500;
-
 /// How often collected TTL renewals are proposed.
 pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -156,57 +152,8 @@ pub(crate) const NEAR_SUB_OFFSET: u64 = 1024;
 /// Concurrent reads of stores on this node. They share tokio's 512 blocking threads with the work of applying entries.
 pub(crate) const READS_UNDER_WAY: usize = 128;
 
-/// Largest message between nodes, in bytes. A log entry fits into one message.
-pub(crate) const MAX_MESSAGE_BYTES: usize = 128 * 1024 * 1024;
-
-/// A message with this many bytes takes no further frame.
-pub(crate) const MAX_FRAMES_BYTES: usize = 1024 * 1024;
-
-/// Bytes of all requests that are queued on one link or wait for their response.
-pub(crate) const MAX_WAITING_FRAME_BYTES: usize = 128 * 1024 * 1024;
-
-/// Most requests of one stream that may be queued by the sender, and most that may be in flight on the receiver. Further
-/// ones are refused.
-pub(crate) const MAX_FRAMES_UNDER_WAY: usize = 4096;
-
-/// Reads of one group that may be in flight to other nodes, of all kinds together. Reads of a group without a leader wait
-/// for one, and must leave room for other groups.
-pub(crate) const MAX_GROUP_REMOTE_READS: usize = 512;
-
-/// Like [`MAX_FRAMES_UNDER_WAY`], for reads. Enough for sixteen groups, which is the default number.
-pub(crate) const MAX_READS_UNDER_WAY: usize = 16 * MAX_GROUP_REMOTE_READS;
-
-/// Like [`MAX_FRAMES_UNDER_WAY`], for watches. They mostly wait, and take hardly any memory meanwhile.
-pub(crate) const MAX_WATCHES_UNDER_WAY: usize = 65_536;
-
-/// Refusals of one stream that may be queued.
-pub(crate) const MAX_WAITING_REFUSALS: usize = 256;
-
-/// Memory budget for the responses to reads on one stream. Reads of forks from other groups and fetches have budgets of the
-/// same size. So a slow node occupies at most three times this much here, plus the excess of responses that turn out larger
-/// than expected. Has room for several of the largest responses.
-pub(crate) const MAX_RESPONSE_BYTES: u32 = 64 * 1024 * 1024;
-
-/// How long a response waits for memory. Much shorter than the caller's timeout, as a late response is useless and takes
-/// memory from others.
-pub(crate) const PERMIT_TIMEOUT: Duration = Duration::from_millis(2500);
-
-/// Estimated size of a response, beyond its payload and an eighth of that. A larger response requests more memory.
-pub(crate) const RESPONSE_OVERHEAD_BYTES: u64 = 4096;
-
 /// Estimated size of one stream in a list.
 pub(crate) const LISTED_BYTES: u64 = 256;
-
-/// Timeout for connecting to a node.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Pause before a broken link reconnects.
-pub(crate) const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
-
-/// Interval of keep-alive probes on an idle connection between nodes, and the timeout for their response.
-pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// See [`KEEP_ALIVE_INTERVAL`].
-pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Batches of one group that may be in flight from this node. With this many, hardly any write waits for earlier ones. The
 /// journal and Raft coalesce entries that arrive meanwhile anyway. With a limit of 2, eight writers are a sixth slower.
@@ -226,20 +173,11 @@ pub(crate) const END_PATIENCE: Duration = Duration::from_secs(5);
 /// only slow it down.
 pub(crate) const COMMAND_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How often a caller that waits for a leader's response checks whether another replica leads meanwhile.
-pub(crate) const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
 /// Timeout for each step of a read: the read barrier, a free thread, the response of another node.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a read waits for the cold tier's bucket.
 pub(crate) const TIERED_READ_TIMEOUT: Duration = Duration::from_secs(4);
-
-/// A follower counts as full for this long after a refusal. Its leader retries several times meanwhile.
-pub(crate) const FULL_FOR: Duration = Duration::from_secs(12);
-
-/// Pause before a leader offers data to a full follower again. Each attempt sends several MiB, for each group.
-pub(crate) const FULL_RETRY_PAUSE: Duration = Duration::from_secs(4);
 
 /// A follower that needs longer than this to reach a read index forwards reads until it has caught up.
 pub(crate) const MAX_READ_LAG: Duration = Duration::from_secs(1);
@@ -264,10 +202,6 @@ pub(crate) const SURVEY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often a node checks whether the others respond.
 pub(crate) const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A node that has not responded for this long counts as gone. Requests to a group fail at once when a majority of its
-/// nodes is gone. When only the leader is gone, they wait for the next one.
-pub(crate) const SILENCE_TIME: Duration = Duration::from_millis(2200);
 
 /// With fewer than three clocks, how long a stream must have been expired before it is removed for good. Otherwise a clock
 /// that was wrong for a moment could delete streams.

@@ -2,11 +2,11 @@
 
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, stream};
+use weir_consensus::peer::MemoryPermit;
 use weir_protocol::{
     Consistency, Fault, HeadError, ListError, ListFilter, ListPage, ListRequest, StreamName, StreamSummary,
 };
 
-use crate::peer::MemoryPermit;
 use crate::router::{NO_GROUP, Router};
 
 /// The cluster version that brought filters.

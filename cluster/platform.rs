@@ -1,12 +1,8 @@
 //! What a node uses of its machine: disk, network, threads. Simulations replace it.
 
-use std::io;
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
-use futures_util::stream::BoxStream;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
+use weir_consensus::peer::Network;
 use weir_journal::{Disk, Journal, Options, RealDisk, Stepper};
 use weir_storage::{RealFiles, StoreFiles};
 
@@ -31,40 +27,6 @@ impl Default for Platform {
             network: Network::Tcp,
             threads: Threads::Many,
         }
-    }
-}
-
-/// How to reach other nodes.
-#[derive(Clone)]
-pub enum Network {
-    /// Over TCP.
-    Tcp,
-    /// Over other connections, such as encrypted or simulated ones.
-    Other(Arc<dyn Connect>),
-}
-
-/// Opens connections.
-pub trait Connect: Send + Sync + 'static {
-    /// Connects to `address`, given as `host:port`.
-    fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Connection>>>;
-}
-
-/// A connection between two nodes.
-pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection for T {}
-
-/// Accepts connections from other nodes.
-pub enum PeerListener {
-    /// Over TCP.
-    Tcp(TcpListener),
-    /// From other connections, such as encrypted or simulated ones.
-    Other(BoxStream<'static, io::Result<Box<dyn Connection>>>),
-}
-
-impl From<TcpListener> for PeerListener {
-    fn from(listener: TcpListener) -> Self {
-        Self::Tcp(listener)
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use weir_consensus::raft::{ApplyResult, Position, Replica, ReplicaView, ReplicatedState, advance};
 use weir_journal::{Leader, LogId};
 use weir_proto::entry as pb;
 use weir_protocol::Timestamp;
@@ -15,8 +16,7 @@ use weir_subscription::{Note, Subscription};
 
 use crate::codec::op_from_pb;
 use crate::control::{MetaGroupState, ReplicaManager};
-use crate::group::{StoreKind, StreamsState};
-use crate::raft::{ApplyResult, Position, Replica, ReplicaView, ReplicatedState, advance};
+use crate::group::{Outcomes, StoreKind, StreamsState};
 use crate::time::ClusterTime;
 
 /// Access to the replicas on a node.
@@ -258,8 +258,11 @@ impl Replay {
         let entry = advance(&mut self.position, id, payload)?;
         let command = entry.command.clone();
         let responses = self.machine.apply(vec![entry], self.position.clone())?;
-        match (command, responses.into_iter().next()) {
-            (Some(command), Some(ApplyResult::Streams(outcomes))) => done(command, outcomes),
+        match (
+            command,
+            responses.into_iter().next().and_then(ApplyResult::downcast::<Outcomes>),
+        ) {
+            (Some(command), Some(outcomes)) => done(command, outcomes),
             _ => Ok(Vec::new()),
         }
     }

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use weir_consensus::peer::Peers;
+use weir_consensus::raft::Replica;
 use weir_journal::Stats;
 use weir_meta::MetaState;
 use weir_storage::DiskUsage;
@@ -10,8 +12,6 @@ use weir_subscription::Condition;
 
 use crate::control::ReplicaManager;
 use crate::failure_detector::leading_node;
-use crate::peer::Peers;
-use crate::raft::Replica;
 
 /// A node's current measurements.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use weir_consensus::peer::{MemoryPermit, Status};
 use weir_proto::entry as pb;
 use weir_protocol::service::{StreamService, WriteOptions};
 use weir_protocol::{
@@ -18,7 +19,6 @@ use weir_storage::tier::{BoundaryQuery, LocalBoundary};
 use crate::codec::{Malformed, read_from_pb, read_response_to_pb};
 use crate::fork::Forks;
 use crate::group::{Group, read_reply};
-use crate::peer::{MemoryPermit, Status};
 use crate::retention::{self, Quotas};
 use crate::router::Router;
 use crate::{list, write};

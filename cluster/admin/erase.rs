@@ -5,11 +5,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use prost::Message as _;
 use serde::Serialize;
+use weir_consensus::peer::{Address, Method, TrafficClass};
 use weir_meta::{MetaState, NodeState};
 use weir_proto::control as pb;
 
 use super::{Admin, AdminError};
-use crate::peer::{Address, Method, TrafficClass};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 

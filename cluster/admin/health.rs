@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use prost::Message as _;
 use serde::Serialize;
+use weir_consensus::peer::{Address, Method, TrafficClass};
 use weir_meta::MetaState;
 use weir_proto::control::{self as pb, replica_problem::Kind};
 
 use super::Admin;
 use crate::control::in_use;
-use crate::peer::{Address, Method, TrafficClass};
 
 const SCRUB_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 

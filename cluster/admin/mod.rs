@@ -31,6 +31,8 @@ use futures_util::{FutureExt as _, Stream, TryFutureExt as _, future};
 use serde::Serialize;
 use thiserror::Error;
 use tokio::sync::watch;
+use weir_consensus::peer::Peers;
+use weir_consensus::raft::ReplicatedState;
 use weir_meta::{GroupId, MetaCommand, MetaError, MetaOutcome, MetaState, NodeId, TOKENS_VERSION};
 use weir_subscription::{Code, Subscriptions};
 
@@ -48,8 +50,6 @@ use crate::control::{
 };
 use crate::failure_detector::FailureDetector;
 use crate::group::{Ailment, Group};
-use crate::peer::Peers;
-use crate::raft::ReplicatedState;
 use crate::repair::Repairs;
 use crate::report::Report;
 use crate::subscription::{NextKey, Service};

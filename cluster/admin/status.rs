@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
+use weir_consensus::raft::ReplicaStatus;
+use weir_consensus::version::Versions;
 use weir_meta::plan::{meta_voters, next_moves, rebalance_moves};
 use weir_meta::{GroupId, MetaState, NodeId, NodeState};
 
 use super::Admin;
 use crate::control::{group_status, in_use};
-use crate::raft::ReplicaStatus;
-use crate::version::Versions;
 
 /// Status of the whole cluster.
 #[derive(Debug, Clone, Serialize)]

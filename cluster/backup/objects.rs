@@ -13,10 +13,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
+use weir_consensus::blocking::blocking;
 use weir_storage::tier::{Command, Object, ObjectId, index_bytes};
 
 use super::frames::{compressed_frame, frame_of};
-use crate::blocking::blocking;
 use crate::group::Group;
 use crate::tier::{GroupTier, Tier};
 

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use prost::Message as _;
 use weir_bucket::Folder;
+use weir_consensus::raft::SnapshotMark;
 use weir_journal::{Disk as _, RealDisk};
 use weir_meta::{
     Address, AddressError, Addresses, Bootstrap, ClusterId, EPOCH_VERSION, GroupId, MetaCommand, MetaState, NewNode,
@@ -29,7 +30,6 @@ use super::subscriptions::Stores;
 use super::tier_copy::{self, TierCopy};
 use super::verify::verify_objects;
 use crate::control::{GROUPS_DIR, Identity, Member, replica_dir, store_file};
-use crate::raft::SnapshotMark;
 
 /// For each store, while it is written.
 const CACHE_BYTES: usize = 16 << 20;

@@ -17,12 +17,12 @@ use futures_util::stream::{self, Stream, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
+use weir_consensus::blocking::blocking;
 use weir_storage::Export;
 
 use super::frames::{compressed_frame, filler, frame};
 use super::manifest::title;
 use super::objects;
-use crate::blocking::blocking;
 use crate::disk_space::DiskSpace;
 use crate::group::{Group, NodeContext};
 

@@ -14,12 +14,12 @@ thread_local! {
 }
 
 /// Makes this thread run all further blocking calls itself. For simulations, which use only one thread.
-pub(crate) fn stay_on_this_thread() {
+pub fn stay_on_this_thread() {
     INLINE.set(true);
 }
 
 /// Whether blocking calls run on separate threads.
-pub(crate) fn has_threads() -> bool {
+pub fn has_threads() -> bool {
     !INLINE.get()
 }
 
@@ -31,10 +31,7 @@ const MAX_INLINE_BYTES: usize = 512 * 1024;
 ///
 /// # Errors
 /// When the work panics on another thread.
-pub(crate) async fn by_size<T: Send + 'static>(
-    bytes: usize,
-    run: impl FnOnce() -> T + Send + 'static,
-) -> io::Result<T> {
+pub async fn by_size<T: Send + 'static>(bytes: usize, run: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     match bytes <= MAX_INLINE_BYTES {
         true => Ok(run()),
         false => blocking(run).await,
@@ -45,7 +42,7 @@ pub(crate) async fn by_size<T: Send + 'static>(
 ///
 /// # Errors
 /// When this panics.
-pub(crate) async fn encoded<M: Message + Clone + 'static>(head: &'static [u8], message: &M) -> io::Result<Bytes> {
+pub async fn encoded<M: Message + Clone + 'static>(head: &'static [u8], message: &M) -> io::Result<Bytes> {
     fn encode(head: &[u8], message: &impl Message, bytes: usize) -> Bytes {
         let mut buffer = BytesMut::with_capacity(bytes);
         buffer.put_slice(head);
@@ -66,9 +63,7 @@ pub(crate) async fn encoded<M: Message + Clone + 'static>(head: &'static [u8], m
 ///
 /// # Errors
 /// When the call panics.
-pub(crate) fn blocking<T: Send + 'static>(
-    run: impl FnOnce() -> T + Send + 'static,
-) -> impl Future<Output = io::Result<T>> {
+pub fn blocking<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = io::Result<T>> {
     if INLINE.get() {
         return Either::Left(ready(Ok(run())));
     }
@@ -80,7 +75,7 @@ pub(crate) fn blocking<T: Send + 'static>(
 ///
 /// # Errors
 /// When the thread cannot be started. The future fails when the call panics.
-pub(crate) fn on_its_own_thread<T: Send + 'static>(
+pub fn on_its_own_thread<T: Send + 'static>(
     name: &str,
     run: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<impl Future<Output = io::Result<T>>> {

@@ -2,8 +2,8 @@
 //! messages nodes send.
 //!
 //! A program supports a range of versions. The meta group's state has the one in force. It rises once all nodes support a
-//! newer one ([`crate::control`]). Each group then switches at an entry in its own log ([`crate::group`]). Two nodes talk
-//! to each other if both support the cluster's version, as far as either of them knows it.
+//! newer one. Each group then switches at an entry in its own log. Two nodes talk to each other if both support
+//! the cluster's version, as far as either of them knows it.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -78,7 +78,7 @@ impl Introduced {
 
 /// The versions that this node supports, and the cluster's version.
 #[derive(Debug)]
-pub(crate) struct Compatibility {
+pub struct Compatibility {
     known: Versions,
     /// 0 until it is known.
     running: AtomicU32,
@@ -87,7 +87,8 @@ pub(crate) struct Compatibility {
 }
 
 impl Compatibility {
-    pub(crate) fn new(known: Versions) -> Self {
+    /// For a node that does not know the cluster's version yet.
+    pub fn new(known: Versions) -> Self {
         Self {
             known,
             running: AtomicU32::new(0),
@@ -95,17 +96,18 @@ impl Compatibility {
         }
     }
 
-    pub(crate) fn known(&self) -> Versions {
+    /// The versions that this node supports.
+    pub fn known(&self) -> Versions {
         self.known
     }
 
     /// The cluster's version. 0 until it is known.
-    pub(crate) fn running(&self) -> u32 {
+    pub fn running(&self) -> u32 {
         self.running.load(Ordering::Relaxed)
     }
 
     /// Records the cluster's version, which never falls.
-    pub(crate) fn note_running(&self, version: u32) {
+    pub fn note_running(&self, version: u32) {
         self.running.fetch_max(version, Ordering::Relaxed);
     }
 
@@ -169,7 +171,7 @@ impl Compatibility {
     }
 
     /// Whether the last node that this one called refused it for its version.
-    pub(crate) fn is_refused(&self) -> bool {
+    pub fn is_refused(&self) -> bool {
         self.refusal.lock().is_some()
     }
 }
@@ -188,11 +190,6 @@ mod tests {
         let node = Compatibility::new(Versions { oldest, newest });
         node.note_running(running);
         node
-    }
-
-    #[test]
-    fn the_parts_of_the_program_agree_on_the_newest_version() {
-        assert_eq!(Versions::KNOWN.newest, weir_storage::RulesVersion::NEWEST.number());
     }
 
     #[test]

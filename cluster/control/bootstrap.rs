@@ -11,12 +11,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use thiserror::Error;
+use weir_consensus::peer::{CallError, Method, Peers, Status};
 use weir_meta::{Bootstrap, ClusterId, MetaCommand, NewNode, NodeId, NodeUuid, ReplicaId};
 use weir_proto::control as pb;
 
 use super::identity::Member;
 use super::reminder::Reminder;
-use crate::peer::{CallError, Method, Peers, Status};
 
 /// Pause between two attempts to reach the other nodes.
 const RETRY_PAUSE: Duration = Duration::from_millis(300);

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use prost::Message as _;
 use thiserror::Error;
 use tokio::time::Instant;
+use weir_consensus::peer::{Address, CallError, Method, Peers, Status, TrafficClass};
+use weir_consensus::raft::{LeaderHint, Replica, WriteError};
 use weir_meta::{MetaCommand, MetaError, MetaOutcome};
 use weir_proto::{control as pb, raft};
 
 use super::group_calls::group_status;
 use crate::limits::{COMMAND_ATTEMPT_TIMEOUT, LEADER_PAUSE};
-use crate::peer::{Address, CallError, Method, Peers, Status, TrafficClass};
-use crate::raft::{ApplyResult, LeaderHint, Replica, WriteError};
 
 /// Timeout of a command, retries included.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
@@ -100,9 +100,11 @@ impl Commands {
             command: command.encode().into(),
         };
         match tokio::time::timeout(COMMAND_ATTEMPT_TIMEOUT, self.replica.write(&entry)).await {
-            Ok(Ok(ApplyResult::Meta(reply))) => Ok(reply),
+            Ok(Ok(result)) => result
+                .downcast::<Bytes>()
+                .ok_or(WriteError::Unknown(LeaderHint::default())),
             Ok(Err(error)) => Err(error),
-            _ => Err(WriteError::Unknown(LeaderHint::default())),
+            Err(_) => Err(WriteError::Unknown(LeaderHint::default())),
         }
     }
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use thiserror::Error;
+use weir_consensus::peer::{Addresses, Method, Peers};
 use weir_meta::{NodeId, NodeState, NodeUuid};
 use weir_proto::control as pb;
 
 use super::meta_group_state::MetaGroupState;
 use super::serve::Process;
-use crate::peer::{Addresses, Method, Peers};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use weir_consensus::peer::Peers;
+use weir_consensus::raft::Replica;
+
 use super::group_calls::group_status;
-use crate::peer::Peers;
-use crate::raft::Replica;
 
 /// Pause before the other members are called again.
 const PAUSE: Duration = Duration::from_millis(200);

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
+use weir_consensus::raft::Replica;
+
 use super::replica_manager::ReplicaManager;
 use super::survey::Survey;
-use crate::raft::Replica;
 use crate::time::ClusterTime;
-use parking_lot::Mutex;
 
 /// How often the node checks itself.
 const PAUSE: Duration = Duration::from_secs(1);

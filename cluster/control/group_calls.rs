@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use weir_consensus::peer::{Address, CallError, Method, Peers, TrafficClass};
+use weir_consensus::raft::ReplicaStatus;
 use weir_proto::control as pb;
-
-use crate::peer::{Address, CallError, Method, Peers, TrafficClass};
-use crate::raft::ReplicaStatus;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Two majorities commit a membership change, one after the other.

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use weir_consensus::peer::Peers;
+
 use super::commands::Commands;
 use super::discovery::{Discovery, Heard};
 use super::group_calls::group_status;
 use super::reminder::Reminder;
-use crate::peer::Peers;
 
 /// How often a node without a leader checks for one and searches for the other nodes.
 const PAUSE: Duration = Duration::from_secs(1);

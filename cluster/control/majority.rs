@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use thiserror::Error;
+use weir_consensus::peer::Peers;
+use weir_consensus::raft::ReplicaStatus;
 use weir_meta::{MetaState, NodeId};
 use weir_proto::control::{self as pb, replica_problem::Kind};
 
 use super::group_calls::group_status;
 use super::survey::{Survey, in_use};
-use crate::peer::Peers;
-use crate::raft::ReplicaStatus;
 
 /// How long followers get to store the entries that their leader had when the check began.
 const CATCH_UP_TIME: Duration = Duration::from_millis(300);

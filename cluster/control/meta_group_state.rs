@@ -8,6 +8,11 @@ use bytes::{BufMut, Bytes, BytesMut};
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use tokio::sync::watch;
+use weir_consensus::raft::{
+    ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotMark, SnapshotSink, SnapshotSource,
+    Staged, StateHash,
+};
+use weir_consensus::version::Versions;
 use weir_journal::Disk;
 use weir_meta::{Bootstrap, MetaCommand, MetaState, StateError};
 use weir_proto::{control as pb, raft};
@@ -15,11 +20,6 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::identity::{read, write_atomically};
 use crate::damaged_files::damage;
-use crate::raft::{
-    ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotMark, SnapshotSink, SnapshotSource,
-    Staged, StateHash,
-};
-use crate::version::Versions;
 
 /// Layout of the file: checksum of the rest, length of the position, position, state.
 const HEAD_BYTES: usize = 8;
@@ -189,7 +189,7 @@ impl ReplicatedState for MetaGroupState {
         let mut responses = Vec::with_capacity(entries.len());
         for entry in entries {
             let Some(command) = entry.command else {
-                responses.push(ApplyResult::Nothing);
+                responses.push(ApplyResult::nothing());
                 continue;
             };
             let entry = pb::MetaEntry::decode(command).map_err(invalid)?;
@@ -202,7 +202,7 @@ impl ReplicatedState for MetaGroupState {
                 Err(error) => pb::meta_reply::Reply::Error(error.encode().into()),
             };
             let reply = pb::MetaReply { reply: Some(reply) };
-            responses.push(ApplyResult::Meta(reply.encode_to_vec().into()));
+            responses.push(ApplyResult::new(Bytes::from(reply.encode_to_vec())));
         }
         current.position = position;
         if current.state.version() != before {

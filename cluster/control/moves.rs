@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use weir_consensus::raft::ReplicaStatus;
 use weir_meta::plan::is_stranded;
 use weir_meta::{GroupId, GroupInfo, MetaCommand, MetaState, NodeId, Replica, ReplicaId};
 
@@ -14,7 +15,6 @@ use super::group_calls::{
     add_learner, change_members, group_status, leads, remove_learners, set_voters, transfer_leadership,
 };
 use super::reconcile::{Reconciler, all_voters, is_caught_up};
-use crate::raft::ReplicaStatus;
 
 /// A group with a leader, and the leader's status.
 struct Led<'a> {

@@ -7,6 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use weir_consensus::limits::CAUGHT_UP_ENTRIES;
+use weir_consensus::peer::Peers;
+use weir_consensus::raft::{ExpectedMembership, ReplicaStatus};
 use weir_meta::plan::{feasible_moves, leader_balance, may_remove, meta_voters, rebalance_moves};
 use weir_meta::{GroupId, MetaCommand, MetaState, NodeId, NodeState, ReplicaId};
 
@@ -16,9 +19,6 @@ use super::group_calls::transfer_leadership;
 use super::meta_group_state::MetaGroupState;
 use super::rejoin::REJOIN_VERSION;
 use super::survey::{Survey, in_use};
-use crate::limits::CAUGHT_UP_ENTRIES;
-use crate::peer::Peers;
-use crate::raft::{ExpectedMembership, ReplicaStatus};
 use crate::repair::Repairs;
 
 const ROUND_PAUSE: Duration = Duration::from_millis(500);

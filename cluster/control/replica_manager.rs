@@ -11,6 +11,9 @@ use futures_util::FutureExt as _;
 use parking_lot::RwLock;
 use thiserror::Error;
 use tokio::sync::oneshot;
+use weir_consensus::blocking::{has_threads, on_its_own_thread};
+use weir_consensus::raft::{ADVICE, OpenReplicaError, RaftSettings, Replica, ReplicaOptions, become_only_member};
+use weir_consensus::version::Versions;
 use weir_journal::{Disk, ReplicaKey, SubmitError};
 use weir_meta::{GroupId, MetaState, NodeId};
 use weir_storage::{
@@ -19,12 +22,9 @@ use weir_storage::{
 };
 
 use super::first_election::first_election;
-use crate::blocking::{has_threads, on_its_own_thread};
-use crate::damaged_files::{ADVICE, JOURNAL_DIR, is_log_lost};
+use crate::damaged_files::{JOURNAL_DIR, is_log_lost};
 use crate::group::{Ailment, Group, LocalReplica, NodeContext, Offline, StoreKind, StreamsState};
-use crate::raft::{OpenReplicaError, RaftSettings, Replica, ReplicaOptions, become_only_member};
 use crate::routing::RoutingTable;
-use crate::version::Versions;
 
 /// How long to wait until the journal has removed a replica's log, before its files are deleted.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -293,7 +293,7 @@ impl ReplicaManager {
             replica,
             journal: Arc::clone(&self.context.journal),
             peers: Arc::clone(&self.context.peers),
-            machine: Arc::clone(&machine) as Arc<dyn crate::raft::ReplicatedState>,
+            machine: Arc::clone(&machine) as Arc<dyn weir_consensus::raft::ReplicatedState>,
             settings: self.options.settings,
             keep_log_bytes: self.options.keep_log_bytes,
             initial_members: initial_members.clone(),

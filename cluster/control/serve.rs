@@ -6,6 +6,9 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::time::{Instant, timeout};
+use weir_consensus::peer::{ClusterName, Dispatch, Incoming, MemoryPermit, Method, Reply, Status, TrafficClass};
+use weir_consensus::raft::{Appends, ExpectedMembership, Replica, WriteError};
+use weir_consensus::version::Compatibility;
 use weir_meta::{Detail, GroupId, MetaCommand, MetaError, MetaState, NodeId, NodeState};
 use weir_proto::control as pb;
 use weir_proto::peer::Frame;
@@ -19,12 +22,9 @@ use super::replica_manager::{ReplicaManager, addresses};
 use crate::codec::Malformed;
 use crate::group::GroupRequest;
 use crate::limits::READ_TIMEOUT;
-use crate::peer::{ClusterName, Dispatch, Incoming, MemoryPermit, Method, Reply, Status, TrafficClass};
-use crate::raft::{Appends, ExpectedMembership, Replica, WriteError};
 use crate::repair::Repairs;
 use crate::streams::ClusterStreams;
 use crate::time::ClusterTime;
-use crate::version::Compatibility;
 
 /// What this node says about itself.
 #[derive(Debug, Clone, Default)]

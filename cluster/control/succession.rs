@@ -6,9 +6,10 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use weir_consensus::peer::Peers;
+use weir_consensus::raft::{Replica, ReplicaStatus};
+
 use super::group_calls::group_status;
-use crate::peer::Peers;
-use crate::raft::{Replica, ReplicaStatus};
 
 /// Pause between two checks whether this replica should lead, and the number of checks.
 const TURN: Duration = Duration::from_millis(100);

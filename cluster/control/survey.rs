@@ -8,6 +8,8 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use weir_consensus::peer::{Method, Peers};
+use weir_consensus::version::Versions;
 use weir_meta::MetaState;
 use weir_proto::control as pb;
 use weir_protocol::Timestamp;
@@ -15,9 +17,7 @@ use weir_protocol::Timestamp;
 use super::meta_group_state::MetaGroupState;
 use crate::agreement::{MAX_CLOCK_ERROR_MS, OtherClocks};
 use crate::limits::{CLOCK_PAUSE, SURVEY_INTERVAL, SURVEY_TIMEOUT};
-use crate::peer::{Method, Peers};
 use crate::time::ClusterTime;
-use crate::version::Versions;
 
 /// A node's response.
 #[derive(Debug, Clone, PartialEq)]

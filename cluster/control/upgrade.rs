@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 use tokio::time::Instant;
+use weir_consensus::version::Compatibility;
 use weir_meta::{MetaCommand, MetaState};
 
 use super::commands::{CommandError, Commands};
@@ -12,7 +13,6 @@ use super::fitness::Fitness;
 use super::meta_group_state::MetaGroupState;
 use super::survey::{Survey, in_use};
 use crate::limits::{LEADER_PAUSE, SURVEY_INTERVAL};
-use crate::version::Compatibility;
 
 /// Why the cluster version was not raised.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

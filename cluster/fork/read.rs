@@ -1,11 +1,11 @@
 //! Reads forks whose inherited data is in another group.
 
+use weir_consensus::peer::MemoryPermit;
 use weir_protocol::{Consistency, Fault, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName, Windowed};
 use weir_storage::{Fetched, RemoteRange};
 
 use super::Forks;
 use crate::group::Group;
-use crate::peer::MemoryPermit;
 
 const CHANGED: Fault = Fault::Unavailable("the stream was recreated during the request");
 

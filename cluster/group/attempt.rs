@@ -13,18 +13,18 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::Instant;
+use weir_consensus::blocking::encoded;
+use weir_consensus::limits::LEADER_CHECK_INTERVAL;
+use weir_consensus::peer::{Address, CallError, Method, Status, TrafficClass};
+use weir_consensus::raft::{ApplyResult, LeaderHint, Replica, WriteError};
 use weir_proto::entry as pb;
 use weir_protocol::Fault;
-use weir_storage::Outcome;
 
 use super::batch::{Batch, NO_LEADER, RequestIds, batch_needs_room};
 use super::trace::{Commit, Spans};
-use super::{Group, LocalReplica};
-use crate::blocking::encoded;
+use super::{Group, LocalReplica, Outcomes};
 use crate::codec::outcome_from_pb;
-use crate::limits::{LEADER_CHECK_INTERVAL, LEADER_PAUSE};
-use crate::peer::{Address, CallError, Method, Status, TrafficClass};
-use crate::raft::{ApplyResult, LeaderHint, Replica, WriteError};
+use crate::limits::LEADER_PAUSE;
 
 /// An attempt in progress.
 pub(super) enum Attempt {
@@ -166,9 +166,8 @@ impl Group {
         let outcomes = match attempt {
             Attempt::Ended(failure) => return Err(failure),
             Attempt::Local(response) => match response.await {
-                Ok(ApplyResult::Streams(outcomes)) => outcomes,
+                Ok(result) => result.downcast::<Outcomes>().ok_or(AttemptError::Unknown)?,
                 Err(error) => return Err(failure(&error)),
-                _ => return Err(AttemptError::Unknown),
             },
             Attempt::Remote(asked, call) => remote_outcomes(self.response_of(asked, call).await)?,
         };
@@ -261,8 +260,6 @@ pub(super) fn not_begun(error: &WriteError) -> AttemptError {
         other => other,
     }
 }
-
-type Outcomes = Vec<Option<Outcome>>;
 
 fn remote_outcomes(response: Result<Bytes, CallError>) -> Result<Outcomes, AttemptError> {
     match response {

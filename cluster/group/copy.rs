@@ -9,15 +9,15 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::Instant;
+use weir_consensus::blocking::blocking;
+use weir_consensus::peer::Status;
+use weir_consensus::raft::{SNAPSHOT_CHUNK_BYTES, SnapshotSource};
 use weir_proto::control::{self as pb, copy_request::Request};
 use weir_storage::RowRange;
 
 use super::LocalReplica;
 use super::streams_state::io_error;
-use crate::blocking::blocking;
 use crate::codec::Malformed;
-use crate::peer::Status;
-use crate::raft::{SNAPSHOT_CHUNK_BYTES, SnapshotSource};
 
 /// The most payload that one request for rows may cover.
 pub(crate) const MAX_COPIED_ROWS_BYTES: u64 = 4 << 20;

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use prost::Message as _;
+use weir_consensus::peer::Status;
 use weir_protocol::{AsFault, Consistency, Fault};
 
 use super::Group;
 use crate::codec::fault_to_pb;
-use crate::peer::Status;
 
 /// The local replica is missing or behind. [`Group::with_failover`] turns this into a request to another node.
 pub(super) const NOT_SERVING: Fault = Fault::Unavailable("this node has no current replica of the stream");

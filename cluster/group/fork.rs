@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use weir_consensus::peer::{MemoryPermit, Method, Status};
 use weir_proto::entry as pb;
 use weir_protocol::{Consistency, Fault, Offset, Read, ReadError, StreamName, Windowed};
 use weir_storage::tier::Blocks;
@@ -12,7 +13,6 @@ use super::remote::NOBODY;
 use super::{Group, renew};
 use crate::codec::{Malformed, fetch_from_pb, fetch_to_pb, fetched_from_pb, fetched_to_pb};
 use crate::limits::READ_TIMEOUT;
-use crate::peer::{MemoryPermit, Method, Status};
 
 const MISSING: &str = "the source of a fork is missing";
 const ONE_GROUP: Fault = Fault::Unavailable("this backend has no streams of several groups");

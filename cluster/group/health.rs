@@ -4,10 +4,10 @@ use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use weir_consensus::blocking::has_threads;
 use weir_storage::Damage;
 
 use super::{Group, LocalReplica, StreamsState};
-use crate::blocking::has_threads;
 
 /// Shorter lags are part of normal operation, and are not reported.
 const REPORTED_LAG: Duration = Duration::from_secs(10);

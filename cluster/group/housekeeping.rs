@@ -4,12 +4,12 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use weir_consensus::blocking::blocking;
 use weir_protocol::Timestamp;
 use weir_storage::{Expired, Moment, Op, Outcome, StorageError};
 
 use super::reclaim::reclaim;
 use super::{Group, LocalReplica};
-use crate::blocking::blocking;
 use crate::limits::{
     CHECKPOINT_EVERY, EXPIRED_PER_COMMAND, EXPIRY_GRACE_MS, HOUSEKEEPING_INTERVAL, IDLE_STEADY_NOTE_INTERVAL,
     LOOK_ANYWAY_EVERY, MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE, STEADY_NOTE_INTERVAL,

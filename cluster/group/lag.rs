@@ -6,14 +6,14 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::Instant;
+use weir_consensus::limits::FULL_FOR;
+use weir_consensus::peer::{Method, Status};
+use weir_consensus::raft::command_of;
 use weir_journal::SpaceStatus;
 use weir_proto::{entry, raft};
 
 use super::batch::batch_needs_room;
 use super::{Group, LocalReplica};
-use crate::limits::FULL_FOR;
-use crate::peer::{Method, Status};
-use crate::raft::command_of;
 
 /// A full follower takes an entry after all if the others have not committed it for this long: the group needs this replica,
 /// and deletes may be waiting behind the entry.

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use weir_consensus::raft::LeaderHint;
 use weir_proto::raft;
-
-use crate::raft::LeaderHint;
 
 /// The known leader, for a node that asked another replica.
 pub(super) fn encode_hint(hint: LeaderHint) -> Bytes {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use weir_consensus::peer::{MemoryPermit, Method, Status};
 use weir_proto::entry as pb;
 use weir_protocol::{Consistency, Fault, ListError, ListFilter, ListPage, ListRequest, StreamName};
 use weir_storage::{Moment, Storage};
@@ -11,7 +12,6 @@ use super::failover::{NOT_SERVING, plain_reply, read_reply};
 use super::remote::NOBODY;
 use crate::codec::{Malformed, list_from_pb, list_response_from_pb, list_response_to_pb, list_to_pb};
 use crate::limits::{LISTED_BYTES, READ_TIMEOUT};
-use crate::peer::{MemoryPermit, Method, Status};
 
 /// Seeks past each folder, so that its size does not matter.
 fn level(storage: &dyn Storage, request: ListRequest, bytes: usize, now: Moment) -> Result<ListPage, ListError> {

@@ -65,6 +65,10 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore};
+use weir_consensus::limits::MAX_GROUP_REMOTE_READS;
+use weir_consensus::peer::Peers;
+use weir_consensus::raft::{LeaderHint, Replica, Rounds};
+use weir_consensus::version::Compatibility;
 use weir_journal::{Journal, SpaceStatus};
 use weir_protocol::{StreamName, TailWatch};
 
@@ -78,13 +82,10 @@ use self::renew::Renewals;
 use self::streams_state::Triggers;
 use crate::background::{Led, Supervisor, Trigger};
 use crate::disk_space::DiskSpace;
-use crate::limits::{HOUSEKEEPING_INTERVAL, LEADER_PAUSE, MAX_GROUP_REMOTE_READS, MIN_REUSABLE_BYTES};
-use crate::peer::Peers;
-use crate::raft::{LeaderHint, Replica, Rounds};
+use crate::limits::{HOUSEKEEPING_INTERVAL, LEADER_PAUSE, MIN_REUSABLE_BYTES};
 use crate::routing::Routing;
 use crate::tier::Tier;
 use crate::time::ClusterTime;
-use crate::version::Compatibility;
 
 pub(crate) use copy::MAX_COPIED_ROWS_BYTES;
 pub(crate) use failover::read_reply;
@@ -92,7 +93,7 @@ pub(crate) use health::{Ailment, Offline};
 pub(crate) use propose::mixed_up;
 pub(crate) use serve::GroupRequest;
 pub(crate) use staging::rebuild_file;
-pub(crate) use streams_state::{StoreKind, StreamsState};
+pub(crate) use streams_state::{Outcomes, StoreKind, StreamsState};
 pub(crate) use subscription::{CommandDelay, Conditions};
 pub(crate) use watch::Watchers;
 

@@ -1,12 +1,12 @@
 //! A planted bug in the switch to a new version.
 
 use prost::Message as _;
+use weir_consensus::raft::LogEntry;
 use weir_mutant::Mutant;
 use weir_proto::entry::{self as pb, proposal};
 use weir_storage::RulesVersion;
 
 use super::StoreKind;
-use crate::raft::LogEntry;
 
 /// Every other replica applies the entry after a switch by the old rules. No replica may do that.
 pub(super) fn switch_late(mut entries: Vec<LogEntry>, kind: &StoreKind) -> Vec<LogEntry> {

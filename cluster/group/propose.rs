@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch as signal};
 use tokio::time::Instant;
+use weir_consensus::limits::LEADER_CHECK_INTERVAL;
 use weir_protocol::{Fault, Timestamp};
 use weir_storage::{ExtendedOp, Op, Outcome};
 
@@ -16,9 +17,7 @@ use super::Group;
 use super::batch::{Batches, Limits, Proposal, RequestIds, encoded_bytes, gather};
 use super::read_barrier::NO_MAJORITY;
 use super::trace::Spans;
-use crate::limits::{
-    BATCH_OVERHEAD_BYTES, LEADER_CHECK_INTERVAL, MAX_BATCH_BYTES, MAX_WAITING_PROPOSALS, WRITE_TIMEOUT,
-};
+use crate::limits::{BATCH_OVERHEAD_BYTES, MAX_BATCH_BYTES, MAX_WAITING_PROPOSALS, WRITE_TIMEOUT};
 
 /// Entry point for writes.
 pub(super) struct Proposer {

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use weir_consensus::blocking::blocking;
+use weir_consensus::limits::RESPONSE_OVERHEAD_BYTES;
+use weir_consensus::peer::MemoryPermit;
 use weir_mutant::Mutant;
 use weir_protocol::{
     Consistency, Fault, HeadError, ListError, ListPage, ListRequest, Read, ReadError, ReadResult, StreamMetadata,
@@ -13,9 +16,7 @@ use weir_storage::{Export, Moment, Storage, StorageError};
 
 use super::failover::NOT_SERVING;
 use super::{Group, LocalReplica, renew};
-use crate::blocking::blocking;
-use crate::limits::{LISTED_BYTES, READ_TIMEOUT, RESPONSE_OVERHEAD_BYTES};
-use crate::peer::MemoryPermit;
+use crate::limits::{LISTED_BYTES, READ_TIMEOUT};
 
 /// Upper bound on the encoded size of a result that goes to another node. Each length takes up to five bytes.
 fn response_bytes(result: &ReadResult) -> u64 {

@@ -9,15 +9,16 @@ use std::sync::{Arc, Weak};
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
+use weir_consensus::limits::LEADER_CHECK_INTERVAL;
+use weir_consensus::peer::{Address, CallError, Method, Status, TrafficClass};
+use weir_consensus::raft::{LeaderHint, WriteError};
 use weir_proto::raft as pb;
 use weir_protocol::Fault;
 
 use super::failover::NOT_SERVING;
 use super::trace::Spans;
 use super::{Group, LocalReplica};
-use crate::limits::{LEADER_CHECK_INTERVAL, LEADER_PAUSE, MAX_READ_LAG, MAX_WAITING_READS, READ_TIMEOUT};
-use crate::peer::{Address, CallError, Method, Status, TrafficClass};
-use crate::raft::{LeaderHint, WriteError};
+use crate::limits::{LEADER_PAUSE, MAX_READ_LAG, MAX_WAITING_READS, READ_TIMEOUT};
 
 type Waiter = oneshot::Sender<Result<Arc<LocalReplica>, Fault>>;
 
@@ -223,12 +224,12 @@ impl Group {
 mod tests {
     use std::collections::BTreeMap;
 
+    use weir_consensus::raft::{RaftSettings, Replica, ReplicaOptions};
     use weir_storage::MemoryStorage;
 
     use super::super::tests::remote::World;
     use super::super::{StoreKind, StreamsState};
     use super::*;
-    use crate::raft::{RaftSettings, Replica, ReplicaOptions};
 
     /// One of two replicas. It learns of no leader by itself.
     async fn open_replica(group: &Group) -> Arc<LocalReplica> {

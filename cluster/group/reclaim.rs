@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use weir_consensus::blocking::blocking;
 use weir_storage::{DiskPressure, Reclaimed, Storage, StorageError};
 
 use super::{Group, LocalReplica};
-use crate::blocking::blocking;
 use crate::limits::MAINTENANCE_PAUSE;
 
 /// Returns what is due.

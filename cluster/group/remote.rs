@@ -7,6 +7,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use prost::Message;
 use tokio::time::Instant;
+use weir_consensus::limits::LEADER_CHECK_INTERVAL;
+use weir_consensus::peer::{Address, CallError, Method, Status, TrafficClass};
 use weir_proto::entry as pb;
 use weir_protocol::{
     Consistency, Fault, HeadError, ListError, ListPage, ListRequest, Offset, Read, ReadError, ReadResult,
@@ -18,8 +20,7 @@ use super::trace::Spans;
 use crate::codec::{
     fault_from_pb, head_response_from_pb, list_response_from_pb, list_to_pb, read_response_from_pb, read_to_pb,
 };
-use crate::limits::{LEADER_CHECK_INTERVAL, LEADER_PAUSE, READ_TIMEOUT, WAIT_TIMEOUT};
-use crate::peer::{Address, CallError, Method, Status, TrafficClass};
+use crate::limits::{LEADER_PAUSE, READ_TIMEOUT, WAIT_TIMEOUT};
 
 pub(super) const NOBODY: Fault = Fault::Unavailable("no node with a replica of this stream responds");
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message as _;
 use tokio::time::{sleep, timeout};
+use weir_consensus::peer::{Method, Status};
 use weir_protocol::{Consistency, Fault, StreamName, Timestamp};
 use weir_storage::retention::{self, Command, GroupPolicies, Sweep, Usage, UsageQuery};
 use weir_storage::{Op, Outcome, Storage, StorageError};
@@ -16,7 +17,6 @@ use super::failover::{NOT_SERVING, plain_reply};
 use super::{Group, mixed_up};
 use crate::codec::Malformed;
 use crate::limits::{READ_TIMEOUT, SWEPT_PER_COMMAND};
-use crate::peer::{Method, Status};
 use crate::write::SWITCHING;
 
 const AWAITED_RELEASES: usize = 1 << 16;

@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use weir_consensus::blocking::by_size;
+use weir_consensus::peer::{MemoryPermit, Method, Status};
+use weir_consensus::raft::{ApplyResult, LeaderHint, WriteError};
 use weir_proto::{entry as pb, raft};
 use weir_protocol::{HeadError, StreamName, TailEvent, TailWatch as _};
 
@@ -13,14 +16,11 @@ use super::copy::serve_copy;
 use super::failover::read_reply;
 use super::leader_hint::encode_hint;
 use super::trace::Spans;
-use super::{Group, LocalReplica};
-use crate::blocking::by_size;
+use super::{Group, LocalReplica, Outcomes};
 use crate::codec::{
     Malformed, consistency, head_response_to_pb, list_from_pb, list_response_to_pb, op_from_pb, outcome_to_pb,
 };
 use crate::limits::{WAIT_TIMEOUT, WRITE_TIMEOUT};
-use crate::peer::{MemoryPermit, Method, Status};
-use crate::raft::{ApplyResult, LeaderHint, WriteError};
 
 /// A request from another node to a group.
 pub(crate) struct GroupRequest {
@@ -84,8 +84,8 @@ impl Group {
         // The caller waits no longer than this.
         let response = tokio::time::timeout(WRITE_TIMEOUT, response).await;
         let response = response.unwrap_or(Err(WriteError::Unknown(LeaderHint::default())));
-        Ok(match response {
-            Ok(ApplyResult::Streams(outcomes)) => {
+        Ok(match response.map(ApplyResult::downcast::<Outcomes>) {
+            Ok(Some(outcomes)) => {
                 let outcomes = outcomes.iter().map(|outcome| outcome_to_pb(outcome.as_ref()));
                 let reply = pb::Reply {
                     outcomes: outcomes.collect(),

@@ -3,11 +3,11 @@
 use std::io;
 
 use bytes::Bytes;
+use weir_consensus::raft::{SnapshotSink, SnapshotSource, Staged};
 use weir_storage::{Export, Import, StorageError};
 
 use super::staging::StagedFile;
 use super::streams_state::io_error;
-use crate::raft::{SnapshotSink, SnapshotSource, Staged};
 
 /// A store that is being sent.
 pub(super) struct Outgoing(pub(super) Box<dyn Export>);

@@ -105,12 +105,12 @@ fn remove_any(files: &dyn StoreFiles, path: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use weir_consensus::raft::{Position, ReplicatedState as _, SnapshotSink, Staged};
     use weir_storage::{RedbOptions, RedbStorage, Storage as _};
 
     use super::*;
     use crate::group::StreamsState;
-    use crate::raft::tests::lost_files::machine_at;
-    use crate::raft::{Position, ReplicatedState as _, SnapshotSink, Staged};
+    use crate::group::tests::newer_snapshot::machine_at;
 
     fn machine(dir: &Path, index: u64) -> StreamsState {
         let options = RedbOptions {

@@ -9,6 +9,11 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use prost::Message as _;
+use weir_consensus::raft::{
+    ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotMark, SnapshotSink, SnapshotSource,
+    Staged, StateHash,
+};
+use weir_consensus::version::Versions;
 use weir_journal::Leader;
 use weir_proto::entry::{self as pb, proposal};
 use weir_proto::raft;
@@ -28,12 +33,10 @@ use super::trace::{Commits, Spans};
 use super::watch::Watchers;
 use crate::background::Trigger;
 use crate::codec::{Malformed, op_from_pb};
-use crate::raft::{
-    ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotMark, SnapshotSink, SnapshotSource,
-    Staged, StateHash,
-};
 use crate::time::ClusterTime;
-use crate::version::Versions;
+
+/// The result of an entry: one outcome for each of its proposals. `None` if the outcome is lost, or no caller waits for it.
+pub(crate) type Outcomes = Vec<Option<Outcome>>;
 
 /// How a group's store is opened, and whether a snapshot can replace it.
 #[derive(Debug, Clone)]
@@ -496,13 +499,13 @@ impl ReplicatedState for StreamsState {
         self.tell(&replicated);
         let response = |(slots, is_ours): (Vec<ProposalResult>, bool)| {
             if !is_ours {
-                return ApplyResult::Nothing;
+                return ApplyResult::nothing();
             }
             let outcome = |slot| match slot {
                 ProposalResult::Known(outcome) => outcome,
                 ProposalResult::Command { .. } => None,
             };
-            ApplyResult::Streams(slots.into_iter().map(outcome).collect())
+            ApplyResult::new(slots.into_iter().map(outcome).collect::<Outcomes>())
         };
         Ok(chunk.slots.into_iter().zip(is_ours).map(response).collect())
     }

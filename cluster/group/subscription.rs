@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::time::Instant;
+use weir_consensus::peer::{Method, Status};
 use weir_proto::entry as pb;
 use weir_protocol::{Consistency, Fault, StreamName};
 use weir_storage::subscriptions::{self, Links, Queue, QueueEntry};
@@ -17,7 +18,6 @@ use super::failover::plain_reply;
 use super::{Group, mixed_up};
 use crate::codec::Malformed;
 use crate::limits::{COUNTED_AT_A_TIME, READ_TIMEOUT, SUBSCRIPTION_COUNT_INTERVAL, SUBSCRIPTION_COUNT_PAUSES};
-use crate::peer::{Method, Status};
 
 const NOT_HERE: Fault = Fault::Unavailable("this node no longer has a replica of the subscription");
 

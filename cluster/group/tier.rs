@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
+use weir_consensus::peer::{MemoryPermit, Method, Status};
 use weir_protocol::{Fault, ReadError};
 use weir_storage::tier::{Blocks, BoundaryQuery, Command, Extent, LocalBoundary, TIERED, Update};
 use weir_storage::{ExtendedOp, Op, Outcome, RulesVersion, Storage};
@@ -11,7 +12,6 @@ use super::failover::{NOT_SERVING, plain_reply};
 use super::{Group, LocalReplica, NodeContext, mixed_up};
 use crate::codec::Malformed;
 use crate::limits::{READ_TIMEOUT, TIERED_READ_TIMEOUT};
-use crate::peer::{MemoryPermit, Method, Status};
 use crate::tier::GroupTier;
 use crate::write::SWITCHING;
 

@@ -6,6 +6,8 @@
 use std::sync::Weak;
 use std::time::Duration;
 
+use weir_consensus::limits::LEADER_CHECK_INTERVAL;
+use weir_consensus::peer::Method;
 use weir_journal::Leader;
 use weir_proto::entry::proposal::Op as PbOp;
 use weir_proto::{entry as pb, raft};
@@ -15,8 +17,7 @@ use weir_storage::{Moment, Op};
 use super::attempt::{AttemptError, not_begun};
 use super::clock::{offset_ms, time_at};
 use super::{Group, LocalReplica};
-use crate::limits::{CLOCK_SYNC_INTERVAL, EXPIRY_GRACE_MS, HOUSEKEEPING_INTERVAL, LEADER_CHECK_INTERVAL, READ_TIMEOUT};
-use crate::peer::Method;
+use crate::limits::{CLOCK_SYNC_INTERVAL, EXPIRY_GRACE_MS, HOUSEKEEPING_INTERVAL, READ_TIMEOUT};
 use crate::time::ClusterTime;
 
 /// The time of a read.

@@ -12,10 +12,10 @@ use opentelemetry::trace::{SpanBuilder, SpanContext, SpanKind, Status, TraceCont
 use opentelemetry::{Context, KeyValue, SpanId, TraceFlags, TraceId, global};
 use parking_lot::Mutex;
 use prost::Message as _;
+use weir_consensus::peer::{Address, CallError};
 use weir_proto::entry as pb;
 
 use crate::codec::Malformed;
-use crate::peer::{Address, CallError};
 
 /// The first byte of an encoded [`pb::TraceParents`]: field 15, length-delimited.
 const PARENTS_KEY: u8 = (15 << 3) | 2;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use weir_consensus::peer::{Method, Peers};
 use weir_meta::{Address, Addresses, MetaCommand, MetaError, NewNode, NodeId};
 use weir_proto::control::HelloReply;
 
 use crate::control::{CommandError, Commands, MetaGroupState};
-use crate::peer::{Method, Peers};
 
 /// Pause after a failed attempt.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -6,9 +6,9 @@ use std::task::Poll;
 
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use parking_lot::Mutex;
+use weir_consensus::peer::{Connection, PeerListener};
 
 use super::options::{NodeOptions, NodeSetup, OpenError};
-use crate::platform::{Connection, PeerListener};
 
 /// The source of a setup for each attempt.
 pub(super) struct Attempts {

@@ -3,16 +3,15 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use weir_consensus::blocking::{has_threads, on_its_own_thread};
+use weir_consensus::peer::{Network, Peers};
+use weir_consensus::version::Compatibility;
 use weir_journal::Disk;
 
 use super::options::{NodeOptions, OpenError, RestoreHook};
-use crate::blocking::{has_threads, on_its_own_thread};
 use crate::control::StorageKind;
 use crate::control::{Identity, Introduced, Member, bootstrap, check_restored};
 use crate::disk_space::DiskSpace;
-use crate::peer::Peers;
-use crate::platform::Network;
-use crate::version::Compatibility;
 
 /// The data directory, and the identity in it.
 pub(super) struct DataDirectory {

@@ -9,6 +9,7 @@
 use std::io;
 use std::sync::Arc;
 
+use weir_consensus::raft::become_only_member;
 use weir_journal::{Journal, ReplicaKey};
 use weir_meta::plan::leave_others;
 use weir_meta::{MetaCommand, MetaState, NewNode, NodeId};
@@ -17,7 +18,6 @@ use weir_storage::RulesVersion;
 use super::data_directory::DataDirectory;
 use super::options::OpenError;
 use crate::control::{Commands, Member, MetaGroupState, ReplicaManager, read, write_atomically};
-use crate::raft::become_only_member;
 use crate::repair::OldFiles;
 
 const FILE: &str = "forced-new-cluster";

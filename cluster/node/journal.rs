@@ -6,12 +6,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
+use weir_consensus::blocking::blocking;
 use weir_journal::{Disk, Identity as Owner, Journal, Options};
 
 use super::memory::MemoryBudget;
 use super::options::OpenError;
 use crate::background::Supervisor;
-use crate::blocking::blocking;
 use crate::control::{Identity, Member};
 use crate::damaged_files::JOURNAL_DIR;
 use crate::disk_space::{DiskSpace, SparingDisk};

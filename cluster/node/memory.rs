@@ -4,7 +4,9 @@
 //! that the allocator has not returned yet. Each share has a ceiling, beyond which memory serves better as the operating
 //! system's page cache.
 
-use crate::limits::{JOURNAL_CACHE_BYTES, MAX_RESPONSE_BYTES, MAX_WAITING_FRAME_BYTES};
+use weir_consensus::limits::{MAX_RESPONSE_BYTES, MAX_WAITING_FRAME_BYTES};
+
+use crate::limits::JOURNAL_CACHE_BYTES;
 
 const MIB: u64 = 1 << 20;
 

@@ -35,17 +35,17 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use tokio::sync::watch as signal;
+use weir_consensus::blocking::blocking;
+use weir_consensus::raft::Replica;
 use weir_journal::Journal;
 use weir_protocol::{Clock, Streams};
 use weir_subscription::{Subscriptions, Transport};
 
 use crate::admin::Admin;
-use crate::blocking::blocking;
 use crate::control::{MetaGroupState, ReplicaManager};
 use crate::epoch::EpochStreams;
 use crate::limits::LEADER_PAUSE;
 use crate::probe::Probe;
-use crate::raft::Replica;
 use crate::repair::RepairOptions;
 use crate::streams::ClusterStreams;
 use crate::subscription::Service;

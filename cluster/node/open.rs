@@ -5,6 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore, watch as signal};
+use weir_consensus::blocking::{blocking, stay_on_this_thread};
+use weir_consensus::peer::{Addresses, Network, Peers};
+use weir_consensus::raft::{RaftSettings, Replica, ReplicaOptions, Rounds};
+use weir_consensus::version::Compatibility;
 use weir_journal::{Journal, ReplicaKey};
 use weir_meta::MetaState;
 use weir_storage::MemtableBudget;
@@ -21,7 +25,6 @@ use super::rejoin::{Intent, rejoin};
 use super::tasks::{Tasks, first_failure};
 use super::{Node, force_new_cluster};
 use crate::background::Supervisor;
-use crate::blocking::{blocking, stay_on_this_thread};
 use crate::control::StorageKind;
 use crate::control::{
     self, Commands, Discovery, HostError, Introduced, Locator, Member, MemberParts, MetaGroupState, Place,
@@ -31,16 +34,13 @@ use crate::damaged_files::{JOURNAL_DIR, META_DIR, is_damage, is_log_lost};
 use crate::disk_space::DiskSpace;
 use crate::group::{CommandDelay, NodeContext};
 use crate::limits::READS_UNDER_WAY;
-use crate::peer::{Addresses, Peers};
-use crate::platform::{Network, Threads};
-use crate::raft::{RaftSettings, Replica, ReplicaOptions, Rounds};
+use crate::platform::Threads;
 use crate::repair::{NodeFiles, Repairs};
 use crate::router::Router;
 use crate::routing::{Routing, RoutingTable};
 use crate::streams::ClusterStreams;
 use crate::subscription::Service;
 use crate::tier::{Tier, TierOptions};
-use crate::version::Compatibility;
 
 impl Node {
     /// Opens a node. The first start bootstraps or joins a cluster. Later ones recover the node's state, also after a crash.
@@ -273,8 +273,10 @@ impl Opening {
         let (member, peers) = (&self.member, &self.peers);
         let (versions, time) = (&self.known.versions, &self.known.time);
         let routing = Routing::new(RoutingTable::default());
+        let (rounds, group_commit) = Rounds::new();
+        self.supervisor.spawn_critical("group-commit", group_commit);
         let context = NodeContext {
-            rounds: Rounds::start(&self.supervisor),
+            rounds,
             time: Arc::clone(time),
             versions: Arc::clone(versions),
             peers: Arc::clone(&peers.peers),
@@ -524,7 +526,7 @@ impl Meta {
             replica: number,
             journal: Arc::clone(journal),
             peers: Arc::clone(peers),
-            machine: Arc::clone(&machine) as Arc<dyn crate::raft::ReplicatedState>,
+            machine: Arc::clone(&machine) as Arc<dyn weir_consensus::raft::ReplicatedState>,
             settings: stores.settings,
             keep_log_bytes: stores.keep_log_bytes,
             // The first node starts the meta group as its only member, and then adds the others.

@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thiserror::Error;
+use weir_consensus::peer::PeerListener;
+use weir_consensus::raft::ADVICE;
+use weir_consensus::version::Versions;
 use weir_meta::NodeUuid;
 use weir_protocol::Clock;
 
 use super::memory::MemoryBudget;
 use crate::control::{BootstrapError, DiskError, IdentityError, StorageKind};
-use crate::damaged_files::ADVICE;
-use crate::platform::{PeerListener, Platform};
+use crate::platform::Platform;
 use crate::tier::TierOptions;
-use crate::version::Versions;
 
 /// How to open a node.
 pub struct NodeOptions {

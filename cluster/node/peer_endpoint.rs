@@ -4,16 +4,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use tokio::sync::watch as signal;
+use weir_consensus::peer::{ClusterName, PeerListener, serve};
+use weir_consensus::version::Compatibility;
 use weir_meta::ClusterId;
 
 use super::memory::MemoryBudget;
 use super::options::NodeOptions;
 use crate::background::Supervisor;
 use crate::control::{Dispatcher, Fitness, Hello, Identity, Member, MemberParts, Process, SharedDispatcher};
-use crate::peer::{ClusterName, serve};
-use crate::platform::PeerListener;
 use crate::time::ClusterTime;
-use crate::version::Compatibility;
 
 /// What this node says about itself to other nodes.
 pub(super) fn hello(options: &NodeOptions, identity: &Identity) -> Hello {

@@ -17,6 +17,9 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch as signal;
+use weir_consensus::blocking::blocking;
+use weir_consensus::peer::{CallError, Method, Peers, Status};
+use weir_consensus::raft::ADVICE;
 use weir_journal::Disk;
 use weir_meta::{ClusterId, MetaCommand, MetaState, NewNode, NodeUuid};
 use weir_mutant::Mutant;
@@ -28,12 +31,10 @@ use super::force_new_cluster;
 use super::options::{NodeOptions, NodeSetup, OpenError};
 use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
 use crate::background::Supervisor;
-use crate::blocking::blocking;
 use crate::control::{
     Identity, Member, MetaGroupState, Place, Reminder, addresses, read, seal, unseal, write_atomically,
 };
-use crate::damaged_files::{ADVICE, JOURNAL_DIR, META_DIR};
-use crate::peer::{CallError, Method, Peers, Status};
+use crate::damaged_files::{JOURNAL_DIR, META_DIR};
 use crate::repair::OldFiles;
 
 const INTENT_FILE: &str = "rejoin.json";

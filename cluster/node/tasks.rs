@@ -4,28 +4,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch as signal;
+use weir_consensus::blocking::has_threads;
+use weir_consensus::peer::{Addresses, Peers};
+use weir_consensus::raft::Replica;
+use weir_consensus::version::Compatibility;
 use weir_journal::Journal;
 use weir_meta::{MetaState, NewNode, NodeId};
 
 use super::announce::Announcer;
 use crate::admin::Admin;
 use crate::background::{Duty, Supervisor};
-use crate::blocking::has_threads;
 use crate::control::{
     self, Commands, Fitness, MetaGroupState, Reconciler, ReplicaManager, Survey, Upgrader, addresses, reconcile,
     routing_table, watch_fitness,
 };
 use crate::fork;
 use crate::limits::HOUSEKEEPING_INTERVAL;
-use crate::peer::{Addresses, Peers};
-use crate::raft::Replica;
 use crate::repair::Repairs;
 use crate::retention;
 use crate::routing::Routing;
 use crate::streams::ClusterStreams;
 use crate::subscription::{self, Service};
 use crate::tier;
-use crate::version::Compatibility;
 
 /// How often to check whether a replica or the journal has failed.
 const WATCH_PAUSE: Duration = Duration::from_millis(200);

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
+use weir_consensus::blocking::blocking;
 use weir_protocol::Fault;
 use weir_storage::{Dropped, Erasure, StorageError, tier};
 
 use super::Repairs;
-use crate::blocking::blocking;
 use crate::group::{Ailment, Group, LocalReplica};
 use crate::tier::{GroupTier, TierError};
 

@@ -15,12 +15,12 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
+use weir_consensus::blocking::blocking;
 use weir_proto::control as pb;
 use weir_storage::{Dropped, RulesVersion, tier};
 
 use super::erase::EraseError;
 use super::{OldFiles, Repairs};
-use crate::blocking::blocking;
 use crate::control::{read, write_atomically};
 use crate::damaged_files::META_DIR;
 use crate::group::Group;

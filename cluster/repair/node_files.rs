@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
+use weir_consensus::blocking::blocking;
 use weir_journal::{Disk, ScrubCursor};
 use weir_proto::control::{self as pb, replica_problem::Kind};
 
 use super::Repairs;
 use super::scrub::{STEP_BYTES, pause_after};
-use crate::blocking::blocking;
 use crate::control::{IDENTITY_FILE, Identity, addresses};
 use crate::damaged_files::is_damage;
 

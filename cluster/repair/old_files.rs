@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::time::sleep;
+use weir_consensus::blocking::blocking;
 use weir_meta::{NodeState, NodeUuid};
 use weir_proto::control::replica_problem::Kind;
 
 use super::Repairs;
-use crate::blocking::blocking;
 use crate::control::{GROUPS_DIR, IDENTITY_FILE, in_use};
 use crate::damaged_files::{JOURNAL_DIR, META_DIR};
 use crate::disk_space::DiskSpace;

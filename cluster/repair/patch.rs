@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
+use weir_consensus::blocking::blocking;
 use weir_proto::control::{CopyRows, copy_request::Request};
 use weir_storage::{RowRange, Storage};
 
 use super::source::Source;
 use super::{RepairError, Repairs};
-use crate::blocking::blocking;
 use crate::group::{Group, MAX_COPIED_ROWS_BYTES};
 
 /// Damaged ranges that one attempt patches.

@@ -12,6 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use weir_consensus::blocking::blocking;
+use weir_consensus::raft::{SNAPSHOT_BYTES_PER_SECOND, SnapshotMark};
 use weir_journal::ReplicaKey;
 use weir_proto::control::{CopyChunk, copy_request::Request};
 use weir_proto::raft::Applied;
@@ -21,10 +23,8 @@ use super::scrub::STEP_BYTES;
 use super::source::Source;
 use super::space::{FullStore, Placement, SPARED_BYTES, place};
 use super::{RepairError, Repairs};
-use crate::blocking::blocking;
 use crate::group::{Ailment, Group, Offline, rebuild_file};
 use crate::limits::LEADER_PAUSE;
-use crate::raft::{SNAPSHOT_BYTES_PER_SECOND, SnapshotMark};
 
 const CACHE_BYTES: usize = 4 << 20;
 

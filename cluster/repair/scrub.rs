@@ -8,11 +8,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
+use weir_consensus::blocking::blocking;
 use weir_proto::control as pb;
 use weir_storage::{ScrubCursor, Scrubbed};
 
 use super::{RepairError, Repairs};
-use crate::blocking::blocking;
 use crate::control::StorageKind;
 use crate::group::{Ailment, Group};
 

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
+use weir_consensus::peer::{Address, CallError, Method, Peers, TrafficClass};
 use weir_proto::control::{self as pb, copy_request::Request};
 
 use super::RepairError;
 use crate::group::Group;
-use crate::peer::{Address, CallError, Method, Peers, TrafficClass};
 
 /// The first chunk waits for a checkpoint.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -11,11 +11,11 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use weir_bucket::{Bucket, BucketError};
+use weir_consensus::blocking::by_size;
 use weir_proto::control as pb;
 use weir_storage::tier::{self, Block, Extent, Object, ObjectId};
 
 use super::cache::decoded_bytes;
-use crate::blocking::by_size;
 
 /// The time limit of one request with its retries. A whole object needs 140 KiB/s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);

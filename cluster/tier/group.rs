@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use weir_consensus::blocking::blocking;
 use weir_mutant::Mutant;
 use weir_proto::control::tier_report::Disk;
 use weir_protocol::Fault;
@@ -10,7 +11,6 @@ use weir_storage::tier::{self, BucketState, Command, Object, ObjectId, Pack, Sta
 use weir_storage::{Storage, StorageError};
 
 use super::{Tier, TierError, TierOptions};
-use crate::blocking::blocking;
 use crate::group::Group;
 
 /// How many extents one command drops or changes, and how many objects it forgets.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
+use weir_consensus::blocking::blocking;
 use weir_proto::control::{self as pb, tier_report::Disk};
 use weir_storage::tier::{self, LostStream};
 use weir_storage::{Storage, StorageError};
@@ -12,7 +13,6 @@ use weir_storage::{Storage, StorageError};
 use super::group::states;
 use super::location::{NO_OBJECTS, wrong_url};
 use super::{GroupTier, Tier, TierError};
-use crate::blocking::blocking;
 use crate::control::ReplicaManager;
 use crate::disk_space::{DiskSpace, Room};
 use crate::group::{Group, NodeContext};

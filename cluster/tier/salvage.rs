@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use weir_consensus::blocking::blocking;
 use weir_protocol::Fault;
 use weir_storage::tier::{self, Extent, MAX_BLOCK_BYTES, OBJECT_BYTES, ObjectId, Salvage};
 
 use super::cache::spans;
 use super::client::CONFIRMATIONS;
 use super::{GroupTier, TierError};
-use crate::blocking::blocking;
 
 /// How many lost extents are searched for at a time.
 const WANTED_EXTENTS: usize = 4096;

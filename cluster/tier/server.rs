@@ -15,13 +15,13 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message as _;
 use weir_bucket::BucketError;
+use weir_consensus::peer::{Address, Method, TrafficClass};
 use weir_proto::control as pb;
 use weir_protocol::Fault;
 use weir_storage::tier::ObjectId;
 
 use super::{Tier, TierError};
 use crate::group::NodeContext;
-use crate::peer::{Address, Method, TrafficClass};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -15,6 +15,8 @@ from signatures import Json, Printer, enclosed
 REQUIRES = "requires "
 # Programs on stable Rust cannot name these traits.
 UNSTABLE = ("Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin")
+# Of these crates, only the items that others re-export are released.
+INTERNAL = ("weir_consensus",)
 
 # An item's kind, and the path of its definition, which may be private.
 Definition = tuple[str, tuple[str, ...]]
@@ -43,7 +45,8 @@ class Api:
         }
         self.paths: dict[Definition, set[str]] = defaultdict(set)
         for crate in self.crates:
-            self._export(crate.definitions[crate.root["id"]], crate.root["name"], ())
+            if crate.root["name"] not in INTERNAL:
+                self._export(crate.definitions[crate.root["id"]], crate.root["name"], ())
 
     def _export(self, definition: Definition, path: str, parents: tuple[Definition, ...]) -> None:
         self.paths[definition].add(path)

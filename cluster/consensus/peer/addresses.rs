@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use parking_lot::RwLock;
 /// Peer addresses (`host:port`) by node id.
 #[derive(Debug, Default)]
-pub(crate) struct Addresses(RwLock<Known>);
+pub struct Addresses(RwLock<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
@@ -16,20 +16,21 @@ struct Known {
 }
 
 impl Addresses {
-    pub(crate) fn get(&self, node: u64) -> Option<String> {
+    /// The address of `node`, if it is known.
+    pub fn get(&self, node: u64) -> Option<String> {
         let known = self.0.read();
         known.found.get(&node).or_else(|| known.told.get(&node)).cloned()
     }
 
     /// All known addresses.
-    pub(crate) fn all(&self) -> Vec<String> {
+    pub fn all(&self) -> Vec<String> {
         let known = self.0.read();
         known.told.values().chain(known.found.values()).cloned().collect()
     }
 
     /// Updates the addresses from the meta group. An address that a node reported itself stays until the meta group has
     /// a new one.
-    pub(crate) fn update(&self, addresses: impl IntoIterator<Item = (u64, String)>) {
+    pub fn update(&self, addresses: impl IntoIterator<Item = (u64, String)>) {
         let mut known = self.0.write();
         for (node, address) in addresses {
             if known.told.get(&node) != Some(&address) {
@@ -40,7 +41,7 @@ impl Addresses {
     }
 
     /// Records that a node responded at this address. Returns whether the address is new.
-    pub(crate) fn find(&self, node: u64, address: &str) -> bool {
+    pub fn find(&self, node: u64, address: &str) -> bool {
         let mut known = self.0.write();
         let before = known.found.get(&node).or_else(|| known.told.get(&node));
         let is_new = before.is_none_or(|before| before != address);

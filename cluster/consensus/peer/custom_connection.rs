@@ -12,7 +12,7 @@ use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 use tonic::transport::server::Connected;
 
-use crate::platform::{Connect, Connection};
+use crate::peer::{Connect, Connection};
 
 /// Opens connections for one endpoint.
 pub(super) struct Connector(pub(super) Arc<dyn Connect>);

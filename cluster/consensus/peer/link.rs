@@ -20,7 +20,7 @@ use crate::limits::{
     CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_FRAMES_UNDER_WAY,
     MAX_MESSAGE_BYTES, RECONNECT_PAUSE,
 };
-use crate::platform::Network;
+use crate::peer::Network;
 use crate::version::Compatibility;
 
 /// Headers with which a node introduces itself.

@@ -56,7 +56,7 @@ impl Budgets {
 
 /// Memory permit for one response, held until it is handed to the transport. The default is unlimited.
 #[derive(Default)]
-pub(crate) struct MemoryPermit {
+pub struct MemoryPermit {
     budget: Option<Arc<Semaphore>>,
     budget_bytes: u32,
     /// The budget to switch to if the read turns out to need data from another group.
@@ -77,7 +77,7 @@ impl MemoryPermit {
     ///
     /// # Errors
     /// As [`MemoryPermit::acquire`].
-    pub(crate) async fn acquire_for_fork(&mut self, payload_bytes: u64) -> Result<(), Fault> {
+    pub async fn acquire_for_fork(&mut self, payload_bytes: u64) -> Result<(), Fault> {
         if let Some(forks) = self.forks.take() {
             self.release();
             self.budget = Some(forks);
@@ -89,7 +89,7 @@ impl MemoryPermit {
     ///
     /// # Errors
     /// As [`MemoryPermit::acquire`].
-    pub(crate) async fn acquire_for_tier(&mut self, payload_bytes: u64) -> Result<(), Fault> {
+    pub async fn acquire_for_tier(&mut self, payload_bytes: u64) -> Result<(), Fault> {
         if let Some(tiered) = self.tiered.take() {
             self.release();
             self.budget = Some(tiered);
@@ -101,7 +101,7 @@ impl MemoryPermit {
     ///
     /// # Errors
     /// When there is not enough memory in time.
-    pub(crate) async fn acquire(&mut self, payload_bytes: u64) -> Result<(), Fault> {
+    pub async fn acquire(&mut self, payload_bytes: u64) -> Result<(), Fault> {
         let Some(budget) = self.budget.clone() else {
             return Ok(());
         };
@@ -125,7 +125,7 @@ impl MemoryPermit {
 
     /// Adjusts the permit to a response of this size. Returns `false` if it needs more memory than is free. The caller
     /// must then drop the response, and build it again after there is enough.
-    pub(crate) fn resize(&mut self, bytes: u64) -> bool {
+    pub fn resize(&mut self, bytes: u64) -> bool {
         let Some(budget) = &self.budget else {
             return true;
         };
@@ -151,7 +151,7 @@ impl MemoryPermit {
     }
 
     /// Releases all memory.
-    pub(crate) fn release(&mut self) {
+    pub fn release(&mut self) {
         self.permits = None;
     }
 
@@ -161,7 +161,7 @@ impl MemoryPermit {
     }
 
     /// Whether there was not enough memory in time.
-    pub(crate) fn is_refused(&self) -> bool {
+    pub fn is_refused(&self) -> bool {
         self.is_refused
     }
 

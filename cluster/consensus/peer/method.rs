@@ -6,7 +6,7 @@ use crate::limits::{MAX_FRAMES_UNDER_WAY, MAX_READS_UNDER_WAY, MAX_WATCHES_UNDER
 
 /// The method of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Method {
+pub enum Method {
     /// Raft: append entries, or a heartbeat.
     Append = 1,
     /// Raft: request a vote.
@@ -107,7 +107,7 @@ impl Method {
     }
 
     /// Whether this is a client's read, or a part of one.
-    pub(crate) fn is_read(self) -> bool {
+    pub fn is_read(self) -> bool {
         matches!(
             self,
             Self::Read
@@ -132,7 +132,7 @@ impl Method {
 /// Traffic class of a request. Each class has a stream of its own, so that its requests do not wait behind those of
 /// other classes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum TrafficClass {
+pub enum TrafficClass {
     /// Small and urgent: heartbeats, votes, read indexes.
     Control,
     /// Log entries.
@@ -184,7 +184,7 @@ impl TrafficClass {
 
 /// Status of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Status {
+pub enum Status {
     /// Success. The body is the response.
     Done = 0,
     /// The node does not host the addressed replica.
@@ -223,7 +223,7 @@ impl Status {
 
 /// Why a call has no successful response.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub(crate) enum CallError {
+pub enum CallError {
     /// The request was not sent: the node's address is not known, or nothing responds there.
     #[error("the node cannot be reached: {0}")]
     Unreachable(String),
@@ -251,7 +251,7 @@ pub(crate) enum CallError {
 
 impl CallError {
     /// Whether the replica or its node is not there.
-    pub(crate) fn is_away(&self) -> bool {
+    pub fn is_away(&self) -> bool {
         match self {
             Self::Unreachable(_) | Self::Absent(_) | Self::Broken => true,
             Self::Overloaded | Self::Timeout => false,
@@ -260,7 +260,7 @@ impl CallError {
     }
 
     /// Whether it is certain that nothing was done.
-    pub(crate) fn is_certain(&self) -> bool {
+    pub fn is_certain(&self) -> bool {
         match self {
             Self::Unreachable(_) | Self::Absent(_) | Self::Overloaded => true,
             Self::Broken | Self::Timeout => false,

@@ -9,7 +9,7 @@
 //! | `memory_permit` | memory limits for responses |
 //! | `addresses` | peer addresses |
 //! | `reachability` | which nodes respond |
-//! | `custom_connection` | connections other than TCP, adapted to tonic |
+//! | `network`, `custom_connection` | TCP or other connections; the others, adapted to tonic |
 //! | `tests/` | two nodes, one of them played by the test |
 //!
 //! Invariants:
@@ -23,15 +23,17 @@ mod custom_connection;
 mod link;
 mod memory_permit;
 mod method;
+mod network;
 mod peers;
 mod reachability;
 mod server;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use addresses::Addresses;
-pub(crate) use memory_permit::MemoryPermit;
-pub(crate) use method::{CallError, Method, Status, TrafficClass};
-pub(crate) use peers::{Address, Peers};
-pub(crate) use reachability::Health;
-pub(crate) use server::{ClusterName, Dispatch, Incoming, Reply, serve};
+pub use addresses::Addresses;
+pub use memory_permit::MemoryPermit;
+pub use method::{CallError, Method, Status, TrafficClass};
+pub use network::{Connect, Connection, Network, PeerListener};
+pub use peers::{Address, Peers};
+pub use reachability::{Health, Reachability};
+pub use server::{ClusterName, Dispatch, Incoming, Reply, serve};

@@ -14,25 +14,25 @@ use super::link::{Introduction, Link};
 use super::method::{CallError, Method, TrafficClass};
 use super::reachability::Reachability;
 use crate::limits::MAX_WAITING_FRAME_BYTES;
-use crate::platform::Network;
+use crate::peer::Network;
 use crate::version::Compatibility;
 
 /// Destination and sender of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Address {
+pub struct Address {
     /// The node.
-    pub(crate) node: u64,
+    pub node: u64,
     /// The group.
-    pub(crate) group: u64,
+    pub group: u64,
     /// The replica that sends the request, or 0.
-    pub(crate) from: u64,
+    pub from: u64,
     /// The addressed replica, or 0 for any of the group.
-    pub(crate) to: u64,
+    pub to: u64,
 }
 
 impl Address {
     /// For a request to the node itself.
-    pub(crate) fn of_node(node: u64) -> Self {
+    pub fn of_node(node: u64) -> Self {
         Self {
             node,
             group: 0,
@@ -43,7 +43,7 @@ impl Address {
 }
 
 /// Links to other nodes, opened on demand.
-pub(crate) struct Peers {
+pub struct Peers {
     introduction: Introduction,
     addresses: Arc<Addresses>,
     links: Mutex<HashMap<(String, TrafficClass), Arc<Link>>>,
@@ -53,7 +53,7 @@ pub(crate) struct Peers {
 
 impl Peers {
     /// `cluster` and `node` identify this node to others, which check them.
-    pub(crate) fn new(
+    pub fn new(
         cluster: String,
         node: u64,
         addresses: Arc<Addresses>,
@@ -77,17 +77,17 @@ impl Peers {
     }
 
     /// Limits the bytes of unanswered requests on each link.
-    pub(crate) fn with_link_bytes(self, link_bytes: usize) -> Self {
+    pub fn with_link_bytes(self, link_bytes: usize) -> Self {
         Self { link_bytes, ..self }
     }
 
     /// Which nodes respond.
-    pub(crate) fn reachability(&self) -> &Reachability {
+    pub fn reachability(&self) -> &Reachability {
         &self.reachability
     }
 
     /// Sends a request, and waits for the response.
-    pub(crate) async fn call(
+    pub async fn call(
         &self,
         address: Address,
         class: TrafficClass,
@@ -100,7 +100,7 @@ impl Peers {
 
     /// Sends a request at once. Requests of one traffic class are sent in the order of the calls. The returned future
     /// waits for the response, and must be awaited within a runtime.
-    pub(crate) fn start(
+    pub fn start(
         &self,
         address: Address,
         class: TrafficClass,
@@ -128,7 +128,7 @@ impl Peers {
     }
 
     /// Calls a node of which only the address is known.
-    pub(crate) async fn call_at(
+    pub async fn call_at(
         &self,
         location: &str,
         method: Method,

@@ -12,7 +12,7 @@ use crate::limits::{FULL_FOR, SILENCE_TIME};
 
 /// What a call says about a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Health {
+pub enum Health {
     /// It responded.
     Up,
     /// It may be slow or cut off.
@@ -30,7 +30,7 @@ struct Silence {
 
 /// The nodes that do not respond. A node that was never called counts as responding.
 #[derive(Debug, Default)]
-pub(crate) struct Reachability {
+pub struct Reachability {
     silent: Mutex<BTreeMap<u64, Silence>>,
     /// For each node, the process that responded last.
     processes: Mutex<BTreeMap<u64, u64>>,
@@ -48,12 +48,12 @@ impl Reachability {
     }
 
     /// Notified when a connection to another node breaks.
-    pub(crate) fn broken(&self) -> Arc<Notify> {
+    pub fn broken(&self) -> Arc<Notify> {
         Arc::clone(&self.broken)
     }
 
     /// Records the result of a call to a node that was sent at `asked`.
-    pub(crate) fn note(&self, node: u64, asked: Instant, response: Health) {
+    pub fn note(&self, node: u64, asked: Instant, response: Health) {
         let mut silent = self.silent();
         if response == Health::Up {
             silent.remove(&node);
@@ -65,7 +65,7 @@ impl Reachability {
     }
 
     /// Records the process that responded for a node. Returns whether it has replaced another one, which must have ended.
-    pub(crate) fn is_restarted(&self, node: u64, process: u64) -> bool {
+    pub fn is_restarted(&self, node: u64, process: u64) -> bool {
         let mut processes = self.processes.lock();
         processes.insert(node, process).is_some_and(|before| before != process)
     }
@@ -77,28 +77,28 @@ impl Reachability {
 
     /// Marks this node as shutting down. From now on it waits for no node whose process has ended, because it will not see
     /// that node return.
-    pub(crate) fn end(&self) {
+    pub fn end(&self) {
         self.is_ending.store(true, Ordering::Relaxed);
     }
 
     /// Whether this node is shutting down.
-    pub(crate) fn is_ending(&self) -> bool {
+    pub fn is_ending(&self) -> bool {
         self.is_ending.load(Ordering::Relaxed)
     }
 
     /// Whether this node is shutting down, and so many of these nodes' processes have ended that they cannot elect a
     /// leader.
-    pub(crate) fn is_majority_gone(&self, nodes: impl IntoIterator<Item = u64>) -> bool {
+    pub fn is_majority_gone(&self, nodes: impl IntoIterator<Item = u64>) -> bool {
         self.is_ending() && lacks_majority(nodes, |node| self.is_absent(node))
     }
 
     /// Whether the node responded to the last call.
-    pub(crate) fn responds(&self, node: u64) -> bool {
+    pub fn responds(&self, node: u64) -> bool {
         !self.silent().contains_key(&node)
     }
 
     /// Whether the node has been silent for too long to be merely slow.
-    pub(crate) fn is_silent(&self, node: u64) -> bool {
+    pub fn is_silent(&self, node: u64) -> bool {
         self.is_silent_for(node, SILENCE_TIME)
     }
 
@@ -108,23 +108,24 @@ impl Reachability {
     }
 
     /// Whether the nodes that have not done so lately are no majority of `nodes`.
-    pub(crate) fn is_majority_full(&self, nodes: impl IntoIterator<Item = u64>) -> bool {
+    pub fn is_majority_full(&self, nodes: impl IntoIterator<Item = u64>) -> bool {
         lacks_majority(nodes, |node| self.is_full(node))
     }
 
-    pub(crate) fn is_full(&self, node: u64) -> bool {
+    /// Whether the node has lately refused entries for lack of space.
+    pub fn is_full(&self, node: u64) -> bool {
         self.full.lock().get(&node).is_some_and(|at| at.elapsed() < FULL_FOR)
     }
 
     /// Whether the node has not responded for at least this long.
-    pub(crate) fn is_silent_for(&self, node: u64, time: std::time::Duration) -> bool {
+    pub fn is_silent_for(&self, node: u64, time: std::time::Duration) -> bool {
         let silent = self.silent();
         let silence = silent.get(&node);
         silence.is_some_and(|silence| silence.since.elapsed() >= time)
     }
 
     /// Whether so many of these nodes are silent that a group with a replica on each has no leader.
-    pub(crate) fn is_majority_silent(&self, nodes: impl IntoIterator<Item = u64>) -> bool {
+    pub fn is_majority_silent(&self, nodes: impl IntoIterator<Item = u64>) -> bool {
         lacks_majority(nodes, |node| self.is_silent(node))
     }
 }

@@ -24,11 +24,11 @@ use crate::limits::{
     KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES,
     MAX_WAITING_REFUSALS,
 };
-use crate::platform::PeerListener;
+use crate::peer::PeerListener;
 use crate::version::{Compatibility, Introduced};
 
 /// Handles the requests of all streams.
-pub(crate) trait Dispatch: Send + Sync + 'static {
+pub trait Dispatch: Send + Sync + 'static {
     /// Accepts a stream from `node`, which is 0 if that belongs to no cluster yet.
     fn accept(&self, node: u64, class: TrafficClass) -> Box<dyn Incoming>;
 
@@ -39,7 +39,7 @@ pub(crate) trait Dispatch: Send + Sync + 'static {
 }
 
 /// Handles the requests of one stream, in order.
-pub(crate) trait Incoming: Send {
+pub trait Incoming: Send {
     /// Handles a request. Must not block: slow work runs elsewhere, and sends the response when it is done.
     fn take(&mut self, method: Method, frame: Frame, reply: Reply);
 }
@@ -57,7 +57,7 @@ type Packed = (Frames, Vec<MemoryPermit>);
 
 /// Sends the response to one request. If it is dropped without a response, it sends [`Status::Unknown`], as the caller
 /// holds resources until it gets one.
-pub(crate) struct Reply {
+pub struct Reply {
     id: u64,
     way: Option<(mpsc::Sender<QueuedReply>, OwnedSemaphorePermit)>,
     permit: MemoryPermit,
@@ -71,11 +71,12 @@ impl Drop for Reply {
 
 impl Reply {
     /// The memory permit of the response.
-    pub(crate) fn permit(&mut self) -> &mut MemoryPermit {
+    pub fn permit(&mut self) -> &mut MemoryPermit {
         &mut self.permit
     }
 
-    pub(crate) async fn send(mut self, status: Status, body: Bytes) {
+    /// Sends the response.
+    pub async fn send(mut self, status: Status, body: Bytes) {
         self.respond(status, body);
     }
 
@@ -100,7 +101,7 @@ impl Reply {
 }
 
 /// The cluster that this node belongs to. Empty until it belongs to one.
-pub(crate) type ClusterName = Arc<RwLock<String>>;
+pub type ClusterName = Arc<RwLock<String>>;
 
 struct Service<D> {
     dispatch: Arc<D>,
@@ -112,7 +113,7 @@ struct Service<D> {
 }
 
 /// Serves peers on `listener` until `stopped` is true. Open streams end then, too.
-pub(crate) async fn serve<D: Dispatch>(
+pub async fn serve<D: Dispatch>(
     listener: PeerListener,
     cluster: ClusterName,
     versions: Arc<Compatibility>,

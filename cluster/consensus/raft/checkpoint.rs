@@ -37,7 +37,7 @@ impl RetainedLog {
 impl Replica {
     /// Makes a checkpoint of the applied entries, if one is due or there are many, and then purges the log that is no
     /// longer needed.
-    pub(crate) async fn checkpoint(&self, is_due: bool) -> Result<(), WriteError> {
+    pub async fn checkpoint(&self, is_due: bool) -> Result<(), WriteError> {
         let min_bytes = if is_due { 0 } else { self.retained.bytes / 4 };
         let stopped = |error: String| WriteError::Stopped(error);
         let (raft, gate) = (self.raft().clone(), self.gate.clone());
@@ -101,7 +101,7 @@ impl Replica {
 
     /// The last index that all members have. A follower does not know it, and assumes that members keep up as long as
     /// their nodes respond.
-    pub(crate) fn replicated(&self) -> Option<u64> {
+    pub fn replicated(&self) -> Option<u64> {
         let status = self.status();
         if status.is_leader {
             return status.matched.into_values().chain([status.applied]).min();
@@ -111,7 +111,7 @@ impl Replica {
     }
 
     /// Has the next checkpoints purge the log up to `index`, whoever lacks it. Returns whether it is purged that far.
-    pub(crate) fn purge_until(&self, index: u64) -> bool {
+    pub fn purge_until(&self, index: u64) -> bool {
         self.retained.erased.fetch_max(index, Ordering::Relaxed);
         self.log().bounds().0 >= index
     }

@@ -171,7 +171,7 @@ pub(super) fn entry_from_pb(entry: pb::Entry) -> Result<Entry, Malformed> {
 }
 
 /// The command of an entry, unless it is one of Raft's own.
-pub(crate) fn command_of(entry: &pb::Entry) -> Option<Bytes> {
+pub fn command_of(entry: &pb::Entry) -> Option<Bytes> {
     match payload_from_bytes(entry.payload.clone()) {
         Ok(EntryPayload::Normal(command)) => Some(command.0.slice(1..)),
         _ => None,

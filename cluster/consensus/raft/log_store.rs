@@ -217,7 +217,7 @@ impl LogStore {
 }
 
 /// Makes a replica that is not open the only member of its group. See [`LogStore::become_only_member`].
-pub(crate) async fn become_only_member(
+pub async fn become_only_member(
     journal: &Arc<Journal>,
     key: ReplicaKey,
     node: u64,

@@ -12,7 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 /// The marker, an empty file.
 #[derive(Debug)]
-pub(crate) struct SnapshotMark {
+pub struct SnapshotMark {
     /// `None` where the marker is not used.
     path: Option<PathBuf>,
     /// Whether the marker is set, and how often it was set.
@@ -25,7 +25,7 @@ impl SnapshotMark {
     ///
     /// # Errors
     /// When the directory cannot be read.
-    pub(crate) fn at(path: PathBuf) -> io::Result<Self> {
+    pub fn at(path: PathBuf) -> io::Result<Self> {
         let path = has_threads().then_some(path);
         let is_set = path.as_ref().map_or(Ok(true), |path| path.try_exists())?;
         Ok(Self {
@@ -38,12 +38,13 @@ impl SnapshotMark {
         self.state.lock()
     }
 
-    pub(crate) fn is_set(&self) -> bool {
+    /// Whether the file exists.
+    pub fn is_set(&self) -> bool {
         self.state().0
     }
 
     /// How often the marker was set. Pass it to [`SnapshotMark::clear`], so that a newer marker stays.
-    pub(crate) fn times_set(&self) -> u64 {
+    pub fn times_set(&self) -> u64 {
         self.state().1
     }
 
@@ -51,7 +52,7 @@ impl SnapshotMark {
     ///
     /// # Errors
     /// When the file cannot be written.
-    pub(crate) fn set(&self) -> io::Result<()> {
+    pub fn set(&self) -> io::Result<()> {
         let mut state = self.state();
         if let Some(path) = &self.path {
             File::create(path)?.sync_all()?;
@@ -67,7 +68,7 @@ impl SnapshotMark {
     ///
     /// # Errors
     /// When the file cannot be removed.
-    pub(crate) fn clear(&self, times_set: u64) -> io::Result<()> {
+    pub fn clear(&self, times_set: u64) -> io::Result<()> {
         let mut state = self.state();
         if let (Some(path), true) = (&self.path, *state == (true, times_set)) {
             fs::remove_file(path)?;

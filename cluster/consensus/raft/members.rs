@@ -13,16 +13,11 @@ use super::types::Member;
 /// The membership that a change was decided on, as the index of its entry. The change is refused if the membership is a
 /// different one by then: a delayed order must not undo a later change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ExpectedMembership(pub(crate) u64);
+pub struct ExpectedMembership(pub u64);
 
 impl Replica {
     /// Adds a learner, a member without a vote. Waits until that is committed, not until the learner has caught up.
-    pub(crate) async fn add_learner(
-        &self,
-        replica: u64,
-        node: u64,
-        expected: ExpectedMembership,
-    ) -> Result<(), WriteError> {
+    pub async fn add_learner(&self, replica: u64, node: u64, expected: ExpectedMembership) -> Result<(), WriteError> {
         let nodes = [(replica, Member { node })].into_iter().collect();
         self.change(ChangeMembers::AddNodes(nodes), false, expected).await
     }
@@ -32,11 +27,7 @@ impl Replica {
     ///
     /// A change in progress can only be completed, not replaced. From one joint configuration, two leaders could
     /// otherwise leave towards different sets of voters, which need not have a voter in common.
-    pub(crate) async fn set_voters(
-        &self,
-        voters: BTreeSet<u64>,
-        expected: ExpectedMembership,
-    ) -> Result<(), WriteError> {
+    pub async fn set_voters(&self, voters: BTreeSet<u64>, expected: ExpectedMembership) -> Result<(), WriteError> {
         self.only_forwards(&voters)?;
         self.change(ChangeMembers::ReplaceAllVoters(voters), false, expected)
             .await
@@ -53,7 +44,7 @@ impl Replica {
     }
 
     /// Like [`Replica::set_voters`], but former voters stay as learners.
-    pub(crate) async fn set_voters_keep_learners(
+    pub async fn set_voters_keep_learners(
         &self,
         voters: BTreeSet<u64>,
         expected: ExpectedMembership,
@@ -64,7 +55,7 @@ impl Replica {
     }
 
     /// Removes learners.
-    pub(crate) async fn remove_learners(
+    pub async fn remove_learners(
         &self,
         learners: BTreeSet<u64>,
         expected: ExpectedMembership,

@@ -21,7 +21,8 @@
 //! | `types` | openraft's types with Weir's parameters |
 //! | `runtime` | openraft's runtime: tokio, with aligned ticks |
 //! | `settings` | timers and limits of a replica |
-//! | `tests/` | replicas with simulated peers, lost files, full or stalled disks; openraft's storage suite |
+//! | `testing` | for the tests of a replicated state: openraft's storage suite, a disk that stalls |
+//! | `tests/` | replicas with simulated peers, lost files, full or stalled disks |
 //!
 //! `README.md` explains what it takes to build on openraft.
 
@@ -43,22 +44,25 @@ mod serve;
 mod settings;
 mod snapshot;
 mod state_machine;
+#[doc(hidden)]
+pub mod testing;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod types;
 
-pub(crate) use encode::command_of;
-pub(crate) use log_store::become_only_member;
-pub(crate) use mark::SnapshotMark;
-pub(crate) use members::ExpectedMembership;
-pub use replica::ReplicaView;
-pub(crate) use replica::{LeaderHint, OpenReplicaError, Replica, ReplicaOptions, ReplicaStatus, WriteError};
-pub(crate) use replicated_state::{
+pub use encode::command_of;
+pub use log_store::become_only_member;
+pub use mark::SnapshotMark;
+pub use members::ExpectedMembership;
+pub use replica::{
+    ADVICE, LeaderHint, OpenReplicaError, Replica, ReplicaOptions, ReplicaStatus, ReplicaView, WriteError, WriteOutcome,
+};
+pub use replicated_state::{
     ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotSink, SnapshotSource, Staged,
     StateHash,
 };
-pub(crate) use rounds::Rounds;
-pub(crate) use serve::Appends;
-pub(crate) use settings::RaftSettings;
-pub(crate) use snapshot::{BYTES_PER_SECOND as SNAPSHOT_BYTES_PER_SECOND, CHUNK_BYTES as SNAPSHOT_CHUNK_BYTES};
-pub(crate) use state_machine::advance;
+pub use rounds::Rounds;
+pub use serve::Appends;
+pub use settings::RaftSettings;
+pub use snapshot::{BYTES_PER_SECOND as SNAPSHOT_BYTES_PER_SECOND, CHUNK_BYTES as SNAPSHOT_CHUNK_BYTES};
+pub use state_machine::advance;

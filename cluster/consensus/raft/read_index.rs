@@ -73,7 +73,7 @@ impl Tally {
 
 impl Replica {
     /// The latest leader or candidate that this replica has accepted.
-    pub(crate) fn current_vote(&self) -> pb::CurrentVote {
+    pub fn current_vote(&self) -> pb::CurrentVote {
         pb::CurrentVote {
             replica: self.id(),
             leader: self
@@ -88,7 +88,7 @@ impl Replica {
 
     /// A read that has applied the log up to the read index sees every write acknowledged before it began. Works on the
     /// leader only. `asker` is the vote of another replica, taken after the read began.
-    pub(crate) async fn read_index(&self, asker: Option<pb::CurrentVote>) -> Result<u64, WriteError> {
+    pub async fn read_index(&self, asker: Option<pb::CurrentVote>) -> Result<u64, WriteError> {
         match self.read_index_by_votes(asker).await {
             Some(index) => Ok(index),
             None => Box::pin(self.read_index_by_heartbeats()).await,
@@ -96,7 +96,7 @@ impl Replica {
     }
 
     /// Whether a read need not wait: this replica is a quorum by itself, and has applied what it has committed.
-    pub(crate) fn is_up_to_date(&self) -> bool {
+    pub fn is_up_to_date(&self) -> bool {
         let index = self.tally().and_then(|tally| tally.read_index());
         index.is_some_and(|index| self.has_applied(index))
     }

@@ -30,7 +30,6 @@ use super::snapshot::SnapshotReceiver;
 use super::state_machine::{Checkpoint, StateMachine, is_full};
 use super::types::{LeaderId, TypeConfig};
 use crate::blocking::blocking;
-use crate::damaged_files::ADVICE;
 use crate::limits::CAUGHT_UP_ENTRIES;
 use crate::peer::Peers;
 
@@ -38,42 +37,53 @@ use crate::peer::Peers;
 const TRANSFER_ATTEMPTS: u32 = 10;
 const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
 
+/// Tells an operator what to do about files that do not fit together.
+pub const ADVICE: &str = "If this directory was copied while its node was running, it cannot be used: use `weir cluster \
+                          backup` instead. Otherwise restore a backup, or empty the directory and let this node join as a new one";
+
 pub(super) type WeirRaft = Raft<TypeConfig, StateMachine>;
 
 /// Dependencies and settings of a replica.
-pub(crate) struct ReplicaOptions {
-    pub(crate) group: u64,
-    pub(crate) replica: u64,
-    pub(crate) journal: Arc<Journal>,
-    pub(crate) peers: Arc<Peers>,
-    pub(crate) machine: Arc<dyn ReplicatedState>,
-    pub(crate) settings: RaftSettings,
+pub struct ReplicaOptions {
+    /// The group; 0 is the meta group.
+    pub group: u64,
+    /// The replica's id.
+    pub replica: u64,
+    /// The node's journal, which has the replica's log.
+    pub journal: Arc<Journal>,
+    /// The links to other nodes.
+    pub peers: Arc<Peers>,
+    /// What is replicated.
+    pub machine: Arc<dyn ReplicatedState>,
+    /// The timers.
+    pub settings: RaftSettings,
     /// Payload bytes of entries that stay in the log after a checkpoint, for followers that lag.
-    pub(crate) keep_log_bytes: u64,
+    pub keep_log_bytes: u64,
     /// The group's first members, as replica and node ids, if this replica is one of them.
-    pub(crate) initial_members: Option<BTreeMap<u64, u64>>,
+    pub initial_members: Option<BTreeMap<u64, u64>>,
 }
 
 /// A replica could not be opened.
 #[derive(Debug, Error)]
 #[error("replica {replica} of group {group} cannot be opened: {reason}")]
-pub(crate) struct OpenReplicaError {
+pub struct OpenReplicaError {
     group: u64,
     replica: u64,
     reason: String,
     /// Whether the log is intact, and only the state is missing.
-    pub(crate) is_state_lost: bool,
+    pub is_state_lost: bool,
 }
 
 /// The leader's replica id and node, if they are known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct LeaderHint {
-    pub(crate) leader: Option<(u64, u64)>,
+pub struct LeaderHint {
+    /// The replica id and the node.
+    pub leader: Option<(u64, u64)>,
 }
 
 /// Why a write has no result.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub(crate) enum WriteError {
+pub enum WriteError {
     /// Nothing was written.
     #[error("this replica does not lead its group")]
     NotLeader(LeaderHint),
@@ -90,23 +100,29 @@ pub(crate) enum WriteError {
 
 /// Status of a replica, as reported to operators and to the control plane.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct ReplicaStatus {
-    pub(crate) replica: u64,
-    pub(crate) term: u64,
-    pub(crate) is_leader: bool,
-    pub(crate) leader: Option<u64>,
-    pub(crate) last_log: u64,
-    pub(crate) applied: u64,
+pub struct ReplicaStatus {
+    /// The replica's id.
+    pub replica: u64,
+    /// Its current term.
+    pub term: u64,
+    /// Whether it leads.
+    pub is_leader: bool,
+    /// The leader's replica id, if it is known.
+    pub leader: Option<u64>,
+    /// Index of the last entry in its log.
+    pub last_log: u64,
+    /// Index of the last entry that it has applied.
+    pub applied: u64,
     /// Index of the entry with the current membership.
-    pub(crate) membership: u64,
+    pub membership: u64,
     /// Whether that entry is committed. Until then, it may be undone.
-    pub(crate) is_settled: bool,
+    pub is_settled: bool,
     /// The voters. There are two sets during a joint configuration.
-    pub(crate) voters: Vec<BTreeSet<u64>>,
+    pub voters: Vec<BTreeSet<u64>>,
     /// All members, with their nodes.
-    pub(crate) members: BTreeMap<u64, u64>,
+    pub members: BTreeMap<u64, u64>,
     /// On a leader: the last log index that each member has.
-    pub(crate) matched: BTreeMap<u64, u64>,
+    pub matched: BTreeMap<u64, u64>,
 }
 
 /// One replica on a node, as Raft has it.
@@ -125,7 +141,7 @@ pub struct ReplicaView {
 }
 
 /// One replica of one group.
-pub(crate) struct Replica {
+pub struct Replica {
     group: u64,
     id: u64,
     raft: WeirRaft,
@@ -149,7 +165,7 @@ pub(crate) struct Replica {
 
 impl Replica {
     /// Opens a replica, which then takes part in its group.
-    pub(crate) async fn open(options: ReplicaOptions) -> Result<Arc<Self>, OpenReplicaError> {
+    pub async fn open(options: ReplicaOptions) -> Result<Arc<Self>, OpenReplicaError> {
         let (group, replica) = (options.group, options.replica);
         let failed = |reason: String| OpenReplicaError {
             group,
@@ -229,11 +245,13 @@ impl Replica {
         }))
     }
 
-    pub(crate) fn group(&self) -> u64 {
+    /// The group; 0 is the meta group.
+    pub fn group(&self) -> u64 {
         self.group
     }
 
-    pub(crate) fn id(&self) -> u64 {
+    /// The replica's id.
+    pub fn id(&self) -> u64 {
         self.id
     }
 
@@ -254,14 +272,14 @@ impl Replica {
     }
 
     /// Starts an election at once. The others refuse if they still hear from a leader.
-    pub(crate) async fn elect(&self) -> Result<(), WriteError> {
+    pub async fn elect(&self) -> Result<(), WriteError> {
         let asked = self.raft.trigger().elect(true).await;
         asked.map_err(|fatal| WriteError::Stopped(fatal.to_string()))
     }
 
     /// Starts an election to replace a leader whose process has ended. The others vote although they heard from that leader
     /// a moment ago. Returns false, and does nothing, if this replica heard from it too, or knows no leader.
-    pub(crate) async fn succeed(&self) -> Result<bool, WriteError> {
+    pub async fn succeed(&self) -> Result<bool, WriteError> {
         let stopped = |fatal: Fatal<TypeConfig>| WriteError::Stopped(fatal.to_string());
         let heard = |state: &RaftState<TypeConfig>| (*state.vote_ref(), state.vote_last_modified());
         let (vote, heard_at) = self
@@ -284,25 +302,26 @@ impl Replica {
         Ok(taken.is_ok())
     }
 
-    pub(crate) fn is_leader(&self) -> bool {
+    /// Whether this replica leads, as far as it knows.
+    pub fn is_leader(&self) -> bool {
         self.raft.is_leader()
     }
 
     /// The term in which this replica leads, if it does.
-    pub(crate) fn leads_in(&self) -> Option<u64> {
+    pub fn leads_in(&self) -> Option<u64> {
         let metrics = self.server_metrics.borrow_watched();
         metrics.state.is_leader().then(|| metrics.vote.leader_id.term())
     }
 
     /// This replica as a leader, if it leads and has applied all entries of earlier leaders.
-    pub(crate) fn established(&self) -> Option<Leader> {
+    pub fn established(&self) -> Option<Leader> {
         let applied = self.data_metrics.borrow_watched().last_applied?.leader_id;
         let metrics = self.server_metrics.borrow_watched();
         (metrics.state.is_leader() && metrics.vote.leader_id == applied).then(|| journal_leader(&applied))
     }
 
     /// Waits until [`Replica::established`] has a result.
-    pub(crate) async fn until_established(&self) -> Result<Leader, WriteError> {
+    pub async fn until_established(&self) -> Result<Leader, WriteError> {
         let (mut data, mut server) = (self.data_metrics.clone(), self.server_metrics.clone());
         loop {
             if let Some(leader) = self.established() {
@@ -322,7 +341,7 @@ impl Replica {
 
     /// Whether a majority has acknowledged this leader within an election timeout. A leader that is cut off from the
     /// others goes on believing that it leads, although it commits nothing.
-    pub(crate) fn is_acknowledged(&self) -> bool {
+    pub fn is_acknowledged(&self) -> bool {
         if self.is_alone() {
             return true;
         }
@@ -339,7 +358,7 @@ impl Replica {
 
     /// Whether this replica is a voter, as far as it knows. Also true while it is being opened and its membership is
     /// not known yet.
-    pub(crate) fn is_voter(&self) -> bool {
+    pub fn is_voter(&self) -> bool {
         let metrics = self.server_metrics.borrow_watched();
         let members = &metrics.membership_config;
         if members.log_id().is_none() && self.has_begun {
@@ -350,7 +369,7 @@ impl Replica {
     }
 
     /// The leader, as far as this replica knows.
-    pub(crate) fn leader(&self) -> LeaderHint {
+    pub fn leader(&self) -> LeaderHint {
         let metrics = self.server_metrics.borrow_watched();
         let node = |id: u64| metrics.membership_config.get_node(&id).map(|member| (id, member.node));
         LeaderHint {
@@ -359,7 +378,7 @@ impl Replica {
     }
 
     /// Waits until the leader changes, or for `timeout`.
-    pub(crate) async fn leader_changed(&self, timeout: Duration) {
+    pub async fn leader_changed(&self, timeout: Duration) {
         let before = self.leader();
         let mut metrics = self.raft.server_metrics();
         let changed = async {
@@ -378,7 +397,7 @@ impl Replica {
     /// is applied. With `rounds`, the command may wait briefly for others.
     ///
     /// With `leader`, the command is appended only while that leadership lasts, and not in a later term of this replica.
-    pub(crate) async fn propose_as<M: prost::Message + Clone + 'static>(
+    pub async fn propose_as<M: prost::Message + Clone + 'static>(
         &self,
         leader: Option<Leader>,
         command: &M,
@@ -417,7 +436,7 @@ impl Replica {
     }
 
     /// Appends a command to the log, and waits until it is applied.
-    pub(crate) async fn write<M: prost::Message + Clone + 'static>(&self, command: &M) -> WriteOutcome {
+    pub async fn write<M: prost::Message + Clone + 'static>(&self, command: &M) -> WriteOutcome {
         self.propose_as(None, command, None).await?.await
     }
 
@@ -428,7 +447,7 @@ impl Replica {
     }
 
     /// Waits until the log is applied up to `index`.
-    pub(crate) async fn applied(&self, index: u64) -> Result<(), WriteError> {
+    pub async fn applied(&self, index: u64) -> Result<(), WriteError> {
         let mut metrics = self.data_metrics.clone();
         while !self.has_applied(index) {
             if metrics.changed().await.is_err() {
@@ -439,7 +458,7 @@ impl Replica {
     }
 
     /// Starts a leadership transfer to `to`. Whether it succeeds shows later.
-    pub(crate) async fn transfer_leadership(&self, to: u64) -> Result<(), WriteError> {
+    pub async fn transfer_leadership(&self, to: u64) -> Result<(), WriteError> {
         if to == self.id {
             // openraft would make the replica wait for itself: it takes no proposals and sends no heartbeats. A single
             // voter would stay like that forever.
@@ -468,7 +487,7 @@ impl Replica {
     }
 
     /// Whether another voter responds to this leader and has nearly all of its log.
-    pub(crate) fn can_take_over(&self, to: u64) -> bool {
+    pub fn can_take_over(&self, to: u64) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let mut sets = metrics.membership_config.membership().get_joint_config().iter();
@@ -484,7 +503,8 @@ impl Replica {
                 .is_some_and(|has| metrics.last_log_index.unwrap_or_default().saturating_sub(has) <= CAUGHT_UP_ENTRIES)
     }
 
-    pub(crate) fn status(&self) -> ReplicaStatus {
+    /// The current status.
+    pub fn status(&self) -> ReplicaStatus {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let membership = metrics.membership_config.membership();
         let matched = metrics.replication.unwrap_or_default();
@@ -507,7 +527,7 @@ impl Replica {
     }
 
     /// The replica's vote, role and position.
-    pub(crate) fn view(&self) -> ReplicaView {
+    pub fn view(&self) -> ReplicaView {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         ReplicaView {
@@ -523,7 +543,7 @@ impl Replica {
     }
 
     /// Why this replica has stopped, unless it runs or was closed.
-    pub(crate) fn failure(&self) -> Option<String> {
+    pub fn failure(&self) -> Option<String> {
         let metrics = self.raft.metrics();
         let state = &metrics.borrow_watched().running_state;
         let failure = state.as_ref().err().map(ToString::to_string);
@@ -531,12 +551,12 @@ impl Replica {
     }
 
     /// Whether [`Self::close`] has begun.
-    pub(crate) fn is_closed(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.gate.is_closed()
     }
 
     /// Stops the replica.
-    pub(crate) async fn close(&self) -> Result<(), WriteError> {
+    pub async fn close(&self) -> Result<(), WriteError> {
         self.gate.close().await;
         let _ = self.raft.shutdown().await;
         // The last checkpoint comes after the last entry: what was applied since a checkpoint may lack the replicated state
@@ -579,7 +599,7 @@ fn compare(machine: &dyn ReplicatedState, applied: u64, begin: u64, end: u64) ->
     Ok(())
 }
 /// The result of a write.
-pub(crate) type WriteOutcome = Result<ApplyResult, WriteError>;
+pub type WriteOutcome = Result<ApplyResult, WriteError>;
 
 pub(super) fn journal_leader(id: &LeaderId) -> Leader {
     Leader {

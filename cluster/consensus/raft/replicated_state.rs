@@ -1,50 +1,60 @@
 //! The trait for what a replica replicates.
 
+use std::any::Any;
 use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use weir_proto::raft as pb;
-use weir_storage::Outcome;
 
 /// How far the state has come in the log. It is stored with the state, and recovered after a restart.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Position {
+pub struct Position {
     /// The last entry applied.
-    pub(crate) log_id: Option<pb::LogId>,
+    pub log_id: Option<pb::LogId>,
     /// The last membership applied.
-    pub(crate) membership: pb::StoredMembership,
+    pub membership: pb::StoredMembership,
 }
 
 impl Position {
     /// Index of the last entry applied, or 0.
-    pub(crate) fn index(&self) -> u64 {
+    pub fn index(&self) -> u64 {
         self.log_id.as_ref().map_or(0, |log_id| log_id.index)
     }
 }
 
 /// A committed entry.
 #[derive(Debug, Clone)]
-pub(crate) struct LogEntry {
+pub struct LogEntry {
     /// The command. `None` for Raft's own entries.
-    pub(crate) command: Option<Bytes>,
+    pub command: Option<Bytes>,
     /// The leader that proposed it.
-    pub(crate) leader: weir_journal::Leader,
+    pub leader: weir_journal::Leader,
 }
 
-/// Result of applying an entry, for the caller that proposed it on this replica.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) enum ApplyResult {
-    /// For one of Raft's own entries.
-    Nothing,
-    /// One outcome for each proposal in the entry. `None` if the outcome is lost, or no caller waits for it.
-    Streams(Vec<Option<Outcome>>),
-    /// The encoded outcome of a meta command.
-    Meta(Bytes),
+/// Result of applying an entry, for the caller that proposed it on this replica. Its type is up to the state machine.
+#[derive(Debug)]
+pub struct ApplyResult(Box<dyn Any + Send + Sync>);
+
+impl ApplyResult {
+    /// The result of a command.
+    pub fn new(result: impl Any + Send + Sync) -> Self {
+        Self(Box::new(result))
+    }
+
+    /// The result of one of Raft's own entries.
+    pub fn nothing() -> Self {
+        Self::new(())
+    }
+
+    /// The result, if it has this type.
+    pub fn downcast<T: Any>(self) -> Option<T> {
+        self.0.downcast().ok().map(|result| *result)
+    }
 }
 
 /// A replicated state machine. Calls may block. The caller makes one write call at a time.
-pub(crate) trait ReplicatedState: Send + Sync + 'static {
+pub trait ReplicatedState: Send + Sync + 'static {
     /// The position of the stored state.
     fn position(&self) -> io::Result<Position>;
 
@@ -88,26 +98,26 @@ pub(crate) trait ReplicatedState: Send + Sync + 'static {
 }
 
 /// The second part of a checkpoint. It blocks.
-pub(crate) type PendingCheckpoint = Box<dyn FnOnce() -> io::Result<()> + Send>;
+pub type PendingCheckpoint = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
 /// Equal on all replicas that have applied the same entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct StateHash {
+pub struct StateHash {
     /// Index of the last entry applied.
-    pub(crate) applied: u64,
+    pub applied: u64,
     /// Hash of everything that the log determines up to that entry.
-    pub(crate) hash: u128,
+    pub hash: u128,
 }
 
 /// A snapshot to be sent, in chunks.
-pub(crate) trait SnapshotSource: Send + Sync {
+pub trait SnapshotSource: Send + Sync {
     /// Returns the chunk at `cursor`, of about `max_bytes`, and the cursor of the next one. An empty cursor means the
     /// first chunk. The last chunk has no next cursor.
     fn chunk(&self, cursor: &Bytes, max_bytes: usize) -> io::Result<(Bytes, Option<Bytes>)>;
 }
 
 /// Receives the chunks of a snapshot, in order.
-pub(crate) trait SnapshotSink: Send {
+pub trait SnapshotSink: Send {
     /// Writes the next chunk.
     fn put(&mut self, chunk: Bytes) -> io::Result<()>;
 
@@ -116,4 +126,4 @@ pub(crate) trait SnapshotSink: Send {
 }
 
 /// A received snapshot that is ready to be installed. Its type is private to the implementation.
-pub(crate) struct Staged(pub(crate) Box<dyn std::any::Any + Send + Sync>);
+pub struct Staged(pub Box<dyn Any + Send + Sync>);

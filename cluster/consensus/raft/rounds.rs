@@ -20,7 +20,6 @@ use tokio::time::{Instant, timeout};
 use super::gate::Gate;
 use super::replica::{Replica, WeirRaft};
 use super::types::{Command, LeaderId, TypeConfig};
-use crate::background::Supervisor;
 use crate::blocking::has_threads;
 
 /// The limit on waiting, as a multiple of the scheduling delay.
@@ -45,7 +44,7 @@ const MAX_WAIT: Duration = Duration::from_millis(20);
 const LARGE_COMMAND_BYTES: usize = 32 * 1024;
 
 /// The rounds of one node.
-pub(crate) struct Rounds {
+pub struct Rounds {
     /// Bounded by the batches that each node may have in flight.
     queue: mpsc::UnboundedSender<Queued>,
     /// Has one more reference for each command in flight.
@@ -89,16 +88,17 @@ pub(super) struct Ticket {
 }
 
 impl Rounds {
-    /// Starts the task, which ends when the result is dropped. Must be called within a runtime.
-    pub(crate) fn start(supervisor: &Supervisor) -> Self {
+    /// Also returns the task that the caller must run. It ends when the rounds are dropped.
+    pub fn new() -> (Self, impl Future<Output = ()> + Send) {
         let (queue, queued) = mpsc::unbounded_channel();
         let is_dense = Arc::default();
-        supervisor.spawn_critical("group-commit", run(queued, Arc::clone(&is_dense)));
-        Self {
+        let task = run(queued, Arc::clone(&is_dense));
+        let rounds = Self {
             queue,
             in_flight: Arc::default(),
             is_dense,
-        }
+        };
+        (rounds, task)
     }
 
     /// Proposes a command with the next round, or at once if it is alone. If the replica has stopped, its responder is

@@ -49,7 +49,7 @@ const HEARTBEATS: Bounds = Bounds {
 };
 
 /// Append requests of one stream between two nodes, in order for each replica.
-pub(crate) struct Appends {
+pub struct Appends {
     bounds: Bounds,
     /// By group and sending replica: the local replica, and its queue. A node may remove its replica of a group and
     /// later host another one.
@@ -60,7 +60,7 @@ type Queue = mpsc::Sender<(pb::AppendRequest, Reply)>;
 
 impl Appends {
     /// The append requests of a stream of this traffic class, which determines the limits.
-    pub(crate) fn by(class: TrafficClass) -> Self {
+    pub fn by(class: TrafficClass) -> Self {
         Self {
             bounds: if class == TrafficClass::Control {
                 HEARTBEATS
@@ -73,7 +73,7 @@ impl Appends {
 
     /// Queues an append request for `replica`. If the queue is full, the request is dropped, and its sender retries. So it
     /// does if `has_space` refuses the request.
-    pub(crate) fn take(
+    pub fn take(
         &mut self,
         replica: &Arc<Replica>,
         frame: Frame,
@@ -244,7 +244,7 @@ fn append_reply(result: StreamAppendResult<TypeConfig>) -> Bytes {
 
 impl Replica {
     /// Responds to any of Raft's messages but append requests.
-    pub(crate) async fn handle(&self, method: Method, body: Bytes) -> (Status, Bytes) {
+    pub async fn handle(&self, method: Method, body: Bytes) -> (Status, Bytes) {
         let response = match method {
             Method::Vote => self.respond_to_vote(body, false).await,
             Method::PreVote => self.respond_to_vote(body, true).await,

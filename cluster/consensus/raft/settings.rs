@@ -6,12 +6,12 @@ use openraft::{Config, SnapshotPolicy};
 
 /// Timers of all replicas of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct RaftSettings {
+pub struct RaftSettings {
     /// Interval of a leader's heartbeats.
-    pub(crate) heartbeat: Duration,
+    pub heartbeat: Duration,
     /// How long a follower must not have heard from a leader before it grants a vote to another replica. It starts an
     /// election itself after one and a half to two times as long.
-    pub(crate) election_timeout: Duration,
+    pub election_timeout: Duration,
 }
 
 impl Default for RaftSettings {

@@ -20,14 +20,14 @@ use super::types::{SnapshotMeta, Vote};
 use crate::blocking::blocking;
 
 /// Approximate size of a chunk.
-pub(crate) const CHUNK_BYTES: usize = 1024 * 1024;
+pub const CHUNK_BYTES: usize = 1024 * 1024;
 
 /// Rate limit for one snapshot, in bytes per second. It bounds the load on the connection and on both disks.
-pub(crate) const BYTES_PER_SECOND: u64 = 64 * 1024 * 1024;
+pub const BYTES_PER_SECOND: u64 = 64 * 1024 * 1024;
 
 impl Replica {
     /// A snapshot of the current state. Followers can take one, too.
-    pub(crate) async fn snapshot(&self) -> io::Result<Arc<dyn SnapshotSource>> {
+    pub async fn snapshot(&self) -> io::Result<Arc<dyn SnapshotSource>> {
         let snapshot = self
             .gate
             .pass(self.raft().get_snapshot())
@@ -41,12 +41,12 @@ impl Replica {
     }
 
     /// Keeps the log from being purged until the result is dropped, unless the disk is full.
-    pub(crate) fn hold_log(&self) -> Arc<()> {
+    pub fn hold_log(&self) -> Arc<()> {
         Arc::clone(&self.log_hold)
     }
 
     /// Deletes a partly received snapshot.
-    pub(crate) async fn abort_snapshot(&self) {
+    pub async fn abort_snapshot(&self) {
         let receiving = self.receiving();
         let _ = blocking(move || receiving.lock().under_way = None).await;
     }

@@ -121,7 +121,7 @@ fn add(position: &mut Position, entry: Entry) -> LogEntry {
 ///
 /// # Errors
 /// When the entry is malformed.
-pub(crate) fn advance(position: &mut Position, id: weir_journal::LogId, payload: bytes::Bytes) -> io::Result<LogEntry> {
+pub fn advance(position: &mut Position, id: weir_journal::LogId, payload: bytes::Bytes) -> io::Result<LogEntry> {
     let entry = Entry {
         log_id: LogId::new(LeaderId::new(id.leader.term, id.leader.node), id.index),
         payload: encode::payload_from_bytes(payload)?,
@@ -222,7 +222,7 @@ impl StateMachine {
         };
         let mut responses = responses.into_iter();
         for responder in chunk.responders {
-            let response = responses.next().unwrap_or(ApplyResult::Nothing);
+            let response = responses.next().unwrap_or_else(ApplyResult::nothing);
             if let Some(responder) = responder {
                 responder.send(response);
             }

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use tokio::net::TcpListener;
+use weir_consensus::version::Versions;
 use weir_protocol::{
     Append, Clock, Consistency, ContentType, Create, CreateError, CreateStreamResult, Created, ForkRequest, HeadError,
     Lifetime, Offset, Payload, Read, ReadError, ReadFrom, ReadResult, StreamName, Streams as _, Timestamp, Window,
@@ -22,7 +23,6 @@ use crate::control::StorageKind;
 use crate::node::{Node, NodeOptions};
 use crate::platform::Platform;
 use crate::streams::ClusterStreams;
-use crate::version::Versions;
 
 const GROUPS: u64 = 8;
 const BEGIN_MS: u64 = 1_700_000_000_000;

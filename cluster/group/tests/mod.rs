@@ -1,7 +1,8 @@
-//! Tests of groups with a simulated leader, a stalled disk, or a snapshot that is too new.
+//! Tests of groups with a simulated leader, a stalled disk, or a snapshot that is too new; openraft's storage suite.
 
 mod batches;
-mod newer_snapshot;
+pub(super) mod newer_snapshot;
+mod openraft_suite;
 pub(super) mod remote;
 mod retries;
 mod stalled_disk;

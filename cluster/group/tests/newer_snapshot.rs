@@ -1,12 +1,16 @@
 //! A snapshot from a program with newer rules is refused before it replaces the store.
 
-use bytes::Bytes;
-use tempfile::TempDir;
-use weir_storage::{Batch, Command, Moment, Op, RedbOptions, RedbStorage, RulesVersion, Storage as _};
+use std::sync::Arc;
 
-use crate::raft::ReplicatedState as _;
-use crate::raft::tests::lost_files::machine_at;
-use crate::version::Versions;
+use bytes::Bytes;
+use prost::Message as _;
+use tempfile::TempDir;
+use weir_consensus::raft::{ReplicatedState as _, SnapshotMark};
+use weir_consensus::version::Versions;
+use weir_proto::raft as pb;
+use weir_storage::{Batch, Command, Moment, Op, RealFiles, RedbOptions, RedbStorage, RulesVersion, Storage as _};
+
+use crate::group::{StoreKind, StreamsState};
 
 fn options(dir: &TempDir, name: &str) -> RedbOptions {
     RedbOptions {
@@ -14,6 +18,39 @@ fn options(dir: &TempDir, name: &str) -> RedbOptions {
         cache_bytes: 1 << 20,
         waits_for_space: true,
     }
+}
+
+/// The streams of a replica whose state has come to entry `index`.
+pub(crate) fn machine_at(options: RedbOptions, index: u64) -> StreamsState {
+    let store = RedbStorage::open(&options).unwrap();
+    let leader = Some(pb::LeaderId { term: 1, replica: 1 });
+    let applied = pb::Applied {
+        log_id: Some(pb::LogId { leader, index }),
+        ..pb::Applied::default()
+    };
+    let batch = Batch {
+        commands: Vec::new(),
+        applied: Some(applied.encode_to_vec().into()),
+        durable: true,
+    };
+    store.apply(batch).unwrap();
+    let kind = StoreKind::Redb(options, Arc::new(RealFiles));
+    StreamsState::open(Arc::new(store), kind, Arc::default()).unwrap()
+}
+
+#[test]
+fn the_parts_of_the_program_agree_on_the_newest_version() {
+    assert_eq!(Versions::KNOWN.newest, RulesVersion::NEWEST.number());
+}
+
+#[test]
+fn a_mark_beside_the_store_says_that_it_came_by_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || machine_at(options(&dir, "streams.redb"), 5);
+    assert!(!open().came_by_snapshot());
+    let mark = SnapshotMark::at(dir.path().join("streams.snapshot")).unwrap();
+    mark.set().unwrap();
+    assert!(open().came_by_snapshot());
 }
 
 #[test]

@@ -10,6 +10,9 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch as signal};
 use tokio::time::timeout;
+use weir_consensus::limits::{LEADER_CHECK_INTERVAL, MAX_GROUP_REMOTE_READS};
+use weir_consensus::peer::{Addresses, Dispatch, Incoming, Method, Network, Peers, Reply, Status, TrafficClass, serve};
+use weir_consensus::raft::Rounds;
 use weir_journal::{Identity, Journal, MIN_SEGMENT_BYTES, Options, RealDisk};
 use weir_proto::peer::Frame;
 use weir_protocol::{Consistency, Fault, HeadError, StreamName};
@@ -17,10 +20,6 @@ use weir_storage::Op;
 
 use crate::disk_space::DiskSpace;
 use crate::group::{Group, NodeContext};
-use crate::limits::{LEADER_CHECK_INTERVAL, MAX_GROUP_REMOTE_READS};
-use crate::peer::{Addresses, Dispatch, Incoming, Method, Peers, Reply, Status, TrafficClass, serve};
-use crate::platform::Network;
-use crate::raft::Rounds;
 use crate::routing::{Routing, RoutingTable};
 use crate::time::ClusterTime;
 use crate::{Supervisor, SystemClock};
@@ -113,8 +112,10 @@ pub(crate) fn journal_options() -> Options {
 
 /// The context of node 1.
 pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContext {
+    let (rounds, group_commit) = Rounds::new();
+    tokio::spawn(group_commit);
     NodeContext {
-        rounds: Rounds::start(&Supervisor::default()),
+        rounds,
         tier: Arc::default(),
         time: Arc::new(ClusterTime::new(Arc::new(SystemClock))),
         versions: Arc::default(),

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use weir_consensus::raft::{ApplyResult, LogEntry, Position, ReplicatedState as _};
 use weir_proto::{entry as pb, raft};
 use weir_protocol::{Append, ContentType, Create, Lifetime, Payload, ReadFrom, StreamName, Timestamp};
 use weir_storage::{FileOptions, FileStorage, Op, RealFiles, RedbOptions, RedbStorage, Storage};
 
 use crate::codec::op_to_pb;
-use crate::group::{StoreKind, StreamsState};
-use crate::raft::{ApplyResult, LogEntry, Position, ReplicatedState as _};
+use crate::group::{Outcomes, StoreKind, StreamsState};
 
 const CLIENT: u64 = 7;
 
@@ -96,20 +96,24 @@ fn file(dir: &std::path::Path) -> StreamsState {
     StreamsState::open(store, StoreKind::Fixed, Arc::default()).unwrap()
 }
 
+fn outcomes(results: Vec<ApplyResult>) -> Vec<Outcomes> {
+    results.into_iter().map(|result| result.downcast().unwrap()).collect()
+}
+
 #[test]
 fn a_proposal_that_comes_twice_in_one_piece_is_applied_once() {
     for open in [redb, file] {
         let dir = tempfile::tempdir().unwrap();
         let machine = open(dir.path());
         let piece = vec![entry(0, ""), entry(1, "a"), entry(2, "b"), entry(1, "a"), entry(1, "a")];
-        let responses = machine.apply(piece, position(5)).unwrap();
+        let responses = outcomes(machine.apply(piece, position(5)).unwrap());
         assert_eq!(text(&machine), "ab");
-        assert!(matches!(&responses[1], ApplyResult::Streams(outcomes) if outcomes[0].is_some()));
+        assert!(responses[1][0].is_some());
         assert_eq!(responses[3], responses[1]);
         assert_eq!(responses[4], responses[1]);
-        let responses = machine.apply(vec![entry(2, "b")], position(6)).unwrap();
+        let responses = outcomes(machine.apply(vec![entry(2, "b")], position(6)).unwrap());
         assert_eq!(text(&machine), "ab");
-        assert!(matches!(&responses[0], ApplyResult::Streams(outcomes) if outcomes[0].is_some()));
+        assert!(responses[0][0].is_some());
     }
 }
 
@@ -125,7 +129,7 @@ fn a_proposal_that_comes_again_after_a_crash_is_not_applied_again() {
     drop(machine);
     let machine = file(dir.path());
     assert_eq!(machine.position().unwrap(), position(3));
-    let responses = machine.apply(vec![entry(2, "b"), entry(3, "c")], position(5)).unwrap();
+    let responses = outcomes(machine.apply(vec![entry(2, "b"), entry(3, "c")], position(5)).unwrap());
     assert_eq!(text(&machine), "abc");
-    assert_eq!(responses[0], ApplyResult::Streams(vec![None]));
+    assert_eq!(responses[0], [None]);
 }

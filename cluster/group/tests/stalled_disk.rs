@@ -6,16 +6,15 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::timeout;
+use weir_consensus::peer::{Addresses, Network, Peers};
+use weir_consensus::raft::testing::write_unless;
+use weir_consensus::raft::{RaftSettings, Replica, ReplicaOptions};
 use weir_journal::{Journal, RealDisk};
 use weir_protocol::StreamName;
 use weir_storage::{MemoryStorage, Op};
 
 use super::remote::{CLUSTER, PATIENCE, context, journal_options};
 use crate::group::{Group, LocalReplica, StoreKind, StreamsState};
-use crate::peer::{Addresses, Peers};
-use crate::platform::Network;
-use crate::raft::tests::stalled_disk::write_unless;
-use crate::raft::{RaftSettings, Replica, ReplicaOptions};
 
 /// A journal that writes nothing while `is_stalled` is set.
 fn open_journal(dir: &std::path::Path, is_stalled: &Arc<Mutex<bool>>) -> Arc<Journal> {

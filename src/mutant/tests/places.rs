@@ -10,11 +10,11 @@ use crate::absent::workspace;
 /// Each bug's file, and how often the file names the bug.
 const PLACES: [(&str, &str, usize); 26] = [
     ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 1),
-    ("AnswerBeforeQuorum", "cluster/raft/network.rs", 1),
+    ("AnswerBeforeQuorum", "cluster/consensus/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/group/read.rs", 1),
     ("ForgetProducers", "src/storage/redb/export.rs", 1),
     ("ReuseReplicaId", "cluster/meta/apply/nodes.rs", 1),
-    ("DropLastOnTruncate", "cluster/raft/log_store.rs", 2),
+    ("DropLastOnTruncate", "cluster/consensus/raft/log_store.rs", 2),
     ("SkipRowInSnapshot", "src/storage/redb/export.rs", 1),
     ("SkipRowInSnapshot", "src/storage/redb/chunk.rs", 1),
     ("SkipVerification", "src/storage/redb/internals/pages.rs", 1),

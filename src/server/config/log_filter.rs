@@ -7,9 +7,11 @@ use tracing_subscriber::EnvFilter;
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
 /// Weir's crates, without the prefix `weir_`.
-const OWN_CRATES: [&str; 14] = [
+const OWN_CRATES: [&str; 16] = [
     "auth",
+    "bucket",
     "cluster",
+    "consensus",
     "console",
     "http",
     "journal",
@@ -80,6 +82,36 @@ fn is_package(name: &str) -> bool {
     }
 }
 
+/// Modules that log, and have moved since a release: the earlier name, and the present one.
+const MOVED: &[(&str, &str)] = &[
+    ("weir_cluster::peer", "weir_consensus::peer"),
+    ("weir_cluster::raft", "weir_consensus::raft"),
+];
+
+/// Repeats the directives that cover a [`MOVED`] module for its present name, unless the filter was written for that.
+pub(crate) fn with_moved_modules(log_filter: &str) -> String {
+    let split = log_filter.split(',');
+    let mut directives = Vec::from_iter(split.filter_map(|text| Some(text.split_at(text.find(['=', '['])?))));
+    // Of two directives for one module, the last one counts. That must be the more specific one.
+    directives.sort_by_key(|(module, _)| module.len());
+    let mut filter = log_filter.to_owned();
+    for (earlier, present) in MOVED {
+        let names_present = |module: &str| present.starts_with(module) && !earlier.starts_with(module);
+        if directives.iter().any(|(module, _)| names_present(module)) {
+            continue;
+        }
+        for (module, rest) in directives.iter().filter(|(module, _)| !module.is_empty()) {
+            if let Some(inside) = module
+                .strip_prefix(earlier)
+                .or(earlier.starts_with(module).then_some(""))
+            {
+                filter = format!("{filter},{present}{inside}{rest}");
+            }
+        }
+    }
+    filter
+}
+
 /// Libraries that log routine events, with the level that leaves those out: openraft has several lines for every election,
 /// and `object_store` one for every retry.
 const NOISY: [(&str, &str); 2] = [("openraft", "error"), ("object_store", "warn")];
@@ -125,6 +157,31 @@ mod tests {
             "http:=debug",
         ] {
             assert_eq!(read(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn directives_follow_a_module_that_has_moved() {
+        for (filter, expected) in [
+            ("info,weir_http=debug", None),
+            ("weir_cluster=debug", Some("weir_consensus::raft=debug")),
+            (
+                "weir_cluster::raft::serve=trace",
+                Some("weir_consensus::raft::serve=trace"),
+            ),
+            (
+                "weir_cluster::raft=off,weir_cluster=debug",
+                Some("weir_consensus::raft=off"),
+            ),
+            ("weir_cluster::peer=debug", None),
+            ("weir_cluster=debug,weir_consensus=trace", None),
+        ] {
+            let followed = with_moved_modules(filter);
+            assert!(followed.starts_with(filter) && EnvFilter::try_new(&followed).is_ok());
+            let last = followed
+                .split(',')
+                .rfind(|text| text.starts_with("weir_consensus::raft"));
+            assert_eq!(last, expected, "{filter}");
         }
     }
 

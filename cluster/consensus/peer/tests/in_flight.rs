@@ -11,10 +11,10 @@ use tokio::time::timeout;
 use weir_proto::peer::Frame;
 
 use crate::limits::{MAX_FRAMES_UNDER_WAY, MAX_READS_UNDER_WAY};
+use crate::peer::Network;
 use crate::peer::link::{Introduction, Link};
 use crate::peer::method::{CallError, Method, Status, TrafficClass};
 use crate::peer::server::{Dispatch, Incoming, Reply, serve};
-use crate::platform::Network;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

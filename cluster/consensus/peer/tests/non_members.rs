@@ -8,10 +8,10 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use weir_proto::peer::Frame;
 
+use crate::peer::Network;
 use crate::peer::link::{Introduction, Link};
 use crate::peer::method::{CallError, Method, Status, TrafficClass};
 use crate::peer::server::{Dispatch, Incoming, Reply, serve};
-use crate::platform::Network;
 use crate::version::{Compatibility, Versions};
 
 /// Responds to everything.

@@ -15,12 +15,12 @@ use weir_journal::{Journal, ReplicaKey};
 use weir_proto::entry;
 use weir_proto::peer::Frame;
 use weir_proto::raft as pb;
-use weir_storage::MemoryStorage;
 
+use super::full_disk::Counter;
 use super::initial_members::open_journal;
-use crate::group::{StoreKind, StreamsState};
-use crate::peer::{Addresses, Dispatch, Incoming, Method, Peers, Reply, Status, TrafficClass, serve};
-use crate::platform::{Network, PeerListener};
+use crate::peer::{
+    Addresses, Dispatch, Incoming, Method, Network, PeerListener, Peers, Reply, Status, TrafficClass, serve,
+};
 use crate::raft::{RaftSettings, Replica, ReplicaOptions};
 
 pub(super) const CLUSTER: &str = "a cluster";
@@ -167,7 +167,6 @@ pub(super) async fn open_calm(journal: Arc<Journal>, addresses: Addresses) -> Ar
 
 /// As [`open_calm`], for any of the three.
 pub(super) async fn open_calm_as(replica: u64, journal: Arc<Journal>, addresses: Addresses) -> Arc<Replica> {
-    let machine = StreamsState::open(Arc::new(MemoryStorage::new()), StoreKind::Fixed, Arc::default()).unwrap();
     let opened = Replica::open(ReplicaOptions {
         group: KEY.group,
         replica,
@@ -179,7 +178,7 @@ pub(super) async fn open_calm_as(replica: u64, journal: Arc<Journal>, addresses:
             Network::Tcp,
             Arc::default(),
         )),
-        machine: Arc::new(machine),
+        machine: Arc::new(Counter::default()),
         settings: RaftSettings {
             heartbeat: PATIENCE,
             election_timeout: PATIENCE * 3,

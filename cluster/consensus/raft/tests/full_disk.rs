@@ -11,7 +11,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::time::timeout;
-use weir_proto::entry;
+use weir_proto::{entry, raft as pb};
 
 use super::confirmation::{KEY, PATIENCE};
 use super::initial_members::open_journal;
@@ -26,6 +26,17 @@ use crate::raft::{
 pub(crate) struct Counter {
     position: Mutex<Position>,
     pub(super) is_full: Arc<AtomicBool>,
+    pub(super) came_by_snapshot: bool,
+}
+
+impl Counter {
+    /// A state that has come to entry `index`.
+    pub(super) fn at(index: u64) -> Self {
+        let leader = Some(pb::LeaderId { term: 1, replica: 1 });
+        let counter = Self::default();
+        counter.position.lock().log_id = Some(pb::LogId { leader, index });
+        counter
+    }
 }
 
 /// Takes any bytes for a snapshot.
@@ -54,7 +65,7 @@ impl ReplicatedState for Counter {
 
     fn apply(&self, entries: Vec<LogEntry>, position: Position) -> io::Result<Vec<ApplyResult>> {
         *self.position.lock() = position;
-        Ok(entries.iter().map(|_| ApplyResult::Nothing).collect())
+        Ok(entries.iter().map(|_| ApplyResult::nothing()).collect())
     }
 
     fn begin_checkpoint(&self, _log_end: u64) -> io::Result<PendingCheckpoint> {
@@ -69,7 +80,7 @@ impl ReplicatedState for Counter {
     }
 
     fn came_by_snapshot(&self) -> bool {
-        false
+        self.came_by_snapshot
     }
 
     fn state_hash(&self) -> io::Result<StateHash> {

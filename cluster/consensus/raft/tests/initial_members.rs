@@ -9,11 +9,10 @@ use prost::Message as _;
 use tempfile::TempDir;
 use weir_journal::{Identity, Journal, LogId, MIN_SEGMENT_BYTES, Options, RealDisk, ReplicaKey};
 use weir_proto::raft as pb;
-use weir_storage::MemoryStorage;
 
 use super::confirmation::PATIENCE;
+use super::full_disk::Counter;
 use super::no_peers;
-use crate::group::{StoreKind, StreamsState};
 use crate::raft::{RaftSettings, Replica, ReplicaOptions, ReplicaStatus};
 
 pub(crate) const KEY: ReplicaKey = ReplicaKey { group: 1, replica: 5 };
@@ -30,13 +29,12 @@ pub(crate) fn open_journal(dir: &TempDir) -> Arc<Journal> {
 
 /// Opens the second of three initial members, or a replica that is not one.
 pub(crate) async fn open(journal: &Arc<Journal>, is_first: bool) -> Arc<Replica> {
-    let machine = StreamsState::open(Arc::new(MemoryStorage::new()), StoreKind::Fixed, Arc::default()).unwrap();
     let opened = Replica::open(ReplicaOptions {
         group: KEY.group,
         replica: KEY.replica,
         journal: Arc::clone(journal),
         peers: no_peers(2),
-        machine: Arc::new(machine),
+        machine: Arc::new(Counter::default()),
         // No election is due during a test.
         settings: RaftSettings {
             heartbeat: PATIENCE,

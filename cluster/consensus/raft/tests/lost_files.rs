@@ -2,16 +2,12 @@
 
 use std::sync::Arc;
 
-use prost::Message as _;
 use tempfile::TempDir;
 use weir_journal::{Entry, Identity, Journal, LogId, MIN_SEGMENT_BYTES, Options, RealDisk, ReplicaKey};
-use weir_proto::raft as pb;
-use weir_storage::{Batch, RealFiles, RedbOptions, RedbStorage, Storage as _};
 
+use super::full_disk::Counter;
 use super::no_peers;
-use crate::group::{StoreKind, StreamsState};
-use crate::raft::RaftSettings;
-use crate::raft::{Replica, ReplicaOptions, SnapshotMark};
+use crate::raft::{RaftSettings, Replica, ReplicaOptions};
 
 const KEY: ReplicaKey = ReplicaKey { group: 1, replica: 1 };
 
@@ -19,26 +15,8 @@ fn id(index: u64) -> LogId {
     LogId::new(1, 1, index)
 }
 
-/// The streams of a replica whose state has come to entry `index`.
-pub(crate) fn machine_at(options: RedbOptions, index: u64) -> StreamsState {
-    let store = RedbStorage::open(&options).unwrap();
-    let leader = Some(pb::LeaderId { term: 1, replica: 1 });
-    let applied = pb::Applied {
-        log_id: Some(pb::LogId { leader, index }),
-        ..pb::Applied::default()
-    };
-    let batch = Batch {
-        commands: Vec::new(),
-        applied: Some(applied.encode_to_vec().into()),
-        durable: true,
-    };
-    store.apply(batch).unwrap();
-    let kind = StoreKind::Redb(options, Arc::new(RealFiles));
-    StreamsState::open(Arc::new(store), kind, Arc::default()).unwrap()
-}
-
 /// Opens a replica whose state has come to entry 5, after `change` is made to its log.
-async fn open(dir: &TempDir, change: impl FnOnce(&Journal)) -> Result<Arc<Replica>, String> {
+async fn open(dir: &TempDir, came_by_snapshot: bool, change: impl FnOnce(&Journal)) -> Result<Arc<Replica>, String> {
     let mut options = Options::new(Identity {
         cluster: [1; 16],
         node: [2; 16],
@@ -46,12 +24,8 @@ async fn open(dir: &TempDir, change: impl FnOnce(&Journal)) -> Result<Arc<Replic
     options.segment_bytes = MIN_SEGMENT_BYTES;
     let (journal, _) = Journal::open(&dir.path().join("journal"), options, Arc::new(RealDisk)).unwrap();
     change(&journal);
-    let options = RedbOptions {
-        path: dir.path().join("streams.redb"),
-        cache_bytes: 1 << 20,
-        waits_for_space: true,
-    };
-    let machine = machine_at(options, 5);
+    let mut machine = Counter::at(5);
+    machine.came_by_snapshot = came_by_snapshot;
     let opened = Replica::open(ReplicaOptions {
         group: KEY.group,
         replica: KEY.replica,
@@ -78,20 +52,16 @@ fn append(journal: &Journal, last: u64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_state_ahead_of_its_log_is_refused_unless_it_came_by_snapshot() {
     let dir = tempfile::tempdir().unwrap();
-    let refused = open(&dir, |journal| append(journal, 4)).await;
+    let refused = open(&dir, false, |journal| append(journal, 4)).await;
     assert!(refused.is_err_and(|error| error.contains("its log ends with entry 4")));
-    SnapshotMark::at(dir.path().join("streams.snapshot"))
-        .unwrap()
-        .set()
-        .unwrap();
-    let opened = open(&dir, |_| {}).await;
+    let opened = open(&dir, true, |_| {}).await;
     assert!(opened.is_ok(), "{:?}", opened.err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_state_behind_its_log_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let refused = open(&dir, |journal| {
+    let refused = open(&dir, false, |journal| {
         append(journal, 9);
         journal.purge(KEY, id(6), Box::new(|_| {})).unwrap();
     });
@@ -105,7 +75,7 @@ async fn a_state_behind_its_log_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_state_within_its_log_is_taken() {
     let dir = tempfile::tempdir().unwrap();
-    let opened = open(&dir, |journal| {
+    let opened = open(&dir, false, |journal| {
         append(journal, 9);
         journal.purge(KEY, id(5), Box::new(|_| {})).unwrap();
     });
@@ -117,15 +87,11 @@ async fn a_state_within_its_log_is_taken() {
 async fn a_copied_state_keeps_the_log_unless_that_has_another_entry_at_its_position() {
     for (term, bounds) in [(1, (0, 9)), (0, (5, 5)), (2, (5, 5))] {
         let dir = tempfile::tempdir().unwrap();
-        SnapshotMark::at(dir.path().join("streams.snapshot"))
-            .unwrap()
-            .set()
-            .unwrap();
         let entry = |index| Entry {
             id: LogId::new(term, 1, index),
             payload: bytes::Bytes::from_static(&[0]),
         };
-        let opened = open(&dir, |journal| {
+        let opened = open(&dir, true, |journal| {
             journal
                 .append(KEY, (0..=9).map(entry).collect(), Box::new(|_| {}))
                 .unwrap()

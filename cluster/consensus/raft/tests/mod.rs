@@ -1,23 +1,21 @@
-//! Tests of replicas with simulated peers, lost files, full or stalled disks, and openraft's storage suite.
+//! Tests of replicas with simulated peers, lost files, and full or stalled disks.
 
 mod budget;
 mod confirmation;
 pub(super) mod full_disk;
 pub(super) mod initial_members;
 mod large_entries;
-pub(crate) mod lost_files;
-mod openraft_suite;
+mod lost_files;
 mod read_index;
 mod rounds;
 mod skipped_snapshot;
-pub(crate) mod stalled_disk;
+mod stalled_disk;
 mod trio;
 mod two_snapshots;
 
 use std::sync::Arc;
 
-use crate::peer::Peers;
-use crate::platform::Network;
+use crate::peer::{Network, Peers};
 
 /// The peers of a node that knows no other.
 fn no_peers(node: u64) -> Arc<Peers> {

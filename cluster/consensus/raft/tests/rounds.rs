@@ -8,9 +8,14 @@ use tokio::time::timeout;
 use weir_proto::entry::Batch;
 
 use super::trio::{Trio, soon};
-use crate::background::Supervisor;
 use crate::peer::Status;
 use crate::raft::{Replica, Rounds, WriteError};
+
+fn start_rounds() -> Rounds {
+    let (rounds, task) = Rounds::new();
+    tokio::spawn(task);
+    rounds
+}
 
 async fn write(replica: &Replica, rounds: &Rounds, entries: usize) -> Result<(), WriteError> {
     for _ in 0..entries {
@@ -21,7 +26,7 @@ async fn write(replica: &Replica, rounds: &Rounds, entries: usize) -> Result<(),
 
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_apply_the_end_of_a_burst_without_a_heartbeat() {
-    let (trio, rounds) = (Trio::start().await, Rounds::start(&Supervisor::default()));
+    let (trio, rounds) = (Trio::start().await, start_rounds());
     for burst in 1..=5 {
         soon(try_join_all((0..8).map(|_| write(&trio.replicas[0], &rounds, 5))))
             .await
@@ -50,11 +55,7 @@ async fn a_commit_index_waits_only_while_entries_are_expected() {
 
 #[tokio::test]
 async fn a_group_without_a_quorum_does_not_stop_the_others() {
-    let (stuck, healthy, rounds) = (
-        Trio::start().await,
-        Trio::start().await,
-        Rounds::start(&Supervisor::default()),
-    );
+    let (stuck, healthy, rounds) = (Trio::start().await, Trio::start().await, start_rounds());
     stuck.filter(|_, _| Some(Status::Unavailable));
     tokio::select! {
         biased;

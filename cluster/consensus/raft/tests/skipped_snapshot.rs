@@ -2,9 +2,11 @@
 //! because the leader counts the acknowledgement.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use parking_lot::Mutex;
@@ -12,18 +14,14 @@ use prost::Message as _;
 use tokio::time::timeout;
 use weir_journal::{Identity, Journal, MIN_SEGMENT_BYTES, Options, RealDisk};
 use weir_proto::raft as pb;
-use weir_storage::{RealFiles, RedbOptions, RedbStorage};
 
 use super::confirmation::{CLUSTER, KEY, PATIENCE};
-use super::lost_files::machine_at;
-use super::stalled_disk::write_unless;
-use crate::group::{StoreKind, StreamsState};
-use crate::peer::{Method, Peers, Status};
-use crate::platform::Network;
-use crate::raft::encode;
+use super::full_disk::Counter;
+use crate::peer::{Method, Network, Peers, Status};
 use crate::raft::snapshot::SnapshotSender;
+use crate::raft::testing::write_unless;
 use crate::raft::types::{SnapshotMeta, Vote};
-use crate::raft::{RaftSettings, Replica, ReplicaOptions, ReplicatedState as _};
+use crate::raft::{RaftSettings, Replica, ReplicaOptions, SnapshotSource, encode};
 
 /// The last entry that is appended, committed, and in the snapshot.
 const LAST: u64 = 8;
@@ -33,11 +31,11 @@ fn log_id(index: u64) -> Option<pb::LogId> {
     Some(pb::LogId { leader, index })
 }
 
-fn store(dir: &tempfile::TempDir, name: &str) -> RedbOptions {
-    RedbOptions {
-        path: dir.path().join(name),
-        cache_bytes: 1 << 20,
-        waits_for_space: true,
+struct OneChunk;
+
+impl SnapshotSource for OneChunk {
+    fn chunk(&self, _cursor: &Bytes, _max_bytes: usize) -> io::Result<(Bytes, Option<Bytes>)> {
+        Ok((Bytes::from_static(b"the state"), None))
     }
 }
 
@@ -53,10 +51,6 @@ async fn a_snapshot_of_entries_that_are_not_durable_yet_is_not_acknowledged() {
     let (journal, _, stepper) = opened.unwrap();
     let is_stalled = Arc::new(Mutex::new(false));
     let journal = write_unless(&is_stalled, journal, stepper);
-    let own = store(&dir, "own.redb");
-    let streams = RedbStorage::open(&own).unwrap();
-    let kind = StoreKind::Redb(own, Arc::new(RealFiles));
-    let machine = StreamsState::open(Arc::new(streams), kind, Arc::default()).unwrap();
     let replica = Replica::open(ReplicaOptions {
         group: KEY.group,
         replica: KEY.replica,
@@ -68,7 +62,7 @@ async fn a_snapshot_of_entries_that_are_not_durable_yet_is_not_acknowledged() {
             Network::Tcp,
             Arc::default(),
         )),
-        machine: Arc::new(machine),
+        machine: Arc::new(Counter::default()),
         settings: RaftSettings {
             heartbeat: PATIENCE,
             election_timeout: PATIENCE * 3,
@@ -91,7 +85,7 @@ async fn a_snapshot_of_entries_that_are_not_durable_yet_is_not_acknowledged() {
     let entry = |index| {
         let entry = pb::Entry {
             log_id: log_id(index),
-            payload: bytes::Bytes::from_static(&[0]),
+            payload: Bytes::from_static(&[0]),
         };
         encode::entry_from_pb(entry).unwrap()
     };
@@ -115,14 +109,13 @@ async fn a_snapshot_of_entries_that_are_not_durable_yet_is_not_acknowledged() {
     };
     timeout(PATIENCE, committed).await.unwrap();
 
-    let (_, source) = machine_at(store(&dir, "leader.redb"), LAST).snapshot().unwrap();
     let meta = SnapshotMeta {
         last_log_id: encode::maybe_log_id(log_id(LAST).as_ref()).unwrap(),
         last_membership: encode::stored_from_pb(&pb::StoredMembership::default()).unwrap(),
     };
     let receiver = Arc::clone(&replica);
     let mut sent = tokio::spawn(async move {
-        let mut sending = SnapshotSender::new(&vote, &meta, source);
+        let mut sending = SnapshotSender::new(&vote, &meta, Arc::new(OneChunk));
         loop {
             let chunk = sending.chunk().await.unwrap();
             let (status, reply) = receiver.handle(Method::Snapshot, chunk.encode_to_vec().into()).await;

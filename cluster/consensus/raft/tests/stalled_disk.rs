@@ -11,15 +11,15 @@ use prost::Message as _;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use weir_journal::{Identity, Journal, MIN_SEGMENT_BYTES, Options, RealDisk, Stepper};
+use weir_journal::{Identity, Journal, MIN_SEGMENT_BYTES, Options, RealDisk};
 use weir_proto::peer::Frame;
 use weir_proto::raft as pb;
 
 use super::confirmation::{CLUSTER, KEY, PATIENCE, open_calm};
 use crate::peer::{
-    Address, Addresses, CallError, Dispatch, Incoming, Method, Peers, Reply, Status, TrafficClass, serve,
+    Address, Addresses, CallError, Dispatch, Incoming, Method, Network, Peers, Reply, Status, TrafficClass, serve,
 };
-use crate::platform::Network;
+use crate::raft::testing::write_unless;
 use crate::raft::{Appends, Replica};
 
 /// A node with one replica.
@@ -46,25 +46,6 @@ impl Incoming for Stream {
             _ => drop(tokio::spawn(reply.send(Status::Done, Bytes::new()))),
         }
     }
-}
-
-/// Runs a journal's writer until the journal is dropped, except while `is_stalled` is set. It writes under the lock, so no
-/// write is under way once a test has set it.
-pub(crate) fn write_unless(is_stalled: &Arc<Mutex<bool>>, journal: Journal, mut stepper: Stepper) -> Arc<Journal> {
-    let (stalled, journal) = (Arc::clone(is_stalled), Arc::new(journal));
-    let end = Arc::downgrade(&journal);
-    std::thread::spawn(move || {
-        while end.upgrade().is_some() {
-            let is_stalled = stalled.lock();
-            if !*is_stalled {
-                stepper.write();
-                stepper.prepare();
-            }
-            drop(is_stalled);
-            std::thread::sleep(Duration::from_millis(1));
-        }
-    });
-    journal
 }
 
 /// An append request from the leader, replica 2.
