@@ -8,7 +8,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::timeout;
 
 use super::Admin;
-use crate::control::group_status;
+use crate::replicas::calls::group_status;
 
 /// How long this node may take to apply what a voter has. That may never happen, if the entries were not committed.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `status` | the status of the cluster, its nodes and its groups |
 //! | `health` | unhealthy replicas, warnings, scrubs |
+//! | `report` | this node's measurements, for its metrics |
 //! | `erase` | erasing deleted data now |
 //! | `retention` | policies and usage |
 //! | `tier` | the cold tier's status; recalling its payload |
@@ -16,6 +17,7 @@ mod erase;
 mod freshness;
 mod health;
 mod readiness;
+mod report;
 mod retention;
 mod shutdown;
 mod status;
@@ -36,22 +38,22 @@ use weir_consensus::raft::ReplicatedState;
 use weir_meta::{GroupId, MetaCommand, MetaError, MetaOutcome, MetaState, NodeId, TOKENS_VERSION};
 use weir_subscription::{Code, Subscriptions};
 
+use crate::control::{CommandError, Commands, FailureDetector, MetaGroupState, UpgradeError, Upgrader};
+use crate::group::Ailment;
+use crate::replicas::ReplicaManager;
+use crate::replicas::calls::transfer_leadership;
+use crate::tier::Tier;
+use crate::{backup, fork};
+
 pub use erase::{ErasureProgress, NodeErasure};
 pub use health::{Health, NodeScrub, RepairReport, ReplicaProblem};
 pub use readiness::NotReady;
+pub use report::{ReplicaReport, Report};
 pub use status::{ClusterStatus, GroupStatus, NodeStatus, ReplicaLine, SurveyedNode};
 pub use tier::TierStatus;
-pub(crate) use tier_repair::LOSS_ADVICE;
-pub use tier_repair::{LostPage, LostRange, LostStream, TierCheck};
+pub use tier_repair::{LostPage, TierCheck};
 
-use crate::backup;
-use crate::control::{
-    CommandError, Commands, MetaGroupState, ReplicaManager, UpgradeError, Upgrader, transfer_leadership,
-};
-use crate::failure_detector::FailureDetector;
-use crate::group::{Ailment, Group};
 use crate::repair::Repairs;
-use crate::report::Report;
 use crate::subscription::{NextKey, Service};
 
 /// The admin interface of a node. Every node reports on the whole cluster.
@@ -64,6 +66,7 @@ pub struct Admin {
     upgrader: Arc<Upgrader>,
     subscriptions: Arc<Service>,
     pub(crate) repairs: Arc<Repairs>,
+    pub(crate) tier: Arc<Tier>,
     node: NodeId,
     /// Held while a state is hashed. One hash at a time is enough load.
     hashing: Arc<tokio::sync::Mutex<()>>,
@@ -117,7 +120,7 @@ impl Admin {
         subscriptions: Arc<Service>,
         repairs: Arc<Repairs>,
     ) -> Self {
-        let node = NodeId(manager.context().node);
+        let (node, tier) = (NodeId(manager.context().node), Arc::clone(&repairs.tier));
         let failure_detector = FailureDetector {
             commands: Arc::downgrade(&commands),
             machine: Arc::downgrade(&machine),
@@ -136,6 +139,7 @@ impl Admin {
             upgrader,
             subscriptions,
             repairs,
+            tier,
             node,
             hashing: Arc::default(),
             asking: Arc::default(),
@@ -149,7 +153,12 @@ impl Admin {
     /// This node's own view, for its metrics. Sends no requests.
     #[must_use]
     pub fn report(&self) -> Report {
-        Report::new(&self.state(), self.commands.replica(), &self.manager)
+        Report::new(
+            &self.state(),
+            self.commands.replica(),
+            &self.manager,
+            &self.subscriptions,
+        )
     }
 
     /// The control plane's state on this node, and every later one.
@@ -287,8 +296,8 @@ impl Admin {
         let known = self.manager.group(group).filter(|group| group.local().is_some());
         let unknown = || AdminError::Unknown(format!("there is no replica of group {group} on this node"));
         let known = known.ok_or_else(unknown)?;
-        Group::await_releases(self.manager.groups()).await;
-        let mut export = tier_repair::export(Arc::clone(&known)).boxed();
+        fork::await_releases(self.manager.groups()).await;
+        let mut export = tier_repair::export(Arc::clone(&self.tier), Arc::clone(&known)).boxed();
         let patience = if known.rules().has_bucket_state() {
             BACKUP_PATIENCE
         } else {
@@ -304,7 +313,7 @@ impl Admin {
             &cluster.unwrap_or_default(),
             known,
             export,
-            self.manager.context(),
+            Arc::clone(&self.tier),
         ))
     }
 

@@ -8,10 +8,10 @@ use weir_consensus::raft::Replica;
 use weir_journal::Stats;
 use weir_meta::MetaState;
 use weir_storage::DiskUsage;
-use weir_subscription::Condition;
 
-use crate::control::ReplicaManager;
-use crate::failure_detector::leading_node;
+use crate::control::leading_node;
+use crate::replicas::ReplicaManager;
+use crate::subscription::Service;
 
 /// A node's current measurements.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl ReplicaReport {
 }
 
 impl Report {
-    pub(crate) fn new(state: &MetaState, meta: &Replica, manager: &ReplicaManager) -> Self {
+    pub(crate) fn new(state: &MetaState, meta: &Replica, manager: &ReplicaManager, subscriptions: &Service) -> Self {
         let mut nodes = BTreeMap::new();
         for info in state.nodes().values() {
             *nodes.entry(info.state.to_string()).or_default() += 1;
@@ -89,10 +89,6 @@ impl Report {
         let replicas = local
             .iter()
             .map(|(group, local)| ReplicaReport::new(group.id(), &local.replica, peers));
-        let mut subscriptions: BTreeMap<_, _> = Condition::ALL.iter().map(|each| (each.name(), 0)).collect();
-        for (condition, count) in groups.iter().flat_map(|group| group.conditions()) {
-            *subscriptions.entry(condition).or_default() += count;
-        }
         let mut stores = DiskUsage::default();
         for usage in local
             .iter()
@@ -112,7 +108,7 @@ impl Report {
             journal: manager.context().journal.stats(),
             stores,
             free_bytes: manager.context().disk.free_bytes(),
-            subscriptions,
+            subscriptions: subscriptions.conditions(),
             refuses_writes: local.iter().any(|(group, _)| !group.has_space()),
         }
     }

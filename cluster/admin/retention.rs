@@ -5,7 +5,7 @@ use weir_storage::retention::{Policy, PolicySet, PolicyState, Usage, UsageQuery}
 
 use super::{Admin, AdminError};
 use crate::limits::MAX_POLICIES;
-use crate::retention::Copies;
+use crate::retention::{self, Copies};
 
 impl From<Fault> for AdminError {
     fn from(fault: Fault) -> Self {
@@ -104,7 +104,7 @@ impl Admin {
         // One page at a time, so that clients' reads keep their threads.
         for group in router.groups() {
             loop {
-                let mut page = group.usage(&query).await?;
+                let mut page = retention::usage(&group, &query).await?;
                 query.after = page.next.take();
                 usage.merge(page, ranked);
                 if query.after.is_none() {

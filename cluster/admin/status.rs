@@ -9,7 +9,8 @@ use weir_meta::plan::{meta_voters, next_moves, rebalance_moves};
 use weir_meta::{GroupId, MetaState, NodeId, NodeState};
 
 use super::Admin;
-use crate::control::{group_status, in_use};
+use crate::control::{NodeHealth as _, in_use};
+use crate::replicas::calls::group_status;
 
 /// Status of the whole cluster.
 #[derive(Debug, Clone, Serialize)]

@@ -9,9 +9,9 @@ use weir_proto::control::{self as pb, tier_report::Disk};
 use weir_storage::RulesVersion;
 use weir_storage::tier::Command;
 
-use super::{Admin, AdminError, LOSS_ADVICE, LostStream};
+use super::{Admin, AdminError};
 use crate::group::Group;
-use crate::tier::Location;
+use crate::tier::{LOSS_ADVICE, Location, LostStream, propose_tier};
 
 const NEEDS_VERSION: &str = "the cold tier needs cluster version 5: finish the upgrade";
 
@@ -124,7 +124,7 @@ impl TierStatus {
 
 impl Admin {
     fn own_tier_report(&self) -> BTreeMap<u64, pb::TierReport> {
-        let report = self.manager.context().tier.report();
+        let report = self.tier.report();
         report.map(|report| (self.node.0, report)).into_iter().collect()
     }
 
@@ -132,7 +132,7 @@ impl Admin {
     /// node has a bucket or needs one.
     #[must_use]
     pub fn tier(&self) -> Option<TierStatus> {
-        let (reports, nodes) = self.manager.context().tier.reports();
+        let (reports, nodes) = self.tier.reports();
         let mut status = TierStatus::of(&reports, |_| true)?;
         if let Some(url) = Location::of(&reports, nodes).url() {
             status.url.clone_from(url);
@@ -147,7 +147,7 @@ impl Admin {
     }
 
     pub(super) fn tier_warnings(&self) -> Vec<String> {
-        let (reports, count) = self.manager.context().tier.reports();
+        let (reports, count) = self.tier.reports();
         let Some(status) = TierStatus::of(&reports, |_| true) else {
             return Vec::new();
         };
@@ -203,15 +203,7 @@ impl Admin {
         if !self.has_tier_version() {
             return Err(AdminError::Impossible(NEEDS_VERSION.to_owned()));
         }
-        if self
-            .manager
-            .context()
-            .tier
-            .reports()
-            .0
-            .values()
-            .all(|report| report.url.is_empty())
-        {
+        if self.tier.reports().0.values().all(|report| report.url.is_empty()) {
             return Err(AdminError::Impossible("no node has a tier_url".to_owned()));
         }
         let switch = |group: Arc<Group>| async move {
@@ -219,7 +211,7 @@ impl Admin {
                 set_recalls: Some(recalls),
                 ..Command::default()
             };
-            let switched = group.propose_tier(command).await;
+            let switched = propose_tier(&group, command).await;
             switched.map_err(|fault| AdminError::Unavailable(format!("group {}: {fault}", group.id())))
         };
         try_join_all(self.manager.groups().into_iter().map(switch))

@@ -5,48 +5,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use serde::Serialize;
-use weir_proto::control as pb;
-use weir_protocol::{Fault, Offset, StreamName};
+use weir_protocol::{Fault, StreamName};
 use weir_storage::tier::{self, ObjectId, Update};
 use weir_storage::{Export, RulesVersion};
 
 use super::{Admin, AdminError};
 use crate::backup::LostBlock;
 use crate::group::Group;
-use crate::tier::{GroupTier, TierError, losses, lost_to_pb};
-
-pub(crate) const LOSS_ADVICE: &str = "run `weir cluster tier repair --from BACKUP`, or delete or trim what is lost";
+use crate::retention::free_unpinned;
+use crate::tier::{GroupTier, LOSS_ADVICE, LostStream, Tier, TierError, losses, lost_to_pb, propose_bucket};
 
 const NEEDS_VERSION: &str = "this needs cluster version 6: finish the upgrade";
 
 /// How many blocks a page of [`Admin::lost_blocks`] has.
 const PAGE_BLOCKS: usize = 10_000;
-
-/// A stream whose own tiered data is partly lost.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct LostStream {
-    /// Its group.
-    pub group: u64,
-    /// Its name.
-    pub stream: String,
-    /// What is lost.
-    pub ranges: Vec<LostRange>,
-    /// Whether it is deleted, and only kept for its forks.
-    pub deleted: bool,
-    /// Up to eight of the forks that have inherited lost data.
-    pub forks: Vec<String>,
-}
-
-/// Lost bytes of a stream. The offsets may lie within messages.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct LostRange {
-    /// The offset of the first.
-    pub from: String,
-    /// The offset after the last.
-    pub until: String,
-}
 
 /// A page of a group's lost streams.
 #[derive(Debug, Clone, Serialize)]
@@ -68,40 +40,6 @@ pub struct TierCheck {
     pub lost_streams: u64,
     /// Objects of another cluster with the same id, as after a forced new cluster.
     pub unknown_objects: u64,
-}
-
-impl LostStream {
-    pub(crate) fn of(group: u64, lost: pb::LostStream) -> Self {
-        let offset = |position| Offset::new(position).unwrap_or(Offset::MAX).to_string();
-        let range = |pair: &[u64]| LostRange {
-            from: offset(pair[0]),
-            until: offset(pair[1]),
-        };
-        Self {
-            group,
-            stream: lost.name,
-            ranges: lost.ranges.chunks_exact(2).map(range).collect(),
-            deleted: lost.is_deleted,
-            forks: lost.forks,
-        }
-    }
-
-    /// A sentence without the stream's name.
-    pub(crate) fn describe(&self) -> String {
-        let ranges = self
-            .ranges
-            .iter()
-            .map(|range| format!("from offset {} to {}", range.from, range.until));
-        let forks = match (self.forks.as_slice(), self.deleted) {
-            ([], _) => String::new(),
-            (forks, true) => format!(", which is kept for the forks {forks:?}"),
-            (forks, false) => format!(", which the forks {forks:?} have inherited"),
-        };
-        format!(
-            "the bucket has lost the data {}{forks}",
-            Vec::from_iter(ranges).join(" and ")
-        )
-    }
 }
 
 fn failed(group: u64, error: impl Into<TierError>) -> AdminError {
@@ -143,7 +81,7 @@ impl Admin {
 
     fn group_tier(&self, group: u64) -> Result<GroupTier, AdminError> {
         let missing = || AdminError::Impossible(format!("node {} has no tier_url", self.node));
-        GroupTier::of(self.local_group(group)?).ok_or_else(missing)
+        self.tier.of(self.local_group(group)?).ok_or_else(missing)
     }
 
     /// Compares a group's folder in the bucket with its index, and records what is lost or back. Verifies no checksums of other
@@ -227,15 +165,14 @@ impl Admin {
     /// Before cluster version 6, and if no such URL exists. Some groups may have switched; repeating the call is safe.
     pub async fn relocate_tier(&self) -> Result<String, AdminError> {
         self.require_version_6()?;
-        let url = self.manager.context().tier.majority_url().await;
+        let url = self.tier.majority_url().await;
         let url = url.ok_or_else(|| AdminError::Impossible("most nodes must have the same tier_url".to_owned()))?;
         let mut update = Update::default();
         (update.location, update.relocate) = (url.clone(), true);
         let relocate = |group: Arc<Group>| {
             let update = update.clone();
             async move {
-                group
-                    .propose_bucket(update)
+                propose_bucket(&group, update)
                     .await
                     .map_err(|fault| failed(group.id(), fault))
             }
@@ -246,12 +183,12 @@ impl Admin {
 }
 
 /// A view of a group for a backup. Fails if it would lack tiered data.
-pub(super) async fn export(group: Arc<Group>) -> Result<Box<dyn Export>, AdminError> {
+pub(super) async fn export(tier: Arc<Tier>, group: Arc<Group>) -> Result<Box<dyn Export>, AdminError> {
     let id = group.id();
     let unavailable =
         |fault| AdminError::Unavailable(format!("the streams of group {id} cannot be copied now: {fault}"));
-    group.free_unpinned().await.map_err(unavailable)?;
-    let prepared = match GroupTier::of(Arc::clone(&group)) {
+    free_unpinned(&group).await.map_err(unavailable)?;
+    let prepared = match tier.of(Arc::clone(&group)) {
         Some(objects) => objects.prepare_backup().await,
         None => Ok(()),
     };

@@ -18,7 +18,7 @@ use weir_storage::tier::{Command, Object, ObjectId, index_bytes};
 
 use super::frames::{compressed_frame, frame_of};
 use crate::group::Group;
-use crate::tier::{GroupTier, Tier};
+use crate::tier::{Tier, propose_tier};
 
 const MARK: u8 = 0xff;
 
@@ -43,7 +43,7 @@ pub(super) async fn send(
         let id = object.id;
         let Some(data) = tier.client.get(group.id(), *object).await? else {
             // The next attempt then has the intact blocks in a new object, or names the streams that are lost.
-            if let Some(examined) = GroupTier::of(Arc::clone(group)).and_then(|tier| tier.start_examination(id)) {
+            if let Some(examined) = tier.of(Arc::clone(group)).and_then(|tier| tier.start_examination(id)) {
                 let _ = examined.await;
             }
             return Err(io::Error::other(format!("the object {id} is missing or damaged")));
@@ -73,7 +73,7 @@ pub(super) async fn hold(tier: &Tier, group: &Arc<Group>) {
             hold_ms: grace.as_millis() as u64,
             ..Command::default()
         };
-        let _ = group.propose_tier(command).await;
+        let _ = propose_tier(group, command).await;
         sleep(grace / 4).await;
     }
 }

@@ -29,7 +29,8 @@ use super::manifest::{GroupReader, Manifest, failed as file_error};
 use super::subscriptions::Stores;
 use super::tier_copy::{self, TierCopy};
 use super::verify::verify_objects;
-use crate::control::{GROUPS_DIR, Identity, Member, replica_dir, store_file};
+use crate::control::{Identity, Member};
+use crate::replicas::{GROUPS_DIR, replica_dir, store_file};
 
 /// For each store, while it is written.
 const CACHE_BYTES: usize = 16 << 20;
@@ -210,7 +211,7 @@ fn fill(
 
     let tokens = manifest.tokens.iter().cloned();
     identity.restored = tokens.map(|token| token.command().encode()).collect();
-    identity.restored.insert(0, crate::epoch::new_epoch().encode());
+    identity.restored.insert(0, crate::streams::new_epoch().encode());
     identity.member = Some(Member {
         cluster: bootstrap.cluster,
         node: NODE,

@@ -23,8 +23,9 @@ use weir_storage::Export;
 use super::frames::{compressed_frame, filler, frame};
 use super::manifest::title;
 use super::objects;
-use crate::disk_space::DiskSpace;
-use crate::group::{Group, NodeContext};
+use crate::disk::DiskSpace;
+use crate::group::Group;
+use crate::tier::Tier;
 
 /// About how many bytes a chunk has.
 const CHUNK_BYTES: usize = 1024 * 1024;
@@ -43,10 +44,10 @@ pub(crate) fn stream(
     cluster: &str,
     group: Arc<Group>,
     mut export: BoxFuture<'static, io::Result<Box<dyn Export>>>,
-    context: &NodeContext,
+    tier: Arc<Tier>,
 ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
     let (sender, receiver) = mpsc::channel(1);
-    let (id, disk, tier) = (group.id(), Arc::clone(&context.disk), Arc::clone(&context.tier));
+    let (id, disk) = (group.id(), Arc::clone(&group.context().disk));
     tokio::spawn(async move {
         let sent = async {
             let export = loop {

@@ -12,8 +12,8 @@ use weir_consensus::raft::{LeaderHint, Replica, WriteError};
 use weir_meta::{MetaCommand, MetaError, MetaOutcome};
 use weir_proto::{control as pb, raft};
 
-use super::group_calls::group_status;
 use crate::limits::{COMMAND_ATTEMPT_TIMEOUT, LEADER_PAUSE};
+use crate::replicas::calls::group_status;
 
 /// Timeout of a command, retries included.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
@@ -128,7 +128,7 @@ impl Commands {
     }
 
     /// Runs another node's command, if this node's replica leads.
-    pub(super) async fn serve(&self, body: Bytes) -> (Status, Bytes) {
+    pub(crate) async fn serve(&self, body: Bytes) -> (Status, Bytes) {
         let Ok(command) = MetaCommand::decode(&body) else {
             return (Status::Malformed, Bytes::new());
         };

@@ -8,12 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use thiserror::Error;
+use tokio::time::Instant;
 use weir_consensus::peer::{Addresses, Method, Peers};
 use weir_meta::{NodeId, NodeState, NodeUuid};
 use weir_proto::control as pb;
 
 use super::meta_group_state::MetaGroupState;
-use super::serve::Process;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -179,5 +179,28 @@ impl Discovery {
             true => Ok(()),
             false => Err(DiskError::NotAlone(others.join(", "))),
         }
+    }
+}
+
+/// One run of a node's process.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Process {
+    /// Never 0, which stands for programs that send no id.
+    pub(crate) id: u64,
+    pub(crate) since: Instant,
+}
+
+impl Default for Process {
+    fn default() -> Self {
+        Self {
+            id: uuid::Uuid::new_v4().as_u64_pair().0 | 1,
+            since: Instant::now(),
+        }
+    }
+}
+
+impl Process {
+    pub(crate) fn running_ms(&self) -> u64 {
+        u64::try_from(self.since.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 }

@@ -17,8 +17,10 @@ use weir_meta::MetaState;
 use weir_proto::control as pb;
 use weir_protocol::Timestamp;
 
-use crate::control::{Commands, MetaGroupState, ReplicaManager, succeed};
+use super::succession::succeed;
+use super::{Commands, MetaGroupState};
 use crate::limits::{LOOK_INTERVAL, SURVEY_TIMEOUT};
+use crate::replicas::ReplicaManager;
 use crate::time::ClusterTime;
 
 /// The node that leads a replica's group. `None` if it does not respond, or a majority does not.

@@ -8,8 +8,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use weir_consensus::raft::Replica;
 
-use super::replica_manager::ReplicaManager;
 use super::survey::Survey;
+use crate::replicas::ReplicaManager;
 use crate::time::ClusterTime;
 
 /// How often the node checks itself.

@@ -12,7 +12,7 @@ use weir_journal::Disk;
 use weir_meta::{ClusterId, NodeId, NodeUuid, ReplicaId};
 use weir_proto::control::JoinReply;
 
-use crate::damaged_files::{JOURNAL_DIR, damage, is_damage};
+use crate::disk::{JOURNAL_DIR, damage, is_damage};
 
 pub(crate) const IDENTITY_FILE: &str = "identity.json";
 

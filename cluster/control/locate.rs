@@ -11,8 +11,8 @@ use weir_consensus::peer::Peers;
 
 use super::commands::Commands;
 use super::discovery::{Discovery, Heard};
-use super::group_calls::group_status;
 use super::reminder::Reminder;
+use crate::replicas::calls::group_status;
 
 /// How often a node without a leader checks for one and searches for the other nodes.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -19,7 +19,7 @@ use weir_proto::{control as pb, raft};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::identity::{read, write_atomically};
-use crate::damaged_files::damage;
+use crate::disk::damage;
 
 /// Layout of the file: checksum of the rest, length of the position, position, state.
 const HEAD_BYTES: usize = 8;

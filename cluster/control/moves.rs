@@ -11,10 +11,10 @@ use weir_consensus::raft::ReplicaStatus;
 use weir_meta::plan::is_stranded;
 use weir_meta::{GroupId, GroupInfo, MetaCommand, MetaState, NodeId, Replica, ReplicaId};
 
-use super::group_calls::{
+use super::reconcile::{Reconciler, all_voters, is_caught_up};
+use crate::replicas::calls::{
     add_learner, change_members, group_status, leads, remove_learners, set_voters, transfer_leadership,
 };
-use super::reconcile::{Reconciler, all_voters, is_caught_up};
 
 /// A group with a leader, and the leader's status.
 struct Led<'a> {

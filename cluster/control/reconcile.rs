@@ -12,14 +12,14 @@ use weir_consensus::peer::Peers;
 use weir_consensus::raft::{ExpectedMembership, ReplicaStatus};
 use weir_meta::plan::{feasible_moves, leader_balance, may_remove, meta_voters, rebalance_moves};
 use weir_meta::{GroupId, MetaCommand, MetaState, NodeId, NodeState, ReplicaId};
+use weir_proto::control::ReplicaProblem;
 
 use super::commands::Commands;
 use super::fitness::Fitness;
-use super::group_calls::transfer_leadership;
+use super::majority::REJOIN_VERSION;
 use super::meta_group_state::MetaGroupState;
-use super::rejoin::REJOIN_VERSION;
 use super::survey::{Survey, in_use};
-use crate::repair::Repairs;
+use crate::replicas::calls::transfer_leadership;
 
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
 
@@ -35,6 +35,15 @@ const BALANCE_EVERY: u64 = 20;
 /// Concurrent moves. Each one copies a group's streams.
 const MAX_MOVES: usize = 4;
 
+/// What the repairs know about the nodes.
+pub(crate) trait NodeHealth: Send + Sync {
+    /// The state that the planners work on: nodes that have been unreachable for too long count as lost.
+    fn without_dead_nodes(&self, state: &Arc<MetaState>) -> Arc<MetaState>;
+
+    /// This node's replicas that are not healthy.
+    fn problems(&self) -> Vec<ReplicaProblem>;
+}
+
 /// Dependencies of a round.
 #[derive(Clone)]
 pub(crate) struct Reconciler {
@@ -43,7 +52,7 @@ pub(crate) struct Reconciler {
     pub(crate) peers: Arc<Peers>,
     pub(crate) survey: Arc<Survey>,
     pub(crate) fitness: Arc<Fitness>,
-    pub(crate) repairs: Arc<Repairs>,
+    pub(crate) health: Arc<dyn NodeHealth>,
 }
 
 /// Runs rounds forever. On nodes that do not lead the meta group, they do nothing.
@@ -67,7 +76,7 @@ pub(crate) async fn run(reconciler: Reconciler) {
         if state.cluster().is_none() {
             continue;
         }
-        let living = reconciler.repairs.without_dead_nodes(&state);
+        let living = reconciler.health.without_dead_nodes(&state);
         let leaders = reconciler.groups(&living, is_balanced).await;
         reconciler.plan(&living, is_balanced.then_some(&leaders)).await;
         reconciler.remove_replaced(&state).await;
@@ -209,8 +218,7 @@ impl Reconciler {
             let responses = self.survey.round(in_use(state)).await;
             let is_fit = |node: NodeId, group: u64| {
                 if node.0 == self.survey.node() {
-                    self.fitness.is_fit_to_lead()
-                        && self.repairs.problems().iter().all(|problem| problem.group != group)
+                    self.fitness.is_fit_to_lead() && self.health.problems().iter().all(|problem| problem.group != group)
                 } else {
                     responses
                         .get(&node.0)

@@ -9,7 +9,7 @@ use std::time::Duration;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::{Replica, ReplicaStatus};
 
-use super::group_calls::group_status;
+use crate::replicas::calls::group_status;
 
 /// Pause between two checks whether this replica should lead, and the number of checks.
 const TURN: Duration = Duration::from_millis(100);

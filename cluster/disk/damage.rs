@@ -1,4 +1,4 @@
-//! Tells damaged files from other reasons why a node does not open, and what errors about them advise.
+//! Tells damaged files from other reasons why a node does not open.
 
 use std::io;
 

@@ -7,9 +7,9 @@ use weir_protocol::{
 use weir_storage::{ExtendedOp, Op, Outcome, Reference, ResolvedOrigin, Retain, Retained, RulesVersion};
 
 use super::Forks;
+use crate::group::mixed_up;
 use crate::limits::{NEAR_SUB_OFFSET, RELEASE_WAIT};
-use crate::router::mixed_up;
-use crate::write;
+use crate::replicas::write;
 
 const NOT_FOUND_OUT: Fault = Fault::Unavailable("the fork's source changed during the request");
 

@@ -1,124 +1,115 @@
-//! What a group does for forks whose source is in another group.
+//! Reads in one group for forks whose source is in another.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use prost::Message as _;
+use tokio::time::{sleep, timeout};
 use weir_consensus::peer::{MemoryPermit, Method, Status};
 use weir_proto::entry as pb;
-use weir_protocol::{Consistency, Fault, Offset, Read, ReadError, StreamName, Windowed};
+use weir_protocol::{Consistency, Fault, Offset, ReadError};
 use weir_storage::tier::Blocks;
-use weir_storage::{Fetched, Inherited, Reference, ReferenceCursor, ReferencePage, RemoteRange, Storage};
+use weir_storage::{Fetched, RemoteRange, Storage};
 
-use super::failover::{NOT_SERVING, read_reply};
-use super::remote::NOBODY;
-use super::{Group, renew};
 use crate::codec::{Malformed, fetch_from_pb, fetch_to_pb, fetched_from_pb, fetched_to_pb};
+use crate::group::{Group, NOBODY, NOT_SERVING, ONE_GROUP, read_reply};
 use crate::limits::READ_TIMEOUT;
 
 const MISSING: &str = "the source of a fork is missing";
-const ONE_GROUP: Fault = Fault::Unavailable("this backend has no streams of several groups");
 
-impl Group {
-    /// Whether the local replica leads.
-    pub(crate) fn leads(&self) -> bool {
-        self.local().is_some_and(|local| local.replica.is_leader())
+const AWAITED_RELEASES: usize = 1 << 16;
+const RELEASE_PAUSE: Duration = Duration::from_millis(50);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Reads data of this group that a fork in another group inherited. That data never changes, so any replica that
+/// has it can serve it without asking the leader.
+pub(super) async fn fetch(
+    group: &Group,
+    range: &RemoteRange,
+    from: Offset,
+    max_bytes: u64,
+    permit: &mut MemoryPermit,
+) -> Result<Fetched, ReadError> {
+    let result = fetch_local(group, range, from, max_bytes, permit).await;
+    let remote = |_| async {
+        let request = fetch_to_pb(range, from, max_bytes);
+        let reply: pb::FetchReply = group.ask(Method::Fetch, &request, READ_TIMEOUT).await?;
+        fetched_from_pb(reply).map_err(|_| NOBODY)?
+    };
+    group.with_failover(result, Consistency::Eventual, remote).await
+}
+
+async fn fetch_local(
+    group: &Group,
+    range: &RemoteRange,
+    from: Offset,
+    max_bytes: u64,
+    permit: &mut MemoryPermit,
+) -> Result<Fetched, ReadError> {
+    group.serving().ok_or(NOT_SERVING)?;
+    permit.acquire(max_bytes).await?;
+    let fetched = fetch_here(group, range, from, max_bytes, permit).await?;
+    if fetched != Fetched::Behind {
+        return Ok(fetched);
     }
-
-    /// Looks up a fork whose data begins in another group. Returns where that data is, and the fork's metadata. Renews
-    /// the fork's TTL if `read` does.
-    pub(crate) async fn inherited(&self, name: &StreamName, read: Read) -> Result<Windowed<Inherited>, ReadError> {
-        let local = self.local().ok_or(NOT_SERVING)?;
-        let at = local.read_time(&self.context.time);
-        let wanted = name.clone();
-        let inherited = self.with_storage(&local, move |storage| {
-            storage.replica().ok_or(ONE_GROUP)?.inherited(&wanted, at.now)
-        });
-        let inherited = inherited.await??;
-        renew::renew(self, name, read, (at, inherited.ttl_deadline)).await?;
-        Ok(inherited)
+    permit.release();
+    group.barrier().await?;
+    permit.acquire(max_bytes).await?;
+    match fetch_here(group, range, from, max_bytes, permit).await? {
+        Fetched::Behind => Err(Fault::Storage(MISSING.to_owned()).into()),
+        fetched => Ok(fetched),
     }
+}
 
-    /// Reads data of this group that a fork in another group inherited. That data never changes, so any replica that
-    /// has it can serve it without asking the leader.
-    pub(crate) async fn fetch(
-        &self,
-        place: &RemoteRange,
-        from: Offset,
-        max_bytes: u64,
-        permit: &mut MemoryPermit,
-    ) -> Result<Fetched, ReadError> {
-        let result = self.fetch_local(place, from, max_bytes, permit).await;
-        let remote = |_| async {
-            let request = fetch_to_pb(place, from, max_bytes);
-            let reply: pb::FetchReply = self.ask(Method::Fetch, &request, READ_TIMEOUT).await?;
-            fetched_from_pb(reply).map_err(|_| NOBODY)?
-        };
-        self.with_failover(result, Consistency::Eventual, remote).await
-    }
+async fn fetch_here(
+    group: &Group,
+    range: &RemoteRange,
+    from: Offset,
+    max_bytes: u64,
+    permit: &mut MemoryPermit,
+) -> Result<Fetched, ReadError> {
+    let local = group.local().ok_or(NOT_SERVING)?;
+    let range = range.clone();
+    let fetch = move |storage: &dyn Storage, blocks: &Blocks| {
+        storage
+            .replica()
+            .ok_or(ONE_GROUP)?
+            .fetch(&range, from, max_bytes, blocks)
+    };
+    group.read_tiered(&local, max_bytes, permit, fetch).await
+}
 
-    async fn fetch_local(
-        &self,
-        place: &RemoteRange,
-        from: Offset,
-        max_bytes: u64,
-        permit: &mut MemoryPermit,
-    ) -> Result<Fetched, ReadError> {
-        self.serving().ok_or(NOT_SERVING)?;
-        permit.acquire(max_bytes).await?;
-        let fetched = self.fetch_here(place, from, max_bytes, permit).await?;
-        if fetched != Fetched::Behind {
-            return Ok(fetched);
+pub(crate) async fn serve_fetch(
+    group: &Group,
+    body: Bytes,
+    permit: &mut MemoryPermit,
+) -> Result<(Status, Bytes), Malformed> {
+    let (range, from, max_bytes) = fetch_from_pb(&pb::FetchRequest::decode(body)?)?;
+    Ok(read_reply(
+        fetch_local(group, &range, from, max_bytes, permit).await,
+        fetched_to_pb,
+    ))
+}
+
+/// Waits until the sources in other groups know of the forks that are deleted in these. Gives up after a while: a source
+/// whose group cannot be told can be neither erased nor backed up.
+pub(crate) async fn await_releases(groups: Vec<Arc<Group>>) {
+    let outbox = |store: &dyn Storage| {
+        store
+            .replica()
+            .map_or(Ok(Vec::new()), |store| store.outbox(AWAITED_RELEASES))
+    };
+    let delivered = groups.into_iter().map(|group| async move {
+        let mut left = group.read_after_barrier(outbox).await.unwrap_or_default();
+        while !left.is_empty() {
+            sleep(RELEASE_PAUSE).await;
+            let queued = group.read_store(outbox).await.unwrap_or_default();
+            let queued = BTreeSet::from_iter(queued.iter().map(|release| release.fork_id));
+            left.retain(|release| queued.contains(&release.fork_id));
         }
-        permit.release();
-        self.barrier().await?;
-        permit.acquire(max_bytes).await?;
-        match self.fetch_here(place, from, max_bytes, permit).await? {
-            Fetched::Behind => Err(Fault::Storage(MISSING.to_owned()).into()),
-            fetched => Ok(fetched),
-        }
-    }
-
-    async fn fetch_here(
-        &self,
-        place: &RemoteRange,
-        from: Offset,
-        max_bytes: u64,
-        permit: &mut MemoryPermit,
-    ) -> Result<Fetched, ReadError> {
-        let local = self.local().ok_or(NOT_SERVING)?;
-        let place = place.clone();
-        let fetch = move |storage: &dyn Storage, blocks: &Blocks| {
-            storage
-                .replica()
-                .ok_or(ONE_GROUP)?
-                .fetch(&place, from, max_bytes, blocks)
-        };
-        self.read_tiered(&local, max_bytes, permit, fetch).await
-    }
-
-    pub(super) async fn serve_fetch(
-        &self,
-        body: Bytes,
-        permit: &mut MemoryPermit,
-    ) -> Result<(Status, Bytes), Malformed> {
-        let (place, from, max_bytes) = fetch_from_pb(&pb::FetchRequest::decode(body)?)?;
-        Ok(read_reply(
-            self.fetch_local(&place, from, max_bytes, permit).await,
-            fetched_to_pb,
-        ))
-    }
-
-    /// Pending releases in the local replica's outbox.
-    pub(crate) async fn outbox(&self, limit: usize) -> Result<Vec<Reference>, Fault> {
-        self.read_replica_store(move |storage| storage.outbox(limit)).await
-    }
-
-    /// References to streams of the local replica.
-    pub(crate) async fn references(
-        &self,
-        after: Option<ReferenceCursor>,
-        limit: usize,
-    ) -> Result<ReferencePage, Fault> {
-        self.read_replica_store(move |storage| storage.references(after.as_ref(), limit))
-            .await
-    }
+    });
+    let _ = timeout(RELEASE_TIMEOUT, join_all(Vec::from_iter(delivered))).await;
 }

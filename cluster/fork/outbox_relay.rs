@@ -12,12 +12,11 @@ use weir_storage::{Op, Outcome, Probed, Reference, ReferenceCursor};
 
 use super::Forks;
 use crate::background::{Duty, Supervisor};
-use crate::group::Group;
+use crate::group::{Group, mixed_up};
 use crate::limits::{
     MAX_CONFIRMED_REFERENCES, REFERENCE_PROBE_AGE_MS, REFERENCE_PROBE_INTERVAL, REFERENCES_PER_ROUND, RELAY_INTERVAL,
     RELAY_PAUSE, RELEASES_PER_ROUND,
 };
-use crate::router::mixed_up;
 
 /// What this node knows about references. If that is lost, it only checks them again.
 #[derive(Default)]
@@ -77,7 +76,9 @@ impl Forks {
     /// Sends the releases in a group's outbox, until it is empty.
     pub(super) async fn relay_outbox(&self, group: &Group) -> Result<(), Fault> {
         loop {
-            let references = group.outbox(RELEASES_PER_ROUND).await?;
+            let references = group
+                .read_replica_store(|store| store.outbox(RELEASES_PER_ROUND))
+                .await?;
             if references.is_empty() {
                 return Ok(());
             }
@@ -105,7 +106,9 @@ impl Forks {
     /// Checks some of the references to a group's streams, and releases those without a fork.
     pub(super) async fn reconcile(&self, group: &Group) -> Result<(), Fault> {
         let after = self.relay.known().cursors.remove(&group.id());
-        let page = group.references(after, REFERENCES_PER_ROUND).await?;
+        let page = group
+            .read_replica_store(move |store| store.references(after.as_ref(), REFERENCES_PER_ROUND))
+            .await?;
         let doubtful: Vec<Reference> = {
             let mut known = self.relay.known();
             if let Some(next) = page.next {

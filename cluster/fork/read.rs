@@ -4,7 +4,7 @@ use weir_consensus::peer::MemoryPermit;
 use weir_protocol::{Consistency, Fault, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName, Windowed};
 use weir_storage::{Fetched, RemoteRange};
 
-use super::Forks;
+use super::{Forks, ops};
 use crate::group::Group;
 
 const CHANGED: Fault = Fault::Unavailable("the stream was recreated during the request");
@@ -125,10 +125,7 @@ impl Forks {
         loop {
             let place = chain.last().ok_or(CHANGED)?;
             let group = self.router.group(&place.source)?;
-            match group
-                .fetch(place, from, max_bytes, &mut MemoryPermit::default())
-                .await?
-            {
+            match ops::fetch(&group, place, from, max_bytes, &mut MemoryPermit::default()).await? {
                 Fetched::Messages { runs, next_offset } => return Ok((runs, next_offset)),
                 Fetched::RemoteRange(next) => chain.push(next),
                 Fetched::Behind => {

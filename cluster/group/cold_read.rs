@@ -1,84 +1,41 @@
-//! Commands and reads of the cold tier in one group.
+//! Reads that need blocks from the cold tier.
 
-use bytes::Bytes;
-use prost::Message as _;
-use tokio::time::{Instant, timeout_at};
-use weir_consensus::peer::{MemoryPermit, Method, Status};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use tokio::time::Instant;
+use weir_consensus::peer::MemoryPermit;
 use weir_protocol::{Fault, ReadError};
-use weir_storage::tier::{Blocks, BoundaryQuery, Command, Extent, LocalBoundary, TIERED, Update};
-use weir_storage::{ExtendedOp, Op, Outcome, RulesVersion, Storage};
+use weir_storage::Storage;
+use weir_storage::tier::{Blocks, Missing, TIERED};
 
-use super::failover::{NOT_SERVING, plain_reply};
-use super::{Group, LocalReplica, NodeContext, mixed_up};
-use crate::codec::Malformed;
-use crate::limits::{READ_TIMEOUT, TIERED_READ_TIMEOUT};
-use crate::tier::GroupTier;
-use crate::write::SWITCHING;
+use super::failover::NOT_SERVING;
+use super::{Group, LocalReplica};
+use crate::disk::DiskSpace;
+use crate::limits::TIERED_READ_TIMEOUT;
 
-fn tier_outcome(outcome: Outcome) -> Result<(), Fault> {
-    match outcome {
-        Outcome::Tier => Ok(()),
-        Outcome::If(Err(_)) => Err(SWITCHING),
-        other => Err(mixed_up(&other)),
-    }
+/// What a group needs of the cold tier.
+#[async_trait]
+pub(crate) trait ColdTier: Send + Sync {
+    /// Adds the blocks for a read to `blocks`, within a limit in bytes and a deadline. Returns whether any of them is lost.
+    async fn load(
+        &self,
+        group: Arc<Group>,
+        missing: &Missing,
+        limits: (u64, Instant),
+        blocks: &mut Blocks,
+    ) -> Result<bool, Fault>;
+
+    /// Whether this node lacks the group's bucket, and the node of another replica has it.
+    fn is_served_by_others(&self, group: &Group) -> bool;
+
+    /// Whether the pages that uploads free should return to the disk at once.
+    fn wants_space(&self, disk: &DiskSpace) -> bool;
 }
 
-/// The first cluster version with [`Method::LocalBoundary`].
-const LOCAL_BOUNDARY_VERSION: u32 = 6;
-
 impl Group {
-    /// Asks the local replica, or a node that has one. A boundary never moves, so any replica will do.
-    pub(crate) async fn local_boundary(&self, query: &BoundaryQuery) -> Result<LocalBoundary, Fault> {
-        match self.local_boundary_here(query.clone()).await {
-            Err(NOT_SERVING) if self.context.versions.running() >= LOCAL_BOUNDARY_VERSION => {
-                self.ask(Method::LocalBoundary, query, READ_TIMEOUT).await
-            }
-            result => result,
-        }
-    }
-
-    async fn local_boundary_here(&self, query: BoundaryQuery) -> Result<LocalBoundary, Fault> {
-        let local = self.serving().ok_or(NOT_SERVING)?;
-        let found = self.with_storage(&local, move |storage| {
-            storage.replica().map(|store| store.local_boundary(&query))
-        });
-        Ok(found.await?.transpose()?.unwrap_or_default())
-    }
-
-    pub(super) async fn serve_local_boundary(&self, body: Bytes) -> Result<(Status, Bytes), Malformed> {
-        let query = BoundaryQuery::decode(body)?;
-        Ok(plain_reply(self.local_boundary_here(query).await))
-    }
-
-    pub(crate) async fn propose_tier(&self, command: Command) -> Result<(), Fault> {
-        tier_outcome(self.propose(Op::Tier(Box::new(command))).await?)
-    }
-
-    /// Needs [`RulesVersion::has_bucket_state`].
-    pub(crate) async fn propose_bucket(&self, update: Update) -> Result<(), Fault> {
-        tier_outcome(self.propose(ExtendedOp::Bucket(Box::new(update))).await?)
-    }
-
-    /// The rules that the local replica has switched to.
-    pub(crate) fn rules(&self) -> RulesVersion {
-        let rules = self
-            .local()
-            .and_then(|local| RulesVersion::new(local.machine.rules()).ok());
-        rules.unwrap_or_default()
-    }
-
-    pub(crate) fn context(&self) -> &NodeContext {
-        &self.context
-    }
-
-    /// The index of the last entry that the local replica has applied.
-    pub(crate) fn applied(&self) -> u64 {
-        let applied = self.local().and_then(|local| local.replica.view().applied);
-        applied.map_or(0, |id| id.index)
-    }
-
     /// Runs a read of `max_bytes`, and repeats it with the blocks that it needs from the cold tier.
-    pub(super) async fn read_tiered<T: Send + 'static>(
+    pub(crate) async fn read_tiered<T: Send + 'static>(
         &self,
         local: &LocalReplica,
         max_bytes: u64,
@@ -108,31 +65,12 @@ impl Group {
                 .unwrap_or(passed_bytes);
             // Behind lost bytes, the read only looks for the next message.
             let wanted_bytes = if is_damaged { 1 } else { wanted_bytes };
-            let cache = &self.context.tier.cache;
-            let loaded = async {
-                let unreadable = cache
-                    .load(self.id, &missing, (wanted_bytes, deadline), &mut blocks)
-                    .await?;
-                is_damaged |= !unreadable.is_empty();
-                for extent in self.lost_among(unreadable, deadline).await? {
-                    blocks.insert_unreadable(&extent);
-                }
-                Ok::<_, Fault>(())
-            };
-            if let Err(fault) = Box::pin(loaded).await {
-                let others_can = self.context.tier.is_served_by_others(self);
-                return Err(if others_can { NOT_SERVING } else { fault }.into());
+            let (tier, this) = (&self.context.cold_tier, self.this.upgrade().ok_or(TIERED)?);
+            match tier.load(this, &missing, (wanted_bytes, deadline), &mut blocks).await {
+                Ok(has_losses) => is_damaged |= has_losses,
+                Err(_) if tier.is_served_by_others(self) => return Err(NOT_SERVING.into()),
+                Err(fault) => return Err(fault.into()),
             }
         }
-    }
-
-    /// Those of some unreadable extents that are recorded as lost. The others are examined, so that the next attempt knows.
-    async fn lost_among(&self, unreadable: Vec<Extent>, deadline: Instant) -> Result<Vec<Extent>, Fault> {
-        if unreadable.is_empty() {
-            return Ok(unreadable);
-        }
-        let tier = self.this.upgrade().and_then(GroupTier::of).ok_or(TIERED)?;
-        let lost = timeout_at(deadline, tier.explain(unreadable)).await;
-        lost.ok().and_then(Result::ok).ok_or(TIERED)
     }
 }

@@ -11,7 +11,7 @@ use super::Group;
 use crate::codec::fault_to_pb;
 
 /// The local replica is missing or behind. [`Group::with_failover`] turns this into a request to another node.
-pub(super) const NOT_SERVING: Fault = Fault::Unavailable("this node has no current replica of the stream");
+pub(crate) const NOT_SERVING: Fault = Fault::Unavailable("this node has no current replica of the stream");
 
 /// Keeps a node's eventually consistent reads monotonic: after another replica has served a read, the local one must pass the
 /// read barrier again.
@@ -54,7 +54,7 @@ pub(crate) fn read_reply<T, E: AsFault, M: prost::Message>(
 }
 
 /// As [`read_reply`], for a message that has no field for a fault.
-pub(super) fn plain_reply<M: prost::Message + Default>(result: Result<M, Fault>) -> (Status, Bytes) {
+pub(crate) fn plain_reply<M: prost::Message + Default>(result: Result<M, Fault>) -> (Status, Bytes) {
     match result {
         Err(fault) if !matches!(fault, NOT_SERVING | Fault::Damaged { .. }) => (Status::Unavailable, Bytes::new()),
         result => read_reply(result, Result::unwrap_or_default),
@@ -63,7 +63,7 @@ pub(super) fn plain_reply<M: prost::Message + Default>(result: Result<M, Fault>)
 
 impl Group {
     /// Returns the local replica's `result`, or that of `remote` if the local replica could not serve the read.
-    pub(super) async fn with_failover<T, E: AsFault, F: Future<Output = Result<T, E>>>(
+    pub(crate) async fn with_failover<T, E: AsFault, F: Future<Output = Result<T, E>>>(
         &self,
         result: Result<T, E>,
         consistency: Consistency,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use weir_consensus::blocking::blocking;
 use weir_protocol::Timestamp;
-use weir_storage::{Expired, Moment, Op, Outcome, StorageError};
+use weir_storage::{Expired, Moment, Op, Outcome, StorageError, retention, subscriptions};
 
 use super::reclaim::reclaim;
 use super::{Group, LocalReplica};
@@ -162,9 +162,11 @@ fn has_deadlines(group: &Group, local: &LocalReplica) -> bool {
         steady: Timestamp::MAX,
         ..Moment::default()
     };
-    matches!(local.machine.store().has_due(any), Ok(true))
-        || !group.due_sweeps(Timestamp::MAX, 1).is_empty()
-        || group.has_subscription_work()
+    let sweeps = || group.peek(|store| retention::due(store, Timestamp::MAX, 1));
+    let store = local.machine.store();
+    matches!(store.has_due(any), Ok(true))
+        || sweeps().is_some_and(|due| !due.is_empty())
+        || !matches!(subscriptions::has_work(&*store), Ok(false))
 }
 
 async fn maintain(group: &Group, local: &Arc<LocalReplica>) -> Result<(), StorageError> {

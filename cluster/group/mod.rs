@@ -1,5 +1,15 @@
 //! One Raft group, as seen from this node: its local replica, if there is one, and the way to the other replicas.
 //!
+//! Features keep their commands and reads in their own folders (`ops.rs`), and use a group through these methods:
+//!
+//! | to | call |
+//! |---|---|
+//! | write | [`Group::propose`] |
+//! | read the local store | [`Group::read_after_barrier`], [`Group::read_now`]; as it is: [`Group::read_store`], [`Group::read_replica_store`], [`Group::peek`] |
+//! | read payload | [`Group::read`], [`Group::read_tiered`] |
+//! | read on another node | [`Group::with_failover`] and [`Group::ask`] here; [`read_reply`] or [`plain_reply`] there |
+//! | know its state | [`Group::leads`], [`Group::now`], [`Group::rules`] |
+//!
 //! | file | contents |
 //! |---|---|
 //! | `propose`, `batch` | writes: queueing, batching, waiting for the outcome |
@@ -14,10 +24,8 @@
 //! | `lag`, `health` | a follower that is behind or out of space; what is wrong with the local replica |
 //! | `copy` | copies of the store for replicas that are being repaired |
 //! | `serve` | requests from other nodes |
-//! | `subscription` | commands and reads of subscriptions |
-//! | `retention` | commands and reads of policies and usage |
-//! | `tier` | commands and reads of the cold tier |
-//! | `fork` | forks across groups: inherited data, references, releases |
+//! | `cold_read` | reads that need blocks from the cold tier |
+//! | `routing` | the routing table: slots, groups and replicas |
 //! | `streams_state`, `dedup_table` | the replicated state machine: the streams, and recent results for retries |
 //! | `snapshot`, `staging` | sending and receiving snapshots; the files of those being received |
 //! | `housekeeping`, `upgrade` | checkpoints, expiry, store maintenance; switching to a new version |
@@ -29,10 +37,10 @@
 mod attempt;
 mod batch;
 mod clock;
+mod cold_read;
 mod copy;
 mod dedup_table;
 mod failover;
-mod fork;
 mod health;
 mod housekeeping;
 mod lag;
@@ -46,15 +54,13 @@ mod read_barrier;
 mod reclaim;
 mod remote;
 mod renew;
-mod retention;
+mod routing;
 mod serve;
 mod snapshot;
 mod staging;
 mod streams_state;
-mod subscription;
 #[cfg(test)]
 mod tests;
-mod tier;
 mod time;
 mod trace;
 mod upgrade;
@@ -71,6 +77,7 @@ use weir_consensus::raft::{LeaderHint, Replica, Rounds};
 use weir_consensus::version::Compatibility;
 use weir_journal::{Journal, SpaceStatus};
 use weir_protocol::{StreamName, TailWatch};
+use weir_storage::RulesVersion;
 
 use self::clock::GroupClock;
 use self::copy::CopySessions;
@@ -81,20 +88,20 @@ use self::read_barrier::ReadBarrier;
 use self::renew::Renewals;
 use self::streams_state::Triggers;
 use crate::background::{Led, Supervisor, Trigger};
-use crate::disk_space::DiskSpace;
+use crate::disk::DiskSpace;
 use crate::limits::{HOUSEKEEPING_INTERVAL, LEADER_PAUSE, MIN_REUSABLE_BYTES};
-use crate::routing::Routing;
-use crate::tier::Tier;
 use crate::time::ClusterTime;
 
+pub(crate) use cold_read::ColdTier;
 pub(crate) use copy::MAX_COPIED_ROWS_BYTES;
-pub(crate) use failover::read_reply;
+pub(crate) use failover::{NOT_SERVING, plain_reply, read_reply};
 pub(crate) use health::{Ailment, Offline};
 pub(crate) use propose::mixed_up;
-pub(crate) use serve::GroupRequest;
+pub(crate) use read::ONE_GROUP;
+pub(crate) use remote::NOBODY;
+pub(crate) use routing::{Routing, RoutingTable};
 pub(crate) use staging::rebuild_file;
 pub(crate) use streams_state::{Outcomes, StoreKind, StreamsState};
-pub(crate) use subscription::{CommandDelay, Conditions};
 pub(crate) use watch::Watchers;
 
 /// Shared by all groups of a node.
@@ -106,7 +113,7 @@ pub(crate) struct NodeContext {
     pub(crate) rounds: Rounds,
     pub(crate) journal: Arc<Journal>,
     pub(crate) disk: Arc<DiskSpace>,
-    pub(crate) tier: Arc<Tier>,
+    pub(crate) cold_tier: Arc<dyn ColdTier>,
     /// This node's id.
     pub(crate) node: u64,
     /// Id of this process as a client in the deduplication tables. Each start draws a new one, as request ids start
@@ -120,7 +127,6 @@ pub(crate) struct NodeContext {
     pub(crate) releases: Arc<Trigger>,
     /// Raised when a group has work for subscriptions.
     pub(crate) subscription_work: Arc<Trigger>,
-    pub(crate) command_delay: CommandDelay,
     /// For tasks that end when their group is dropped. Also told when a store fails.
     pub(crate) supervisor: Supervisor,
 }
@@ -147,8 +153,6 @@ pub(crate) struct Group {
     remote_reads: Semaphore,
     /// Held while the group switches to a new version.
     upgrading: tokio::sync::Mutex<()>,
-    /// The subscriptions as they were counted last, where this node led.
-    conditions: Mutex<Conditions>,
     /// The steady clock in the last response from another node, minus this machine's monotonic clock.
     remote_offset_ms: Mutex<Option<i64>>,
 }
@@ -243,7 +247,6 @@ impl Group {
             watchers: Arc::default(),
             remote_reads: Semaphore::new(MAX_GROUP_REMOTE_READS),
             upgrading: tokio::sync::Mutex::default(),
-            conditions: Mutex::default(),
             remote_offset_ms: Mutex::default(),
         });
         let (supervisor, this) = (&group.context.supervisor, || Arc::downgrade(&group));
@@ -258,6 +261,29 @@ impl Group {
 
     pub(crate) fn id(&self) -> u64 {
         self.id
+    }
+
+    /// Whether the local replica leads.
+    pub(crate) fn leads(&self) -> bool {
+        self.local().is_some_and(|local| local.replica.is_leader())
+    }
+
+    /// The rules that the local replica has switched to.
+    pub(crate) fn rules(&self) -> RulesVersion {
+        let rules = self
+            .local()
+            .and_then(|local| RulesVersion::new(local.machine.rules()).ok());
+        rules.unwrap_or_default()
+    }
+
+    pub(crate) fn context(&self) -> &NodeContext {
+        &self.context
+    }
+
+    /// The index of the last entry that the local replica has applied.
+    pub(crate) fn applied(&self) -> u64 {
+        let applied = self.local().and_then(|local| local.replica.view().applied);
+        applied.map_or(0, |id| id.index)
     }
 
     pub(crate) fn watchers(&self) -> &Arc<Watchers> {

@@ -12,11 +12,13 @@ use weir_protocol::{
 };
 use weir_storage::replica::ReplicaStore;
 use weir_storage::tier::Blocks;
-use weir_storage::{Export, Moment, Storage, StorageError};
+use weir_storage::{Export, Inherited, Moment, Storage, StorageError};
 
 use super::failover::NOT_SERVING;
 use super::{Group, LocalReplica, renew};
 use crate::limits::{LISTED_BYTES, READ_TIMEOUT};
+
+pub(crate) const ONE_GROUP: Fault = Fault::Unavailable("this backend has no streams of several groups");
 
 /// Upper bound on the encoded size of a result that goes to another node. Each length takes up to five bytes.
 fn response_bytes(result: &ReadResult) -> u64 {
@@ -66,6 +68,20 @@ impl Group {
         permit.resize(response_bytes(&result));
         renew::renew(self, name, read, (at, result.ttl_deadline)).await?;
         Ok(result)
+    }
+
+    /// Looks up a fork whose data begins in another group. Returns where that data is, and the fork's metadata. Renews
+    /// the fork's TTL if `read` does.
+    pub(crate) async fn inherited(&self, name: &StreamName, read: Read) -> Result<Windowed<Inherited>, ReadError> {
+        let local = self.local().ok_or(NOT_SERVING)?;
+        let at = local.read_time(&self.context.time);
+        let wanted = name.clone();
+        let inherited = self.with_storage(&local, move |storage| {
+            storage.replica().ok_or(ONE_GROUP)?.inherited(&wanted, at.now)
+        });
+        let inherited = inherited.await??;
+        renew::renew(self, name, read, (at, inherited.ttl_deadline)).await?;
+        Ok(inherited)
     }
 
     pub(crate) async fn head(
@@ -161,6 +177,16 @@ impl Group {
         Ok(self.with_storage(&local, read).await??)
     }
 
+    /// Like [`Group::read_after_barrier`], for a read that needs the group's time.
+    pub(crate) async fn read_now<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn Storage, Moment) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let local = self.readable(Consistency::Linearizable).await?.ok_or(NOT_SERVING)?;
+        let now = local.now(&self.context.time);
+        Ok(self.with_storage(&local, move |storage| read(storage, now)).await??)
+    }
+
     /// Reads the local store as it is.
     pub(crate) async fn read_store<T: Send + 'static>(
         &self,
@@ -177,6 +203,11 @@ impl Group {
     ) -> Result<T, Fault> {
         self.read_store(|storage| storage.replica().map_or_else(|| Ok(T::default()), read))
             .await
+    }
+
+    /// Reads a few entries of the local replica. An idle group must cost next to nothing, so this takes no thread of its own.
+    pub(crate) fn peek<T>(&self, read: impl FnOnce(&dyn Storage) -> Result<T, StorageError>) -> Option<T> {
+        read(&*self.serving()?.machine.store()).ok()
     }
 
     /// Runs `read` where it may block.

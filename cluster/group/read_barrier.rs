@@ -60,7 +60,7 @@ impl Group {
 impl Group {
     /// Waits until the local replica has applied everything that was acknowledged before this call. Returns that
     /// replica, as another may have replaced it meanwhile.
-    pub(super) async fn barrier(&self) -> Result<Arc<LocalReplica>, Fault> {
+    pub(crate) async fn barrier(&self) -> Result<Arc<LocalReplica>, Fault> {
         let forwarded = self.forwarded.count();
         if let Some(local) = self.local().filter(|local| local.replica.is_up_to_date()) {
             self.pass(&local, forwarded).await;

@@ -12,7 +12,7 @@ use crate::limits::MAINTENANCE_PAUSE;
 pub(super) async fn reclaim(group: &Group, local: &Arc<LocalReplica>) -> Result<(), StorageError> {
     let disk = &group.context.disk;
     while group.is_current(local) && local.machine.store().replica().is_some() {
-        let pressure = if disk.has_plenty() && !group.context.tier.wants_space(disk) {
+        let pressure = if disk.has_plenty() && !group.context.cold_tier.wants_space(disk) {
             DiskPressure::Low
         } else {
             DiskPressure::High

@@ -22,7 +22,7 @@ use crate::codec::{
 };
 use crate::limits::{LEADER_PAUSE, READ_TIMEOUT, WAIT_TIMEOUT};
 
-pub(super) const NOBODY: Fault = Fault::Unavailable("no node with a replica of this stream responds");
+pub(crate) const NOBODY: Fault = Fault::Unavailable("no node with a replica of this stream responds");
 
 impl Group {
     pub(super) async fn read_remote(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
@@ -54,7 +54,7 @@ impl Group {
     }
 
     /// Sends a request to one replica after the other, the leader first, until one responds with intact data.
-    pub(super) async fn ask<R: Message + Default>(
+    pub(crate) async fn ask<R: Message + Default>(
         &self,
         method: Method,
         request: &impl Message,

@@ -22,12 +22,6 @@ use crate::codec::{
 };
 use crate::limits::{WAIT_TIMEOUT, WRITE_TIMEOUT};
 
-/// A request from another node to a group.
-pub(crate) struct GroupRequest {
-    pub(crate) method: Method,
-    pub(crate) body: Bytes,
-}
-
 type Reply = (Status, Bytes);
 
 /// Checks that every replica can apply the batch. An entry that none can apply would stop all of them, at every start.
@@ -37,10 +31,15 @@ fn check(batch: &pb::Batch) -> Result<(), Malformed> {
 }
 
 impl Group {
-    /// Serves a request.
-    pub(crate) async fn serve(&self, local: &LocalReplica, request: GroupRequest, permit: &mut MemoryPermit) -> Reply {
-        let GroupRequest { method, body } = request;
-        let response = match method {
+    /// Serves a request for the group itself. `node/dispatch` has those of the features.
+    pub(crate) async fn serve(
+        &self,
+        local: &LocalReplica,
+        method: Method,
+        body: Bytes,
+        permit: &mut MemoryPermit,
+    ) -> Result<Reply, Malformed> {
+        match method {
             Method::Propose => self.serve_propose(local, body).await,
             Method::ReadIndex => self.serve_read_index(local, body).await,
             Method::Snapshot => Ok(self.serve_snapshot(local, body).await),
@@ -50,14 +49,8 @@ impl Group {
             Method::List => self.serve_list(body, permit).await,
             Method::ListLevel => self.serve_list_level(body, permit).await,
             Method::ForkNames => self.serve_fork_names(body, permit).await,
-            Method::Fetch => self.serve_fetch(body, permit).await,
-            Method::LocalBoundary => self.serve_local_boundary(body).await,
-            Method::Subscription => self.serve_subscription(body).await,
-            Method::Policies => Ok(self.serve_policies().await),
-            Method::Usage => self.serve_usage(body).await,
             _ => Err(Malformed),
-        };
-        response.unwrap_or_else(|Malformed| (Status::Malformed, Bytes::new()))
+        }
     }
 
     async fn serve_propose(&self, local: &LocalReplica, mut body: Bytes) -> Result<Reply, Malformed> {
@@ -141,9 +134,7 @@ impl Group {
         }
         Ok((Status::Done, reply.encode_to_vec().into()))
     }
-}
 
-impl Group {
     async fn serve_read_index(&self, local: &LocalReplica, body: Bytes) -> Result<Reply, Malformed> {
         let asker = raft::CurrentVote::decode(body)?;
         Ok(match local.replica.read_index(Some(asker)).await {

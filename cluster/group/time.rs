@@ -146,7 +146,7 @@ impl Group {
     }
 
     /// Records the steady clock in a response from another node, which is 0 if that has sent none.
-    pub(super) fn hear_remote(&self, steady: u64) {
+    pub(crate) fn hear_remote(&self, steady: u64) {
         let now_ms = self.context.time.monotonic_ms();
         *self.remote_offset_ms.lock() = (steady != 0).then(|| offset_ms(Timestamp::from_millis(steady), now_ms));
     }

@@ -7,9 +7,9 @@ use weir_meta::{MetaCommand, MetaState, NewNode, NodeId, Zone};
 
 use super::data_directory::DataDirectory;
 use super::options::{NodeOptions, OpenError};
-use crate::control::StorageKind;
 use crate::control::{CommandError, Commands, Identity, Introduced, Member, MetaGroupState};
 use crate::limits::LEADER_PAUSE;
+use crate::replicas::StorageKind;
 
 /// What this node says about itself when it bootstraps or joins a cluster.
 pub(super) fn introduce(options: &NodeOptions, identity: &Identity) -> Result<Introduced, OpenError> {

@@ -9,9 +9,9 @@ use weir_consensus::version::Compatibility;
 use weir_journal::Disk;
 
 use super::options::{NodeOptions, OpenError, RestoreHook};
-use crate::control::StorageKind;
 use crate::control::{Identity, Introduced, Member, bootstrap, check_restored};
-use crate::disk_space::DiskSpace;
+use crate::disk::DiskSpace;
+use crate::replicas::StorageKind;
 
 /// The data directory, and the identity in it.
 pub(super) struct DataDirectory {

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use prost::Message as _;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use weir_consensus::peer::{ClusterName, Dispatch, Incoming, MemoryPermit, Method, Reply, Status, TrafficClass};
 use weir_consensus::raft::{Appends, ExpectedMembership, Replica, WriteError};
 use weir_consensus::version::Compatibility;
@@ -14,80 +14,57 @@ use weir_proto::control as pb;
 use weir_proto::peer::Frame;
 use weir_protocol::Timestamp;
 
-use super::commands::{CommandError, Commands};
-use super::fitness::Fitness;
-use super::group_calls::status_to_pb;
-use super::meta_group_state::MetaGroupState;
-use super::replica_manager::{ReplicaManager, addresses};
 use crate::codec::Malformed;
-use crate::group::GroupRequest;
+use crate::control::{CommandError, Commands, Fitness, MetaGroupState, Process};
 use crate::limits::READ_TIMEOUT;
 use crate::repair::Repairs;
+use crate::replicas::calls::status_to_pb;
+use crate::replicas::{ReplicaManager, addresses};
 use crate::streams::ClusterStreams;
+use crate::tier::{self, Tier};
 use crate::time::ClusterTime;
+use crate::{fork, retention, subscription};
 
 /// What this node says about itself.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Hello {
-    pub(crate) uuid: String,
-    pub(crate) peer_address: String,
-    pub(crate) client_address: String,
-    pub(crate) admin_address: String,
-    pub(crate) zone: String,
-}
-
-/// One run of a node's process.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Process {
-    /// Never 0, which stands for programs that send no id.
-    pub(crate) id: u64,
-    pub(crate) since: Instant,
-}
-
-impl Default for Process {
-    fn default() -> Self {
-        Self {
-            id: uuid::Uuid::new_v4().as_u64_pair().0 | 1,
-            since: Instant::now(),
-        }
-    }
-}
-
-impl Process {
-    pub(crate) fn running_ms(&self) -> u64 {
-        u64::try_from(self.since.elapsed().as_millis()).unwrap_or(u64::MAX)
-    }
+pub(super) struct Hello {
+    pub(super) uuid: String,
+    pub(super) peer_address: String,
+    pub(super) client_address: String,
+    pub(super) admin_address: String,
+    pub(super) zone: String,
 }
 
 /// Dispatches requests to the components that handle them. Until the node belongs to a cluster, it responds to `Hello`
 /// only.
-pub(crate) struct Dispatcher {
-    pub(crate) hello: Hello,
+pub(super) struct Dispatcher {
+    pub(super) hello: Hello,
     /// The cluster that this node belongs to.
-    pub(crate) cluster: ClusterName,
+    pub(super) cluster: ClusterName,
     /// This node's id in the cluster.
-    pub(crate) node: AtomicU64,
-    pub(crate) process: Process,
+    pub(super) node: AtomicU64,
+    pub(super) process: Process,
     /// See [`Dispatch::response_bytes`].
-    pub(crate) response_bytes: u32,
-    pub(crate) versions: Arc<Compatibility>,
-    pub(crate) time: Arc<ClusterTime>,
-    pub(crate) fitness: Arc<Fitness>,
-    pub(crate) member: OnceLock<MemberParts>,
+    pub(super) response_bytes: u32,
+    pub(super) versions: Arc<Compatibility>,
+    pub(super) time: Arc<ClusterTime>,
+    pub(super) fitness: Arc<Fitness>,
+    pub(super) member: OnceLock<MemberParts>,
 }
 
 /// The components that a node has once it belongs to a cluster.
-pub(crate) struct MemberParts {
-    pub(crate) cluster: String,
+pub(super) struct MemberParts {
+    pub(super) cluster: String,
     /// Whether other nodes may join.
-    pub(crate) can_replicate: bool,
-    pub(crate) commands: Arc<Commands>,
-    pub(crate) machine: Arc<MetaGroupState>,
-    pub(crate) manager: Arc<ReplicaManager>,
-    pub(crate) repairs: Arc<Repairs>,
-    pub(crate) streams: Arc<ClusterStreams>,
+    pub(super) can_replicate: bool,
+    pub(super) commands: Arc<Commands>,
+    pub(super) machine: Arc<MetaGroupState>,
+    pub(super) manager: Arc<ReplicaManager>,
+    pub(super) repairs: Arc<Repairs>,
+    pub(super) tier: Arc<Tier>,
+    pub(super) streams: Arc<ClusterStreams>,
     /// Held while a damaged node's request to return is decided.
-    pub(crate) rejoining: tokio::sync::Mutex<()>,
+    pub(super) rejoining: tokio::sync::Mutex<()>,
 }
 
 impl MemberParts {
@@ -121,7 +98,7 @@ struct Stream {
 }
 
 /// Gives each stream of another node a reference to the [`Dispatcher`].
-pub(crate) struct SharedDispatcher(pub(crate) Arc<Dispatcher>);
+pub(super) struct SharedDispatcher(pub(super) Arc<Dispatcher>);
 
 impl Dispatch for SharedDispatcher {
     fn response_bytes(&self) -> u32 {
@@ -216,7 +193,7 @@ impl Dispatcher {
         match method {
             Method::Join => self.join(frame.body).await,
             Method::Rejoin => match self.member.get() {
-                Some(parts) => match super::rejoin::serve(parts, frame.body).await {
+                Some(parts) => match super::readmit::serve(parts, frame.body).await {
                     Some(reply) => (Status::Done, reply.encode_to_vec().into()),
                     None => (Status::Malformed, NOTHING),
                 },
@@ -238,7 +215,7 @@ impl Dispatcher {
                 (_, Err(_)) => (Status::Malformed, NOTHING),
             },
             Method::CompareBucket => match (self.member.get(), pb::CompareBucket::decode(frame.body)) {
-                (Some(parts), Ok(request)) => match parts.manager.context().tier.compare_bucket(request).await {
+                (Some(parts), Ok(request)) => match parts.tier.compare_bucket(request).await {
                     Some(reply) => (Status::Done, reply.encode_to_vec().into()),
                     None => (Status::Unavailable, NOTHING),
                 },
@@ -262,7 +239,7 @@ impl Dispatcher {
                 None => (Status::WrongReplica, NOTHING),
             },
             Method::StartTransfer => match (self.replica(&frame), pb::StartTransfer::decode(frame.body)) {
-                (Some(replica), Ok(order)) => told(replica.transfer_leadership(order.to).await),
+                (Some(replica), Ok(request)) => status_of(replica.transfer_leadership(request.to).await),
                 (None, _) => (Status::WrongReplica, NOTHING),
                 (_, Err(_)) => (Status::Malformed, NOTHING),
             },
@@ -278,11 +255,11 @@ impl Dispatcher {
             | Method::Usage
             | Method::ListLevel
             | Method::ForkNames
-            | Method::Subscription => self.roomy_request(method, frame, permit).await,
+            | Method::Subscription => self.bounded_request(method, frame, permit).await,
         }
     }
 
-    async fn roomy_request(&self, method: Method, frame: Frame, permit: &mut MemoryPermit) -> Response {
+    async fn bounded_request(&self, method: Method, frame: Frame, permit: &mut MemoryPermit) -> Response {
         let response = self.fitting_response(method, frame, permit);
         if !method.is_read() {
             return response.await;
@@ -310,33 +287,35 @@ impl Dispatcher {
     }
 
     async fn group_request(&self, method: Method, frame: Frame, permit: &mut MemoryPermit) -> Response {
-        let group = self.member.get().and_then(|parts| parts.manager.group(frame.group));
-        let Some((group, local)) = group.and_then(|group| group.local().map(|local| (group, local))) else {
+        let found = self.member.get().and_then(|parts| {
+            let group = parts.manager.group(frame.group)?;
+            Some((group.local()?, group, parts))
+        });
+        let Some((local, group, parts)) = found else {
             return (Status::WrongReplica, NOTHING);
         };
         if frame.to != 0 && frame.to != local.replica.id() {
             return (Status::WrongReplica, NOTHING);
         }
-        // One that would have to ask others is not asked: they might ask it in turn.
+        // A replica that would have to forward the read refuses it: the others might forward it back.
         let asks_store = method.is_read() || method == Method::Wait;
         if asks_store && group.serving().is_none() {
             return (Status::WrongReplica, NOTHING);
         }
-        if let (Method::Read, Some(parts)) = (method, self.member.get()) {
-            return match parts.streams.serve_read(&group, frame.body, permit).await {
-                Ok(response) => response,
-                Err(Malformed) => (Status::Malformed, NOTHING),
-            };
-        }
-        let request = GroupRequest {
-            method,
-            body: frame.body,
+        let response = match method {
+            Method::Read => parts.streams.serve_read(&group, frame.body, permit).await,
+            Method::Fetch => fork::serve_fetch(&group, frame.body, permit).await,
+            Method::LocalBoundary => tier::serve_local_boundary(&group, frame.body).await,
+            Method::Subscription => subscription::serve_subscription(&group, frame.body).await,
+            Method::Policies => Ok(retention::serve_policies(&group).await),
+            Method::Usage => retention::serve_usage(&group, frame.body).await,
+            _ => group.serve(&local, method, frame.body, permit).await,
         };
-        group.serve(&local, request, permit).await
+        response.unwrap_or_else(|Malformed| (Status::Malformed, NOTHING))
     }
 
     /// What this node says about itself to the node `asker`, which is 0 while that belongs to no cluster.
-    pub(crate) fn hello(&self, asker: u64) -> pb::HelloReply {
+    pub(super) fn hello(&self, asker: u64) -> pb::HelloReply {
         let state = self
             .member
             .get()
@@ -365,9 +344,7 @@ impl Dispatcher {
             problems: asker
                 .and(self.member.get())
                 .map_or_else(Vec::new, |parts| parts.repairs.problems()),
-            tier: asker
-                .and(self.member.get())
-                .and_then(|parts| parts.manager.context().tier.report()),
+            tier: asker.and(self.member.get()).and_then(|parts| parts.tier.report()),
             erasure: asker.and(self.member.get()).map(|parts| parts.repairs.erasure_report()),
             removed: asker.is_some_and(|asker| asker.state == NodeState::Removed),
             asker_address: asker.map_or_else(String::new, |asker| asker.addresses.peer.to_string()),
@@ -410,13 +387,13 @@ impl Dispatcher {
 
 async fn change_members(replica: &Replica, body: Bytes) -> Response {
     use pb::change_members::Change;
-    let Ok(order) = pb::ChangeMembers::decode(body) else {
+    let Ok(request) = pb::ChangeMembers::decode(body) else {
         return (Status::Malformed, NOTHING);
     };
-    let (expected, all) = (ExpectedMembership(order.membership), |set: pb::ReplicaSet| {
+    let (expected, all) = (ExpectedMembership(request.membership), |set: pb::ReplicaSet| {
         set.replicas.into_iter().collect()
     });
-    told(match order.change {
+    status_of(match request.change {
         Some(Change::AddLearner(new)) => replica.add_learner(new.replica, new.node, expected).await,
         Some(Change::SetVoters(voters)) => replica.set_voters(all(voters), expected).await,
         Some(Change::RemoveLearners(learners)) => replica.remove_learners(all(learners), expected).await,
@@ -424,7 +401,7 @@ async fn change_members(replica: &Replica, body: Bytes) -> Response {
     })
 }
 
-fn told(result: Result<(), WriteError>) -> Response {
+fn status_of(result: Result<(), WriteError>) -> Response {
     match result {
         Ok(()) => (Status::Done, NOTHING),
         Err(WriteError::NotLeader(_)) => (Status::NotLeader, NOTHING),

@@ -17,8 +17,9 @@ use weir_storage::RulesVersion;
 
 use super::data_directory::DataDirectory;
 use super::options::OpenError;
-use crate::control::{Commands, Member, MetaGroupState, ReplicaManager, read, write_atomically};
+use crate::control::{Commands, Member, MetaGroupState, read, write_atomically};
 use crate::repair::OldFiles;
+use crate::replicas::ReplicaManager;
 
 const FILE: &str = "forced-new-cluster";
 const BEGUN: &[u8] = b"begun\n";
@@ -108,7 +109,7 @@ pub(super) async fn take_over(
     run(MetaCommand::RegisterNode(own.clone())).await?;
     // The epoch and the lineage of tier objects need recent versions, and no node is left that has to agree.
     run(MetaCommand::Upgrade { to: version }).await?;
-    run(crate::epoch::new_epoch()).await?;
+    run(crate::streams::new_epoch()).await?;
     // After a crash, the node serves clients from its stored state, which must have the new epoch.
     let stored = commands.replica().checkpoint(true).await;
     stored.map_err(|error| OpenError::Replica(error.to_string()))?;

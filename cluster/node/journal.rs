@@ -9,14 +9,12 @@ use tokio::sync::mpsc;
 use weir_consensus::blocking::blocking;
 use weir_journal::{Disk, Identity as Owner, Journal, Options};
 
+use super::Threads;
 use super::memory::MemoryBudget;
 use super::options::OpenError;
 use crate::background::Supervisor;
 use crate::control::{Identity, Member};
-use crate::damaged_files::JOURNAL_DIR;
-use crate::disk_space::{DiskSpace, SparingDisk};
-use crate::memory_disk::MemoryDisk;
-use crate::platform::Threads;
+use crate::disk::{DiskSpace, JOURNAL_DIR, MemoryDisk, SparingDisk};
 
 /// With more segments, the journal moves live entries forward. One less is its least budget: 512 MiB.
 const MAX_SEGMENTS: usize = 9;

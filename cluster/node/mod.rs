@@ -6,8 +6,10 @@
 //! | `open` | Opens a node, step by step |
 //! | `data_directory` | The data directory, and the node's identity in it |
 //! | `peer_endpoint` | The endpoint for other nodes |
+//! | `dispatch` | Passes their requests to the groups, the features and the control plane |
 //! | `bootstrap` | Bootstraps a cluster, or waits until an existing one registers the node |
 //! | `rejoin` | Brings a node with damaged files back as a new node |
+//! | `readmit` | Decides whether another node may come back so |
 //! | `attempts` | Lets a node start again on the same peer port |
 //! | `journal` | Opens the journal |
 //! | `memory` | Divides the node's memory among caches and queues |
@@ -15,11 +17,13 @@
 //! | `tasks` | Background tasks |
 //! | `announce` | Reports the node's addresses to the cluster |
 //! | `force_new_cluster` | Continues as a new cluster after the loss of a majority of the disks |
+//! | `platform`, `probe` | For simulations: what they replace, and what they inspect |
 
 mod announce;
 mod attempts;
 mod bootstrap;
 mod data_directory;
+mod dispatch;
 mod flush;
 mod force_new_cluster;
 mod journal;
@@ -27,6 +31,9 @@ mod memory;
 mod open;
 mod options;
 mod peer_endpoint;
+mod platform;
+mod probe;
+mod readmit;
 mod rejoin;
 mod tasks;
 
@@ -42,17 +49,18 @@ use weir_protocol::{Clock, Streams};
 use weir_subscription::{Subscriptions, Transport};
 
 use crate::admin::Admin;
-use crate::control::{MetaGroupState, ReplicaManager};
-use crate::epoch::EpochStreams;
+use crate::control::MetaGroupState;
 use crate::limits::LEADER_PAUSE;
-use crate::probe::Probe;
 use crate::repair::RepairOptions;
-use crate::streams::ClusterStreams;
+use crate::replicas::ReplicaManager;
+use crate::streams::{ClusterStreams, EpochStreams};
 use crate::subscription::Service;
 use crate::time::ClusterTime;
 
 pub use memory::MemoryBudget;
 pub use options::{CloseError, NodeOptions, NodeSetup, OpenError};
+pub use platform::{Platform, StepJournal, Threads};
+pub use probe::{Done, Probe, Replay, SubscriptionWork};
 
 /// A running node.
 pub struct Node {
@@ -94,7 +102,7 @@ impl Node {
     /// Replaces the default [`RepairOptions`].
     pub fn configure_repairs(&self, options: RepairOptions) {
         self.admin.repairs.configure(options);
-        *self.manager.context().tier.scrub_interval.lock() = options.scrub_interval;
+        *self.admin.tier.scrub_interval.lock() = options.scrub_interval;
     }
 
     /// Has webhooks posted by `transport`. Without one, subscriptions that need it are refused.
@@ -138,6 +146,8 @@ impl Node {
             Arc::clone(&self.meta_machine),
             Arc::clone(&self.manager),
             Arc::clone(&self.time),
+            Arc::clone(&self.admin.tier),
+            Arc::clone(&self.subscriptions),
         )
     }
 

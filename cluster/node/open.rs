@@ -16,6 +16,7 @@ use weir_storage::MemtableBudget;
 use super::attempts::Attempts;
 use super::bootstrap::{bootstrap_cluster, complete_restored, introduce, wait_for_state};
 use super::data_directory::DataDirectory;
+use super::dispatch::MemberParts;
 use super::flush::flush_memtables;
 use super::journal::open_journal;
 use super::memory::MemoryBudget;
@@ -23,21 +24,16 @@ use super::options::{Failure, NodeOptions, NodeSetup, OpenError};
 use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
 use super::rejoin::{Intent, rejoin};
 use super::tasks::{Tasks, first_failure};
-use super::{Node, force_new_cluster};
+use super::{Node, Threads, force_new_cluster};
 use crate::background::Supervisor;
-use crate::control::StorageKind;
-use crate::control::{
-    self, Commands, Discovery, HostError, Introduced, Locator, Member, MemberParts, MetaGroupState, Place,
-    ReplicaManager, StoreOptions, Survey, addresses, in_use, routing_table,
-};
-use crate::damaged_files::{JOURNAL_DIR, META_DIR, is_damage, is_log_lost};
-use crate::disk_space::DiskSpace;
-use crate::group::{CommandDelay, NodeContext};
+use crate::control::{Commands, Discovery, Introduced, Locator, Member, MetaGroupState, Place, Survey, in_use};
+use crate::disk::{DiskSpace, JOURNAL_DIR, META_DIR, is_damage, is_log_lost};
+use crate::group::{ColdTier, NodeContext, Routing, RoutingTable};
 use crate::limits::READS_UNDER_WAY;
-use crate::platform::Threads;
-use crate::repair::{NodeFiles, Repairs};
-use crate::router::Router;
-use crate::routing::{Routing, RoutingTable};
+use crate::repair::{NodeFiles, RepairOptions, Repairs};
+use crate::replicas::{
+    GROUPS_DIR, HostError, ReplicaManager, Router, StorageKind, StoreOptions, addresses, routing_table,
+};
 use crate::streams::ClusterStreams;
 use crate::subscription::Service;
 use crate::tier::{Tier, TierOptions};
@@ -273,6 +269,12 @@ impl Opening {
         let (member, peers) = (&self.member, &self.peers);
         let (versions, time) = (&self.known.versions, &self.known.time);
         let routing = Routing::new(RoutingTable::default());
+        let tier = Tier::new(
+            self.tier.clone(),
+            member.cluster.to_string(),
+            self.memory.tier_cache_bytes(),
+            RepairOptions::default().scrub_interval,
+        );
         let (rounds, group_commit) = Rounds::new();
         self.supervisor.spawn_critical("group-commit", group_commit);
         let context = NodeContext {
@@ -283,11 +285,7 @@ impl Opening {
             routing: routing.clone(),
             journal: Arc::clone(journal),
             disk: Arc::clone(&self.space),
-            tier: Arc::new(Tier::new(
-                self.tier.clone(),
-                member.cluster.to_string(),
-                self.memory.tier_cache_bytes(),
-            )),
+            cold_tier: Arc::clone(&tier) as Arc<dyn ColdTier>,
             node: member.node.0,
             // Never 0, which stands for no client.
             client: uuid::Uuid::new_v4().as_u64_pair().0 | 1,
@@ -295,7 +293,6 @@ impl Opening {
             reads: Arc::new(Semaphore::new(READS_UNDER_WAY)),
             releases: Arc::default(),
             subscription_work: Arc::default(),
-            command_delay: CommandDelay::new(),
             supervisor: self.supervisor.clone(),
         };
         let manager = Arc::new(ReplicaManager::new(Arc::new(context), self.stores.clone()));
@@ -309,6 +306,7 @@ impl Opening {
             Arc::clone(&manager),
             Arc::clone(&meta.machine),
             Arc::clone(&survey),
+            Arc::clone(&tier),
         ));
         // From here on, other nodes can reach this node's replicas.
         self.endpoint.let_in(MemberParts {
@@ -319,6 +317,7 @@ impl Opening {
             machine: Arc::clone(&meta.machine),
             manager: Arc::clone(&manager),
             streams: Arc::clone(&streams),
+            tier,
             rejoining: tokio::sync::Mutex::default(),
         });
         Services {
@@ -444,7 +443,7 @@ fn store_options(
 ) -> StoreOptions {
     StoreOptions {
         kind: options.storage,
-        dir: data_dir.dir.join(control::GROUPS_DIR),
+        dir: data_dir.dir.join(GROUPS_DIR),
         cache_bytes: options.cache_bytes,
         memtables: MemtableBudget::new(memory.memtable_bytes(), move || flush_requested.notify_one()),
         settings: RaftSettings {

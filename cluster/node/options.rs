@@ -11,9 +11,10 @@ use weir_consensus::version::Versions;
 use weir_meta::NodeUuid;
 use weir_protocol::Clock;
 
+use super::Platform;
 use super::memory::MemoryBudget;
-use crate::control::{BootstrapError, DiskError, IdentityError, StorageKind};
-use crate::platform::Platform;
+use crate::control::{BootstrapError, DiskError, IdentityError};
+use crate::replicas::StorageKind;
 use crate::tier::TierOptions;
 
 /// How to open a node.

@@ -8,10 +8,11 @@ use weir_consensus::peer::{ClusterName, PeerListener, serve};
 use weir_consensus::version::Compatibility;
 use weir_meta::ClusterId;
 
+use super::dispatch::{Dispatcher, Hello, MemberParts, SharedDispatcher};
 use super::memory::MemoryBudget;
 use super::options::NodeOptions;
 use crate::background::Supervisor;
-use crate::control::{Dispatcher, Fitness, Hello, Identity, Member, MemberParts, Process, SharedDispatcher};
+use crate::control::{Fitness, Identity, Member, Process};
 use crate::time::ClusterTime;
 
 /// What this node says about itself to other nodes.
@@ -120,7 +121,7 @@ mod tests {
         let mut identity = Identity::draw();
         let state = NodeState {
             versions: Arc::default(),
-            time: Arc::new(ClusterTime::new(Arc::new(crate::SystemClock))),
+            time: Arc::new(ClusterTime::new(Arc::new(crate::time::SystemClock))),
             fitness: Arc::default(),
             process: Process::default(),
         };

@@ -15,8 +15,11 @@ use weir_storage::{Op, Outcome, ProducerTable, RedbOptions, RedbStorage, StoreFi
 use weir_subscription::{Note, Subscription};
 
 use crate::codec::op_from_pb;
-use crate::control::{MetaGroupState, ReplicaManager};
+use crate::control::MetaGroupState;
 use crate::group::{Outcomes, StoreKind, StreamsState};
+use crate::replicas::ReplicaManager;
+use crate::subscription::Service;
+use crate::tier::Tier;
 use crate::time::ClusterTime;
 
 /// Access to the replicas on a node.
@@ -26,6 +29,8 @@ pub struct Probe {
     meta_machine: Arc<MetaGroupState>,
     manager: Arc<ReplicaManager>,
     time: Arc<ClusterTime>,
+    tier: Arc<Tier>,
+    subscriptions: Arc<Service>,
 }
 
 /// What a group has to do for subscriptions.
@@ -48,12 +53,16 @@ impl Probe {
         meta_machine: Arc<MetaGroupState>,
         manager: Arc<ReplicaManager>,
         time: Arc<ClusterTime>,
+        tier: Arc<Tier>,
+        subscriptions: Arc<Service>,
     ) -> Self {
         Self {
             meta,
             meta_machine,
             manager,
             time,
+            tier,
+            subscriptions,
         }
     }
 
@@ -92,7 +101,7 @@ impl Probe {
     /// The group of each slot, according to this node.
     #[must_use]
     pub fn slots(&self) -> Vec<u64> {
-        crate::control::routing_table(&self.meta_machine.states().borrow()).slots
+        crate::replicas::routing_table(&self.meta_machine.states().borrow()).slots
     }
 
     /// The cluster version according to this node, followed by the version of the rules of each replica that it hosts.
@@ -138,7 +147,7 @@ impl Probe {
     /// Holds back this node's commands for subscriptions, as a busy machine would, so that others overtake them.
     pub fn delay_subscription_commands(&self, delay: fn(&weir_subscription::Command) -> Option<std::time::Duration>) {
         // The first one stays.
-        let _ = self.manager.context().command_delay.set(delay);
+        let _ = self.subscriptions.command_delay.set(delay);
     }
 
     /// How many watches of streams a replica on this node has.
@@ -158,10 +167,7 @@ impl Probe {
     pub fn tier_keys(&self, group: u64) -> io::Result<Vec<String>> {
         let local = self.manager.group(group).and_then(|group| group.local());
         let store = local.ok_or(io::ErrorKind::NotFound)?.machine.store();
-        let (objects, client) = (
-            tier::live_objects(&*store, usize::MAX),
-            &self.manager.context().tier.client,
-        );
+        let (objects, client) = (tier::live_objects(&*store, usize::MAX), &self.tier.client);
         Ok(objects
             .map_err(io::Error::other)?
             .into_iter()

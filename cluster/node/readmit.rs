@@ -1,4 +1,4 @@
-//! Decides whether a node with damaged files may return as a new node. `node/rejoin` is the other side.
+//! Decides whether a node with damaged files may return as a new node. `rejoin` is the other side.
 //!
 //! Only the meta group's leader agrees, to one node at a time, and only right after it has checked the majorities. Its
 //! decision is the entry that registers the new node and marks the old one as lost.
@@ -10,13 +10,9 @@ use weir_meta::{MetaCommand, MetaState, NewNode, NodeId, NodeState, NodeUuid};
 use weir_mutant::Mutant;
 use weir_proto::control::{self as pb, rejoin_reply::Verdict};
 
-use super::commands::CommandError;
-use super::majority::Needed;
-use super::replica_manager::addresses;
-use super::serve::MemberParts;
-
-/// The first cluster version in which damaged nodes return, and lost nodes are removed, without an operator.
-pub(super) const REJOIN_VERSION: u32 = 6;
+use super::dispatch::MemberParts;
+use crate::control::{CommandError, Needed, REJOIN_VERSION};
+use crate::replicas::addresses;
 
 /// Timeout for a majority to confirm that this node leads the meta group.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);

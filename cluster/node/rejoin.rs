@@ -31,11 +31,10 @@ use super::force_new_cluster;
 use super::options::{NodeOptions, NodeSetup, OpenError};
 use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
 use crate::background::Supervisor;
-use crate::control::{
-    Identity, Member, MetaGroupState, Place, Reminder, addresses, read, seal, unseal, write_atomically,
-};
-use crate::damaged_files::{JOURNAL_DIR, META_DIR};
+use crate::control::{Identity, Member, MetaGroupState, Place, Reminder, read, seal, unseal, write_atomically};
+use crate::disk::{JOURNAL_DIR, META_DIR};
 use crate::repair::OldFiles;
+use crate::replicas::addresses;
 
 const INTENT_FILE: &str = "rejoin.json";
 

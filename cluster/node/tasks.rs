@@ -15,14 +15,14 @@ use super::announce::Announcer;
 use crate::admin::Admin;
 use crate::background::{Duty, Supervisor};
 use crate::control::{
-    self, Commands, Fitness, MetaGroupState, Reconciler, ReplicaManager, Survey, Upgrader, addresses, reconcile,
-    routing_table, watch_fitness,
+    self, Commands, Fitness, MetaGroupState, NodeHealth, Reconciler, Survey, Upgrader, reconcile, watch_fitness,
 };
 use crate::fork;
+use crate::group::Routing;
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::repair::Repairs;
+use crate::replicas::{ReplicaManager, addresses, routing_table};
 use crate::retention;
-use crate::routing::Routing;
 use crate::streams::ClusterStreams;
 use crate::subscription::{self, Service};
 use crate::tier;
@@ -69,7 +69,7 @@ impl Tasks {
             failed: supervisor.failed().clone(),
         };
         let reconciler = Reconciler {
-            repairs: Arc::clone(&self.repairs),
+            health: Arc::clone(&self.repairs) as Arc<dyn NodeHealth>,
             commands: Arc::clone(&self.commands),
             machine: Arc::clone(&self.machine),
             peers: Arc::clone(&self.peers),
@@ -123,7 +123,7 @@ impl Tasks {
             states: self.machine.states(),
             manager: Arc::downgrade(&self.manager),
         };
-        tier::spawn(router, &self.manager, cluster, supervisor);
+        tier::spawn(&self.repairs.tier, router, &self.manager, cluster, supervisor);
         fork::spawn(&self.streams.forks, supervisor);
         subscription::spawn(&self.subscriptions, supervisor);
         retention::spawn_sweeps(&self.streams, supervisor);

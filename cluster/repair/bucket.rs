@@ -5,9 +5,8 @@ use std::sync::Arc;
 use weir_proto::control::{self as pb, replica_problem::Kind};
 
 use super::Repairs;
-use crate::admin::{LOSS_ADVICE, LostStream};
 use crate::group::Group;
-use crate::tier::{self, GroupTier};
+use crate::tier::{self, LOSS_ADVICE, LostStream};
 
 /// Programs that do not know this cluster version scrub only their stores.
 const BUCKET_SCRUB_VERSION: u32 = 6;
@@ -43,7 +42,7 @@ impl Repairs {
         // A group without objects needs no majority for this, as its store needs none.
         let state = group.read_store(weir_storage::tier::state).await;
         let is_untiered = state.as_ref().is_ok_and(|state| state.objects == 0);
-        let Some(objects) = GroupTier::of(Arc::clone(group)).filter(|_| !is_untiered) else {
+        let Some(objects) = self.tier.of(Arc::clone(group)).filter(|_| !is_untiered) else {
             let is_needed = state.is_ok_and(|state| state.objects > 0);
             return if is_needed {
                 Err("this node has no tier_url".to_owned())
@@ -64,7 +63,7 @@ impl Repairs {
         let problem = |stream, cause| pb::ReplicaProblem {
             group,
             kind: Kind::Damaged.into(),
-            file: self.manager.context().tier.client.url(),
+            file: self.tier.client.url(),
             stream,
             cause,
             repair_error: Some(LOSS_ADVICE.to_owned()),

@@ -12,7 +12,8 @@ use weir_storage::{Dropped, Erasure, StorageError, tier};
 
 use super::Repairs;
 use crate::group::{Ailment, Group, LocalReplica};
-use crate::tier::{GroupTier, TierError};
+use crate::retention::free_unpinned;
+use crate::tier::TierError;
 
 /// A store is copied at most this fast, and for at most half of the time.
 const BYTES_PER_SECOND: u64 = 64 << 20;
@@ -64,7 +65,7 @@ async fn catch_up(group: &Group) -> Result<u64, EraseError> {
         }
         sleep(POLL_INTERVAL).await;
     }
-    group.free_unpinned().await?;
+    free_unpinned(group).await?;
     group.read_after_barrier(|_| Ok(())).await?;
     Ok(group.applied())
 }
@@ -142,7 +143,7 @@ impl Repairs {
     /// For a group that this node leads.
     pub(super) async fn erase_objects(&self, group: &Arc<Group>) -> Result<(), EraseError> {
         catch_up(group).await?;
-        match GroupTier::of(Arc::clone(group)) {
+        match self.tier.of(Arc::clone(group)) {
             Some(objects) => Ok(objects.erase(&|bytes| self.erasures.count(bytes)).await?),
             None if group.read_after_barrier(tier::state).await?.objects == 0 => Ok(()),
             None => Err(EraseError::Prevented("this node has no tier_url")),

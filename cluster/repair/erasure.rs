@@ -22,7 +22,8 @@ use weir_storage::{Dropped, RulesVersion, tier};
 use super::erase::EraseError;
 use super::{OldFiles, Repairs};
 use crate::control::{read, write_atomically};
-use crate::damaged_files::META_DIR;
+use crate::disk::META_DIR;
+use crate::fork::await_releases;
 use crate::group::Group;
 
 /// Beside the meta state. Without it, a node only erases sooner.
@@ -175,7 +176,7 @@ impl Repairs {
     async fn erase_older(&self, stamps: &mut Stamps, age: Duration) -> pb::EraseReply {
         let (mut reply, now) = (pb::EraseReply::default(), self.wall_ms());
         if is_older(stamps.journal_at, now, age) {
-            Group::await_releases(self.manager.groups()).await;
+            await_releases(self.manager.groups()).await;
         }
         let mut due = self.led_buckets().await;
         due.retain(|(_, at)| age.is_zero() || at.is_some_and(|at| is_older(at, now, age)));

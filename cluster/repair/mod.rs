@@ -45,8 +45,10 @@ use weir_proto::control::{self as pb, replica_problem::Kind};
 use weir_storage::StorageError;
 
 use crate::background::Supervisor;
-use crate::control::{MetaGroupState, Needed, ReplicaManager, StorageKind, Survey, check_majorities, store_file};
+use crate::control::{MetaGroupState, Needed, NodeHealth, Survey, check_majorities};
 use crate::group::Ailment;
+use crate::replicas::{ReplicaManager, StorageKind, store_file};
+use crate::tier::Tier;
 
 pub(crate) use node_files::NodeFiles;
 pub(crate) use old_files::OldFiles;
@@ -95,6 +97,7 @@ pub(crate) struct Repairs {
     manager: Arc<ReplicaManager>,
     meta: Arc<MetaGroupState>,
     survey: Arc<Survey>,
+    pub(crate) tier: Arc<Tier>,
     /// Unset on a node that keeps everything in memory.
     files: OnceLock<Arc<NodeFiles>>,
     options: Mutex<RepairOptions>,
@@ -109,11 +112,17 @@ pub(crate) struct Repairs {
 }
 
 impl Repairs {
-    pub(crate) fn new(manager: Arc<ReplicaManager>, meta: Arc<MetaGroupState>, survey: Arc<Survey>) -> Self {
+    pub(crate) fn new(
+        manager: Arc<ReplicaManager>,
+        meta: Arc<MetaGroupState>,
+        survey: Arc<Survey>,
+        tier: Arc<Tier>,
+    ) -> Self {
         Self {
             manager,
             meta,
             survey,
+            tier,
             files: OnceLock::new(),
             options: Mutex::default(),
             failures: Mutex::default(),
@@ -222,9 +231,14 @@ impl Repairs {
         let is_dead = |node: &NodeId| !after.is_zero() && reach.is_silent_for(node.0, after);
         in_use.map(|(node, _)| *node).filter(is_dead).collect()
     }
+}
 
-    /// The state that the planners work on.
-    pub(crate) fn without_dead_nodes(&self, state: &Arc<MetaState>) -> Arc<MetaState> {
+impl NodeHealth for Repairs {
+    fn problems(&self) -> Vec<pb::ReplicaProblem> {
+        Self::problems(self)
+    }
+
+    fn without_dead_nodes(&self, state: &Arc<MetaState>) -> Arc<MetaState> {
         match self.dead_nodes(state).as_slice() {
             [] => Arc::clone(state),
             dead => Arc::new(assuming_lost(state, dead)),

@@ -18,8 +18,9 @@ use weir_proto::control::{self as pb, replica_problem::Kind};
 
 use super::Repairs;
 use super::scrub::{STEP_BYTES, pause_after};
-use crate::control::{IDENTITY_FILE, Identity, addresses};
-use crate::damaged_files::is_damage;
+use crate::control::{IDENTITY_FILE, Identity};
+use crate::disk::is_damage;
+use crate::replicas::addresses;
 
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
 const RECORD_RETRY_PAUSE: Duration = Duration::from_secs(10);

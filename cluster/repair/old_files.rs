@@ -12,9 +12,9 @@ use weir_meta::{NodeState, NodeUuid};
 use weir_proto::control::replica_problem::Kind;
 
 use super::Repairs;
-use crate::control::{GROUPS_DIR, IDENTITY_FILE, in_use};
-use crate::damaged_files::{JOURNAL_DIR, META_DIR};
-use crate::disk_space::DiskSpace;
+use crate::control::{IDENTITY_FILE, in_use};
+use crate::disk::{DiskSpace, JOURNAL_DIR, META_DIR};
+use crate::replicas::GROUPS_DIR;
 
 /// Has a subdirectory for each former node, named by its UUID.
 const DIR: &str = "damaged";

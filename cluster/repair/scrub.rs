@@ -13,8 +13,8 @@ use weir_proto::control as pb;
 use weir_storage::{ScrubCursor, Scrubbed};
 
 use super::{RepairError, Repairs};
-use crate::control::StorageKind;
 use crate::group::{Ailment, Group};
+use crate::replicas::StorageKind;
 
 /// How much one step reads.
 pub(super) const STEP_BYTES: u64 = 512 * 1024;

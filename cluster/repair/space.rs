@@ -2,7 +2,7 @@
 //!
 //! A full follower cannot apply deletes, as they lie behind appends in the log. A copy of the current state skips both.
 
-use crate::disk_space::Room;
+use crate::disk::Room;
 
 /// Free space that a copy leaves for the checkpoints of other stores.
 pub(super) const SPARED_BYTES: u64 = 8 << 20;

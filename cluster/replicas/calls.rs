@@ -15,7 +15,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The address of a replica. The caller is no replica itself.
-fn of(group: u64, replica: u64, node: u64) -> Address {
+fn address_of(group: u64, replica: u64, node: u64) -> Address {
     Address {
         node,
         group,
@@ -30,7 +30,7 @@ fn set(replicas: &BTreeSet<u64>) -> pb::ReplicaSet {
     }
 }
 
-pub(super) fn status_to_pb(status: &ReplicaStatus) -> pb::GroupStatusReply {
+pub(crate) fn status_to_pb(status: &ReplicaStatus) -> pb::GroupStatusReply {
     pb::GroupStatusReply {
         replica: status.replica,
         term: status.term,
@@ -65,7 +65,7 @@ fn status_from_pb(reply: pb::GroupStatusReply) -> ReplicaStatus {
 
 /// The status of a replica. `None` if it does not respond.
 pub(crate) async fn group_status(peers: &Arc<Peers>, group: u64, replica: u64, node: u64) -> Option<ReplicaStatus> {
-    let address = of(group, replica, node);
+    let address = address_of(group, replica, node);
     let call = peers.call(
         address,
         TrafficClass::Control,
@@ -78,8 +78,8 @@ pub(crate) async fn group_status(peers: &Arc<Peers>, group: u64, replica: u64, n
 }
 
 /// Whether the replica leads, confirmed by a majority.
-pub(super) async fn leads(peers: &Arc<Peers>, group: u64, replica: u64, node: u64) -> bool {
-    let address = of(group, replica, node);
+pub(crate) async fn leads(peers: &Arc<Peers>, group: u64, replica: u64, node: u64) -> bool {
+    let address = address_of(group, replica, node);
     let call = peers.call(
         address,
         TrafficClass::Control,
@@ -92,18 +92,18 @@ pub(super) async fn leads(peers: &Arc<Peers>, group: u64, replica: u64, node: u6
 
 /// Asks the leader to change its group's members. The leader is `status.replica`, on `node`. It refuses if the membership
 /// is no longer the one in `status`.
-pub(super) async fn change_members(
+pub(crate) async fn change_members(
     peers: &Arc<Peers>,
     group: u64,
     (status, node): (&ReplicaStatus, u64),
     change: pb::change_members::Change,
 ) -> Result<(), CallError> {
-    let address = of(group, status.replica, node);
-    let order = pb::ChangeMembers {
+    let address = address_of(group, status.replica, node);
+    let request = pb::ChangeMembers {
         membership: status.membership,
         change: Some(change),
     };
-    let body = order.encode_to_vec().into();
+    let body = request.encode_to_vec().into();
     let call = peers.call(
         address,
         TrafficClass::Control,
@@ -114,15 +114,15 @@ pub(super) async fn change_members(
     call.await.map(drop)
 }
 
-pub(super) fn add_learner(replica: u64, node: u64) -> pb::change_members::Change {
+pub(crate) fn add_learner(replica: u64, node: u64) -> pb::change_members::Change {
     pb::change_members::Change::AddLearner(pb::AddLearner { replica, node })
 }
 
-pub(super) fn set_voters(voters: &BTreeSet<u64>) -> pb::change_members::Change {
+pub(crate) fn set_voters(voters: &BTreeSet<u64>) -> pb::change_members::Change {
     pb::change_members::Change::SetVoters(set(voters))
 }
 
-pub(super) fn remove_learners(learners: &BTreeSet<u64>) -> pb::change_members::Change {
+pub(crate) fn remove_learners(learners: &BTreeSet<u64>) -> pb::change_members::Change {
     pb::change_members::Change::RemoveLearners(set(learners))
 }
 
@@ -133,7 +133,7 @@ pub(crate) async fn transfer_leadership(
     (replica, node): (u64, u64),
     to: u64,
 ) -> Result<(), CallError> {
-    let address = of(group, replica, node);
+    let address = address_of(group, replica, node);
     let body = pb::StartTransfer { to }.encode_to_vec().into();
     let call = peers.call(
         address,

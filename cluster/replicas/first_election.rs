@@ -7,7 +7,7 @@ use std::time::Duration;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::Replica;
 
-use super::group_calls::group_status;
+use super::calls::group_status;
 
 /// Pause before the other members are called again.
 const PAUSE: Duration = Duration::from_millis(200);

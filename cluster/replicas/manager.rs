@@ -22,9 +22,8 @@ use weir_storage::{
 };
 
 use super::first_election::first_election;
-use crate::damaged_files::{JOURNAL_DIR, is_log_lost};
-use crate::group::{Ailment, Group, LocalReplica, NodeContext, Offline, StoreKind, StreamsState};
-use crate::routing::RoutingTable;
+use crate::disk::{JOURNAL_DIR, is_log_lost};
+use crate::group::{Ailment, Group, LocalReplica, NodeContext, Offline, RoutingTable, StoreKind, StreamsState};
 
 /// How long to wait until the journal has removed a replica's log, before its files are deleted.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use weir_protocol::{Fault, StreamName};
 
+use super::ReplicaManager;
 use crate::background::{Duty, Supervisor};
-use crate::control::ReplicaManager;
-pub(crate) use crate::group::mixed_up;
-use crate::group::{Group, NodeContext};
-use crate::routing::Routing;
+use crate::group::{Group, NodeContext, Routing};
 
 /// Finds groups by the routing table.
 pub(crate) struct Router {

@@ -6,7 +6,8 @@ use weir_protocol::{
 };
 use weir_storage::{Op, Outcome, RulesVersion};
 
-use crate::router::{Router, mixed_up};
+use super::Router;
+use crate::group::mixed_up;
 
 /// This node knows the new cluster version, and the group's leader does not yet.
 pub(crate) const SWITCHING: Fault = Fault::Unavailable("the stream's group is switching to a new cluster version");

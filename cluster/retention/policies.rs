@@ -8,9 +8,10 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use weir_protocol::Fault;
 use weir_storage::retention::{Command, GroupPolicies, PolicySet, PolicyState, Totals};
 
+use super::ops;
 use crate::group::Group;
 use crate::limits::{HOUSEKEEPING_INTERVAL, QUOTA_READ_TIMEOUT, SWEPT_PER_COMMAND};
-use crate::router::Router;
+use crate::replicas::Router;
 use crate::streams::ClusterStreams;
 
 /// The control path that selects the home group.
@@ -25,13 +26,18 @@ impl Copies {
     pub(crate) async fn read(router: &Router) -> Result<Self, Fault> {
         router.require_retention()?;
         let groups = router.groups();
-        let copies = try_join_all(groups.iter().map(|group| group.policies())).await?;
+        let copies = try_join_all(groups.iter().map(|group| ops::policies(group))).await?;
         Ok(Self(groups.iter().map(|group| group.id()).zip(copies).collect()))
     }
 
     /// Reads those that respond in time, and keeps what it had of the others.
     async fn refresh(&mut self, groups: &[Arc<Group>]) {
-        let copies = join_all(groups.iter().map(|group| timeout(QUOTA_READ_TIMEOUT, group.policies()))).await;
+        let copies = join_all(
+            groups
+                .iter()
+                .map(|group| timeout(QUOTA_READ_TIMEOUT, ops::policies(group))),
+        )
+        .await;
         let copies = groups
             .iter()
             .zip(copies)
@@ -89,13 +95,15 @@ impl Copies {
 }
 
 async fn install(group: &Group, set: PolicySet) -> Result<bool, Fault> {
-    group
-        .propose_retention(Command {
+    ops::propose_retention(
+        group,
+        Command {
             install: Some(set),
             scan: SWEPT_PER_COMMAND,
             ..Command::default()
-        })
-        .await
+        },
+    )
+    .await
 }
 
 /// Keeps this node's view of the quotas current, and finishes changes that were interrupted.
@@ -109,7 +117,7 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
             continue;
         };
         let groups = router.groups();
-        let local = groups.iter().filter_map(|group| group.policy_revision()).max();
+        let local = groups.iter().filter_map(|group| ops::policy_revision(group)).max();
         if local.is_none() {
             copies.refresh(&[home]).await;
         }

@@ -8,11 +8,11 @@ use tokio::time::timeout;
 use weir_protocol::{Consistency, StreamName, Streams as _};
 use weir_storage::retention::{Command, Limits, Sweep};
 
-use super::boundary::round_down;
+use super::ops;
 use crate::background::{Duty, Supervisor};
 use crate::group::Group;
 use crate::limits::{HOUSEKEEPING_INTERVAL, SWEEP_READ_TIMEOUT, SWEPT_PER_COMMAND};
-use crate::streams::ClusterStreams;
+use crate::streams::{ClusterStreams, round_down};
 
 /// Sweeps share the node's read permits with clients.
 const CONCURRENT_READS: usize = 4;
@@ -36,8 +36,8 @@ async fn sweep_group(streams: &ClusterStreams, group: &Group) {
     let is_slow = &AtomicBool::new(false);
     while group.leads() {
         let (due, scans) = (
-            group.due_sweeps(now, SWEPT_PER_COMMAND as usize),
-            group.has_policy_scans(),
+            ops::due_sweeps(group, now, SWEPT_PER_COMMAND as usize),
+            ops::has_policy_scans(group),
         );
         if due.is_empty() && !scans {
             return;
@@ -56,7 +56,7 @@ async fn sweep_group(streams: &ClusterStreams, group: &Group) {
             scan: if scans { SWEPT_PER_COMMAND } else { 0 },
             sweeps: sweeps.buffer_unordered(CONCURRENT_READS).collect().await,
         };
-        if let Err(fault) = group.propose_retention(command).await {
+        if let Err(fault) = ops::propose_retention(group, command).await {
             return tracing::debug!(group = group.id(), %fault, "a retention sweep failed");
         }
         if scans {

@@ -2,11 +2,11 @@
 
 use weir_protocol::{Consistency, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, StreamName, Streams as _};
 
+use super::ClusterStreams;
 use crate::limits::SWEEP_LOOK_BACK_BYTES;
-use crate::streams::ClusterStreams;
 
 /// The last message boundary at or before `target`, or else `earliest`. `None` if a read fails.
-pub(super) async fn round_down(
+pub(crate) async fn round_down(
     streams: &ClusterStreams,
     name: &StreamName,
     incarnation: Incarnation,

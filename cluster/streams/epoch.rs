@@ -16,7 +16,7 @@ use weir_protocol::{
     StreamName, TailWatch, TrimError, Unmet, Windowed, WriteError, WriteResult,
 };
 
-use crate::streams::ClusterStreams;
+use super::ClusterStreams;
 
 /// The command that begins a new epoch. A counter would repeat when one backup is restored twice.
 pub(crate) fn new_epoch() -> MetaCommand {

@@ -7,7 +7,7 @@ use weir_protocol::{
     Consistency, Fault, HeadError, ListError, ListFilter, ListPage, ListRequest, StreamName, StreamSummary,
 };
 
-use crate::router::{NO_GROUP, Router};
+use crate::replicas::{NO_GROUP, Router};
 
 /// The cluster version that brought filters.
 const FILTERED_FROM: u32 = 5;

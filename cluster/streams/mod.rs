@@ -1,4 +1,17 @@
 //! Implements the trait [`StreamService`]. Each operation goes to the stream's group, and forks between groups go to [`Forks`].
+//!
+//! | file | contents |
+//! |---|---|
+//! | `list` | lists of streams across groups |
+//! | `trim`, `boundary` | a client's trim; the message boundary for a trim |
+//! | `quota` | refuses writes below a prefix whose quota is used up, if they would store something |
+//! | `epoch` | new incarnations for all streams after a restore or a forced new cluster |
+
+mod boundary;
+mod epoch;
+mod list;
+mod quota;
+mod trim;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,12 +29,15 @@ use weir_protocol::{
 use weir_storage::Op;
 use weir_storage::tier::{BoundaryQuery, LocalBoundary};
 
+use self::quota::Quotas;
 use crate::codec::{Malformed, read_from_pb, read_response_to_pb};
 use crate::fork::Forks;
 use crate::group::{Group, read_reply};
-use crate::retention::{self, Quotas};
-use crate::router::Router;
-use crate::{list, write};
+use crate::replicas::{Router, write};
+use crate::tier;
+
+pub(crate) use boundary::round_down;
+pub(crate) use epoch::{EpochStreams, new_epoch};
 
 /// The streams of all groups.
 pub(crate) struct ClusterStreams {
@@ -65,7 +81,7 @@ impl ClusterStreams {
     /// Asks the group of the query's stream.
     async fn find_boundary(&self, query: BoundaryQuery) -> Option<LocalBoundary> {
         let group = self.router.group(&StreamName::new(&query.stream).ok()?).ok()?;
-        group.local_boundary(&query).await.ok()
+        tier::local_boundary(&group, &query).await.ok()
     }
 
     /// Serves a read for another node. A fork may have inherited data from groups that the other node does not know.
@@ -135,7 +151,7 @@ impl StreamService for ClusterStreams {
     }
 
     async fn trim(&self, name: &StreamName, before: ReadFrom, options: WriteOptions) -> WriteResult<Offset, TrimError> {
-        retention::trim(self, name, before, options.precondition).await
+        trim::trim(self, name, before, options.precondition).await
     }
 
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Windowed<StreamMetadata>, HeadError> {

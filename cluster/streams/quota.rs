@@ -9,7 +9,7 @@ use weir_protocol::{
 };
 use weir_storage::retention::{PolicyState, prefixes};
 
-use crate::streams::ClusterStreams;
+use super::ClusterStreams;
 
 const EXCEEDED: &str = "weir_quotas_exceeded";
 
@@ -42,7 +42,7 @@ impl Quotas {
         Self(RwLock::default())
     }
 
-    pub(super) fn update(&self, states: Vec<PolicyState>) {
+    pub(crate) fn update(&self, states: Vec<PolicyState>) {
         let exceeded = states.into_iter().filter(|state| any_reached(state).is_some());
         let exceeded: HashMap<_, _> = exceeded.map(|state| (state.policy.prefix.clone(), state)).collect();
         metrics::gauge!(EXCEEDED).set(u32::try_from(exceeded.len()).unwrap_or(u32::MAX));

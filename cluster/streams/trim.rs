@@ -6,9 +6,9 @@ use weir_protocol::{
 };
 use weir_storage::Op;
 
+use super::ClusterStreams;
 use super::boundary::round_down;
-use crate::streams::ClusterStreams;
-use crate::write;
+use crate::replicas::write;
 
 pub(crate) async fn trim(
     streams: &ClusterStreams,

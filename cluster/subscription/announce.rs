@@ -7,7 +7,7 @@ use weir_subscription::{Action, Deliver, Delivery, Refusal, Subscription, Wake, 
 
 use super::positions::name_of;
 use super::{Service, counters};
-use crate::write;
+use crate::replicas::write;
 
 impl Service {
     /// Appends the event to the wake stream. Producer headers make retries idempotent.

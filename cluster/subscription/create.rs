@@ -43,7 +43,7 @@ impl Service {
             spellings,
         };
         let group = self.router().control_group(id)?;
-        let mut subscription = subscription_of(group.command_drawn(id, Action::Create(create), random).await?)?;
+        let mut subscription = subscription_of(self.propose_with(&group, id, Action::Create(create), random).await?)?;
         let is_new = subscription.number == random.0;
         // This also finishes an interrupted create, so that no stream created after the response is missed.
         if subscription.match_at.is_some() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::{Service, counters};
+use super::{Service, counters, ops};
 use crate::background::{Duty, Supervisor};
 use crate::group::Group;
 use crate::limits::{SUBSCRIPTION_COUNT_INTERVAL, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE};
@@ -29,11 +29,15 @@ pub(crate) fn spawn(service: &Arc<Service>, supervisor: &Supervisor) {
         let duty = Duty::every(SUBSCRIPTION_INTERVAL, name).and_on(&router.context().subscription_work);
         let service = Arc::clone(service);
         router.spawn_for_leaders(supervisor, duty, move |group| {
-            (service.is_supported() && group.has_subscription_work()).then(|| Arc::clone(&service).round(group, task))
+            (service.is_supported() && ops::has_subscription_work(&group))
+                .then(|| Arc::clone(&service).round(group, task))
         });
     }
     let duty = Duty::every(SUBSCRIPTION_COUNT_INTERVAL, "subscription-count");
-    router.spawn_for_leaders(supervisor, duty, |group| Some(group.count_subscriptions()));
+    let shared = Arc::clone(service);
+    router.spawn_for_leaders(supervisor, duty, move |group| {
+        Some(Arc::clone(&shared).count_conditions(group))
+    });
     supervisor.spawn("subscription-failures", Arc::clone(service), count_failures);
 }
 

@@ -8,9 +8,9 @@ use weir_protocol::Consistency;
 use weir_storage::subscriptions::Links;
 use weir_subscription::{ListOptions, Page, Refusal, StreamPosition, Subscription};
 
-use super::Service;
 use super::positions::Policy;
 use super::service::EXTENDED_FROM;
+use super::{Service, ops};
 
 impl Service {
     pub(super) async fn get(&self, id: &str) -> Result<Subscription, Refusal> {
@@ -41,7 +41,7 @@ impl Service {
         let groups = self.router().groups();
         let pages = groups
             .iter()
-            .map(|group| group.list_subscriptions(request.clone(), options.linked_to.as_ref()));
+            .map(|group| ops::list_subscriptions(group, request.clone(), options.linked_to.as_ref()));
         let mut all = Page::merged(try_join_all(pages).await?, limit);
         self.describe(&mut all.subscriptions, options.consistency).await;
         Ok(all)

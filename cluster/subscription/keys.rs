@@ -7,7 +7,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::time::Instant;
 use weir_subscription::{Action, Code, Refusal, Secrets, Seed, TokenKey};
 
-use super::Service;
+use super::{Service, ops};
 use crate::limits::KEYS_REREAD_AFTER;
 
 /// The first cluster version that can rotate the signing key.
@@ -74,12 +74,12 @@ impl Service {
     /// Reads the secrets, and generates them on first use.
     async fn read_secrets(&self) -> Result<Arc<Secrets>, Refusal> {
         let group = self.router().control_group("")?;
-        let mut found = group.secrets().await?;
+        let mut found = ops::secrets(&group).await?;
         if found.is_none() {
             let generated = Secrets::new(random_key()?, random_key()?);
-            group.command("", Action::KeepSecrets(generated)).await?;
+            self.propose(&group, "", Action::KeepSecrets(generated)).await?;
             // Another node may have stored its secrets first.
-            found = group.secrets().await?;
+            found = ops::secrets(&group).await?;
         }
         let missing = || Refusal::new(Code::Unavailable, "the cluster's keys have not been generated yet");
         let secrets = Arc::new(found.ok_or_else(missing)?);
@@ -93,7 +93,8 @@ impl Service {
         self.require_version(ROTATED_FROM, "signing key rotations")?;
         self.read_secrets().await?;
         let group = self.router().control_group("")?;
-        group.command("", Action::RotateKey(Seed::new(random_key()?))).await?;
+        self.propose(&group, "", Action::RotateKey(Seed::new(random_key()?)))
+            .await?;
         let secrets = self.read_secrets().await?;
         let (key, signs_at) = secrets
             .next_key()

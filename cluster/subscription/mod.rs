@@ -15,7 +15,8 @@
 //! | `base_url` | the address at which receivers reach the cluster |
 //! | `keys` | the cluster's secrets, and rotation of the signing key |
 //! | `owner` | whether the permissions of a subscription's creator still cover it |
-//! | `counters` | metrics of wakes |
+//! | `counters`, `conditions` | metrics of wakes, and of subscriptions |
+//! | `ops` | commands and reads in one group |
 //!
 //! Invariants:
 //! - Pending work is stored and done by the group's leader, so a crash loses none.
@@ -28,6 +29,7 @@ mod authenticate;
 mod backoffs;
 mod base_url;
 mod claim;
+mod conditions;
 mod counters;
 mod create;
 mod delete;
@@ -36,6 +38,7 @@ mod get;
 mod in_flight;
 mod keys;
 mod link;
+mod ops;
 mod owner;
 mod pattern;
 mod positions;
@@ -49,5 +52,6 @@ mod webhook;
 
 pub(crate) use duties::spawn;
 pub use keys::NextKey;
+pub(crate) use ops::serve_subscription;
 pub(crate) use positions::seen;
 pub(crate) use service::Service;

@@ -26,7 +26,7 @@ impl Service {
         let groups = self.router().groups();
         let commands = groups
             .iter()
-            .map(|group| group.command("", Action::SetPattern(pattern.clone())));
+            .map(|group| self.propose(group, "", Action::SetPattern(pattern.clone())));
         try_join_all(commands).await?;
         let mut request = ListRequest {
             prefix: glob.prefix(),
@@ -66,7 +66,7 @@ impl Service {
             let groups = self.router().groups();
             let commands = groups
                 .iter()
-                .map(|group| group.command("", Action::DropPattern(pattern.clone())));
+                .map(|group| self.propose(group, "", Action::DropPattern(pattern.clone())));
             if let Err(refusal) = try_join_all(commands).await {
                 tracing::debug!(%refusal, "removing a pattern failed; its next match will remove it");
             }

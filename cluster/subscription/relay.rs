@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use weir_subscription::{Action, Notification, Notify, Pattern, Refusal, Watcher};
 
-use super::Service;
 use super::pattern::is_gone;
+use super::{Service, ops};
 use crate::group::Group;
 use crate::limits::{NOTES_PER_ROUND, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, WATCHERS_PER_NOTE};
 
@@ -21,7 +21,7 @@ impl Service {
                 .control_group(id)
                 .is_some_and(|group| backoffs.is_waiting(&group))
         };
-        let notifications = group.notes(NOTES_PER_ROUND, WATCHERS_PER_NOTE, may_notify).await?;
+        let notifications = ops::notifications(group, NOTES_PER_ROUND, WATCHERS_PER_NOTE, may_notify).await?;
         let is_full = |notification: &Notification| notification.watchers.len() == WATCHERS_PER_NOTE;
         let more = notifications.len() == NOTES_PER_ROUND || notifications.iter().any(is_full);
         let results = notifications
@@ -42,7 +42,7 @@ impl Service {
     pub(super) async fn catch_up(&self, id: &str) -> Result<(), Refusal> {
         let groups = self.router().groups();
         let results = groups.iter().map(async |group| {
-            for notification in group.notes_for(id).await?.unwrap_or_default().notes {
+            for notification in ops::notifications_for(group, id).await?.unwrap_or_default().notes {
                 for watcher in &notification.watchers {
                     self.notify(group, &notification, watcher).await?;
                 }
@@ -55,8 +55,7 @@ impl Service {
     /// Notifies the watchers, and removes the watches of those that were reached. Returns whether all were.
     async fn fan_out(&self, group: &Group, mut notification: Notification) -> Result<bool, Refusal> {
         if weir_mutant::is(weir_mutant::Mutant::ForgetNoteEarly) {
-            group
-                .command(&notification.stream, Action::Settle(notification.clone()))
+            self.propose(group, &notification.stream, Action::Settle(notification.clone()))
                 .await?;
         }
         let results = notification.watchers.iter().map(async |watcher| {
@@ -77,7 +76,7 @@ impl Service {
         notification.is_whole &= all_notified;
         if notification.is_whole || !notification.watchers.is_empty() {
             let stream = notification.stream.clone();
-            group.command(&stream, Action::Settle(notification)).await?;
+            self.propose(group, &stream, Action::Settle(notification)).await?;
         }
         Ok(all_notified)
     }
@@ -99,7 +98,7 @@ impl Service {
                         pattern: pattern.clone(),
                         wake_stream: None,
                     };
-                    group.command("", Action::DropPattern(pattern)).await.map(drop)
+                    self.propose(group, "", Action::DropPattern(pattern)).await.map(drop)
                 }
                 None => Ok(()),
             },

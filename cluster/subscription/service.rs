@@ -1,8 +1,10 @@
 //! The service's state, and its implementation of the trait `Subscriptions`.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::watch;
 use weir_meta::MetaState;
@@ -14,11 +16,13 @@ use weir_subscription::{
 };
 
 use super::backoffs::Backoffs;
+use super::conditions::Conditions;
 use super::counters;
 use super::in_flight::InFlight;
 use super::keys::SecretsCache;
+use super::ops::{self, CommandDelay};
 use crate::limits::{LONGEST_GROUP_PAUSE, LONGEST_SUBSCRIPTION_PAUSE};
-use crate::router::Router;
+use crate::replicas::Router;
 use crate::streams::ClusterStreams;
 
 /// The first cluster version with subscriptions.
@@ -38,6 +42,9 @@ pub(crate) struct Service {
     /// The control plane's state, which has the tokens.
     pub(super) states: watch::Receiver<Arc<MetaState>>,
     pub(super) secrets: SecretsCache,
+    /// By group: the last count on this node.
+    pub(super) conditions: Mutex<BTreeMap<u64, Conditions>>,
+    pub(crate) command_delay: CommandDelay,
     pub(super) in_flight: Arc<InFlight>,
     /// Groups whose subscriptions could not be notified.
     pub(super) notify_backoffs: Arc<Backoffs<u64>>,
@@ -75,6 +82,8 @@ impl Service {
             client_scheme: OnceLock::new(),
             states,
             secrets: SecretsCache::default(),
+            conditions: Mutex::default(),
+            command_delay: OnceLock::new(),
             in_flight: Arc::default(),
             notify_backoffs: Arc::new(Backoffs::new("notifying a group's subscriptions", LONGEST_GROUP_PAUSE)),
             position_backoffs: Backoffs::new("reading a group's stream positions", LONGEST_SUBSCRIPTION_PAUSE),
@@ -140,14 +149,14 @@ impl Service {
 
     /// Proposes a command to the subscription's group, and returns its result.
     pub(super) async fn command(&self, id: &str, action: Action) -> Result<Response, Refusal> {
-        self.router().control_group(id)?.command(id, action).await
+        self.propose(&*self.router().control_group(id)?, id, action).await
     }
 
     /// Reads a subscription linearizably.
     pub(super) async fn find(&self, id: &str, links: Links) -> Result<Option<Subscription>, Refusal> {
         self.check(id)?;
         let group = self.router().control_group(id)?;
-        Ok(group.subscription(id, links, Consistency::Linearizable).await?)
+        Ok(ops::subscription(&group, id, links, Consistency::Linearizable).await?)
     }
 
     /// As [`Service::find`], for a subscription that must exist.

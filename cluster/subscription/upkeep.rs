@@ -11,7 +11,7 @@ use weir_subscription::{Action, Code, Nothing, Refusal};
 use super::duties::until;
 use super::pattern::is_gone;
 use super::recheck::Before;
-use super::{Service, counters};
+use super::{Service, counters, ops};
 use crate::group::Group;
 use crate::limits::{SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, UPKEEP_PER_ROUND, WATCHES_PER_ROUND};
 
@@ -20,7 +20,7 @@ impl Service {
     pub(super) async fn upkeep(&self, group: &Group) -> Result<Duration, Refusal> {
         let upkeep_backoffs = Arc::clone(&self.upkeep_backoffs);
         let is_ready = move |(_, id): &QueueEntry| !upkeep_backoffs.is_waiting(id);
-        let queue = group.queued(Queue::Upkeep, UPKEEP_PER_ROUND, is_ready).await?;
+        let queue = ops::queued(group, Queue::Upkeep, UPKEEP_PER_ROUND, is_ready).await?;
         let now = group.now().steady.as_millis();
         let (due, later): (Vec<_>, Vec<_>) = queue.into_iter().partition(|(at, _)| *at <= now);
         let results = due.iter().map(|(_, id)| self.run_upkeep(group, id, now));
@@ -44,12 +44,12 @@ impl Service {
 
     async fn run_upkeep(&self, group: &Group, id: &str, now: u64) -> Result<(), Refusal> {
         if id.is_empty() {
-            return group.command("", Action::TurnKeys(Nothing {})).await.map(drop);
+            return self.propose(group, "", Action::TurnKeys(Nothing {})).await.map(drop);
         }
         if id == REPAIR_ID {
-            return group.command("", Action::Repair(Nothing {})).await.map(drop);
+            return self.propose(group, "", Action::Repair(Nothing {})).await.map(drop);
         }
-        let Some(subscription) = group.subscription(id, Links::Active, Consistency::Eventual).await? else {
+        let Some(subscription) = ops::subscription(group, id, Links::Active, Consistency::Eventual).await? else {
             return Ok(());
         };
         let duties = subscription.duties(now);

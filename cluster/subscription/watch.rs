@@ -99,6 +99,7 @@ impl Service {
     }
 
     async fn stream_command(&self, stream: &str, action: Action) -> Result<Response, Refusal> {
-        self.router().group(&name_of(stream)?)?.command(stream, action).await
+        let group = self.router().group(&name_of(stream)?)?;
+        self.propose(&group, stream, action).await
     }
 }

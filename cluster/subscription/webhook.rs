@@ -14,7 +14,7 @@ use super::duties::until;
 use super::in_flight::{Lane, Permit};
 use super::pattern::is_gone;
 use super::recheck::Before;
-use super::{Service, counters};
+use super::{Service, counters, ops};
 use crate::group::Group;
 use crate::limits::{
     SLOW_WEBHOOK_CHECKED_EVERY, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, WEBHOOK_SLOW_AFTER, WEBHOOKS_LOOKED_AT,
@@ -50,14 +50,14 @@ impl Service {
         let now = group.now().steady.as_millis();
         let in_flight = Arc::clone(&self.in_flight);
         let may_begin = move |entry: &QueueEntry| in_flight.may_begin(entry);
-        let entries = group.queued(Queue::Webhooks, WEBHOOKS_LOOKED_AT, may_begin).await?;
+        let entries = ops::queued(group, Queue::Webhooks, WEBHOOKS_LOOKED_AT, may_begin).await?;
         let is_full = entries.len() == WEBHOOKS_LOOKED_AT;
         for entry in entries {
             let (at, id) = &entry;
             if *at > now {
                 return Ok(until(*at, now));
             }
-            let Some(head) = group.subscription(id, Links::None, Consistency::Eventual).await? else {
+            let Some(head) = ops::subscription(group, id, Links::None, Consistency::Eventual).await? else {
                 continue;
             };
             if let Some(permit) = self.in_flight.begin(&entry, Lane::of(&head)) {
@@ -88,7 +88,7 @@ impl Service {
             Links::All
         };
         // `head` may predate the result of the previous attempt.
-        let current = group.subscription(&head.id, links, Consistency::Eventual).await?;
+        let current = ops::subscription(group, &head.id, links, Consistency::Eventual).await?;
         let now = group.now().steady.as_millis();
         let is_due = |current: &Subscription| current.generation == head.generation && current.duties(now).webhook;
         let Some(mut subscription) = current.filter(is_due) else {

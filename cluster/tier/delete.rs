@@ -16,7 +16,7 @@ use weir_storage::tier::{self, BucketState, Command, ObjectId, Update};
 
 use super::group::{PER_COMMAND, states};
 use super::salvage::Catalog;
-use super::{GroupTier, TierError, losses};
+use super::{GroupTier, TierError, losses, propose_bucket, propose_tier};
 use crate::group::Group;
 
 const CONCURRENT_DELETES: usize = 8;
@@ -27,7 +27,7 @@ const IN_DOUBT: Fault = Fault::Unavailable("an object may have the last copy of 
 pub(crate) async fn begin_lineage(groups: Vec<Arc<Group>>, epoch: u64) -> Result<(), Fault> {
     let mut update = Update::default();
     update.begin_lineage = Some(((epoch >> u32::BITS) as u32).max(1));
-    let begun = groups.iter().map(|group| group.propose_bucket(update.clone()));
+    let begun = groups.iter().map(|group| propose_bucket(group, update.clone()));
     try_join_all(begun).await.map(drop)
 }
 
@@ -62,7 +62,7 @@ impl GroupTier {
                 forget,
                 ..Command::default()
             };
-            self.group.propose_tier(command).await?;
+            propose_tier(&self.group, command).await?;
             if kept > 0 {
                 self.update(|update| update.unknown_objects = Some(bucket.unknown_objects + kept))
                     .await?;

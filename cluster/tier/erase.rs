@@ -9,7 +9,7 @@ use weir_storage::tier::{self, Command, Cut, ObjectId};
 use weir_storage::{Storage, StorageError};
 
 use super::upload::REPACKED_OBJECTS;
-use super::{CONCURRENT_OBJECTS, GroupTier, MIN_GRACE, TierError};
+use super::{CONCURRENT_OBJECTS, GroupTier, MIN_GRACE, TierError, propose_tier};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 
 /// How often an upload is tried. A fence of another erasure, or of a sweep, makes it fail.
@@ -101,7 +101,7 @@ impl GroupTier {
             fence: true,
             ..Command::default()
         };
-        self.group.propose_tier(command).await?;
+        propose_tier(&self.group, command).await?;
         self.group.read_after_barrier(|_| Ok(())).await
     }
 

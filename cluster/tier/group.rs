@@ -10,7 +10,7 @@ use weir_protocol::Fault;
 use weir_storage::tier::{self, BucketState, Command, Object, ObjectId, Pack, State, Update};
 use weir_storage::{Storage, StorageError};
 
-use super::{Tier, TierError, TierOptions};
+use super::{Tier, TierError, TierOptions, propose_bucket, propose_tier};
 use crate::group::Group;
 
 /// How many extents one command drops or changes, and how many objects it forgets.
@@ -27,14 +27,15 @@ pub(super) fn states(store: &dyn Storage) -> Result<(State, BucketState), Storag
     Ok((tier::state(store)?, tier::bucket_state(store)?))
 }
 
-impl GroupTier {
-    /// `None` on a node without a bucket.
-    pub(crate) fn of(group: Arc<Group>) -> Option<Self> {
-        let tier = Arc::clone(&group.context().tier);
-        let options = tier.options.clone()?;
-        Some(Self { group, tier, options })
+impl Tier {
+    /// The part of one group. `None` on a node without a bucket.
+    pub(crate) fn of(&self, group: Arc<Group>) -> Option<GroupTier> {
+        let (tier, options) = (self.this.upgrade()?, self.options.clone()?);
+        Some(GroupTier { group, tier, options })
     }
+}
 
+impl GroupTier {
     pub(super) fn id(&self) -> u64 {
         self.group.id()
     }
@@ -62,7 +63,7 @@ impl GroupTier {
         let mut update = Update::default();
         update.location = self.tier.client.url();
         change(&mut update);
-        self.group.propose_bucket(update).await
+        propose_bucket(&self.group, update).await
     }
 
     /// Drops the extents of trimmed and deleted streams. Needs no bucket.
@@ -73,7 +74,7 @@ impl GroupTier {
                 collect: PER_COMMAND as u32,
                 ..Command::default()
             };
-            self.group.propose_tier(command).await?;
+            propose_tier(&self.group, command).await?;
             has_more = self.group.read_after_barrier(tier::has_dead_ranges).await?;
         }
         Ok(())
@@ -124,7 +125,7 @@ impl GroupTier {
                 publish: Some(publish),
                 ..Command::default()
             };
-            self.group.propose_tier(command).await?;
+            propose_tier(&self.group, command).await?;
         }
         let published = self
             .group

@@ -6,12 +6,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_proto::control::tier_report::Disk;
 
-use super::{Cluster, GroupTier, TierError, monitor};
+use super::{Cluster, GroupTier, Tier, TierError, monitor};
 use crate::background::{Duty, Supervisor};
-use crate::control::ReplicaManager;
 use crate::group::Group;
 use crate::limits::HOUSEKEEPING_INTERVAL;
-use crate::router::Router;
+use crate::replicas::{ReplicaManager, Router};
 
 /// The shortest pause between two rounds.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
@@ -33,25 +32,30 @@ const MIN_AGE: Duration = Duration::from_secs(2);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// Starts the tier's background work.
-pub(crate) fn spawn(router: &Router, manager: &Arc<ReplicaManager>, cluster: Cluster, supervisor: &Supervisor) {
-    let tier = &router.context().tier;
+pub(crate) fn spawn(
+    tier: &Arc<Tier>,
+    router: &Router,
+    manager: &Arc<ReplicaManager>,
+    cluster: Cluster,
+    supervisor: &Supervisor,
+) {
+    let shared = || (Arc::clone(tier), Arc::clone(manager));
     // A node starts its work once.
     let _ = tier.cluster.set(cluster);
-    supervisor.spawn("tier-report", Arc::clone(manager), monitor::watch_node);
+    supervisor.spawn("tier-report", shared(), monitor::watch_node);
     if tier.options.is_none() {
         return;
     }
-    supervisor.spawn("tier-check", Arc::clone(manager), monitor::check_bucket);
-    supervisor.spawn("tier-pending", Arc::clone(manager), monitor::examine_pending);
-    let with_rules = |group: Arc<Group>| GroupTier::of(group).filter(|tier| tier.group.rules().has_retention());
-    router.spawn_for_leaders(supervisor, Duty::every(HOUSEKEEPING_INTERVAL, "tier"), move |group| {
-        Some(Leader::new(with_rules(group)?).run())
-    });
-    router.spawn_for_leaders(
-        supervisor,
-        Duty::every(HOUSEKEEPING_INTERVAL, "tier-scrub"),
-        move |group| Some(with_rules(group)?.scrub_while_leading()),
-    );
+    supervisor.spawn("tier-check", shared(), monitor::check_bucket);
+    supervisor.spawn("tier-pending", shared(), monitor::examine_pending);
+    let with_rules = || {
+        let tier = Arc::clone(tier);
+        move |group: Arc<Group>| tier.of(group).filter(|tier| tier.group.rules().has_retention())
+    };
+    let (duty, of) = (Duty::every(HOUSEKEEPING_INTERVAL, "tier"), with_rules());
+    router.spawn_for_leaders(supervisor, duty, move |group| Some(Leader::new(of(group)?).run()));
+    let (duty, of) = (Duty::every(HOUSEKEEPING_INTERVAL, "tier-scrub"), with_rules());
+    router.spawn_for_leaders(supervisor, duty, move |group| Some(of(group)?.scrub_while_leading()));
 }
 
 pub(super) struct Leader {

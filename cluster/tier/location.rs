@@ -15,8 +15,9 @@ use weir_storage::tier::{self, BucketState};
 use super::group::states;
 use super::server::Named;
 use super::{GroupTier, Tier, TierError};
-use crate::control::{ReplicaManager, Survey, in_use};
+use crate::control::{Survey, in_use};
 use crate::group::Group;
+use crate::replicas::ReplicaManager;
 
 /// All nodes may have the same wrong endpoint, which looks like a bucket that has lost everything.
 pub(super) const NO_OBJECTS: &str =
@@ -122,7 +123,7 @@ impl Tier {
         let groups = manager.into_iter().flat_map(|manager| manager.groups());
         groups
             .filter(|group| group.local().is_some())
-            .filter_map(GroupTier::of)
+            .filter_map(|group| self.of(group))
             .collect()
     }
 

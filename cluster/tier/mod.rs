@@ -7,6 +7,8 @@
 //! | `cache` | the blocks that reads need, with read-ahead |
 //! | `monitor` | this node's report: its disk, its groups' totals and losses, and a check of the bucket |
 //! | `group` | a group's tier, as any of its replicas can work on it |
+//! | `ops`, `read` | commands and reads in one group; what the groups need of the tier |
+//! | `loss` | lost data, as operators see it |
 //! | `location` | which bucket is the right one |
 //! | `server` | whether this node's bucket is on the server that has the cluster's objects |
 //! | `lead` | what a group's leader does, and when |
@@ -36,7 +38,10 @@ mod examine;
 mod group;
 mod lead;
 mod location;
+mod loss;
 mod monitor;
+mod ops;
+mod read;
 mod recall;
 mod salvage;
 mod scrub;
@@ -44,7 +49,7 @@ mod server;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -61,7 +66,10 @@ use self::examine::Examinations;
 pub(crate) use self::group::GroupTier;
 pub(crate) use self::lead::spawn;
 pub(crate) use self::location::{Cluster, Location};
+pub(crate) use self::loss::LOSS_ADVICE;
+pub use self::loss::{LostRange, LostStream};
 pub(crate) use self::monitor::{losses, lost_to_pb};
+pub(crate) use self::ops::{local_boundary, propose_bucket, propose_tier, serve_local_boundary};
 use self::scrub::Pace;
 use self::server::Server;
 
@@ -96,8 +104,9 @@ impl TierOptions {
     }
 }
 
-/// A node's part of the cold tier. The default has no bucket.
+/// A node's part of the cold tier.
 pub(crate) struct Tier {
+    this: Weak<Self>,
     pub(crate) options: Option<TierOptions>,
     pub(crate) client: Arc<Client>,
     pub(crate) cache: Arc<Cache>,
@@ -120,17 +129,17 @@ pub(crate) struct Tier {
     pace: Pace,
 }
 
-impl Default for Tier {
-    fn default() -> Self {
-        Self::new(None, String::new(), 0)
-    }
-}
-
 impl Tier {
-    pub(crate) fn new(options: Option<TierOptions>, cluster: String, cache_bytes: u64) -> Self {
+    pub(crate) fn new(
+        options: Option<TierOptions>,
+        cluster: String,
+        cache_bytes: u64,
+        scrub_interval: Duration,
+    ) -> Arc<Self> {
         let bucket = options.as_ref().map(|options| Arc::clone(&options.bucket));
         let client = Arc::new(Client::new(bucket, cluster));
-        Self {
+        Arc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
             options,
             cache: Arc::new(Cache::new(Arc::clone(&client), cache_bytes)),
             client,
@@ -142,9 +151,9 @@ impl Tier {
             server: Mutex::default(),
             compared: Mutex::default(),
             examinations: Examinations::default(),
-            scrub_interval: Mutex::new(crate::RepairOptions::default().scrub_interval),
+            scrub_interval: Mutex::new(scrub_interval),
             pace: Pace::default(),
-        }
+        })
     }
 
     /// What this node tells the others and its operators. `None` if it neither has a bucket nor has needed one.

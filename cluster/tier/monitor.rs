@@ -12,11 +12,11 @@ use weir_storage::{Storage, StorageError};
 
 use super::group::states;
 use super::location::{NO_OBJECTS, wrong_url};
-use super::{GroupTier, Tier, TierError};
-use crate::control::ReplicaManager;
-use crate::disk_space::{DiskSpace, Room};
+use super::{Tier, TierError};
+use crate::disk::{DiskSpace, Room};
 use crate::group::{Group, NodeContext};
 use crate::limits::HOUSEKEEPING_INTERVAL;
+use crate::replicas::ReplicaManager;
 
 /// How often a node without a bucket looks whether it needs one.
 const UNTIERED_INTERVAL: Duration = Duration::from_secs(5);
@@ -35,40 +35,38 @@ const MAX_CHECK_PAUSE: Duration = Duration::from_secs(30);
 const PENDING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Checks the bucket at the start, and after a failure until it works again. A healthy node sends nothing.
-pub(super) async fn check_bucket(manager: Arc<ReplicaManager>) {
-    let context = manager.context();
-    let client = &context.tier.client;
+pub(super) async fn check_bucket((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)) {
     loop {
         let mut pause = HOUSEKEEPING_INTERVAL;
-        while check(context).await.is_err() {
+        while check(&tier, manager.context()).await.is_err() {
             sleep(pause).await;
             pause = MAX_CHECK_PAUSE.min(pause * 2);
         }
-        client.failed.notified().await;
+        tier.client.failed.notified().await;
         // A failure that passes at once stays visible for a moment.
         sleep(5 * HOUSEKEEPING_INTERVAL).await;
     }
 }
 
-async fn check(context: &NodeContext) -> Result<(), TierError> {
-    context.tier.client.check(context.node).await?;
-    if context.tier.server.lock().problem().is_some() {
+async fn check(tier: &Tier, context: &NodeContext) -> Result<(), TierError> {
+    tier.client.check(context.node).await?;
+    if tier.server.lock().problem().is_some() {
         // It may be the others that are corrected.
-        context.tier.confirm_server(context).await?;
+        tier.confirm_server(context).await?;
     }
     Ok(())
 }
 
 /// Examines again the objects whose loss waits for other nodes.
-pub(super) async fn examine_pending(manager: Arc<ReplicaManager>) {
-    let examinations = &manager.context().tier.examinations;
+pub(super) async fn examine_pending((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)) {
+    let examinations = &tier.examinations;
     loop {
         sleep(PENDING_INTERVAL).await;
         for (group, objects) in examinations.pending() {
             let is_settled = match manager
                 .group(group)
                 .filter(|group| group.local().is_some())
-                .and_then(GroupTier::of)
+                .and_then(|group| tier.of(group))
             {
                 // Only some of the objects are remembered.
                 Some(tier) => tier.examine(objects.clone()).await.is_ok() && tier.compare().await.is_ok(),
@@ -82,9 +80,9 @@ pub(super) async fn examine_pending(manager: Arc<ReplicaManager>) {
 }
 
 /// Refreshes the report, so that nobody who asks for it waits for a disk.
-pub(super) async fn watch_node(manager: Arc<ReplicaManager>) {
+pub(super) async fn watch_node((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)) {
     let context = manager.context();
-    let (tier, mut known) = (&context.tier, BTreeMap::new());
+    let mut known = BTreeMap::new();
     loop {
         let groups = manager.groups().into_iter().filter_map(|group| {
             let local = group.local()?;

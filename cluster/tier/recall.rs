@@ -7,7 +7,7 @@ use weir_protocol::Fault;
 use weir_storage::tier::{self, Candidate, Command, Cut, Extent, Recall};
 
 use super::cache::spans;
-use super::{GroupTier, TierError};
+use super::{GroupTier, TierError, propose_tier};
 
 /// About how much one command brings back. Clients' writes wait behind it in the log.
 const COMMAND_BYTES: u64 = 2 << 20;
@@ -110,6 +110,6 @@ impl GroupTier {
             recalls: recalls.collect(),
             ..Command::default()
         };
-        Ok(self.group.propose_tier(command).await?)
+        Ok(propose_tier(&self.group, command).await?)
     }
 }

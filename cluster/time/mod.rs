@@ -2,7 +2,7 @@
 //!
 //! | clock | shows | used for |
 //! |---|---|---|
-//! | wall | the time of day, as most nodes' clocks have it ([`crate::agreement`]) | instants that clients name, times that people read |
+//! | wall | the time of day, as most nodes' clocks have it (`agreement`) | instants that clients name, times that people read |
 //! | steady | how long the cluster has run; never runs backwards | TTLs, leases between groups |
 //!
 //! One wrong clock affects neither. A node keeps the agreed time of day as long as it runs, whomever it hears. The
@@ -12,6 +12,9 @@
 //!
 //! All groups share this steady clock up to cluster version 5. Catching up can end a duration early, so from version 6 on,
 //! each group has its own (`group/clock`).
+
+mod agreement;
+mod system;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,8 +28,11 @@ use weir_mutant::Mutant;
 use weir_protocol::{Clock, Timestamp};
 use weir_storage::Moment;
 
-use crate::agreement::{Agreement, MAX_CLOCK_ERROR_MS, OtherClocks, agree};
 use crate::limits::{CREATE_CONFIRM_TIME, REMOVAL_CONFIRM_TIME, SURVEY_TIMEOUT};
+
+use self::agreement::{Agreement, agree};
+pub(crate) use agreement::{MAX_CLOCK_ERROR_MS, OtherClocks};
+pub use system::SystemClock;
 
 /// Stands for an offset that is not known yet.
 const UNKNOWN: i64 = i64::MIN;

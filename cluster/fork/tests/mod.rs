@@ -19,9 +19,8 @@ use weir_protocol::{
 };
 use weir_storage::{Reference, ResolvedOrigin, Retained};
 
-use crate::control::StorageKind;
-use crate::node::{Node, NodeOptions};
-use crate::platform::Platform;
+use crate::node::{Node, NodeOptions, Platform};
+use crate::replicas::StorageKind;
 use crate::streams::ClusterStreams;
 
 const GROUPS: u64 = 8;
@@ -251,7 +250,10 @@ impl World {
     async fn references(&self) -> Vec<Reference> {
         let mut all = Vec::new();
         for group in self.streams().router.groups() {
-            let page = group.references(None, 10_000).await.unwrap();
+            let page = group
+                .read_replica_store(|store| store.references(None, 10_000))
+                .await
+                .unwrap();
             assert_eq!(page.next, None);
             all.extend(page.references);
         }
@@ -261,7 +263,7 @@ impl World {
     async fn outbox(&self) -> Vec<Reference> {
         let mut all = Vec::new();
         for group in self.streams().router.groups() {
-            all.extend(group.outbox(10_000).await.unwrap());
+            all.extend(group.read_replica_store(|store| store.outbox(10_000)).await.unwrap());
         }
         all
     }

@@ -18,11 +18,11 @@ use weir_proto::peer::Frame;
 use weir_protocol::{Consistency, Fault, HeadError, StreamName};
 use weir_storage::Op;
 
-use crate::disk_space::DiskSpace;
-use crate::group::{Group, NodeContext};
-use crate::routing::{Routing, RoutingTable};
-use crate::time::ClusterTime;
-use crate::{Supervisor, SystemClock};
+use crate::background::Supervisor;
+use crate::disk::DiskSpace;
+use crate::group::{Group, NodeContext, Routing, RoutingTable};
+use crate::tier::Tier;
+use crate::time::{ClusterTime, SystemClock};
 
 pub(crate) const CLUSTER: &str = "a cluster";
 
@@ -116,7 +116,7 @@ pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContex
     tokio::spawn(group_commit);
     NodeContext {
         rounds,
-        tier: Arc::default(),
+        cold_tier: Tier::new(None, String::new(), 0, Duration::ZERO),
         time: Arc::new(ClusterTime::new(Arc::new(SystemClock))),
         versions: Arc::default(),
         peers: Arc::new(Peers::new(
@@ -138,7 +138,6 @@ pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContex
         reads: Arc::new(Semaphore::new(1)),
         releases: Arc::default(),
         subscription_work: Arc::default(),
-        command_delay: Default::default(),
         supervisor: Supervisor::default(),
     }
 }

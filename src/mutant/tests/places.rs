@@ -24,7 +24,7 @@ const PLACES: [(&str, &str, usize); 26] = [
     ("ForkBeforeRetain", "cluster/fork/create.rs", 1),
     ("SwitchLate", "cluster/group/streams_state.rs", 1),
     ("SwitchLate", "cluster/group/mutant.rs", 2),
-    ("TrustOwnClock", "cluster/time.rs", 1),
+    ("TrustOwnClock", "cluster/time/mod.rs", 1),
     ("KeepGeneration", "src/subscription/apply/wake.rs", 1),
     ("ForgetNoteEarly", "cluster/subscription/relay.rs", 1),
     ("SettleAnyIncarnation", "src/storage/subscriptions/watch.rs", 1),
@@ -33,7 +33,7 @@ const PLACES: [(&str, &str, usize); 26] = [
     ("ForcedClusterSweeps", "cluster/tier/delete.rs", 1),
     ("DeleteWhileReferenced", "src/storage/tier/collect.rs", 1),
     ("RejoinWithoutMajority", "cluster/node/rejoin.rs", 1),
-    ("RejoinWithoutMajority", "cluster/control/rejoin.rs", 1),
+    ("RejoinWithoutMajority", "cluster/node/readmit.rs", 1),
     // What `weir` says of itself names none of them.
     ("", "src/cli/main.rs", 0),
 ];

@@ -84,6 +84,20 @@ fn is_package(name: &str) -> bool {
 
 /// Modules that log, and have moved since a release: the earlier name, and the present one.
 const MOVED: &[(&str, &str)] = &[
+    (
+        "weir_cluster::control::first_election",
+        "weir_cluster::replicas::first_election",
+    ),
+    ("weir_cluster::control::rejoin", "weir_cluster::node::readmit"),
+    (
+        "weir_cluster::control::replica_manager",
+        "weir_cluster::replicas::manager",
+    ),
+    ("weir_cluster::disk_space", "weir_cluster::disk::space"),
+    (
+        "weir_cluster::failure_detector",
+        "weir_cluster::control::failure_detector",
+    ),
     ("weir_cluster::peer", "weir_consensus::peer"),
     ("weir_cluster::raft", "weir_consensus::raft"),
 ];

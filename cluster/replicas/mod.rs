@@ -1,0 +1,23 @@
+//! All groups that this node knows, and its replicas of them.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `manager` | opens and removes this node's replicas, as the meta group's state says |
+//! | `first_election` | the first election of a group that was bootstrapped with the cluster |
+//! | `router` | finds the group of a stream |
+//! | `write` | proposes a client's write with its precondition, and unpacks the outcome |
+//! | `calls` | calls to a group's replicas, on any node |
+//!
+//! A replica's files are deleted only if the state is new enough to know the replica's id, and has no such replica.
+
+pub(crate) mod calls;
+mod first_election;
+mod manager;
+mod router;
+pub(crate) mod write;
+
+pub use manager::StorageKind;
+pub(crate) use manager::{
+    GROUPS_DIR, HostError, ReplicaManager, StoreOptions, addresses, replica_dir, routing_table, store_file,
+};
+pub(crate) use router::{NO_GROUP, Router};

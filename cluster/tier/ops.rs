@@ -1,0 +1,55 @@
+//! Commands and reads of the cold tier in one group.
+
+use bytes::Bytes;
+use prost::Message as _;
+use weir_consensus::peer::{Method, Status};
+use weir_protocol::Fault;
+use weir_storage::tier::{BoundaryQuery, Command, LocalBoundary, Update};
+use weir_storage::{ExtendedOp, Op, Outcome};
+
+use crate::codec::Malformed;
+use crate::group::{Group, NOT_SERVING, mixed_up, plain_reply};
+use crate::limits::READ_TIMEOUT;
+use crate::replicas::write::SWITCHING;
+
+fn tier_outcome(outcome: Outcome) -> Result<(), Fault> {
+    match outcome {
+        Outcome::Tier => Ok(()),
+        Outcome::If(Err(_)) => Err(SWITCHING),
+        other => Err(mixed_up(&other)),
+    }
+}
+
+/// The first cluster version with [`Method::LocalBoundary`].
+const LOCAL_BOUNDARY_VERSION: u32 = 6;
+
+/// Asks the local replica, or a node that has one. A boundary never moves, so any replica will do.
+pub(crate) async fn local_boundary(group: &Group, query: &BoundaryQuery) -> Result<LocalBoundary, Fault> {
+    match local_boundary_here(group, query.clone()).await {
+        Err(NOT_SERVING) if group.context().versions.running() >= LOCAL_BOUNDARY_VERSION => {
+            group.ask(Method::LocalBoundary, query, READ_TIMEOUT).await
+        }
+        result => result,
+    }
+}
+
+async fn local_boundary_here(group: &Group, query: BoundaryQuery) -> Result<LocalBoundary, Fault> {
+    group.serving().ok_or(NOT_SERVING)?;
+    group
+        .read_replica_store(move |storage| storage.local_boundary(&query))
+        .await
+}
+
+pub(crate) async fn serve_local_boundary(group: &Group, body: Bytes) -> Result<(Status, Bytes), Malformed> {
+    let query = BoundaryQuery::decode(body)?;
+    Ok(plain_reply(local_boundary_here(group, query).await))
+}
+
+pub(crate) async fn propose_tier(group: &Group, command: Command) -> Result<(), Fault> {
+    tier_outcome(group.propose(Op::Tier(Box::new(command))).await?)
+}
+
+/// Needs [`weir_storage::RulesVersion::has_bucket_state`].
+pub(crate) async fn propose_bucket(group: &Group, update: Update) -> Result<(), Fault> {
+    tier_outcome(group.propose(ExtendedOp::Bucket(Box::new(update))).await?)
+}

@@ -1,0 +1,46 @@
+//! The cold tier as the groups use it.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use tokio::time::{Instant, timeout_at};
+use weir_protocol::Fault;
+use weir_storage::tier::{Blocks, Missing, TIERED};
+
+use super::Tier;
+use crate::disk::DiskSpace;
+use crate::group::{ColdTier, Group};
+
+#[async_trait]
+impl ColdTier for Tier {
+    async fn load(
+        &self,
+        group: Arc<Group>,
+        missing: &Missing,
+        (max_bytes, deadline): (u64, Instant),
+        blocks: &mut Blocks,
+    ) -> Result<bool, Fault> {
+        let unreadable = self
+            .cache
+            .load(group.id(), missing, (max_bytes, deadline), blocks)
+            .await?;
+        if unreadable.is_empty() {
+            return Ok(false);
+        }
+        // Those that are not recorded as lost are examined, so that the next attempt knows.
+        let tier = self.of(group).ok_or(TIERED)?;
+        let lost = timeout_at(deadline, tier.explain(unreadable)).await;
+        for extent in lost.ok().and_then(Result::ok).ok_or(TIERED)? {
+            blocks.insert_unreadable(&extent);
+        }
+        Ok(true)
+    }
+
+    fn is_served_by_others(&self, group: &Group) -> bool {
+        Self::is_served_by_others(self, group)
+    }
+
+    fn wants_space(&self, disk: &DiskSpace) -> bool {
+        Self::wants_space(self, disk)
+    }
+}
