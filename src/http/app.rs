@@ -1,14 +1,11 @@
 //! State shared by all handlers.
 
-use std::convert::Infallible;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::extract::FromRequestParts;
-use http::request::Parts;
 use tokio::sync::Semaphore;
 use weir_auth::{Right, Use};
 use weir_protocol::{Clock, Create, Fault, StreamName, Streams, cursor};
@@ -78,17 +75,6 @@ impl Deref for App {
 
     fn deref(&self) -> &Common {
         &self.common
-    }
-}
-
-/// Extracts the request's own [`App`]. Without logins, all requests have the router's.
-pub(crate) struct State(pub(crate) Shared);
-
-impl FromRequestParts<Shared> for State {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(parts: &mut Parts, shared: &Shared) -> Result<Self, Infallible> {
-        Ok(Self(Shared::clone(parts.extensions.get().unwrap_or(shared))))
     }
 }
 

@@ -9,16 +9,16 @@ use weir_protocol::{
     Append, AppendError, Appended, Consistency, ContentType, Payload, ProducerHeaders, StreamName, StreamSeq, headers,
 };
 
-use crate::app::{App, State};
+use crate::app::App;
 use crate::body::Incoming;
 use crate::budget::Reservation;
 use crate::problem::{Code, Problem};
 use crate::{admission, conditions, framing, request, response, retention, trim};
 
-pub(crate) async fn handle(State(app): State, request: Request) -> Response {
+pub(crate) async fn handle(app: &App, request: Request) -> Response {
     let (parts, body) = request.into_parts();
     let mut body = Incoming::new(&parts, body);
-    match append(&app, &parts, &mut body).await {
+    match append(app, &parts, &mut body).await {
         Ok(response) => response,
         Err(problem) => {
             body.linger();

@@ -9,7 +9,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use http::HeaderMap;
-use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH};
+use http::header::ACCEPT_ENCODING;
 use http_body::{Body as _, Frame, SizeHint};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 use tower_http::CompressionLevel;
@@ -102,7 +102,7 @@ pub(crate) fn is_worthwhile(content_type: &ContentType) -> bool {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct OnlyAllowed;
+struct OnlyAllowed;
 
 impl Predicate for OnlyAllowed {
     fn should_compress<B: http_body::Body>(&self, response: &http::Response<B>) -> bool {
@@ -111,27 +111,20 @@ impl Predicate for OnlyAllowed {
 }
 
 /// gzip and zstd at their fastest level: saving most of the bandwidth matters, the last bytes do not.
-pub(crate) fn layer() -> CompressionLayer<OnlyAllowed> {
+fn layer() -> CompressionLayer<OnlyAllowed> {
     CompressionLayer::new()
         .quality(CompressionLevel::Fastest)
         .compress_when(OnlyAllowed)
 }
 
-/// Applies [`layer`] to a handler that is called without the router.
+/// Applies [`layer`] to a handler.
 pub(crate) async fn around<F>(handler: impl FnMut(Request) -> F, request: Request) -> Response
 where
     F: Future<Output = Result<Response, Problem>>,
 {
-    let mut response = layer()
+    layer()
         .layer(service_fn(handler))
         .oneshot(request)
         .await
-        .into_response();
-    if let Some(bytes) = response.body().size_hint().exact() {
-        response
-            .headers_mut()
-            .entry(CONTENT_LENGTH)
-            .or_insert_with(|| bytes.into());
-    }
-    response
+        .into_response()
 }

@@ -5,24 +5,24 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
+use weir_protocol::name::STREAM_ROOT;
 use weir_protocol::{
     Consistency, ContentType, Create, CreateError, CreateStreamResult, Created, ForkRequest, HeadError, Lifetime,
     Offset, Payload, Precondition, ReadFrom, StreamName, Written, headers,
 };
 
 use crate::alias::STREAM_ALIAS;
-use crate::app::{App, State};
+use crate::app::App;
 use crate::body::Incoming;
 use crate::budget::Reservation;
 use crate::problem::{Code, Problem};
 use crate::public_url::absolute_url;
 use crate::{admission, conditions, framing, request, response, retention, trim};
-use weir_protocol::name::STREAM_ROOT;
 
-pub(crate) async fn handle(State(app): State, request: Request) -> Response {
+pub(crate) async fn handle(app: &App, request: Request) -> Response {
     let (parts, body) = request.into_parts();
     let mut body = Incoming::new(&parts, body);
-    match create(&app, &parts, &mut body).await {
+    match create(app, &parts, &mut body).await {
         Ok(response) => response,
         Err(problem) => {
             body.linger();

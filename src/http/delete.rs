@@ -4,11 +4,11 @@ use axum::extract::Request;
 use axum::response::Response;
 use http::StatusCode;
 
-use crate::app::State;
+use crate::app::App;
 use crate::problem::Problem;
 use crate::{conditions, request, response, trim};
 
-pub(crate) async fn handle(State(app): State, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn handle(app: &App, request: Request) -> Result<Response, Problem> {
     let name = request::stream_name(request.uri())?;
     trim::refuse(request.headers())?;
     let precondition = conditions::of_change(request.headers())?;

@@ -1,10 +1,6 @@
-//! The front end as one service. It wraps every request in the middleware and sends appends and reads straight to their
-//! handlers.
+//! The front end as one service. It wraps every request in the middleware, and passes it to the handler of its route.
 //!
 //! Every route takes the same steps: authenticate, admit against the limits, and only then receive and parse the body.
-//!
-//! Nearly all requests of a busy server are appends and reads. Their method and path identify them, so they skip the router.
-//! 64 connections get 12 % more appends done with it (`tests/bench/short_cuts.py front_end`).
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -12,18 +8,19 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::BoxError;
-use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use http::StatusCode;
+use http::header::CONTENT_LENGTH;
 use http::request::Parts;
-use tower::{Service, ServiceExt as _};
+use tower::Service;
+use weir_protocol::name::{NameError, STREAM_ROOT};
 use weir_protocol::{Clock, Fault, Streams, headers};
 use weir_subscription::Subscriptions;
 
-use crate::app::{App, Shared, State};
+use crate::app::{App, Shared};
 use crate::body::Incoming;
 use crate::catch_up::ResponseLimit;
 use crate::compat::Compat;
@@ -31,17 +28,19 @@ use crate::connection::shutdown::ShutdownSignal;
 use crate::envelope::ControlError;
 use crate::login::{self, Caller, Logins, Session};
 use crate::observe::note_login;
+use crate::problem::{Code, Problem};
 use crate::route::{Access, Route};
-use crate::router::routes;
 use crate::settings::Settings;
 use crate::token_lease::TokenLease;
-use crate::{alias, append, compression, control, middleware, openapi, read, request_metrics, welcome};
+use crate::{
+    alias, append, compression, control, create, delete, head, list, middleware, openapi, read, request_metrics,
+    welcome,
+};
 
 /// Serves the whole protocol over [`Streams`]. Pass it to [`crate::serve()`].
 #[derive(Clone)]
 pub struct FrontEnd {
     app: Shared,
-    router: Router,
     /// `None` if no login is needed.
     logins: Option<Logins>,
 }
@@ -51,11 +50,8 @@ impl FrontEnd {
     #[must_use]
     pub fn new(streams: Arc<dyn Streams>, clock: Arc<dyn Clock>, settings: Settings, shutdown: ShutdownSignal) -> Self {
         request_metrics::describe();
-        let app = App::new(streams, clock, settings, shutdown);
-        let router = routes(Shared::clone(&app));
         Self {
-            app,
-            router,
+            app: App::new(streams, clock, settings, shutdown),
             logins: None,
         }
     }
@@ -77,10 +73,9 @@ impl FrontEnd {
     /// Lets requests do only what their login and the limits allow.
     #[must_use]
     pub fn with_logins(self, logins: Logins) -> Self {
-        // A handler that does not ask for its request's login gets this one.
+        // Until a request is admitted, it has no permissions.
         let nobody = self.app.for_session(Session::of_nobody(&self.app.clock));
         Self {
-            router: routes(Shared::clone(&nobody)),
             app: nobody,
             logins: Some(logins),
         }
@@ -118,7 +113,7 @@ impl FrontEnd {
         };
         let is_producer = is_producer(route, &parts);
         let is_read = parts.method.is_safe();
-        let mut response = self.dispatch(&app, route, Request::from_parts(parts, body)).await;
+        let mut response = dispatch(&app, route, Request::from_parts(parts, body)).await;
         let Some(session) = app.session() else { return response };
         // A long-poll may have waited across a revocation.
         if is_read
@@ -179,27 +174,40 @@ impl FrontEnd {
         }
         Ok(self.app.for_session(session))
     }
+}
 
-    async fn dispatch(&self, app: &Shared, route: &Route, mut request: Request) -> Response {
-        match route {
-            Route::Append => append::handle(State(Shared::clone(app)), request).await,
-            // Boxed, so that they do not enlarge the future of every other request.
-            Route::Read => {
-                let read = |request| Box::pin(read::handle(State(Shared::clone(app)), request));
-                compression::around(read, request).await
-            }
-            Route::Control(resource) => Box::pin(control::handle(app, resource, request)).await,
-            Route::OpenApi => openapi::handle(request.method()),
-            Route::Welcome => welcome::handle(app),
-            Route::Streams => {
-                if app.session().is_some() {
-                    request.extensions_mut().insert(Shared::clone(app));
-                }
-                let Ok(response) = self.router.clone().oneshot(request).await;
-                response
-            }
+/// Calls the handler of `route`.
+async fn dispatch(app: &Shared, route: &Route, request: Request) -> Response {
+    // The others are boxed, so that they do not enlarge the future of an append.
+    let mut response = match route {
+        Route::Append => return append::handle(app, request).await,
+        Route::Read => {
+            compression::around(|request| Box::pin(read::handle(Shared::clone(app), request)), request).await
         }
+        Route::List => compression::around(|request| Box::pin(list::handle(app, request)), request).await,
+        Route::Head => Box::pin(head::handle(app, request)).await.into_response(),
+        Route::Create => Box::pin(create::handle(app, request)).await,
+        Route::Delete => Box::pin(delete::handle(app, request)).await.into_response(),
+        Route::Control(resource) => Box::pin(control::handle(app, resource, request)).await,
+        Route::OpenApi => openapi::handle(request.method()),
+        Route::Welcome => welcome::handle(app),
+        Route::WrongMethod(allowed) => Problem::method_not_allowed(allowed).into_response(),
+        Route::NoName => Problem::from(NameError::Empty).into_response(),
+        Route::UnknownPath => {
+            let detail = format!(
+                "no resource at {}; streams are under {STREAM_ROOT}/",
+                request.uri().path()
+            );
+            Problem::new(Code::UnknownPath, detail).into_response()
+        }
+    };
+    if let Some(bytes) = response.body().size_hint().exact() {
+        response
+            .headers_mut()
+            .entry(CONTENT_LENGTH)
+            .or_insert_with(|| bytes.into());
     }
+    response
 }
 
 /// Whether the request is a write of an idempotent producer.
@@ -230,9 +238,10 @@ where
             *request.uri_mut() = canonical;
         }
         let route = Route::of(&request);
+        // Without logins there is nothing to admit, and an append needs only a small future.
         if matches!(route, Route::Append) && self.logins.is_none() {
             return Box::pin(async move {
-                let inner = |request| append::handle(State(Shared::clone(&app)), request);
+                let inner = |request| append::handle(&app, request);
                 Ok(middleware::pass(&app, request, inner).await)
             });
         }

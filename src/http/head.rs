@@ -5,12 +5,12 @@ use axum::response::Response;
 use http::StatusCode;
 use weir_protocol::{Consistency, Lifetime, StreamMetadata, Windowed, headers};
 
-use crate::app::State;
+use crate::app::App;
 use crate::problem::Problem;
 use crate::request::Query;
 use crate::{conditions, request, response};
 
-pub(crate) async fn handle(State(app): State, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn handle(app: &App, request: Request) -> Result<Response, Problem> {
     let name = request::stream_name(request.uri())?;
     let consistency = request::consistency(request.headers(), &Query::of(request.uri()))?;
     let expected = conditions::incarnation(request.headers())?;

@@ -7,7 +7,6 @@
 //! | `front_end` | all of it as one service, with the short way for appends |
 //! | `route` | which credentials a path needs, and which handler serves it |
 //! | `alias` | the second root of all streams |
-//! | `router` | the routes of streams |
 //! | `connection/` | accepts and serves connections, and shuts them down |
 //! | `settings` | what an operator may set |
 //! | `limits` | what nobody may set |
@@ -104,7 +103,6 @@ mod reserved;
 mod response;
 mod retention;
 mod route;
-mod router;
 mod settings;
 mod subscription_guard;
 mod subscription_list;

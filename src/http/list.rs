@@ -7,11 +7,13 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE, VARY};
 use serde::Serialize;
 use weir_protocol::{Lifetime, ListFilter, ListPage, ListRequest, StreamName, StreamSummary};
 
-use crate::app::State;
+use crate::app::App;
 use crate::limits::{DEFAULT_LIST_LIMIT, MAX_LIST_LIMIT};
 use crate::problem::{Code, Problem};
 use crate::request::{self, Query};
 use crate::{admission, compression};
+
+pub(crate) const PATH: &str = "/v1/streams";
 
 #[derive(Serialize)]
 struct Page {
@@ -85,7 +87,7 @@ impl From<StreamSummary> for Line {
     }
 }
 
-pub(crate) async fn handle(State(app): State, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn handle(app: &App, request: Request) -> Result<Response, Problem> {
     let (parts, _) = request.into_parts();
     let query = Query::of(&parts.uri);
     let consistency = request::consistency(&parts.headers, &query)?;

@@ -40,7 +40,7 @@ pub(crate) async fn pass<F: Future<Output = Response>>(
     };
     if is_head || matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED) {
         *response.body_mut() = chunks::none();
-        // The router has set the length of the dropped body.
+        // The front end has set the length of the dropped body.
         response.headers_mut().remove(CONTENT_LENGTH);
     }
     // Keeps browsers from guessing another content type.

@@ -9,7 +9,7 @@ use weir_protocol::{
     headers,
 };
 
-use crate::app::{App, State};
+use crate::app::{App, Shared};
 use crate::caching::Range;
 use crate::catch_up::{self, History};
 use crate::limits::TAIL_ATTEMPTS;
@@ -162,7 +162,7 @@ impl ReadRequest {
     }
 }
 
-pub(crate) async fn handle(State(app): State, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn handle(app: Shared, request: Request) -> Result<Response, Problem> {
     let (parts, _) = request.into_parts();
     let (mode, request) = parse(&parts)?;
     let name = request.name.clone();

@@ -6,23 +6,30 @@ use http::Method;
 use weir_protocol::name::STREAM_ROOT;
 
 use crate::envelope::ControlError;
+use crate::middleware::STREAM_METHODS;
 use crate::problem::Problem;
-use crate::{openapi, reserved, subscription_list, welcome};
+use crate::{list, openapi, reserved, subscription_list, welcome};
 
 /// The handler of a request.
 pub(crate) enum Route {
-    /// An append, which skips the router.
     Append,
-    /// A read of a stream, which does so too.
     Read,
+    Head,
+    Create,
+    Delete,
+    /// The list of streams.
+    List,
     /// A path below `__ds`, or the list of subscriptions.
     Control(Resource),
     /// The OpenAPI document.
     OpenApi,
     /// The page that a browser gets at `/`.
     Welcome,
-    /// Everything that `router` has.
-    Streams,
+    /// The path has only these methods.
+    WrongMethod(&'static str),
+    /// The root of the streams, without a name.
+    NoName,
+    UnknownPath,
 }
 
 /// What a control path names. Ids and names are still percent-encoded.
@@ -58,15 +65,24 @@ impl Route {
         let name = path.strip_prefix(STREAM_ROOT).and_then(|rest| rest.strip_prefix('/'));
         match name {
             Some(name) if reserved::has(name) => Self::Control(Resource::parse(name)),
-            Some(name) if !name.is_empty() => match *request.method() {
+            Some("") => Self::NoName,
+            Some(_) => match *request.method() {
                 Method::POST => Self::Append,
                 Method::GET => Self::Read,
-                _ => Self::Streams,
+                Method::HEAD => Self::Head,
+                Method::PUT => Self::Create,
+                Method::DELETE => Self::Delete,
+                _ => Self::WrongMethod(STREAM_METHODS),
+            },
+            None if path == STREAM_ROOT => Self::NoName,
+            None if path == list::PATH => match *request.method() {
+                Method::GET | Method::HEAD => Self::List,
+                _ => Self::WrongMethod("GET, HEAD, OPTIONS"),
             },
             None if path == subscription_list::PATH => Self::Control(Resource::List),
             None if path == openapi::PATH => Self::OpenApi,
             None if welcome::is_requested(request) => Self::Welcome,
-            _ => Self::Streams,
+            None => Self::UnknownPath,
         }
     }
 
@@ -84,7 +100,7 @@ impl Route {
     pub(crate) fn refuse(&self, problem: Problem) -> Response {
         match self {
             Self::Control(_) => ControlError::from(problem).into_response(),
-            Self::Append | Self::Read | Self::OpenApi | Self::Welcome | Self::Streams => problem.into_response(),
+            _ => problem.into_response(),
         }
     }
 }

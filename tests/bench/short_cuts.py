@@ -43,13 +43,6 @@ class ShortCut(NamedTuple):
 APPEND_1 = ("--connections", 1, "--streams", 100)
 SHORT_CUTS = {
     "inline_commit": ShortCut("cluster/journal/inline_commit.rs", "is_quick && self", "!OFF && ", "append", APPEND_1),
-    "front_end": ShortCut(
-        "src/http/route.rs",
-        "!name.is_empty() => match",
-        "!OFF && ",
-        "append",
-        ("--connections", 64, "--streams", 100),
-    ),
     "broadcast": ShortCut(
         "src/http/live/broadcast.rs",
         "self.group.size.load(Ordering::Relaxed) < BROADCAST_LEAST",

@@ -56,20 +56,29 @@ pub(crate) async fn guarded(grants: &[&str], streams: &[&str]) -> (Front, watch:
     (front, sender)
 }
 
-/// The paths of all routes, as the router has them, and the control paths.
+/// The paths of all routes that need a login.
 fn routes() -> Vec<&'static str> {
-    let router = include_str!("../router.rs");
-    let routes = router.split(".route(").skip(1);
-    let control = [
+    let variants = include_str!("../route.rs").split_once("enum Route {").unwrap().1;
+    let variants = variants
+        .split_once(
+            "
+}",
+        )
+        .unwrap()
+        .0
+        .lines();
+    let variants = variants.filter(|line| line.ends_with(',') && !line.contains("///"));
+    assert_eq!(variants.count(), 12, "add the path of a new route here");
+    vec![
+        "/v1/stream",
+        "/v1/stream/",
+        "/v1/stream/{*name}",
+        "/v1/streams",
         "/v1/stream/__ds",
         "/v1/stream/__ds/",
         "/v1/stream/__ds/{*rest}",
         "/v1/subscriptions",
-    ];
-    routes
-        .map(|rest| rest.split('"').nth(1).unwrap())
-        .chain(control)
-        .collect()
+    ]
 }
 
 /// Method, query and headers.

@@ -142,14 +142,11 @@ fn strings_after<'a>(source: &'a str, marker: &'a str) -> impl Iterator<Item = &
     source.split(marker).skip(1).map(|rest| rest.split('"').nth(1).unwrap())
 }
 
-/// The paths of the client port, from the source: a router cannot list its routes.
+/// The paths of the client port, from the source: `Route` cannot list them.
 fn client_routes() -> BTreeSet<String> {
     let source =
         |module: &str| std::fs::read_to_string(format!("{}/../http/{module}.rs", env!("CARGO_MANIFEST_DIR"))).unwrap();
-    let router = source("router");
-    // The root only responds that a name is missing.
-    let routed = strings_after(&router, ".route(").filter(|path| path.trim_end_matches('/') != "/v1/stream");
-    let mut routes: BTreeSet<String> = routed.map(|path| with_parameters(path, "999")).collect();
+    let mut routes = BTreeSet::from(["/v1/stream/999".to_owned()]);
     for line in source("route").lines().map(str::trim) {
         if let Some((module, _)) = line
             .strip_prefix("None if path == ")
