@@ -5,13 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use backon::ExponentialBackoff;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use super::{MAX_RESTART_DELAY, Supervisor, catch_panic, restart_delays};
+use super::{Backoff, Supervisor, catch_panic, restart_delays};
 
 /// A group, as far as scheduling needs it.
 pub(crate) trait Led: Send + Sync + 'static {
@@ -74,7 +73,7 @@ struct Schedule {
     /// When the next round begins. `None`: at the next interval or trigger.
     due: Option<Instant>,
     /// After a panic: no round begins before this time, and the further delays.
-    backoff: Option<(Instant, ExponentialBackoff)>,
+    backoff: Option<(Instant, Backoff)>,
 }
 
 impl Schedule {
@@ -85,7 +84,7 @@ impl Schedule {
 
     fn back_off(&mut self, now: Instant) {
         let mut delays = self.backoff.take().map_or_else(restart_delays, |(_, delays)| delays);
-        let until = now + delays.next().unwrap_or(MAX_RESTART_DELAY);
+        let until = now + delays.next_delay();
         (self.due, self.backoff) = (Some(until), Some((until, delays)));
     }
 }

@@ -2,12 +2,14 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `backoff` | the delays between the attempts of something that keeps failing |
 //! | `leader` | work that runs for each group while this node leads it |
 //!
 //! Invariants:
 //! - No panic goes unnoticed: each is logged and counted.
 //! - No task stays dead in a running node. It is restarted, or the node fails.
 
+mod backoff;
 mod leader;
 #[cfg(test)]
 mod tests;
@@ -15,11 +17,11 @@ mod tests;
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use futures_util::FutureExt as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+pub(crate) use self::backoff::Backoff;
 pub(crate) use self::leader::{Duty, Led, Trigger};
 
 const PANICS: &str = "weir_task_panics_total";
@@ -54,7 +56,7 @@ impl Supervisor {
                 if began.elapsed() >= MAX_RESTART_DELAY {
                     delays = restart_delays();
                 }
-                sleep(delays.next().unwrap_or(MAX_RESTART_DELAY)).await;
+                sleep(delays.next_delay()).await;
             }
         });
     }
@@ -101,12 +103,8 @@ impl Supervisor {
     }
 }
 
-fn restart_delays() -> ExponentialBackoff {
-    ExponentialBuilder::new()
-        .with_min_delay(MIN_RESTART_DELAY)
-        .with_max_delay(MAX_RESTART_DELAY)
-        .without_max_times()
-        .build()
+fn restart_delays() -> Backoff {
+    Backoff::new(MIN_RESTART_DELAY, MAX_RESTART_DELAY)
 }
 
 /// Logs and counts a panic of `task`, and returns its message.

@@ -9,6 +9,7 @@ use weir_consensus::peer::{Method, Peers};
 use weir_meta::{Address, Addresses, MetaCommand, MetaError, NewNode, NodeId};
 use weir_proto::control::HelloReply;
 
+use crate::background::Backoff;
 use crate::control::{CommandError, Commands, MetaGroupState};
 
 /// Pause after a failed attempt.
@@ -51,6 +52,7 @@ impl Announcer {
     /// Retries until the cluster knows the addresses.
     async fn correct(&self) {
         let (mut pause, mut told) = (PAUSE, None);
+        let mut refusals = Backoff::new(PAUSE * 2, LONGEST_PAUSE);
         while !self.is_known() {
             let Err(error) = self.tell(self.node, self.own.addresses.clone()).await else {
                 return;
@@ -65,7 +67,7 @@ impl Announcer {
                     tracing::warn!(%error, "the cluster has not accepted this node's addresses yet");
                     told = Some(refusal.clone());
                 }
-                pause = (pause * 2).min(LONGEST_PAUSE);
+                pause = refusals.next_delay();
             }
             tokio::time::sleep(pause).await;
         }

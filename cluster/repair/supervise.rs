@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::source::Source;
 use super::{RepairError, Repairs};
+use crate::background::Backoff;
 use crate::control::{in_use, transfer_target};
 use crate::group::{Ailment, Group};
 
@@ -24,6 +25,7 @@ const LASTING_FAILURES: u32 = 4;
 pub(super) struct Failures {
     count: u32,
     last_error: String,
+    backoff: Backoff,
     retry_at: Instant,
 }
 
@@ -155,30 +157,22 @@ impl Repairs {
             return;
         };
         let mut failures = self.failures.lock();
-        let count = failures
-            .get(&group)
-            .map_or(1, |failures| failures.count.saturating_add(1));
-        if count == LASTING_FAILURES {
+        let failures = failures.entry(group).or_insert_with(|| Failures {
+            count: 0,
+            last_error: String::new(),
+            backoff: Backoff::new(ROUND_PAUSE * 2, MAX_RETRY_PAUSE),
+            retry_at: Instant::now(),
+        });
+        failures.count = failures.count.saturating_add(1);
+        if failures.count == LASTING_FAILURES {
             tracing::warn!(group, %error, "replica cannot be repaired now; retrying");
         } else {
             tracing::debug!(group, %error, "repair failed");
         }
-        let pause = ROUND_PAUSE
-            .saturating_mul(2_u32.saturating_pow(count))
-            .min(MAX_RETRY_PAUSE);
-        let pause = if count < LASTING_FAILURES {
-            pause
-        } else {
-            pause.max(took * PAUSES_PER_ATTEMPT)
-        };
-        let (last_error, retry_at) = (error.to_string(), Instant::now() + pause);
-        failures.insert(
-            group,
-            Failures {
-                count,
-                last_error,
-                retry_at,
-            },
-        );
+        let mut pause = failures.backoff.next_delay();
+        if failures.count >= LASTING_FAILURES {
+            pause = pause.max(took * PAUSES_PER_ATTEMPT);
+        }
+        (failures.last_error, failures.retry_at) = (error.to_string(), Instant::now() + pause);
     }
 }

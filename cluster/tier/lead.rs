@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 use weir_proto::control::tier_report::Disk;
 
 use super::{Cluster, GroupTier, Tier, TierError, monitor};
-use crate::background::{Duty, Supervisor};
+use crate::background::{Backoff, Duty, Supervisor};
 use crate::group::Group;
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::replicas::{ReplicaManager, Router};
@@ -96,17 +96,21 @@ impl Leader {
     /// One round of the duty lasts as long as the leadership.
     async fn run(mut self) -> Duration {
         let usual = (self.tier.options.after / SCANS_PER_AGE).clamp(MIN_PAUSE, HOUSEKEEPING_INTERVAL);
-        let (mut pause, mut retry_at) = (usual, Instant::now());
+        let new_backoff = || Backoff::new(usual * 2, MAX_RETRY_PAUSE);
+        let (mut backoff, mut retry_at) = (new_backoff(), Instant::now());
         while self.tier.group.leads() {
             // Deletes heal the group whatever the bucket does, so they do not wait for its retries.
             if self.tier.collect().await.is_ok() && Instant::now() >= retry_at {
-                pause = match self.round().await {
-                    Ok(()) => usual,
+                let pause = match self.round().await {
+                    Ok(()) => {
+                        backoff = new_backoff();
+                        usual
+                    }
                     Err(error) => {
                         tracing::debug!(group = self.tier.id(), %error, "a round of the cold tier failed");
                         // An object may be stored, and even published. Only a sweep can tell.
                         self.sweep_at = self.sweep_at.min(Instant::now() + self.tier.options.grace);
-                        MAX_RETRY_PAUSE.min(pause * 2)
+                        backoff.next_delay()
                     }
                 };
                 retry_at = Instant::now() + pause;

@@ -13,6 +13,7 @@ use weir_storage::{Storage, StorageError};
 use super::group::states;
 use super::location::{NO_OBJECTS, wrong_url};
 use super::{Tier, TierError};
+use crate::background::Backoff;
 use crate::disk::{DiskSpace, Room};
 use crate::group::{Group, NodeContext};
 use crate::limits::HOUSEKEEPING_INTERVAL;
@@ -37,10 +38,9 @@ const PENDING_INTERVAL: Duration = Duration::from_secs(10);
 /// Checks the bucket at the start, and after a failure until it works again. A healthy node sends nothing.
 pub(super) async fn check_bucket((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)) {
     loop {
-        let mut pause = HOUSEKEEPING_INTERVAL;
+        let mut backoff = Backoff::new(HOUSEKEEPING_INTERVAL, MAX_CHECK_PAUSE);
         while check(&tier, manager.context()).await.is_err() {
-            sleep(pause).await;
-            pause = MAX_CHECK_PAUSE.min(pause * 2);
+            sleep(backoff.next_delay()).await;
         }
         tier.client.failed.notified().await;
         // A failure that passes at once stays visible for a moment.
