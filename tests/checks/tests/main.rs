@@ -1,4 +1,7 @@
 //! Runs every check on its seeds, on modified seeds, and on random bytes, within a limit. `tests/fuzz` has no limit.
+//! `layers` checks the structure of the cluster's code.
+
+mod layers;
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};

@@ -1,0 +1,84 @@
+//! The modules of `weir-cluster` import only from lower layers, as the table in its `lib.rs` has them. So they form no cycle.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+/// The layer of each module, from rows such as ``//! | 2 | `group` | ... |``.
+fn layers(lib: &str) -> BTreeMap<&str, u32> {
+    let rows = lib.lines().filter_map(|line| {
+        let mut cells = line.strip_prefix("//! |")?.split('|').map(str::trim);
+        let layer = cells.next()?.parse().ok()?;
+        Some((cells.next()?.trim_matches('`'), layer))
+    });
+    rows.collect()
+}
+
+/// The names at the crate's root that a source refers to, outside of its comments and its tests. `depth` is the number of
+/// `super`s that lead there.
+fn imports(source: &str, depth: usize) -> Vec<String> {
+    let product = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let code = Vec::from_iter(product.lines().filter(|line| !line.trim_start().starts_with("//"))).join("\n");
+    let code = code.replace(&"super::".repeat(depth), "crate::");
+    let mut names = Vec::new();
+    for path in code.split("crate::").skip(1) {
+        let mut nesting = 0;
+        let mut is_first_segment = true;
+        for token in path.split_inclusive(|c: char| !c.is_alphanumeric() && c != '_') {
+            let name = token.trim_end_matches(|c: char| !c.is_alphanumeric() && c != '_');
+            if is_first_segment && !name.is_empty() {
+                names.push(name.to_owned());
+                is_first_segment = false;
+            }
+            nesting += i32::from(token.ends_with('{')) - i32::from(token.ends_with('}'));
+            if nesting <= 0 || !path.starts_with('{') {
+                break;
+            }
+            is_first_segment |= nesting == 1 && token.ends_with(',');
+        }
+    }
+    names
+}
+
+/// Adds the imports in a file or a folder, each with its file.
+fn collect(path: &Path, depth: usize, found: &mut Vec<(String, String)>) {
+    if path.file_stem().is_some_and(|stem| stem == "tests") {
+        return;
+    }
+    if path.is_dir() {
+        for entry in fs::read_dir(path).expect("a folder") {
+            collect(&entry.expect("an entry").path(), depth + 1, found);
+        }
+    } else if path.extension().is_some_and(|extension| extension == "rs") {
+        let source = fs::read_to_string(path).expect("a source");
+        let names = imports(&source, depth - usize::from(path.ends_with("mod.rs")));
+        found.extend(names.into_iter().map(|name| (path.display().to_string(), name)));
+    }
+}
+
+#[test]
+fn the_modules_of_the_cluster_import_only_from_lower_layers() {
+    let cluster = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster");
+    let lib = fs::read_to_string(cluster.join("lib.rs")).unwrap();
+    let layers = layers(&lib);
+    let modules = lib
+        .lines()
+        .filter_map(|line| line.split_once("mod ")?.1.strip_suffix(';'));
+    assert_eq!(Vec::from_iter(modules), Vec::from_iter(layers.keys().copied()));
+    for (module, layer) in &layers {
+        let mut found = Vec::new();
+        let file = cluster.join(format!("{module}.rs"));
+        collect(&if file.exists() { file } else { cluster.join(module) }, 1, &mut found);
+
+        // A re-export of `lib.rs` has no layer, and is refused as well.
+        found.retain(|(_, name)| name != module && layers.get(name.as_str()).is_none_or(|other| other >= layer));
+        assert!(found.is_empty(), "these are not below `{module}`: {found:#?}");
+    }
+}
+
+#[test]
+fn every_form_of_import_is_seen() {
+    let source = "use crate::a::{B, c};\nuse crate::{\n    d::{e, f},\n    g,\n};\nuse super::h;\nuse super::super::i;\n\
+                  /// [`crate::j`]\nfn k(l: crate::M, n: u8) {}\n#[cfg(test)]\nmod tests {\n    use crate::o;\n}\n";
+    assert_eq!(imports(source, 2), ["a", "d", "g", "i", "M"]);
+}
