@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use weir_subscription::Refusal;
 
+use crate::background::Backoff;
 use crate::limits::{FAILURE_REPORTED_AFTER, MAX_PAUSES, PAUSE_FORGOTTEN_AFTER, SUBSCRIPTION_PAUSE};
 
 /// The failed steps of one kind, by the group or subscription that they were for.
@@ -18,14 +19,14 @@ pub(super) struct Backoffs<K> {
 }
 
 struct State<K> {
-    backoffs: BTreeMap<K, Backoff>,
+    backoffs: BTreeMap<K, Failure>,
     /// Whether the failures have been logged.
     is_reported: bool,
 }
 
-struct Backoff {
+struct Failure {
     failing_since: Instant,
-    delay: Duration,
+    delays: Backoff,
     until: Instant,
 }
 
@@ -62,16 +63,15 @@ impl<K: Ord> Backoffs<K> {
         if state.backoffs.len() >= MAX_PAUSES && !state.backoffs.contains_key(&key) {
             return;
         }
-        let backoff = state.backoffs.entry(key).or_insert(Backoff {
+        let backoff = state.backoffs.entry(key).or_insert_with(|| Failure {
             failing_since: now,
-            delay: SUBSCRIPTION_PAUSE / 2,
+            delays: Backoff::new(SUBSCRIPTION_PAUSE, self.longest),
             until: now,
         });
         if now < backoff.until {
             return;
         }
-        backoff.delay = (backoff.delay * 2).min(self.longest);
-        backoff.until = now + backoff.delay;
+        backoff.until = now + backoff.delays.next_delay();
         if now - backoff.failing_since >= FAILURE_REPORTED_AFTER && !state.is_reported {
             state.is_reported = true;
             tracing::warn!(%refusal, "{} keeps failing; retrying", self.what);

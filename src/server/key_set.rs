@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use weir_tls::{ClientFiles, describe_http_error};
 
 use crate::http_client::client;
@@ -29,10 +30,14 @@ pub(crate) struct KeySet {
 
 /// The delay until the next read, after this many consecutive failures.
 pub(crate) fn pause_after(failures: u32) -> Duration {
-    match failures {
-        0 => INTERVAL,
-        _ => LONGEST_RETRY_PAUSE.min(FIRST_RETRY_PAUSE * 2_u32.saturating_pow(failures - 1)),
-    }
+    let retries = ExponentialBuilder::new()
+        .with_min_delay(FIRST_RETRY_PAUSE)
+        .with_max_delay(LONGEST_RETRY_PAUSE);
+    retries
+        .with_max_times(failures as usize)
+        .build()
+        .last()
+        .unwrap_or(INTERVAL)
 }
 
 impl KeySet {
