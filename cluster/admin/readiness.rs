@@ -64,9 +64,10 @@ impl Admin {
             match local.filter(|local| local.replica.id() == replica.id.0) {
                 None => return Err(NotReady::Replicas),
                 Some(local) if !local.is_caught_up() => {
-                    return Err(match self.upgrader.versions.is_refused() {
-                        true => NotReady::OtherVersion,
-                        false => NotReady::Behind,
+                    return Err(if self.upgrader.versions.is_refused() {
+                        NotReady::OtherVersion
+                    } else {
+                        NotReady::Behind
                     });
                 }
                 Some(_) => {}

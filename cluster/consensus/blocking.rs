@@ -32,9 +32,10 @@ const MAX_INLINE_BYTES: usize = 512 * 1024;
 /// # Errors
 /// When the work panics on another thread.
 pub async fn by_size<T: Send + 'static>(bytes: usize, run: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-    match bytes <= MAX_INLINE_BYTES {
-        true => Ok(run()),
-        false => blocking(run).await,
+    if bytes <= MAX_INLINE_BYTES {
+        Ok(run())
+    } else {
+        blocking(run).await
     }
 }
 

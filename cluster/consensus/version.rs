@@ -127,13 +127,14 @@ impl Compatibility {
         let cluster = ours.running.max(theirs.running);
         if cluster == 0 {
             let overlap = ours.known.oldest <= theirs.known.newest && theirs.known.oldest <= ours.known.newest;
-            return match overlap {
-                true => Ok(()),
-                false => Err(format!(
+            return if overlap {
+                Ok(())
+            } else {
+                Err(format!(
                     "node {node} supports cluster versions {}, this node {}: bootstrap a cluster with one \
                      version of Weir",
                     theirs.known, ours.known
-                )),
+                ))
             };
         }
         for (whose, known) in [

@@ -175,9 +175,10 @@ async fn look_around(others: &[String], own: &NewNode, peers: &Arc<Peers>) -> Ar
             None => missing.push(format!("{address}: its addresses are invalid")),
         }
     }
-    match missing.is_empty() {
-        false => Around::Missing(missing),
-        true => Around::AllNew(new, version),
+    if missing.is_empty() {
+        Around::AllNew(new, version)
+    } else {
+        Around::Missing(missing)
     }
 }
 

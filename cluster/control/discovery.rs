@@ -175,9 +175,10 @@ impl Discovery {
             Some(format!("node {node} at {address}"))
         });
         let others: Vec<String> = others.collect();
-        match others.is_empty() {
-            true => Ok(()),
-            false => Err(DiskError::NotAlone(others.join(", "))),
+        if others.is_empty() {
+            Ok(())
+        } else {
+            Err(DiskError::NotAlone(others.join(", ")))
         }
     }
 }

@@ -126,9 +126,10 @@ impl MetaGroupState {
 
 /// Refuses a newer version: this program does not know what it changed.
 fn check_version(version: u32, newest: u32) -> io::Result<()> {
-    match version > newest {
-        true => Err(invalid(StateError::Newer(version))),
-        false => Ok(()),
+    if version > newest {
+        Err(invalid(StateError::Newer(version)))
+    } else {
+        Ok(())
     }
 }
 

@@ -157,9 +157,10 @@ pub(crate) fn in_use(state: &MetaState) -> impl Iterator<Item = (u64, String)> {
 
 /// Waits until the next round is due: soon while the clocks have not agreed, and when a node has come or gone.
 async fn until_due(survey: &Survey, states: &mut watch::Receiver<Arc<MetaState>>) {
-    let pause = match survey.time.is_agreed() {
-        true => SURVEY_INTERVAL,
-        false => CLOCK_PAUSE,
+    let pause = if survey.time.is_agreed() {
+        SURVEY_INTERVAL
+    } else {
+        CLOCK_PAUSE
     };
     let asked = in_use(&states.borrow_and_update()).count();
     let others_are_there = states.wait_for(|state| in_use(state).count() != asked);

@@ -89,9 +89,10 @@ impl Group {
         batch: &mut pb::Batch,
         spans: &Spans,
     ) -> Result<impl Future<Output = Result<ApplyResult, WriteError>> + Send + use<>, AttemptError> {
-        let has_space = match batch_needs_room(batch) {
-            true => self.has_space() && !self.is_majority_full(),
-            false => self.has_reserve(),
+        let has_space = if batch_needs_room(batch) {
+            self.has_space() && !self.is_majority_full()
+        } else {
+            self.has_reserve()
         };
         if !has_space {
             return Err(AttemptError::StorageFull);
@@ -130,10 +131,7 @@ impl Group {
                 AttemptError::NotDone | AttemptError::StorageFull => {}
             }
             if Instant::now() >= batch.deadline || self.gives_up() {
-                break Err(match is_unknown {
-                    true => Fault::OutcomeUnknown,
-                    false => NO_LEADER,
-                });
+                break Err(if is_unknown { Fault::OutcomeUnknown } else { NO_LEADER });
             }
             // Boxed, so that retries do not enlarge the future of every write.
             attempt = Box::pin(async {

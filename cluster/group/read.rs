@@ -131,10 +131,11 @@ impl Group {
         permit
             .acquire(LISTED_BYTES.saturating_mul(request.limit as u64))
             .await?;
-        let now = match request.with_expired {
+        let now = if request.with_expired {
             // Nothing has expired by then.
-            true => Moment::default(),
-            false => local.now(&self.context.time),
+            Moment::default()
+        } else {
+            local.now(&self.context.time)
         };
         self.with_storage(&local, move |storage| storage.list_streams(&request, now))
             .await?

@@ -189,9 +189,10 @@ impl StreamsState {
     pub(crate) fn knowing(self, versions: Versions) -> io::Result<Self> {
         let newest = RulesVersion::new(versions.newest).map_err(io_error)?;
         let rules = self.replicated().rules;
-        match rules > newest {
-            true => Err(io_error(StorageError::Newer(rules.number()))),
-            false => Ok(Self { newest, ..self }),
+        if rules > newest {
+            Err(io_error(StorageError::Newer(rules.number())))
+        } else {
+            Ok(Self { newest, ..self })
         }
     }
 

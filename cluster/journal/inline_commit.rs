@@ -60,9 +60,10 @@ impl Context {
     /// Who should write a submission of this size.
     pub(crate) fn writer_for(&self, bytes: u64) -> WrittenBy {
         let is_uncontended = is_small(bytes) && self.recent_frames.is_uncontended();
-        match is_uncontended && self.inline_waker.get().is_some() {
-            true => WrittenBy::Inline,
-            false => WrittenBy::Writer,
+        if is_uncontended && self.inline_waker.get().is_some() {
+            WrittenBy::Inline
+        } else {
+            WrittenBy::Writer
         }
     }
 

@@ -216,16 +216,15 @@ fn open(
 fn make_new(context: &Context) -> Result<Loaded, OpenError> {
     let path = segment::path_of(&context.dir, 1);
     let made = prepare::create(context, 1, context.options.small_segment_bytes()).map_err(|source| {
-        match is_space(&source) {
-            true => {
-                let _ = context.disk.remove(&segment::spare_path_of(&context.dir, 1));
-                OpenError::StorageFull { path: path.clone() }
-            }
-            false => OpenError::Io {
+        if is_space(&source) {
+            let _ = context.disk.remove(&segment::spare_path_of(&context.dir, 1));
+            OpenError::StorageFull { path: path.clone() }
+        } else {
+            OpenError::Io {
                 action: "create",
                 path: path.clone(),
                 source,
-            },
+            }
         }
     })?;
     Ok(Loaded::new(Arc::new(made)))

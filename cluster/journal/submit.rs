@@ -153,11 +153,11 @@ impl Journal {
         self.context.reserve_control(bytes)?;
         let mut inner = log.lock();
         // While this call waited for room, another one may have removed the replica.
-        let pushed = match inner.submitted.removed {
-            true => Err(SubmitError::Removed),
-            false => self
-                .context
-                .push(&log, Change::Committed, (bytes, WrittenBy::NextFrame), None),
+        let pushed = if inner.submitted.removed {
+            Err(SubmitError::Removed)
+        } else {
+            self.context
+                .push(&log, Change::Committed, (bytes, WrittenBy::NextFrame), None)
         };
         match pushed {
             Ok(_) => {

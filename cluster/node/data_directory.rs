@@ -45,9 +45,10 @@ impl DataDirectory {
     }
 
     pub(super) fn space(&self) -> DiskSpace {
-        match self.in_memory || !has_threads() {
-            true => DiskSpace::default(),
-            false => DiskSpace::of(&self.dir),
+        if self.in_memory || !has_threads() {
+            DiskSpace::default()
+        } else {
+            DiskSpace::of(&self.dir)
         }
     }
 

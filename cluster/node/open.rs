@@ -226,9 +226,10 @@ impl Opening {
             listed: listed.chain([&self.peer_address]).cloned().collect(),
         });
         let checked = async {
-            match self.comes_back && !data_dir.in_memory {
-                true => discovery.check_disk().await,
-                false => Ok(()),
+            if self.comes_back && !data_dir.in_memory {
+                discovery.check_disk().await
+            } else {
+                Ok(())
             }
         };
         let journal = open_journal(
@@ -356,9 +357,10 @@ impl Opening {
         manager.context().routing.replace(routing_table(&state));
         // Sets the clocks before anything depends on them.
         services.survey.round(in_use(&state)).await;
-        let followed = match self.forces_new_cluster {
-            true => manager.follow_as_only_node(&state).await,
-            false => manager.follow(&state).await,
+        let followed = if self.forces_new_cluster {
+            manager.follow_as_only_node(&state).await
+        } else {
+            manager.follow(&state).await
         };
         followed.map_err(|error| Failure::new(error.to_string(), matches!(error, HostError::LogLost { .. })))?;
         if self.forces_new_cluster {

@@ -84,10 +84,11 @@ impl AsyncRuntime for Runtime {
         let now = <Self::Instant as openraft::Instant>::now();
         let wait = openraft::Instant::saturating_duration_since(&deadline, now);
         if wait < SHORTEST_WAIT {
-            return match has_threads() {
-                true => Either::Right(ready(())),
+            return if has_threads() {
+                Either::Right(ready(()))
+            } else {
                 // In a simulation, time advances only while every task waits.
-                false => Either::Left(tokio::time::sleep(wait)),
+                Either::Left(tokio::time::sleep(wait))
             };
         }
         let now = TokioInstant::now();

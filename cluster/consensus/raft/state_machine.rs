@@ -205,15 +205,15 @@ impl StateMachine {
         let (mut entries, bytes) = (chunk.entries, chunk.bytes as u64);
         let responses = loop {
             let (machine, position) = (Arc::clone(&self.machine), self.position.clone());
-            let apply = move || match machine.has_room(bytes)? {
-                true => machine.apply(entries, position).map(Ok),
-                false => Ok(Err(entries)),
+            let apply = move || {
+                if machine.has_room(bytes)? {
+                    machine.apply(entries, position).map(Ok)
+                } else {
+                    Ok(Err(entries))
+                }
             };
             let is_quick = bytes <= MAX_INLINE_BYTES && !self.machine.may_block();
-            let applied = match is_quick {
-                true => apply(),
-                false => blocking(apply).await?,
-            };
+            let applied = if is_quick { apply() } else { blocking(apply).await? };
             match applied? {
                 Ok(responses) => break responses,
                 Err(waiting) => entries = waiting,
@@ -338,12 +338,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     /// openraft asks without `force` when the log is to be purged. It then only wants to know up to where the state is
     /// durable.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        let snapshot = match force {
-            true => self.snapshot().await,
-            false => outgoing(
+        let snapshot = if force {
+            self.snapshot().await
+        } else {
+            outgoing(
                 &self.durable.lock(),
                 Arc::new(NotSent("it was only made to purge the log")),
-            ),
+            )
         };
         Some(Builder(Some(snapshot)))
     }

@@ -144,9 +144,10 @@ fn check(journal: &Journal, held: u64) -> Result<()> {
         .iter()
         .enumerate()
         .all(|(index, found)| *found == entry(index as u64));
-    match right && entries.len() as u64 == held {
-        true => Ok(()),
-        false => Err(format!("{} entries read, {held} expected", entries.len()).into()),
+    if right && entries.len() as u64 == held {
+        Ok(())
+    } else {
+        Err(format!("{} entries read, {held} expected", entries.len()).into())
     }
 }
 

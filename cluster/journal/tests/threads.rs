@@ -224,9 +224,10 @@ impl DiskFile for SwitchedFile {
         while self.1.sync_lasts.load(Ordering::Relaxed) {
             std::thread::sleep(Duration::from_millis(1));
         }
-        match self.1.sync_fails.load(Ordering::Relaxed) {
-            true => Err(io::Error::other("the disk failed")),
-            false => self.0.sync(),
+        if self.1.sync_fails.load(Ordering::Relaxed) {
+            Err(io::Error::other("the disk failed"))
+        } else {
+            self.0.sync()
         }
     }
 }

@@ -29,9 +29,10 @@ impl MetaState {
 
     /// Older programs share the state until the version rises, and would lose the tokens.
     fn require_tokens(&self) -> Result<(), MetaError> {
-        match self.cluster_version() >= TOKENS_VERSION {
-            true => Ok(()),
-            false => Err(MetaError::NeedsVersion(TOKENS_VERSION)),
+        if self.cluster_version() >= TOKENS_VERSION {
+            Ok(())
+        } else {
+            Err(MetaError::NeedsVersion(TOKENS_VERSION))
         }
     }
 }

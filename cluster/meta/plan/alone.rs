@@ -33,15 +33,16 @@ pub fn leave_others(state: &MetaState, node: NodeId) -> Option<MetaCommand> {
 fn leave_group(group: GroupId, info: &GroupInfo, node: NodeId) -> Option<MetaCommand> {
     if let Some(change) = info.change {
         let wanted = info.wanted();
-        return Some(match wanted.iter().any(|replica| replica.node == node) {
-            true => MetaCommand::FinishMove {
+        return Some(if wanted.iter().any(|replica| replica.node == node) {
+            MetaCommand::FinishMove {
                 group,
                 replicas: wanted.iter().map(|replica| replica.id).collect(),
-            },
-            false => MetaCommand::AbortMove {
+            }
+        } else {
+            MetaCommand::AbortMove {
                 group,
                 started_version: change.started_version,
-            },
+            }
         });
     }
     let other = info.replicas.iter().find(|replica| replica.node != node)?;

@@ -69,9 +69,10 @@ impl ReplicatedState for Counter {
     }
 
     fn begin_checkpoint(&self, _log_end: u64) -> io::Result<PendingCheckpoint> {
-        match self.is_full.load(Ordering::SeqCst) {
-            true => Err(io::ErrorKind::StorageFull.into()),
-            false => Ok(Box::new(|| Ok(()))),
+        if self.is_full.load(Ordering::SeqCst) {
+            Err(io::ErrorKind::StorageFull.into())
+        } else {
+            Ok(Box::new(|| Ok(())))
         }
     }
 
