@@ -166,7 +166,7 @@ pub(crate) const LARGE_BATCHES_UNDER_WAY: usize = 2;
 pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Deadline for writes during shutdown. By then, leadership has been transferred to other nodes.
-pub(crate) const END_PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const SHUTDOWN_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout of one attempt to run a command in the meta group. Its commands are few and small, so it is cheap to retry. A
 /// batch of writes has no such timeout: as long as the same replica leads, the batch is in its log, and a second copy would
@@ -201,7 +201,7 @@ pub(crate) const CLOCK_PAUSE: Duration = Duration::from_millis(250);
 pub(crate) const SURVEY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often a node checks whether the others respond.
-pub(crate) const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// With fewer than three clocks, how long a stream must have been expired before it is removed for good. Otherwise a clock
 /// that was wrong for a moment could delete streams.
@@ -212,10 +212,10 @@ pub(crate) const REMOVAL_CONFIRM_TIME: Duration = Duration::from_secs(600);
 pub(crate) const CREATE_CONFIRM_TIME: Duration = Duration::from_secs(60);
 
 /// How often a group with TTLs writes the steady clock to its log at least. A restart takes back no more time than this.
-pub(crate) const STEADY_NOTE_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const STEADY_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The same for a group in which nothing waits for the clock. Its messages may get an age limit later.
-pub(crate) const IDLE_STEADY_NOTE_INTERVAL: Duration = Duration::from_secs(3600);
+pub(crate) const IDLE_STEADY_LOG_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// How often a follower asks for the leader's steady clock at least. Machines' clocks drift by less than a millisecond meanwhile.
 pub(crate) const CLOCK_SYNC_INTERVAL: Duration = Duration::from_secs(10);
@@ -233,7 +233,7 @@ pub(crate) const CHECKPOINT_EVERY: u64 = 4;
 
 /// Every so many rounds, a group without new writes makes a checkpoint anyway. Space may have become free, or a lagging
 /// replica may have caught up.
-pub(crate) const LOOK_ANYWAY_EVERY: u64 = 16;
+pub(crate) const IDLE_CHECKPOINT_EVERY: u64 = 16;
 
 /// Budget of the journal's cache of recent entries, for all groups. It has the entries that are about to be applied or sent
 /// to followers. Followers that lag further read from the operating system's page cache.

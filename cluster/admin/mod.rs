@@ -39,7 +39,7 @@ use weir_meta::{GroupId, MetaCommand, MetaError, MetaOutcome, MetaState, NodeId,
 use weir_subscription::{Code, Subscriptions};
 
 use crate::control::{CommandError, Commands, FailureDetector, MetaGroupState, UpgradeError, Upgrader};
-use crate::group::Ailment;
+use crate::group::HealthIssue;
 use crate::replicas::ReplicaManager;
 use crate::replicas::calls::transfer_leadership;
 use crate::tier::Tier;
@@ -107,7 +107,7 @@ pub struct ReplicaHash {
 }
 
 /// How long a backup's response waits for its preparation. Until then, a failure has a status and a cause.
-const BACKUP_PATIENCE: Duration = Duration::from_secs(20);
+const BACKUP_PREPARE_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Admin {
     /// Must be called within a tokio runtime.
@@ -168,9 +168,6 @@ impl Admin {
     }
 
     /// Has the control plane carry out a command.
-    ///
-    /// # Errors
-    /// [`AdminError`].
     pub async fn run(&self, command: &MetaCommand) -> Result<MetaOutcome, AdminError> {
         // An older program could not decode the command, and would stop.
         let needed = match command {
@@ -196,9 +193,6 @@ impl Admin {
     }
 
     /// Publishes a new key for the signatures of webhooks, which replaces the present one later.
-    ///
-    /// # Errors
-    /// [`AdminError`].
     pub async fn rotate_signing_key(&self) -> Result<NextKey, AdminError> {
         self.subscriptions
             .rotate_key()
@@ -217,9 +211,6 @@ impl Admin {
 
     /// Transfers the leadership of `group` to its replica on `node`. [`Admin::groups`] shows soon after whether that
     /// succeeded.
-    ///
-    /// # Errors
-    /// [`AdminError`].
     pub async fn transfer(&self, group: u64, node: u64) -> Result<(), AdminError> {
         let state = self.state();
         let info = state.group(GroupId(group));
@@ -234,9 +225,6 @@ impl Admin {
     }
 
     /// Hashes the state of this node's replica of `group`. Reads the whole state. Writes go on meanwhile.
-    ///
-    /// # Errors
-    /// [`AdminError`].
     pub async fn state_hash(&self, group: u64) -> Result<ReplicaHash, AdminError> {
         let (replica, machine): (u64, Arc<dyn ReplicatedState>) = if group == 0 {
             (
@@ -278,8 +266,8 @@ impl Admin {
 
     /// Fails if this node's replica of `group` is known to be damaged.
     fn check_intact(&self, group: u64) -> Result<(), AdminError> {
-        match self.manager.group(group).and_then(|group| group.ailment()) {
-            Some((_, Ailment::Damaged(damage))) => Err(AdminError::Impossible(format!(
+        match self.manager.group(group).and_then(|group| group.health_issue()) {
+            Some((_, HealthIssue::Damaged(damage))) => Err(AdminError::Impossible(format!(
                 "the replica of group {group} on node {} is damaged: {damage}. `weir cluster status` shows its repair",
                 self.node
             ))),
@@ -299,7 +287,7 @@ impl Admin {
         fork::await_releases(self.manager.groups()).await;
         let mut export = tier_repair::export(Arc::clone(&self.tier), Arc::clone(&known)).boxed();
         let patience = if known.rules().has_bucket_state() {
-            BACKUP_PATIENCE
+            BACKUP_PREPARE_TIMEOUT
         } else {
             Duration::MAX
         };
@@ -318,9 +306,6 @@ impl Admin {
     }
 
     /// Records that a backup was completed now, so that monitoring can tell when backups stop.
-    ///
-    /// # Errors
-    /// [`AdminError`].
     pub async fn record_backup(&self) -> Result<(), AdminError> {
         let now_seconds = self.manager.context().time.wall().as_millis() / 1000;
         self.run(&MetaCommand::RecordBackup(now_seconds)).await.map(drop)

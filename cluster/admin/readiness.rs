@@ -4,7 +4,7 @@ use thiserror::Error;
 use weir_meta::{MetaState, NodeState};
 
 use super::Admin;
-use crate::group::Ailment;
+use crate::group::HealthIssue;
 
 /// Why a node is not ready.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -54,12 +54,12 @@ impl Admin {
         for (id, replica) in own {
             let group = self.manager.group(id.0).ok_or(NotReady::Replicas)?;
             let local = group.local();
-            match group.ailment().map(|(_, ailment)| ailment) {
-                Some(Ailment::DiskFull) => return Err(NotReady::DiskFull),
-                Some(Ailment::Lagging) => return Err(NotReady::Behind),
-                Some(Ailment::Damaged(_)) if local.is_none() => return Err(NotReady::Rebuilding),
+            match group.health_issue().map(|(_, issue)| issue) {
+                Some(HealthIssue::DiskFull) => return Err(NotReady::DiskFull),
+                Some(HealthIssue::Lagging) => return Err(NotReady::Behind),
+                Some(HealthIssue::Damaged(_)) if local.is_none() => return Err(NotReady::Rebuilding),
                 // A damaged replica that is open still votes, and serves what is intact. It may be the only one.
-                Some(Ailment::Damaged(_)) | None => {}
+                Some(HealthIssue::Damaged(_)) | None => {}
             }
             match local.filter(|local| local.replica.id() == replica.id.0) {
                 None => return Err(NotReady::Replicas),

@@ -27,17 +27,11 @@ impl Admin {
     }
 
     /// Adds a policy, or replaces that of its prefix. On return, no group trims by the old one.
-    ///
-    /// # Errors
-    /// [`AdminError`].
     pub async fn set_policy(&self, policy: &Policy) -> Result<(), AdminError> {
         self.change_policy(&policy.prefix, Some(policy)).await
     }
 
     /// Removes a policy. On return, no group trims by it.
-    ///
-    /// # Errors
-    /// [`AdminError`].
     pub async fn delete_policy(&self, prefix: &str) -> Result<(), AdminError> {
         self.change_policy(prefix, None).await
     }
@@ -57,9 +51,6 @@ impl Admin {
     }
 
     /// The usage of a prefix, with the `ranked` largest and busiest streams. Reads the record of each stream below it.
-    ///
-    /// # Errors
-    /// [`AdminError`].
     pub async fn usage(&self, prefix: &str, ranked: u32) -> Result<Usage, AdminError> {
         self.add_up(prefix, ranked, None).await
     }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use super::Admin;
 use crate::control::{ENDING, in_use, transfer_target};
-use crate::limits::END_PATIENCE;
+use crate::limits::SHUTDOWN_WRITE_TIMEOUT;
 
 impl Admin {
     /// Refuses leadership from now on, and bounds how long writes wait for another leader.
     pub(crate) fn begin_end(&self) {
         self.upgrader.fitness.end();
         self.peers.reachability().end();
-        let end_by = tokio::time::Instant::now() + END_PATIENCE;
+        let end_by = tokio::time::Instant::now() + SHUTDOWN_WRITE_TIMEOUT;
         self.manager.groups().iter().for_each(|group| group.end_by(end_by));
     }
 

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 use super::{Backoff, Supervisor, catch_panic, restart_delays};
 
 /// A group, as far as scheduling needs it.
-pub(crate) trait Led: Send + Sync + 'static {
+pub(crate) trait Leadership: Send + Sync + 'static {
     fn id(&self) -> u64;
 
     /// Whether this node leads it.
@@ -98,7 +98,7 @@ impl Supervisor {
         groups: impl Fn() -> Vec<Arc<G>> + Send + Sync + 'static,
         round: impl Fn(Arc<G>) -> Option<F> + Send + Sync + 'static,
     ) where
-        G: Led,
+        G: Leadership,
         F: Future<Output = Duration> + Send + 'static,
     {
         self.spawn(duty.name, Arc::new((duty, groups, round)), |shared| async move {
@@ -108,7 +108,7 @@ impl Supervisor {
     }
 }
 
-async fn run<G: Led, F>(duty: &Duty, groups: impl Fn() -> Vec<Arc<G>>, round: impl Fn(Arc<G>) -> Option<F>)
+async fn run<G: Leadership, F>(duty: &Duty, groups: impl Fn() -> Vec<Arc<G>>, round: impl Fn(Arc<G>) -> Option<F>)
 where
     F: Future<Output = Duration> + Send + 'static,
 {

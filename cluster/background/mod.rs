@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::backoff::Backoff;
-pub(crate) use self::leader::{Duty, Led, Trigger};
+pub(crate) use self::leader::{Duty, Leadership, Trigger};
 
 const PANICS: &str = "weir_task_panics_total";
 

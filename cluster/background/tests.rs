@@ -35,7 +35,7 @@ struct Group {
     rounds: Times,
 }
 
-impl Led for Group {
+impl Leadership for Group {
     fn id(&self) -> u64 {
         self.id
     }

@@ -113,7 +113,9 @@ impl Restore {
     /// # Errors
     /// [`io::Error`].
     pub fn discard(data_dir: &Path) -> io::Result<()> {
-        Identity::draw().save(&RealDisk, data_dir).map_err(io::Error::other)?;
+        Identity::generate()
+            .save(&RealDisk, data_dir)
+            .map_err(io::Error::other)?;
         match fs::remove_dir_all(data_dir.join(GROUPS_DIR)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             result => result,
@@ -155,7 +157,7 @@ fn fill(
     };
     let nowhere = NOWHERE.parse::<Address>();
     let nowhere = nowhere.map_err(|error: AddressError| impossible(error.to_string()))?;
-    let mut identity = Identity::draw();
+    let mut identity = Identity::generate();
     identity.uuid = restore.node.unwrap_or(identity.uuid);
     let mut bootstrap = Bootstrap {
         cluster,

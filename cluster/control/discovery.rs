@@ -23,7 +23,7 @@ const ATTEMPTS: u32 = 5;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
 
 /// The response from one address.
-pub(crate) type Heard = Result<pb::HelloReply, String>;
+pub(crate) type HelloResult = Result<pb::HelloReply, String>;
 
 /// Finds out which node is at which address.
 pub(crate) struct Discovery {
@@ -63,7 +63,7 @@ pub enum DiskError {
 
 impl Discovery {
     /// Calls all known addresses.
-    pub(crate) async fn ask_around(&self) -> BTreeMap<String, Heard> {
+    pub(crate) async fn ask_around(&self) -> BTreeMap<String, HelloResult> {
         let known = self.listed.iter().map(|address| address.to_ascii_lowercase());
         let mut next: BTreeSet<String> = known.chain(self.addresses.all()).collect();
         {
@@ -91,7 +91,7 @@ impl Discovery {
         heard
     }
 
-    async fn ask(&self, address: &str) -> Heard {
+    async fn ask(&self, address: &str) -> HelloResult {
         let response = self.peers.call_at(address, Method::Hello, Bytes::new(), CALL_TIMEOUT);
         let body = response.await.map_err(|error| error.to_string())?;
         pb::HelloReply::decode(body).map_err(|error| error.to_string())
@@ -116,7 +116,7 @@ impl Discovery {
     /// The other nodes of this cluster that responded at their own address.
     pub(crate) fn members<'a>(
         &'a self,
-        heard: &'a BTreeMap<String, Heard>,
+        heard: &'a BTreeMap<String, HelloResult>,
     ) -> impl Iterator<Item = (NodeId, &'a str)> + 'a {
         heard.iter().filter_map(|(address, heard)| {
             let hello = heard.as_ref().ok()?;
@@ -126,7 +126,7 @@ impl Discovery {
     }
 
     /// Describes the responses, for the log.
-    pub(crate) fn tell(&self, heard: &BTreeMap<String, Heard>) -> Vec<String> {
+    pub(crate) fn describe(&self, heard: &BTreeMap<String, HelloResult>) -> Vec<String> {
         let told = heard.iter().map(|(address, heard)| match heard {
             Err(error) => format!("{address}: {error}"),
             Ok(hello) => match self.member(hello) {
@@ -152,7 +152,7 @@ impl Discovery {
         }
     }
 
-    fn objection(&self, heard: &BTreeMap<String, Heard>) -> Option<DiskError> {
+    fn objection(&self, heard: &BTreeMap<String, HelloResult>) -> Option<DiskError> {
         let running_ms = self.process.running_ms();
         let state = Arc::clone(&self.machine.states().borrow());
         let knows = state.node(self.node).is_some_and(|own| own.state == NodeState::Removed);

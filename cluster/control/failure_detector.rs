@@ -19,7 +19,7 @@ use weir_protocol::Timestamp;
 
 use super::succession::succeed;
 use super::{Commands, MetaGroupState};
-use crate::limits::{LOOK_INTERVAL, SURVEY_TIMEOUT};
+use crate::limits::{PING_INTERVAL, SURVEY_TIMEOUT};
 use crate::replicas::ReplicaManager;
 use crate::time::ClusterTime;
 
@@ -42,7 +42,7 @@ pub(crate) fn leading_node(replica: &Replica, peers: &Peers) -> Option<u64> {
 
 /// The state that was logged last.
 #[derive(Debug, Default)]
-struct Told {
+struct Logged {
     silent: BTreeSet<u64>,
     /// By group: the leader's node, or the number of rounds without a leader.
     groups: BTreeMap<u64, Result<u64, u32>>,
@@ -50,7 +50,7 @@ struct Told {
 
 /// Changes since the last round. Each kind is logged once for all nodes or groups.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct News {
+struct Changes {
     gone: Vec<u64>,
     back: Vec<u64>,
     leaderless: Vec<u64>,
@@ -61,13 +61,13 @@ struct News {
 /// Number of rounds without a leader before this is logged. An election may take one round.
 const LEADERLESS_ROUNDS: u32 = 2;
 
-impl Told {
+impl Logged {
     /// Records which nodes are silent and which nodes lead, and returns the changes.
-    fn note(&mut self, silent: BTreeSet<u64>, leaders: BTreeMap<u64, Option<u64>>) -> News {
-        let mut news = News {
+    fn update(&mut self, silent: BTreeSet<u64>, leaders: BTreeMap<u64, Option<u64>>) -> Changes {
+        let mut changes = Changes {
             gone: silent.difference(&self.silent).copied().collect(),
             back: self.silent.difference(&silent).copied().collect(),
-            ..News::default()
+            ..Changes::default()
         };
         self.silent = silent;
         self.groups.retain(|group, _| leaders.contains_key(group));
@@ -75,20 +75,20 @@ impl Told {
             let before = self.groups.get(&group).copied();
             let now = leader.ok_or_else(|| before.and_then(Result::err).unwrap_or_default().saturating_add(1));
             match (before, now) {
-                (_, Err(LEADERLESS_ROUNDS)) => news.leaderless.push(group),
+                (_, Err(LEADERLESS_ROUNDS)) => changes.leaderless.push(group),
                 // The first leader after a start or a move is not logged as a change.
                 (None, Ok(_)) => {}
-                (Some(before), Ok(node)) if before != now => news.led.entry(node).or_default().push(group),
+                (Some(before), Ok(node)) if before != now => changes.led.entry(node).or_default().push(group),
                 _ => {}
             }
             self.groups.insert(group, now);
         }
-        news
+        changes
     }
 }
 
-impl News {
-    fn tell(&self) {
+impl Changes {
+    fn log(&self) {
         let list = |ids: &[u64]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         if !self.gone.is_empty() {
             tracing::warn!(nodes = list(&self.gone), "nodes stopped responding");
@@ -109,7 +109,7 @@ impl News {
 }
 
 /// Pings the other nodes. Returns those whose process has ended since the last ping, even if a new one is running.
-async fn look(peers: &Peers, time: &ClusterTime, node: u64, state: &MetaState) -> BTreeSet<u64> {
+async fn ping(peers: &Peers, time: &ClusterTime, node: u64, state: &MetaState) -> BTreeSet<u64> {
     let others = state
         .nodes()
         .iter()
@@ -150,8 +150,8 @@ pub(crate) struct FailureDetector {
 impl FailureDetector {
     /// Runs until the node is closed.
     pub(crate) async fn run(self) {
-        let mut told = Told::default();
-        let mut next_round = Instant::now() + LOOK_INTERVAL;
+        let mut logged = Logged::default();
+        let mut next_round = Instant::now() + PING_INTERVAL;
         let broken = self.peers.reachability().broken();
         loop {
             let is_round = tokio::select! {
@@ -169,7 +169,7 @@ impl FailureDetector {
             else {
                 return;
             };
-            let ended = look(&self.peers, &self.time, self.node, &state).await;
+            let ended = ping(&self.peers, &self.time, self.node, &state).await;
             let Some(replicas) = self.replicas() else {
                 return;
             };
@@ -177,7 +177,7 @@ impl FailureDetector {
             if !is_round {
                 continue;
             }
-            next_round = Instant::now() + LOOK_INTERVAL;
+            next_round = Instant::now() + PING_INTERVAL;
             let leader = |replica: &Arc<Replica>| (replica.group(), leading_node(replica, &self.peers));
             let leaders = replicas.iter().map(leader).collect();
             drop(replicas);
@@ -185,7 +185,7 @@ impl FailureDetector {
             let silent = in_use
                 .map(|(id, _)| id.0)
                 .filter(|id| self.peers.reachability().is_silent(*id));
-            told.note(silent.collect(), leaders).tell();
+            logged.update(silent.collect(), leaders).log();
         }
     }
 
@@ -217,29 +217,29 @@ mod tests {
 
     #[test]
     fn each_event_is_told_once_for_all_groups_together() {
-        let mut told = Told::default();
-        let mut note = |silent: &[u64], leaders: [Option<u64>; 3]| {
-            told.note(silent.iter().copied().collect(), (1..).zip(leaders).collect())
+        let mut logged = Logged::default();
+        let mut update = |silent: &[u64], leaders: [Option<u64>; 3]| {
+            logged.update(silent.iter().copied().collect(), (1..).zip(leaders).collect())
         };
-        assert_eq!(note(&[], [Some(1), Some(1), Some(2)]), News::default());
-        assert_eq!(note(&[], [None, None, Some(2)]), News::default());
-        let lost = note(&[1], [None, None, Some(2)]);
+        assert_eq!(update(&[], [Some(1), Some(1), Some(2)]), Changes::default());
+        assert_eq!(update(&[], [None, None, Some(2)]), Changes::default());
+        let lost = update(&[1], [None, None, Some(2)]);
         assert_eq!(
             (lost.gone, lost.leaderless, lost.led),
             (vec![1], vec![1, 2], BTreeMap::new())
         );
-        assert_eq!(note(&[1], [None, None, Some(2)]), News::default());
-        let found = note(&[1], [Some(3), Some(3), Some(2)]);
+        assert_eq!(update(&[1], [None, None, Some(2)]), Changes::default());
+        let found = update(&[1], [Some(3), Some(3), Some(2)]);
         assert_eq!(found.led, BTreeMap::from([(3, vec![1, 2])]));
-        let back = note(&[], [Some(3), Some(1), Some(2)]);
+        let back = update(&[], [Some(3), Some(1), Some(2)]);
         assert_eq!((back.back, back.led), (vec![1], BTreeMap::from([(1, vec![2])])));
     }
 
     #[test]
     fn a_group_that_never_had_a_leader_is_told_of() {
-        let mut told = Told::default();
+        let mut logged = Logged::default();
         let none = || BTreeMap::from([(0, None)]);
-        assert_eq!(told.note(BTreeSet::new(), none()), News::default());
-        assert_eq!(told.note(BTreeSet::new(), none()).leaderless, [0]);
+        assert_eq!(logged.update(BTreeSet::new(), none()), Changes::default());
+        assert_eq!(logged.update(BTreeSet::new(), none()).leaderless, [0]);
     }
 }

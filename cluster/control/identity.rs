@@ -101,7 +101,7 @@ struct Sealed<'a> {
 
 impl Identity {
     /// Draws a new identity.
-    pub(crate) fn draw() -> Self {
+    pub(crate) fn generate() -> Self {
         Self {
             uuid: NodeUuid(uuid::Uuid::new_v4().as_u128()),
             member: None,
@@ -130,7 +130,7 @@ impl Identity {
                 Err(failed(damage(missing)))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let identity = Self::draw();
+                let identity = Self::generate();
                 identity.save(disk, dir)?;
                 Ok(identity)
             }
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_is_noticed() {
-        let mut identity = Identity::draw();
+        let mut identity = Identity::generate();
         identity.member = Some(Member {
             cluster: ClusterId(uuid::Uuid::new_v4().as_u128()),
             node: NodeId(1),

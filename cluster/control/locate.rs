@@ -10,7 +10,7 @@ use std::time::Duration;
 use weir_consensus::peer::Peers;
 
 use super::commands::Commands;
-use super::discovery::{Discovery, Heard};
+use super::discovery::{Discovery, HelloResult};
 use super::reminder::Reminder;
 use crate::replicas::calls::group_status;
 
@@ -48,7 +48,7 @@ impl Locator {
             self.take_over(&heard);
             if missed.is_due() {
                 tracing::warn!(
-                    asked = ?self.discovery.tell(&heard),
+                    asked = ?self.discovery.describe(&heard),
                     "this node knows no leader of the meta group, which needs a majority of its members; if \
                      nodes have new addresses, list them in nodes or join"
                 );
@@ -69,7 +69,7 @@ impl Locator {
         status.is_some_and(|status| status.is_leader)
     }
 
-    fn take_over(&self, heard: &BTreeMap<String, Heard>) {
+    fn take_over(&self, heard: &BTreeMap<String, HelloResult>) {
         for (node, address) in self.discovery.members(heard) {
             if self.discovery.addresses.find(node.0, address) {
                 tracing::info!(%node, address, "a node responds at a new address");

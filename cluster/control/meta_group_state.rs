@@ -27,7 +27,7 @@ const HEAD_BYTES: usize = 8;
 /// The control plane's replicated state.
 pub(crate) struct MetaGroupState {
     /// The state's file. `None` on a node that keeps everything in memory.
-    place: Option<Place>,
+    state_file: Option<StateFile>,
     current: Mutex<Current>,
     /// `None` without a file.
     mark: Option<SnapshotMark>,
@@ -38,7 +38,7 @@ pub(crate) struct MetaGroupState {
 }
 
 /// A file on a disk.
-pub(crate) struct Place {
+pub(crate) struct StateFile {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
     pub(crate) file: String,
@@ -56,15 +56,17 @@ fn invalid(what: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Err
 
 impl MetaGroupState {
     /// Opens the state of a replica of the meta group. Without a file, it is empty.
-    pub(crate) fn open(place: Option<Place>) -> io::Result<Self> {
-        let saved = place.as_ref().map(load).transpose()?.flatten();
+    pub(crate) fn open(state_file: Option<StateFile>) -> io::Result<Self> {
+        let saved = state_file.as_ref().map(load).transpose()?.flatten();
         let current = saved.as_deref().map(decode).transpose()?.unwrap_or_default();
         Ok(Self {
-            mark: match &place {
-                Some(place) => Some(SnapshotMark::at(place.dir.join(format!("{}.snapshot", place.file)))?),
+            mark: match &state_file {
+                Some(state_file) => Some(SnapshotMark::at(
+                    state_file.dir.join(format!("{}.snapshot", state_file.file)),
+                )?),
                 None => None,
             },
-            place,
+            state_file,
             states: watch::Sender::new(Arc::new(current.state.clone())),
             current: Mutex::new(current),
             saved: Mutex::new(saved),
@@ -97,8 +99,8 @@ impl MetaGroupState {
     }
 
     fn save(&self, saved: &mut Option<Bytes>, bytes: Bytes) -> io::Result<()> {
-        if let Some(place) = &self.place {
-            write_atomically(&*place.disk, &place.dir, &place.file, &bytes)?;
+        if let Some(state_file) = &self.state_file {
+            write_atomically(&*state_file.disk, &state_file.dir, &state_file.file, &bytes)?;
             *saved = Some(bytes);
         }
         Ok(())
@@ -106,10 +108,10 @@ impl MetaGroupState {
 
     /// The state's file, if it differs from what was saved. Blocks.
     pub(crate) fn damaged_file(&self) -> io::Result<Option<PathBuf>> {
-        let (Some(place), saved) = (&self.place, self.turn_to_save()) else {
+        let (Some(state_file), saved) = (&self.state_file, self.turn_to_save()) else {
             return Ok(None);
         };
-        Ok((load(place)? != *saved).then(|| place.dir.join(&place.file)))
+        Ok((load(state_file)? != *saved).then(|| state_file.dir.join(&state_file.file)))
     }
 
     /// Writes the last checkpoint again. The current state may be ahead of the durable log. Blocks.
@@ -133,9 +135,9 @@ fn check_version(version: u32, newest: u32) -> io::Result<()> {
     }
 }
 
-fn load(place: &Place) -> io::Result<Option<Bytes>> {
-    place.disk.create_dir(&place.dir)?;
-    match read(&*place.disk, &place.dir.join(&place.file)) {
+fn load(state_file: &StateFile) -> io::Result<Option<Bytes>> {
+    state_file.disk.create_dir(&state_file.dir)?;
+    match read(&*state_file.disk, &state_file.dir.join(&state_file.file)) {
         Ok(bytes) => Ok(Some(bytes.into())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
@@ -294,12 +296,12 @@ mod tests {
     #[test]
     fn checkpoints_at_the_same_time_do_not_get_in_each_others_way() {
         let dir = tempfile::tempdir().unwrap();
-        let place = || Place {
+        let state_file = || StateFile {
             disk: Arc::new(RealDisk),
             dir: dir.path().to_owned(),
             file: "1.state".to_owned(),
         };
-        let machine = MetaGroupState::open(Some(place())).unwrap();
+        let machine = MetaGroupState::open(Some(state_file())).unwrap();
         let position = |index| Position {
             log_id: Some(raft::LogId { leader: None, index }),
             ..Position::default()
@@ -318,7 +320,11 @@ mod tests {
         });
         machine.begin_checkpoint(0).unwrap()().unwrap();
         assert_eq!(
-            MetaGroupState::open(Some(place())).unwrap().position().unwrap().index(),
+            MetaGroupState::open(Some(state_file()))
+                .unwrap()
+                .position()
+                .unwrap()
+                .index(),
             100
         );
     }

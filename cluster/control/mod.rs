@@ -50,7 +50,7 @@ pub use identity::IdentityError;
 pub(crate) use identity::{IDENTITY_FILE, Identity, Member, read, seal, unseal, write_atomically};
 pub(crate) use locate::Locator;
 pub(crate) use majority::{Needed, REJOIN_VERSION, check_majorities};
-pub(crate) use meta_group_state::{MetaGroupState, Place};
+pub(crate) use meta_group_state::{MetaGroupState, StateFile};
 pub(crate) use reconcile::{NodeHealth, Reconciler, run as reconcile};
 pub(crate) use reminder::Reminder;
 pub(crate) use survey::{Survey, in_use, run as survey};

@@ -17,7 +17,7 @@ use crate::replicas::calls::{
 };
 
 /// A group with a leader, and the leader's status.
-struct Led<'a> {
+struct GroupWithLeader<'a> {
     group: GroupId,
     info: &'a GroupInfo,
     leader: Replica,
@@ -30,7 +30,7 @@ impl Reconciler {
         let asked = state.groups().iter().filter(|(_, info)| all || info.change.is_some());
         let asked = asked.map(|(group, info)| async move {
             let (leader, status) = self.leader(*group, info).await?;
-            let led = Led {
+            let led = GroupWithLeader {
                 group: *group,
                 info,
                 leader,
@@ -55,8 +55,8 @@ impl Reconciler {
         leaders.max_by_key(|(_, status)| status.term)
     }
 
-    async fn step(&self, state: &MetaState, led: &Led<'_>) {
-        let Led { info, status, .. } = led;
+    async fn step(&self, state: &MetaState, led: &GroupWithLeader<'_>) {
+        let GroupWithLeader { info, status, .. } = led;
         let voters = all_voters(status);
         let is_joint = status.voters.len() > 1;
         // A joint configuration is completed before anything else. It is never rolled back.
@@ -98,7 +98,7 @@ impl Reconciler {
     }
 
     /// Completes a move, once the group has the intended voters.
-    async fn finish(&self, led: &Led<'_>, goal: BTreeSet<u64>) {
+    async fn finish(&self, led: &GroupWithLeader<'_>, goal: BTreeSet<u64>) {
         // Until the change is committed, another leader may continue with the old voters.
         if !led.status.is_settled {
             return;
@@ -127,7 +127,7 @@ impl Reconciler {
 
     /// Gives up a move whose new replica has no vote yet. First, the group commits that the replica is no member. After
     /// that, no request sent earlier can add it.
-    async fn withdraw(&self, led: &Led<'_>) {
+    async fn withdraw(&self, led: &GroupWithLeader<'_>) {
         let Some((change, to)) = led.info.change.and_then(|change| Some((change, change.to?))) else {
             return;
         };
@@ -145,7 +145,7 @@ impl Reconciler {
     }
 
     /// Asks the group's leader for a membership change. Returns whether it was made.
-    async fn change(&self, led: &Led<'_>, change: weir_proto::control::change_members::Change) -> bool {
+    async fn change(&self, led: &GroupWithLeader<'_>, change: weir_proto::control::change_members::Change) -> bool {
         let at = (&led.status, led.leader.node.0);
         let changed = change_members(&self.peers, led.group.0, at, change).await;
         if let Err(error) = &changed {

@@ -100,7 +100,7 @@ impl DiskSpace {
 
     /// Free bytes on the disk, if the file system reports them.
     pub(crate) fn free_bytes(&self) -> Option<u64> {
-        self.look().map(|room| room.free_bytes)
+        self.room().map(|room| room.free_bytes)
     }
 
     /// See [`SCARCE_BYTES`].
@@ -143,19 +143,19 @@ impl DiskSpace {
             reserved_bytes: room.reserved_bytes / 2,
             ..room
         };
-        self.has_room() || self.look().is_none_or(|room| self.has(halved(room), 0))
+        self.has_room() || self.room().is_none_or(|room| self.has(halved(room), 0))
     }
 
     /// Whether it will be a while until there is no room: time enough for others to take over what needs it. The journal
     /// stops to grow before the rest does.
     pub(crate) fn has_plenty(&self) -> bool {
-        self.look()
+        self.room()
             .is_none_or(|room| self.has(room, room.reserved_bytes / 2 + JOURNAL_FILE_BYTES))
     }
 
     /// If the file system does not report free space, writes are accepted, and fail when the disk is full.
     pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
-        self.look().is_none_or(|room| self.has(room, bytes))
+        self.room().is_none_or(|room| self.has(room, bytes))
     }
 
     /// Whether this much is free beside the reserve and what is still to be written.
@@ -166,7 +166,7 @@ impl DiskSpace {
     }
 
     /// `None` if the file system does not report free space.
-    pub(crate) fn look(&self) -> Option<Room> {
+    pub(crate) fn room(&self) -> Option<Room> {
         let disk = statvfs(self.dir.as_ref()?).ok()?;
         let total_bytes = disk.f_blocks.saturating_mul(disk.f_frsize);
         Some(Room {
@@ -179,7 +179,7 @@ impl DiskSpace {
     /// Deletes the reserve file if the disk is nearly full, and creates it while the disk may fill but has the space.
     /// Blocks.
     fn tend(&self) {
-        let (Some(dir), Some(room)) = (&self.dir, self.look()) else {
+        let (Some(dir), Some(room)) = (&self.dir, self.room()) else {
             return;
         };
         let (path, bytes) = (dir.join(RESERVE_FILE), room.reserved_bytes / 2);

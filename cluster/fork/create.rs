@@ -7,7 +7,7 @@ use weir_protocol::{
 use weir_storage::{ExtendedOp, Op, Outcome, Reference, ResolvedOrigin, Retain, Retained, RulesVersion};
 
 use super::Forks;
-use crate::group::mixed_up;
+use crate::group::unexpected_outcome;
 use crate::limits::{NEAR_SUB_OFFSET, RELEASE_WAIT};
 use crate::replicas::write;
 
@@ -136,7 +136,7 @@ impl Forks {
         match retained {
             Ok(Outcome::Retain(result)) => Ok((result?, Offset::ZERO)),
             Ok(Outcome::RetainTrimmed(retained, earliest)) => Ok((retained, earliest)),
-            Ok(other) => Err(mixed_up(&other).into()),
+            Ok(other) => Err(unexpected_outcome(&other).into()),
             // Whether or not the source is retained, the fork was certainly not created.
             Err(Fault::OutcomeUnknown) => {
                 Err(Fault::Unavailable("the fork's source is temporarily unavailable").into())
@@ -167,7 +167,7 @@ impl Forks {
         let group = self.router.group(&reference.source)?;
         match group.propose(Op::Release(reference)).await? {
             Outcome::Release => Ok(()),
-            other => Err(mixed_up(&other)),
+            other => Err(unexpected_outcome(&other)),
         }
     }
 }

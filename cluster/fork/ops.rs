@@ -15,7 +15,7 @@ use weir_storage::tier::Blocks;
 use weir_storage::{Fetched, RemoteRange, Storage};
 
 use crate::codec::{Malformed, fetch_from_pb, fetch_to_pb, fetched_from_pb, fetched_to_pb};
-use crate::group::{Group, NOBODY, NOT_SERVING, ONE_GROUP, read_reply};
+use crate::group::{Group, NOT_SERVING, ONE_GROUP, UNREACHABLE, read_reply};
 use crate::limits::READ_TIMEOUT;
 
 const MISSING: &str = "the source of a fork is missing";
@@ -37,7 +37,7 @@ pub(super) async fn fetch(
     let remote = |_| async {
         let request = fetch_to_pb(range, from, max_bytes);
         let reply: pb::FetchReply = group.ask(Method::Fetch, &request, READ_TIMEOUT).await?;
-        fetched_from_pb(reply).map_err(|_| NOBODY)?
+        fetched_from_pb(reply).map_err(|_| UNREACHABLE)?
     };
     group.with_failover(result, Consistency::Eventual, remote).await
 }
@@ -95,7 +95,7 @@ pub(crate) async fn serve_fetch(
 }
 
 /// Waits until the sources in other groups know of the forks that are deleted in these. Gives up after a while: a source
-/// whose group cannot be told can be neither erased nor backed up.
+/// whose group is unreachable can be neither erased nor backed up.
 pub(crate) async fn await_releases(groups: Vec<Arc<Group>>) {
     let outbox = |store: &dyn Storage| {
         store
@@ -103,12 +103,12 @@ pub(crate) async fn await_releases(groups: Vec<Arc<Group>>) {
             .map_or(Ok(Vec::new()), |store| store.outbox(AWAITED_RELEASES))
     };
     let delivered = groups.into_iter().map(|group| async move {
-        let mut left = group.read_after_barrier(outbox).await.unwrap_or_default();
-        while !left.is_empty() {
+        let mut pending = group.read_after_barrier(outbox).await.unwrap_or_default();
+        while !pending.is_empty() {
             sleep(RELEASE_PAUSE).await;
             let queued = group.read_store(outbox).await.unwrap_or_default();
             let queued = BTreeSet::from_iter(queued.iter().map(|release| release.fork_id));
-            left.retain(|release| queued.contains(&release.fork_id));
+            pending.retain(|release| queued.contains(&release.fork_id));
         }
     });
     let _ = timeout(RELEASE_TIMEOUT, join_all(Vec::from_iter(delivered))).await;

@@ -12,7 +12,7 @@ use weir_storage::{Op, Outcome, Probed, Reference, ReferenceCursor};
 
 use super::Forks;
 use crate::background::{Duty, Supervisor};
-use crate::group::{Group, mixed_up};
+use crate::group::{Group, unexpected_outcome};
 use crate::limits::{
     MAX_CONFIRMED_REFERENCES, REFERENCE_PROBE_AGE_MS, REFERENCE_PROBE_INTERVAL, REFERENCES_PER_ROUND, RELAY_INTERVAL,
     RELAY_PAUSE, RELEASES_PER_ROUND,
@@ -99,7 +99,7 @@ impl Forks {
     pub(super) async fn forget(&self, group: &Group, fork_id: u64) -> Result<(), Fault> {
         match group.propose(Op::Acknowledge { fork_id }).await? {
             Outcome::Acknowledge => Ok(()),
-            other => Err(mixed_up(&other)),
+            other => Err(unexpected_outcome(&other)),
         }
     }
 
@@ -144,7 +144,7 @@ impl Forks {
         let group = self.router.group(&reference.fork)?;
         match group.propose(Op::Probe(reference)).await? {
             Outcome::Probe(probed) => Ok(probed),
-            other => Err(mixed_up(&other)),
+            other => Err(unexpected_outcome(&other)),
         }
     }
 }

@@ -14,7 +14,7 @@ const REPORTED_LAG: Duration = Duration::from_secs(10);
 
 /// Why a replica is not healthy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Ailment {
+pub(crate) enum HealthIssue {
     Damaged(Damage),
     DiskFull,
     Lagging,
@@ -24,7 +24,7 @@ pub(crate) enum Ailment {
 #[derive(Clone)]
 pub(crate) struct Offline {
     pub(crate) replica: u64,
-    pub(crate) ailment: Ailment,
+    pub(crate) issue: HealthIssue,
     /// The closed state machine. Its files must not be replaced while a task still uses it.
     pub(crate) machine: Weak<StreamsState>,
 }
@@ -38,21 +38,21 @@ impl Group {
         *self.offline.lock() = offline;
     }
 
-    /// The id of the replica on this node and its ailment, unless it is healthy.
-    pub(crate) fn ailment(&self) -> Option<(u64, Ailment)> {
+    /// The id of the replica on this node and its issue, unless it is healthy.
+    pub(crate) fn health_issue(&self) -> Option<(u64, HealthIssue)> {
         let Some(local) = self.local() else {
-            return self.offline().map(|offline| (offline.replica, offline.ailment));
+            return self.offline().map(|offline| (offline.replica, offline.issue));
         };
-        let ailment = if let Some(damage) = local.machine.store().damage() {
-            Ailment::Damaged(damage)
+        let issue = if let Some(damage) = local.machine.store().damage() {
+            HealthIssue::Damaged(damage)
         } else if local.lag.is_disk_full() || local.machine.is_short() {
-            Ailment::DiskFull
+            HealthIssue::DiskFull
         } else if local.lag.duration()? >= REPORTED_LAG {
-            Ailment::Lagging
+            HealthIssue::Lagging
         } else {
             return None;
         };
-        Some((local.replica.id(), ailment))
+        Some((local.replica.id(), issue))
     }
 
     /// Whether other replicas could rebuild this one. Simulations run no repairs: damage there is a bug.

@@ -11,8 +11,8 @@ use weir_storage::{Expired, Moment, Op, Outcome, StorageError, retention, subscr
 use super::reclaim::reclaim;
 use super::{Group, LocalReplica};
 use crate::limits::{
-    CHECKPOINT_EVERY, EXPIRED_PER_COMMAND, EXPIRY_GRACE_MS, HOUSEKEEPING_INTERVAL, IDLE_STEADY_NOTE_INTERVAL,
-    LOOK_ANYWAY_EVERY, MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE, STEADY_NOTE_INTERVAL,
+    CHECKPOINT_EVERY, EXPIRED_PER_COMMAND, EXPIRY_GRACE_MS, HOUSEKEEPING_INTERVAL, IDLE_CHECKPOINT_EVERY,
+    IDLE_STEADY_LOG_INTERVAL, MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE, STEADY_LOG_INTERVAL,
 };
 
 /// At how many points of an interval the groups' rounds begin.
@@ -37,7 +37,7 @@ pub(super) async fn make_checkpoints(group: Weak<Group>) {
         let has_space = group.has_space();
         let is_due = round.is_multiple_of(CHECKPOINT_EVERY) || !has_space;
         let state = (local.replica.id(), local.replica.view().applied);
-        if has_space && checkpointed_at == Some(state) && !round.is_multiple_of(LOOK_ANYWAY_EVERY) {
+        if has_space && checkpointed_at == Some(state) && !round.is_multiple_of(IDLE_CHECKPOINT_EVERY) {
             continue;
         }
         let _flushing = local.flushing.lock().await;
@@ -145,7 +145,7 @@ async fn expire(group: &Group, local: &LocalReplica) {
         settled: wall,
     };
     let unlogged = local.unlogged(&group.context.time);
-    if unlogged >= IDLE_STEADY_NOTE_INTERVAL || unlogged >= STEADY_NOTE_INTERVAL && has_deadlines(group, local) {
+    if unlogged >= IDLE_STEADY_LOG_INTERVAL || unlogged >= STEADY_LOG_INTERVAL && has_deadlines(group, local) {
         group.log_steady().await;
     }
     let limit = EXPIRED_PER_COMMAND;
@@ -175,7 +175,7 @@ async fn maintain(group: &Group, local: &Arc<LocalReplica>) -> Result<(), Storag
         let piece = blocking(move || storage.maintain()).await;
         match piece.map_err(|error| StorageError::Failed(error.to_string()))? {
             Ok(true) => tokio::time::sleep(MAINTENANCE_PAUSE).await,
-            // A full disk is told to those who write; maintenance waits for space.
+            // Writers get the error of a full disk; maintenance waits for space.
             Ok(false) | Err(StorageError::Full) => return reclaim(group, local).await,
             Err(error) => return Err(error),
         }

@@ -9,7 +9,7 @@ use weir_storage::{Moment, Storage};
 
 use super::Group;
 use super::failover::{NOT_SERVING, plain_reply, read_reply};
-use super::remote::NOBODY;
+use super::remote::UNREACHABLE;
 use crate::codec::{Malformed, list_from_pb, list_response_from_pb, list_response_to_pb, list_to_pb};
 use crate::limits::{LISTED_BYTES, READ_TIMEOUT};
 
@@ -44,7 +44,8 @@ impl Group {
                 list: Some(list_to_pb(request, consistency)),
                 bytes: bytes as u64,
             };
-            list_response_from_pb(self.ask(Method::ListLevel, &request, READ_TIMEOUT).await?).map_err(|_| NOBODY)?
+            list_response_from_pb(self.ask(Method::ListLevel, &request, READ_TIMEOUT).await?)
+                .map_err(|_| UNREACHABLE)?
         };
         self.with_failover(result, consistency, remote).await
     }
@@ -100,7 +101,7 @@ impl Group {
             let pb::ForkNamesReply { names } = self.ask(Method::ForkNames, &request, READ_TIMEOUT).await?;
             names
                 .iter()
-                .map(|name| StreamName::new(name).map_err(|_| NOBODY))
+                .map(|name| StreamName::new(name).map_err(|_| UNREACHABLE))
                 .collect()
         };
         self.with_failover(result, consistency, remote).await

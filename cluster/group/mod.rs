@@ -87,7 +87,7 @@ use self::propose::Proposer;
 use self::read_barrier::ReadBarrier;
 use self::renew::Renewals;
 use self::streams_state::Triggers;
-use crate::background::{Led, Supervisor, Trigger};
+use crate::background::{Leadership, Supervisor, Trigger};
 use crate::disk::DiskSpace;
 use crate::limits::{HOUSEKEEPING_INTERVAL, LEADER_PAUSE, MIN_REUSABLE_BYTES};
 use crate::time::ClusterTime;
@@ -95,10 +95,10 @@ use crate::time::ClusterTime;
 pub(crate) use cold_read::ColdTier;
 pub(crate) use copy::MAX_COPIED_ROWS_BYTES;
 pub(crate) use failover::{NOT_SERVING, plain_reply, read_reply};
-pub(crate) use health::{Ailment, Offline};
-pub(crate) use propose::mixed_up;
+pub(crate) use health::{HealthIssue, Offline};
+pub(crate) use propose::unexpected_outcome;
 pub(crate) use read::ONE_GROUP;
-pub(crate) use remote::NOBODY;
+pub(crate) use remote::UNREACHABLE;
 pub(crate) use routing::{Routing, RoutingTable};
 pub(crate) use staging::rebuild_file;
 pub(crate) use streams_state::{Outcomes, StoreKind, StreamsState};
@@ -217,7 +217,7 @@ async fn catch_up(group: Weak<Group>) {
     }
 }
 
-impl Led for Group {
+impl Leadership for Group {
     fn id(&self) -> u64 {
         self.id
     }

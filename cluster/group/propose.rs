@@ -36,7 +36,7 @@ pub(super) struct Proposals {
 }
 
 /// The fault for an outcome that belongs to another kind of command.
-pub(crate) fn mixed_up(outcome: &Outcome) -> Fault {
+pub(crate) fn unexpected_outcome(outcome: &Outcome) -> Fault {
     Fault::Storage(format!("unexpected outcome of a write: {outcome:?}"))
 }
 

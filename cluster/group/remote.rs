@@ -22,12 +22,12 @@ use crate::codec::{
 };
 use crate::limits::{LEADER_PAUSE, READ_TIMEOUT, WAIT_TIMEOUT};
 
-pub(crate) const NOBODY: Fault = Fault::Unavailable("no node with a replica of this stream responds");
+pub(crate) const UNREACHABLE: Fault = Fault::Unavailable("no node with a replica of this stream responds");
 
 impl Group {
     pub(super) async fn read_remote(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
         let reply: pb::ReadReply = self.ask(Method::Read, &read_to_pb(name, &read), READ_TIMEOUT).await?;
-        read_response_from_pb(reply).map_err(|_| NOBODY)?
+        read_response_from_pb(reply).map_err(|_| UNREACHABLE)?
     }
 
     pub(super) async fn head_remote(
@@ -40,7 +40,7 @@ impl Group {
             eventual: consistency == Consistency::Eventual,
         };
         let reply: pb::HeadReply = self.ask(Method::Head, &request, READ_TIMEOUT).await?;
-        head_response_from_pb(reply).map_err(|_| NOBODY)?
+        head_response_from_pb(reply).map_err(|_| UNREACHABLE)?
     }
 
     pub(super) async fn list_remote(
@@ -50,7 +50,7 @@ impl Group {
     ) -> Result<ListPage, ListError> {
         let request = list_to_pb(request, consistency);
         let reply: pb::ListReply = self.ask(Method::List, &request, READ_TIMEOUT).await?;
-        list_response_from_pb(reply).map_err(|_| NOBODY)?
+        list_response_from_pb(reply).map_err(|_| UNREACHABLE)?
     }
 
     /// Sends a request to one replica after the other, the leader first, until one responds with intact data.
@@ -70,9 +70,9 @@ impl Group {
         };
         let body = Bytes::from(request.encode_to_vec());
         let deadline = Instant::now() + timeout;
-        let (mut attempt, mut damaged, mut failure) = (0, Vec::new(), NOBODY);
+        let (mut attempt, mut damaged, mut failure) = (0, Vec::new(), UNREACHABLE);
         while Instant::now() < deadline && !self.is_out_of_reach(&damaged) {
-            if let Some((replica, node)) = self.who_reads(attempt, &damaged) {
+            if let Some((replica, node)) = self.next_reader(attempt, &damaged) {
                 let address = Address {
                     node,
                     group: self.id,
@@ -89,7 +89,7 @@ impl Group {
                     () = self.falls_silent(node) => Err(CallError::Timeout),
                 };
                 match response.inspect_err(|error| spans.fail(error)) {
-                    Ok(response) => return R::decode(response).map_err(|_| NOBODY),
+                    Ok(response) => return R::decode(response).map_err(|_| UNREACHABLE),
                     Err(CallError::Refused {
                         status: Status::Damaged,
                         body,
@@ -97,7 +97,7 @@ impl Group {
                         let fault = pb::Failure::decode(body)
                             .ok()
                             .and_then(|fault| fault_from_pb(&fault).ok());
-                        failure = fault.unwrap_or(NOBODY);
+                        failure = fault.unwrap_or(UNREACHABLE);
                         damaged.push(node);
                         continue;
                     }
@@ -128,7 +128,7 @@ impl Group {
     }
 
     /// The remote replica to ask next: on even attempts the leader, on odd ones the others in turn.
-    fn who_reads(&self, attempt: usize, damaged: &[u64]) -> Option<(u64, u64)> {
+    fn next_reader(&self, attempt: usize, damaged: &[u64]) -> Option<(u64, u64)> {
         let reach = self.context.peers.reachability();
         let is_elsewhere =
             |(_, node): &(u64, u64)| *node != self.context.node && !reach.is_silent(*node) && !damaged.contains(node);

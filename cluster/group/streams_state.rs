@@ -177,7 +177,7 @@ impl StreamsState {
             last_stamp: Mutex::default(),
             commits: Commits::default(),
         };
-        machine.tell(&replicated);
+        machine.publish(&replicated);
         *machine.replicated() = replicated;
         Ok(machine)
     }
@@ -227,7 +227,7 @@ impl StreamsState {
     }
 
     /// Publishes the values that others read while entries are applied.
-    fn tell(&self, replicated: &Replicated) {
+    fn publish(&self, replicated: &Replicated) {
         let at = replicated.dedup_table.last_at();
         if let Some(leader) = replicated
             .stamped_by
@@ -325,7 +325,7 @@ impl StreamsState {
             changes,
             has_work,
         } = self.store().apply_extended(batch).map_err(io_error)?;
-        self.watchers.tell(changes);
+        self.watchers.notify(changes);
         if let Some(triggers) = self.triggers.get() {
             if outcomes.iter().any(may_release) {
                 triggers.releases.raise(triggers.group);
@@ -497,7 +497,7 @@ impl ReplicatedState for StreamsState {
         }
         self.commit(&mut replicated, &mut chunk, &position)?;
         replicated.position = position;
-        self.tell(&replicated);
+        self.publish(&replicated);
         let response = |(slots, is_ours): (Vec<ProposalResult>, bool)| {
             if !is_ours {
                 return ApplyResult::nothing();
@@ -609,11 +609,11 @@ impl ReplicatedState for StreamsState {
             ReplicaStore::share_budget(&store, Arc::clone(budget));
         }
         *self.store.write() = Arc::new(store);
-        self.tell(&loaded);
+        self.publish(&loaded);
         *replicated = loaded;
         drop(replicated);
         // Subscribers look at the streams again, in the new state.
-        self.watchers.tell_all_gone();
+        self.watchers.end_all();
         Ok(())
     }
 }

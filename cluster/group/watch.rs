@@ -53,7 +53,7 @@ impl Watchers {
     }
 
     /// Ends all subscriptions, so that subscribers look at the streams again.
-    pub(crate) fn tell_all_gone(&self) {
+    pub(crate) fn end_all(&self) {
         for shard in &self.shards {
             let waiting = std::mem::take(&mut *shard.0.lock());
             for sender in waiting.into_values() {
@@ -63,7 +63,7 @@ impl Watchers {
     }
 
     /// Notifies the subscribers of the changed streams, in order.
-    pub(crate) fn tell(&self, changes: Vec<Change>) {
+    pub(crate) fn notify(&self, changes: Vec<Change>) {
         for Change { name, event } in changes {
             let mut waiting = self.shard(&name);
             if event == TailEvent::Gone {

@@ -34,7 +34,7 @@ impl Announcer {
     /// Runs forever. Other nodes can reach this one only if the cluster knows its addresses.
     pub(super) async fn run(self) {
         let mut states = self.machine.states();
-        self.correct().await;
+        self.report().await;
         // A node that takes over this node's address marks this node as moved. That may overwrite a newer address, which is
         // then reported again.
         while states.changed().await.is_ok() {
@@ -44,28 +44,28 @@ impl Announcer {
                 known.is_some_and(|peer| Some(peer) == nowhere(self.node).as_ref())
             };
             if is_nowhere {
-                self.correct().await;
+                self.report().await;
             }
         }
     }
 
     /// Retries until the cluster knows the addresses.
-    async fn correct(&self) {
-        let (mut pause, mut told) = (PAUSE, None);
+    async fn report(&self) {
+        let (mut pause, mut logged) = (PAUSE, None);
         let mut refusals = Backoff::new(PAUSE * 2, LONGEST_PAUSE);
         while !self.is_known() {
-            let Err(error) = self.tell(self.node, self.own.addresses.clone()).await else {
+            let Err(error) = self.update_node(self.node, self.own.addresses.clone()).await else {
                 return;
             };
             if let CommandError::Refused(refusal) = &error {
                 if let MetaError::AddressTaken(holder) = refusal
-                    && self.make_way(*holder).await
+                    && self.free_address(*holder).await
                 {
                     continue;
                 }
-                if told.as_ref() != Some(refusal) {
+                if logged.as_ref() != Some(refusal) {
                     tracing::warn!(%error, "the cluster has not accepted this node's addresses yet");
-                    told = Some(refusal.clone());
+                    logged = Some(refusal.clone());
                 }
                 pause = refusals.next_delay();
             }
@@ -79,7 +79,7 @@ impl Announcer {
         info.is_none_or(|info| info.addresses == self.own.addresses && info.zone == self.own.zone)
     }
 
-    async fn tell(&self, node: NodeId, addresses: Addresses) -> Result<(), CommandError> {
+    async fn update_node(&self, node: NodeId, addresses: Addresses) -> Result<(), CommandError> {
         let state = Arc::clone(&self.machine.states().borrow());
         let zone = match state.node(node) {
             Some(info) if node != self.node => info.zone.clone(),
@@ -92,7 +92,7 @@ impl Announcer {
     /// Frees this node's address in the state. Two nodes may have swapped their addresses, and neither can register its own
     /// while the other one holds it. An address that leads to this node leads to no other, so `holder` is recorded as being
     /// nowhere until it reports its new address.
-    async fn make_way(&self, holder: NodeId) -> bool {
+    async fn free_address(&self, holder: NodeId) -> bool {
         let own = self.own.addresses.peer.as_str();
         let response = self.peers.call_at(own, Method::Hello, Bytes::new(), CALL_TIMEOUT).await;
         let hello = response.ok().and_then(|body| HelloReply::decode(body).ok());
@@ -109,7 +109,7 @@ impl Announcer {
             return false;
         }
         tracing::info!(%holder, address = own, "this node has the former address of another node");
-        self.tell(holder, Addresses { peer, ..known }).await.is_ok()
+        self.update_node(holder, Addresses { peer, ..known }).await.is_ok()
     }
 }
 

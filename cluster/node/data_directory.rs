@@ -27,7 +27,7 @@ impl DataDirectory {
         let in_memory = options.storage == StorageKind::Memory;
         let (dir, disk) = (options.data_dir.clone(), Arc::clone(&options.platform.disk));
         let identity = if in_memory {
-            Identity::draw()
+            Identity::generate()
         } else {
             let made = disk.create_dir(&dir);
             made.map_err(|source| OpenError::DataDir {

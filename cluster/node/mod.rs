@@ -164,9 +164,6 @@ impl Node {
 
     /// Shuts down gracefully: transfers leadership, refuses new writes, responds to the queued ones, and makes everything
     /// durable.
-    ///
-    /// # Errors
-    /// [`CloseError`].
     pub async fn close(&self) -> Result<(), CloseError> {
         self.admin.begin_end();
         let transfer_leadership = || tokio::time::timeout(TRANSFER_TIMEOUT, self.admin.transfer_all_leadership());

@@ -26,7 +26,7 @@ use super::rejoin::{Intent, rejoin};
 use super::tasks::{Tasks, first_failure};
 use super::{Node, Threads, force_new_cluster};
 use crate::background::Supervisor;
-use crate::control::{Commands, Discovery, Introduced, Locator, Member, MetaGroupState, Place, Survey, in_use};
+use crate::control::{Commands, Discovery, Introduced, Locator, Member, MetaGroupState, StateFile, Survey, in_use};
 use crate::disk::{DiskSpace, JOURNAL_DIR, META_DIR, is_damage, is_log_lost};
 use crate::group::{ColdTier, NodeContext, Routing, RoutingTable};
 use crate::limits::READS_UNDER_WAY;
@@ -42,9 +42,6 @@ impl Node {
     /// Opens a node. The first start bootstraps or joins a cluster. Later ones recover the node's state, also after a crash.
     /// A node whose journal, identity or meta state is damaged returns as a new node, if its groups can do without it.
     /// Waits for other nodes where necessary. Must be called within a tokio runtime.
-    ///
-    /// # Errors
-    /// [`OpenError`].
     pub async fn open(options: impl Into<NodeSetup>) -> Result<Self, OpenError> {
         Self::open_as(options.into(), false).await
     }
@@ -70,7 +67,7 @@ impl Node {
             Some(intent) => (OpenError::Replica(intent.cause.clone()), Some(intent)),
             None => match Box::pin(Self::attempt(attempts.next_setup()?, forces_new_cluster, false)).await {
                 Err(Failure::Damage(cause)) => {
-                    let intent = Intent::draw(attempts.options(), &cause);
+                    let intent = Intent::new(attempts.options(), &cause);
                     (cause, intent)
                 }
                 opened => return opened.map_err(Failure::into_error),
@@ -107,7 +104,7 @@ struct Opening {
     member: Member,
     known: NodeState,
     endpoint: PeerEndpoint,
-    peers: Peered,
+    peers: PeerLinks,
     stores: StoreOptions,
     memory: MemoryBudget,
     tier: Option<TierOptions>,
@@ -181,7 +178,7 @@ impl Opening {
             .await?;
         endpoint.name(&member);
         tracing::info!(cluster = %member.cluster, node = %member.node, "this node belongs to a cluster");
-        let peers = Peered::with(&member, &options.platform.network, versions, memory);
+        let peers = PeerLinks::with(&member, &options.platform.network, versions, memory);
         Ok(Self {
             data_dir,
             introduced,
@@ -460,12 +457,12 @@ fn store_options(
 }
 
 /// The connections to other nodes.
-struct Peered {
+struct PeerLinks {
     peers: Arc<Peers>,
     addresses: Arc<Addresses>,
 }
 
-impl Peered {
+impl PeerLinks {
     fn with(member: &Member, network: &Network, versions: &Arc<Compatibility>, memory: MemoryBudget) -> Self {
         let addresses = Arc::new(Addresses::default());
         addresses.update(member.peers.clone());
@@ -497,9 +494,9 @@ async fn open_machine(
 ) -> Result<Arc<MetaGroupState>, Failure> {
     let (dir, file) = (data_dir.dir.join(META_DIR), meta_file(member));
     let (path, disk) = (dir.join(&file), Arc::clone(&data_dir.disk));
-    let place = (!data_dir.in_memory).then_some(Place { disk, dir, file });
+    let state_file = (!data_dir.in_memory).then_some(StateFile { disk, dir, file });
     let versions = stores.versions;
-    let machine = blocking(move || MetaGroupState::open(place)?.knowing(versions)).await;
+    let machine = blocking(move || MetaGroupState::open(state_file)?.knowing(versions)).await;
     let machine = machine.map_err(OpenError::Thread)?;
     let failed = |error| Failure::new(format!("{}: {error}", path.display()), is_damage(&error));
     machine.map(Arc::new).map_err(failed)

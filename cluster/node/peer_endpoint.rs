@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_node_names_its_cluster_before_it_can_say_more() {
-        let mut identity = Identity::draw();
+        let mut identity = Identity::generate();
         let state = NodeState {
             versions: Arc::default(),
             time: Arc::new(ClusterTime::new(Arc::new(crate::time::SystemClock))),

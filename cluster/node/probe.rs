@@ -36,7 +36,7 @@ pub struct Probe {
 /// What a group has to do for subscriptions.
 #[derive(Debug, Clone, Default)]
 pub struct SubscriptionWork {
-    /// Streams that have changed, and who is still to be told.
+    /// Streams that have changed, with the subscriptions that have not been notified yet.
     pub notes: Vec<Note>,
     /// The group's subscriptions that need upkeep, without their links: the simulation asks after every step.
     pub subscriptions: Vec<Subscription>,
@@ -44,7 +44,7 @@ pub struct SubscriptionWork {
     pub now_ms: u64,
 }
 
-/// Limit for notes, their watchers, and subscriptions. Simulations have fewer.
+/// Limit for notifications, their watchers, and subscriptions. Simulations have fewer.
 const MAX_WORK: usize = 100;
 
 impl Probe {

@@ -1,4 +1,4 @@
-//! Brings a node with a damaged journal, identity or meta state back as a new node. `control/rejoin` is the cluster's side.
+//! Brings a node with a damaged journal, identity or meta state back as a new node. `readmit` is the cluster's side.
 //!
 //! 1. The node asks the cluster until it agrees. Up to here, no file changes.
 //! 2. It records its [`Intent`]. From now on the old files are never opened, and a start continues with the next step.
@@ -31,7 +31,7 @@ use super::force_new_cluster;
 use super::options::{NodeOptions, NodeSetup, OpenError};
 use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
 use crate::background::Supervisor;
-use crate::control::{Identity, Member, MetaGroupState, Place, Reminder, read, seal, unseal, write_atomically};
+use crate::control::{Identity, Member, MetaGroupState, Reminder, StateFile, read, seal, unseal, write_atomically};
 use crate::disk::{JOURNAL_DIR, META_DIR};
 use crate::repair::OldFiles;
 use crate::replicas::addresses;
@@ -74,7 +74,7 @@ impl Intent {
     }
 
     /// Finds out from the intact files which node this was. `None` unless that is certain, and it has other nodes to ask.
-    pub(super) fn draw(options: &NodeOptions, cause: &OpenError) -> Option<Self> {
+    pub(super) fn new(options: &NodeOptions, cause: &OpenError) -> Option<Self> {
         let (disk, dir) = (&options.platform.disk, &options.data_dir);
         let identity = Identity::read(&**disk, dir).ok();
         let member = identity.as_ref().and_then(|identity| identity.member.as_ref());
@@ -105,7 +105,7 @@ impl Intent {
         (!peers.is_empty()).then(|| Self {
             cluster,
             uuid,
-            successor: Identity::draw().uuid,
+            successor: Identity::generate().uuid,
             // That advice is wrong for a node that waits: its directory may have the last copy.
             cause: cause.to_string().replace(&format!(". {ADVICE}"), ""),
             peers,
@@ -123,7 +123,7 @@ fn stored_state(disk: &Arc<dyn Disk>, dir: &Path) -> Option<Arc<MetaState>> {
         .into_iter()
         .find(|name| name.ends_with(".state"))?;
     let disk = Arc::clone(disk);
-    let machine = MetaGroupState::open(Some(Place { disk, dir, file })).ok()?;
+    let machine = MetaGroupState::open(Some(StateFile { disk, dir, file })).ok()?;
     Some(Arc::clone(&machine.states().borrow()))
 }
 

@@ -32,7 +32,7 @@ const WATCH_PAUSE: Duration = Duration::from_millis(200);
 
 /// Every so many rounds, the meta group makes a checkpoint even if nothing was applied. The last one may have found no
 /// space.
-const LOOK_ANYWAY_EVERY: u64 = 25;
+const IDLE_CHECKPOINT_EVERY: u64 = 25;
 
 /// What the background tasks need.
 pub(super) struct Tasks {
@@ -214,7 +214,7 @@ pub(super) async fn watch_failures(
         }
         // Skips the checkpoint if nothing was applied since the last one.
         let applied = meta.view().applied;
-        if checkpointed_at == Some(applied) && !round.is_multiple_of(LOOK_ANYWAY_EVERY) {
+        if checkpointed_at == Some(applied) && !round.is_multiple_of(IDLE_CHECKPOINT_EVERY) {
             continue;
         }
         match meta.checkpoint(true).await {

@@ -11,7 +11,7 @@ use weir_protocol::Fault;
 use weir_storage::{Dropped, Erasure, StorageError, tier};
 
 use super::Repairs;
-use crate::group::{Ailment, Group, LocalReplica};
+use crate::group::{Group, HealthIssue, LocalReplica};
 use crate::retention::free_unpinned;
 use crate::tier::TierError;
 
@@ -54,7 +54,7 @@ const REPLACED: Fault = Fault::Unavailable("the store was replaced meanwhile");
 
 /// Waits until the local replica has all that is acknowledged now, and has removed what has expired. Returns its position.
 async fn catch_up(group: &Group) -> Result<u64, EraseError> {
-    if let Some((_, Ailment::Damaged(_))) = group.ailment() {
+    if let Some((_, HealthIssue::Damaged(_))) = group.health_issue() {
         return Err(EraseError::Prevented("its replica is damaged"));
     }
     group.read_after_barrier(|_| Ok(())).await?;

@@ -6,7 +6,7 @@
 //! | `bucket` | the cold tier's part of a requested scrub |
 //! | `node_files` | scrubs and repairs the journal, the identity and the meta state |
 //! | `old_files` | keeps a damaged node's files until its successor is rebuilt |
-//! | `supervise` | reacts to a replica's ailment: reports it, transfers leadership, schedules repairs |
+//! | `supervise` | reacts to a replica's issue: reports it, transfers leadership, schedules repairs |
 //! | `rebuild` | replaces a store with a copy from a healthy replica |
 //! | `patch` | repairs a store in place, when no replica is healthy |
 //! | `source` | requests to the replica that is copied |
@@ -46,7 +46,7 @@ use weir_storage::StorageError;
 
 use crate::background::Supervisor;
 use crate::control::{MetaGroupState, Needed, NodeHealth, Survey, check_majorities};
-use crate::group::Ailment;
+use crate::group::HealthIssue;
 use crate::replicas::{ReplicaManager, StorageKind, store_file};
 use crate::tier::Tier;
 
@@ -103,8 +103,8 @@ pub(crate) struct Repairs {
     options: Mutex<RepairOptions>,
     /// By group.
     failures: Mutex<BTreeMap<u64, supervise::Failures>>,
-    /// By group: the replica and ailment that were last logged.
-    reported: Mutex<BTreeMap<u64, Option<(u64, Ailment)>>>,
+    /// By group: the replica and issue that were last logged.
+    reported: Mutex<BTreeMap<u64, Option<(u64, HealthIssue)>>>,
     requested_scrub: scrub::RequestedScrub,
     erasures: erasure::Erasures,
     repaired: AtomicU64,
@@ -194,15 +194,15 @@ impl Repairs {
     pub(crate) fn problems(&self) -> Vec<pb::ReplicaProblem> {
         let groups = self.manager.groups();
         let problems = groups.iter().filter_map(|group| {
-            let (replica, ailment) = group.ailment()?;
-            let (kind, stream, cause) = match ailment {
-                Ailment::Damaged(damage) => (Kind::Damaged, damage.stream, damage.cause),
-                Ailment::DiskFull => (
+            let (replica, issue) = group.health_issue()?;
+            let (kind, stream, cause) = match issue {
+                HealthIssue::Damaged(damage) => (Kind::Damaged, damage.stream, damage.cause),
+                HealthIssue::DiskFull => (
                     Kind::DiskFull,
                     None,
                     "the disk has no space for the group's writes".to_owned(),
                 ),
-                Ailment::Lagging => (Kind::Lagging, None, "the replica is far behind its leader".to_owned()),
+                HealthIssue::Lagging => (Kind::Lagging, None, "the replica is far behind its leader".to_owned()),
             };
             Some(pb::ReplicaProblem {
                 group: group.id(),

@@ -23,7 +23,7 @@ use super::scrub::STEP_BYTES;
 use super::source::Source;
 use super::space::{FullStore, Placement, SPARED_BYTES, place};
 use super::{RepairError, Repairs};
-use crate::group::{Ailment, Group, Offline, rebuild_file};
+use crate::group::{Group, HealthIssue, Offline, rebuild_file};
 use crate::limits::LEADER_PAUSE;
 
 const CACHE_BYTES: usize = 4 << 20;
@@ -41,15 +41,15 @@ impl Repairs {
     pub(super) async fn rebuild(
         &self,
         group: &Arc<Group>,
-        (replica, ailment): (u64, &Ailment),
+        (replica, issue): (u64, &HealthIssue),
         source: &Source<'_>,
         may_discard: bool,
     ) -> Result<(), RepairError> {
         let store = self.store_path(group.id(), replica);
-        match self.placement(group, ailment, source, &store).await? {
+        match self.placement(group, issue, source, &store).await? {
             Some(Placement::Beside) => {}
             Some(Placement::Instead) if may_discard => {
-                self.close(group, replica, ailment).await?;
+                self.close(group, replica, issue).await?;
                 let store = store.clone();
                 blocking(move || fs::remove_file(store)).await??;
             }
@@ -71,7 +71,7 @@ impl Repairs {
             self.download(source, &copy).await?;
             let applied = verify(copy.clone()).await?;
             self.check_log_reaches(group.id(), replica, applied)?;
-            self.close(group, replica, ailment).await?;
+            self.close(group, replica, issue).await?;
             self.check_log_reaches(group.id(), replica, applied)?;
             self.install(group, replica, &store).await
         };
@@ -85,14 +85,14 @@ impl Repairs {
     async fn placement(
         &self,
         group: &Group,
-        ailment: &Ailment,
+        issue: &HealthIssue,
         source: &Source<'_>,
         path: &Path,
     ) -> Result<Option<Placement>, RepairError> {
         let copy_bytes = source.copy(Request::Estimate(true)).await?.estimated_bytes;
         let full = group
             .local()
-            .filter(|_| *ailment == Ailment::DiskFull)
+            .filter(|_| *issue == HealthIssue::DiskFull)
             .map(|local| local.machine.store());
         let path = path.to_owned();
         let full = blocking(move || {
@@ -104,7 +104,7 @@ impl Repairs {
             measured.transpose()
         });
         let full = full.await??;
-        let room = self.manager.context().disk.look();
+        let room = self.manager.context().disk.room();
         Ok(room.map_or(Some(Placement::Beside), |room| place(room, copy_bytes, full)))
     }
 
@@ -144,7 +144,7 @@ impl Repairs {
     }
 
     /// Closes `replica`, if it is still open. The node then serves the group through other nodes.
-    pub(super) async fn take_offline(&self, group: &Group, replica: u64, ailment: Ailment) {
+    pub(super) async fn take_offline(&self, group: &Group, replica: u64, issue: HealthIssue) {
         let lock = self.manager.lock().await;
         let Some(local) = group
             .local()
@@ -155,19 +155,19 @@ impl Repairs {
         let machine = Arc::downgrade(&local.machine);
         group.set_offline(Some(Offline {
             replica,
-            ailment,
+            issue,
             machine,
         }));
         group.set_local(None);
-        group.watchers().tell_all_gone();
+        group.watchers().end_all();
         // The store is about to be replaced, so its last checkpoint may fail.
         let _ = timeout(CLOSE_TIMEOUT, local.replica.close()).await;
     }
 
     /// Takes the replica offline, and waits until nothing writes to its files.
-    async fn close(&self, group: &Group, replica: u64, ailment: &Ailment) -> Result<(), RepairError> {
+    async fn close(&self, group: &Group, replica: u64, issue: &HealthIssue) -> Result<(), RepairError> {
         self.transfer_leadership(group).await;
-        self.take_offline(group, replica, ailment.clone()).await;
+        self.take_offline(group, replica, issue.clone()).await;
         let offline = group
             .offline()
             .filter(|offline| offline.replica == replica)

@@ -13,7 +13,7 @@ use weir_proto::control as pb;
 use weir_storage::{ScrubCursor, Scrubbed};
 
 use super::{RepairError, Repairs};
-use crate::group::{Ailment, Group};
+use crate::group::{Group, HealthIssue};
 use crate::replicas::StorageKind;
 
 /// How much one step reads.
@@ -103,7 +103,7 @@ impl Repairs {
                 continue;
             }
             for group in self.manager.groups() {
-                if group.ailment().is_none() && self.is_due(&group, interval).await {
+                if group.health_issue().is_none() && self.is_due(&group, interval).await {
                     self.scrub_and_stamp(&group, |_| {}).await;
                 }
             }
@@ -141,7 +141,7 @@ impl Repairs {
     /// Returns whether the scrub ran to its end.
     async fn scrub_and_stamp(&self, group: &Group, on_step: impl FnMut(Scrubbed)) -> bool {
         let scrubbed = self.scrub_store(group, on_step).await;
-        if let Some((_, Ailment::Damaged(_))) = group.ailment() {
+        if let Some((_, HealthIssue::Damaged(_))) = group.health_issue() {
             return true;
         }
         if let Err(error) = &scrubbed {

@@ -1,4 +1,4 @@
-//! Reacts to the ailments of this node's replicas. Quick reactions and repairs are separate loops, as a repair can take hours.
+//! Reacts to the issues of this node's replicas. Quick reactions and repairs are separate loops, as a repair can take hours.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,7 +10,7 @@ use super::source::Source;
 use super::{RepairError, Repairs};
 use crate::background::Backoff;
 use crate::control::{in_use, transfer_target};
-use crate::group::{Ailment, Group};
+use crate::group::{Group, HealthIssue};
 
 const ROUND_PAUSE: Duration = Duration::from_millis(250);
 
@@ -40,11 +40,11 @@ impl Repairs {
         loop {
             sleep(ROUND_PAUSE).await;
             for group in self.manager.groups() {
-                let Some((replica, ailment @ Ailment::Damaged(_))) = self.examine(&group).await else {
+                let Some((replica, issue @ HealthIssue::Damaged(_))) = self.examine(&group).await else {
                     continue;
                 };
                 if group.is_stopped_by_damage() {
-                    self.take_offline(&group, replica, ailment).await;
+                    self.take_offline(&group, replica, issue).await;
                 } else {
                     self.transfer_leadership(&group).await;
                 }
@@ -52,14 +52,14 @@ impl Repairs {
         }
     }
 
-    /// Returns [`Group::ailment`], and reports it if it has changed.
-    async fn examine(&self, group: &Group) -> Option<(u64, Ailment)> {
-        let (id, found) = (group.id(), group.ailment());
+    /// Returns [`Group::health_issue`], and reports it if it has changed.
+    async fn examine(&self, group: &Group) -> Option<(u64, HealthIssue)> {
+        let (id, found) = (group.id(), group.health_issue());
         if self.reported.lock().insert(id, found.clone()).flatten() == found {
             return found;
         }
         match &found {
-            Some((replica, Ailment::Damaged(damage))) => {
+            Some((replica, HealthIssue::Damaged(damage))) => {
                 let (file, stream) = (
                     self.store_path(id, *replica),
                     damage.stream.as_ref().map(|name| name.as_str()),
@@ -67,15 +67,15 @@ impl Repairs {
                 tracing::error!(group = id, file = %file.display(), stream, cause = damage.cause, "replica is damaged");
                 self.remove_stamp(group).await;
             }
-            Some((_, ailment)) => {
-                let is_disk_full = *ailment == Ailment::DiskFull;
+            Some((_, issue)) => {
+                let is_disk_full = *issue == HealthIssue::DiskFull;
                 tracing::warn!(
                     group = id,
                     is_disk_full,
                     "replica is behind its leader; reads go to other nodes"
                 );
                 // Live readers reconnect, and then wait on another replica.
-                group.watchers().tell_all_gone();
+                group.watchers().end_all();
             }
             None => drop(self.failures.lock().remove(&id)),
         }
@@ -122,28 +122,28 @@ impl Repairs {
                     .get(&group.id())
                     .is_none_or(|failures| failures.retry_at <= began);
                 let found = self.examine(&group).await;
-                if let Some((replica, ailment)) = found.filter(|(_, ailment)| is_due && *ailment != Ailment::Lagging) {
-                    let result = self.repair(&group, replica, ailment).await;
+                if let Some((replica, issue)) = found.filter(|(_, issue)| is_due && *issue != HealthIssue::Lagging) {
+                    let result = self.repair(&group, replica, issue).await;
                     self.record_attempt(group.id(), result, began.elapsed());
                 }
             }
         }
     }
 
-    async fn repair(&self, group: &Arc<Group>, replica: u64, ailment: Ailment) -> Result<(), RepairError> {
+    async fn repair(&self, group: &Arc<Group>, replica: u64, issue: HealthIssue) -> Result<(), RepairError> {
         let sources = self.healthy_sources(group).await;
         let has_healthy_majority = sources.len() * 2 > group.other_replicas().len() + 1;
         let mut error = RepairError::NoIntactCopy;
         for source in &sources {
             match self
-                .rebuild(group, (replica, &ailment), source, has_healthy_majority)
+                .rebuild(group, (replica, &issue), source, has_healthy_majority)
                 .await
             {
                 Ok(()) => return Ok(()),
                 Err(failed) => error = failed,
             }
         }
-        if ailment == Ailment::DiskFull || group.local().is_none() {
+        if issue == HealthIssue::DiskFull || group.local().is_none() {
             return Err(error);
         }
         self.patch(group).await

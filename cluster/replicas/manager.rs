@@ -23,7 +23,7 @@ use weir_storage::{
 
 use super::first_election::first_election;
 use crate::disk::{JOURNAL_DIR, is_log_lost};
-use crate::group::{Ailment, Group, LocalReplica, NodeContext, Offline, RoutingTable, StoreKind, StreamsState};
+use crate::group::{Group, HealthIssue, LocalReplica, NodeContext, Offline, RoutingTable, StoreKind, StreamsState};
 
 /// How long to wait until the journal has removed a replica's log, before its files are deleted.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -105,7 +105,7 @@ fn advice(error: &StorageError) -> String {
 }
 
 /// redb does not return from a page that cannot be one, but panics.
-fn torn(dir: &Path) -> HostError {
+fn panicked(dir: &Path) -> HostError {
     HostError::Store {
         path: dir.to_owned(),
         source: StorageError::Damaged("its pages are inconsistent".to_owned()),
@@ -250,10 +250,10 @@ impl ReplicaManager {
             Ok(()) => None,
             Err(error) => {
                 let cause = error.damage().filter(|_| group.can_be_rebuilt()).ok_or(error)?;
-                let (ailment, machine) = (Ailment::Damaged(Damage::new(cause)), Weak::new());
+                let (issue, machine) = (HealthIssue::Damaged(Damage::new(cause)), Weak::new());
                 Some(Offline {
                     replica,
-                    ailment,
+                    issue,
                     machine,
                 })
             }
@@ -273,7 +273,7 @@ impl ReplicaManager {
             path: dir.clone(),
             source,
         })?;
-        let machine = opened.await.unwrap_or_else(|_| Err(torn(&dir)))?;
+        let machine = opened.await.unwrap_or_else(|_| Err(panicked(&dir)))?;
         let machine = Arc::new(machine);
         let key = ReplicaKey {
             group: group.id(),
@@ -300,7 +300,7 @@ impl ReplicaManager {
         // It applies what the log has beyond the store.
         let opened = AssertUnwindSafe(opened).catch_unwind().await;
         let replica = opened
-            .map_err(|_| torn(&dir))?
+            .map_err(|_| panicked(&dir))?
             .map_err(|error| match machine.store().damage() {
                 Some(damage) => HostError::Store {
                     path: dir,
@@ -326,7 +326,7 @@ impl ReplicaManager {
         };
         tracing::info!(group = group.id(), replica, "removing a replica");
         group.set_local(None);
-        group.watchers().tell_all_gone();
+        group.watchers().end_all();
         let _ = local.replica.close().await;
         drop(local);
         let key = ReplicaKey {
@@ -339,9 +339,9 @@ impl ReplicaManager {
     /// Removes a replica's log, and deletes its files once that is durable. The other order could leave a log without its
     /// state, which the next start would refuse. If this fails, the next sweep tries again.
     async fn remove(&self, key: ReplicaKey, dir: &Path) {
-        let (told, done) = oneshot::channel();
-        let told = Box::new(move |result| drop(told.send(result)));
-        match self.context.journal.remove_replica(key, told) {
+        let (on_removed, done) = oneshot::channel();
+        let on_removed = Box::new(move |result| drop(on_removed.send(result)));
+        match self.context.journal.remove_replica(key, on_removed) {
             Ok(()) => {}
             // The journal is already removing the log.
             Err(SubmitError::Removed) => return,

@@ -7,7 +7,7 @@ use weir_protocol::{
 use weir_storage::{Op, Outcome, RulesVersion};
 
 use super::Router;
-use crate::group::mixed_up;
+use crate::group::unexpected_outcome;
 
 /// This node knows the new cluster version, and the group's leader does not yet.
 pub(crate) const SWITCHING: Fault = Fault::Unavailable("the stream's group is switching to a new cluster version");
@@ -56,34 +56,34 @@ impl Router {
 pub(crate) fn unconditional<E: From<Fault>>(error: WriteError<E>) -> E {
     match error {
         WriteError::Failed(error) => error,
-        WriteError::Unmet(unmet) => mixed_up(&Outcome::If(Err(unmet))).into(),
+        WriteError::Unmet(unmet) => unexpected_outcome(&Outcome::If(Err(unmet))).into(),
     }
 }
 
 pub(crate) fn created(outcome: Outcome) -> Result<Created, CreateError> {
     match outcome {
         Outcome::Create(result) => result,
-        other => Err(mixed_up(&other).into()),
+        other => Err(unexpected_outcome(&other).into()),
     }
 }
 
 pub(crate) fn appended(outcome: Outcome) -> Result<Appended, AppendError> {
     match outcome {
         Outcome::Append(result) => result,
-        other => Err(mixed_up(&other).into()),
+        other => Err(unexpected_outcome(&other).into()),
     }
 }
 
 pub(crate) fn trimmed(outcome: Outcome) -> Result<Offset, TrimError> {
     match outcome {
         Outcome::Trim(result) => result,
-        other => Err(mixed_up(&other).into()),
+        other => Err(unexpected_outcome(&other).into()),
     }
 }
 
 pub(crate) fn deleted(outcome: Outcome) -> Result<(), DeleteError> {
     match outcome {
         Outcome::Delete(result) => result,
-        other => Err(mixed_up(&other).into()),
+        other => Err(unexpected_outcome(&other).into()),
     }
 }

@@ -8,7 +8,7 @@ use weir_storage::retention::{self, Command, GroupPolicies, Sweep, Usage, UsageQ
 use weir_storage::{Op, Outcome, Storage};
 
 use crate::codec::Malformed;
-use crate::group::{Group, mixed_up, plain_reply};
+use crate::group::{Group, plain_reply, unexpected_outcome};
 use crate::limits::{READ_TIMEOUT, SWEPT_PER_COMMAND};
 use crate::replicas::write::SWITCHING;
 
@@ -17,7 +17,7 @@ pub(super) async fn propose_retention(group: &Group, command: Command) -> Result
     match group.propose(Op::Retention(command)).await? {
         Outcome::Retention { installed } => Ok(installed),
         Outcome::If(Err(_)) => Err(SWITCHING),
-        other => Err(mixed_up(&other)),
+        other => Err(unexpected_outcome(&other)),
     }
 }
 

@@ -14,7 +14,7 @@ use weir_subscription::{Action, Command, Notification, Notifications, Page, Refu
 
 use super::Service;
 use crate::codec::Malformed;
-use crate::group::{Group, NOBODY, mixed_up, plain_reply};
+use crate::group::{Group, UNREACHABLE, plain_reply, unexpected_outcome};
 use crate::limits::READ_TIMEOUT;
 
 /// Holds commands back, in simulations.
@@ -46,7 +46,7 @@ impl Service {
         }
         match group.propose(Op::Subscription(command)).await? {
             Outcome::Subscription(reply) => reply.into_result(),
-            other => Err(mixed_up(&other).into()),
+            other => Err(unexpected_outcome(&other).into()),
         }
     }
 }
@@ -153,7 +153,7 @@ async fn read_linearizable<T: prost::Message + Default + 'static>(
     let remote = |_| async {
         let reply: pb::SubscriptionReply = group.ask(Method::Subscription, &request, READ_TIMEOUT).await?;
         group.hear_remote(reply.steady);
-        let malformed = |_| NOBODY;
+        let malformed = |_| UNREACHABLE;
         reply.found.map(|found| T::decode(found).map_err(malformed)).transpose()
     };
     let result = group.read_after_barrier(read).await;

@@ -117,7 +117,7 @@ pub(super) async fn watch_node((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)
                     ..head
                 });
             }
-            report.set_disk(disk.look().map_or(Disk::Ample, |room| level(room, reusable_bytes)));
+            report.set_disk(disk.room().map_or(Disk::Ample, |room| level(room, reusable_bytes)));
             report
         });
         if let Ok(mut report) = looked.await {
@@ -226,7 +226,7 @@ impl Tier {
     /// Whether the pages that uploads free should return to the disk at once. Otherwise they wait for a minute, in which the
     /// journal and the other stores may run out of space.
     pub(crate) fn wants_space(&self, disk: &DiskSpace) -> bool {
-        self.options.is_some() && disk.is_scarce() && disk.look().is_some_and(|room| level(room, 0) != Disk::Ample)
+        self.options.is_some() && disk.is_scarce() && disk.room().is_some_and(|room| level(room, 0) != Disk::Ample)
     }
 }
 

@@ -8,7 +8,7 @@ use weir_storage::tier::{BoundaryQuery, Command, LocalBoundary, Update};
 use weir_storage::{ExtendedOp, Op, Outcome};
 
 use crate::codec::Malformed;
-use crate::group::{Group, NOT_SERVING, mixed_up, plain_reply};
+use crate::group::{Group, NOT_SERVING, plain_reply, unexpected_outcome};
 use crate::limits::READ_TIMEOUT;
 use crate::replicas::write::SWITCHING;
 
@@ -16,7 +16,7 @@ fn tier_outcome(outcome: Outcome) -> Result<(), Fault> {
     match outcome {
         Outcome::Tier => Ok(()),
         Outcome::If(Err(_)) => Err(SWITCHING),
-        other => Err(mixed_up(&other)),
+        other => Err(unexpected_outcome(&other)),
     }
 }
 

@@ -20,7 +20,7 @@ pub(super) struct RetainedLog {
     bytes: u64,
     /// Recent checkpoints that are ahead of the purge point, each with the payload bytes applied since the previous one.
     checkpoints: Mutex<Vec<Checkpoint>>,
-    /// Entries up to this index stay for nobody.
+    /// Entries up to this index are purged even if a follower lacks them.
     erased: AtomicU64,
 }
 
@@ -110,7 +110,7 @@ impl Replica {
         status.members.values().all(responds).then_some(status.applied)
     }
 
-    /// Has the next checkpoints purge the log up to `index`, whoever lacks it. Returns whether it is purged that far.
+    /// Makes the next checkpoints purge the log up to `index` in any case. Returns whether it is purged that far.
     pub fn purge_until(&self, index: u64) -> bool {
         self.retained.erased.fetch_max(index, Ordering::Relaxed);
         self.log().bounds().0 >= index
