@@ -138,7 +138,8 @@ mod tests {
         assert_eq!(paced(ms(61), ms(149), ms(0)), ms(61));
     }
 
-    #[tokio::test]
+    /// The clock is paused, as other tests of this process set a pace of many seconds.
+    #[tokio::test(start_paused = true)]
     async fn a_tick_that_is_due_soon_does_not_come_before_its_time() {
         for wait_us in [20, 300, 600] {
             type Instant = <Runtime as AsyncRuntime>::Instant;
