@@ -102,7 +102,8 @@ const MOVED: &[(&str, &str)] = &[
     ("weir_cluster::raft", "weir_consensus::raft"),
 ];
 
-/// Repeats the directives that cover a [`MOVED`] module for its present name, unless the filter was written for that.
+/// Repeats the directives that cover a [`MOVED`] module for its present name. Those for its former parents give way to any for
+/// its present ones.
 pub(crate) fn with_moved_modules(log_filter: &str) -> String {
     let split = log_filter.split(',');
     let mut directives = Vec::from_iter(split.filter_map(|text| Some(text.split_at(text.find(['=', '['])?))));
@@ -111,14 +112,10 @@ pub(crate) fn with_moved_modules(log_filter: &str) -> String {
     let mut filter = log_filter.to_owned();
     for (earlier, present) in MOVED {
         let names_present = |module: &str| present.starts_with(module) && !earlier.starts_with(module);
-        if directives.iter().any(|(module, _)| names_present(module)) {
-            continue;
-        }
+        let is_named = directives.iter().any(|(module, _)| names_present(module));
         for (module, rest) in directives.iter().filter(|(module, _)| !module.is_empty()) {
-            if let Some(inside) = module
-                .strip_prefix(earlier)
-                .or(earlier.starts_with(module).then_some(""))
-            {
+            let covers = !is_named && earlier.starts_with(module);
+            if let Some(inside) = module.strip_prefix(earlier).or(covers.then_some("")) {
                 filter = format!("{filter},{present}{inside}{rest}");
             }
         }
