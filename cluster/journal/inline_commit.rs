@@ -8,8 +8,7 @@
 //! When submissions overlap or the disk is slow, the writer's own thread takes over again. It syncs once for all of
 //! them, and blocks no other thread.
 //!
-//! On a disk that syncs at once, a single connection gets 17 % more appends done with it (`tests/bench/short_cuts.py
-//! inline_commit`).
+//! On a disk that syncs at once, a single connection gets 17 % more appends done with it.
 
 use std::{
     sync::atomic::{AtomicU32, Ordering},

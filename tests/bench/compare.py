@@ -13,16 +13,14 @@ def compare(options: Namespace, workload: Workload, names: list[str]) -> list[Fi
     runs = take_turns(options, workload, [*builds, *peers])
     results = []
     for name in names:
-        peer = LINES[name].peers[0]
-        weir, other = median(runs["weir"], workload.pick), median(runs[peer], workload.pick)
         own = {side: runs[side] for side in builds + LINES[name].peers}
-        more = {
-            "runs": own,
-            "weir_client_cores": cpu_cores(own["weir"]),
-            "peer_client_cores": cpu_cores(own[peer]),
-            "weir_errors": errors(run for side in ("weir", "tls", "nginx") for run in own.get(side, [])),
-            "peer_errors": errors(own[peer]),
-        }
-        ratio, met = workload.ratio(weir, other), not more["weir_errors"]
-        results.append(Figure(name, workload.unit, weir, "no errors", other, peer, ratio, met, more))
+        weir = median(own["weir"], workload.pick)
+        failed = errors(run for side in ("weir", "tls", "nginx") for run in own.get(side, []))
+        more = {"runs": own, "weir_client_cores": cpu_cores(own["weir"]), "weir_errors": failed}
+        figure = Figure(name, workload.unit, weir, "no errors", met=not failed, more=more)
+        for peer in LINES[name].peers[:1]:
+            figure.peer, figure.peer_name = median(own[peer], workload.pick), peer
+            figure.ratio = workload.ratio(weir, figure.peer)
+            figure.more |= {"peer_client_cores": cpu_cores(own[peer]), "peer_errors": errors(own[peer])}
+        results.append(figure)
     return results

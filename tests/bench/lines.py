@@ -4,7 +4,6 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from figures import Run, mib_per_second, p99_ms, throughput
-from peers import BASELINE
 
 
 class Workload(NamedTuple):
@@ -49,7 +48,6 @@ TOKENS = Workload("token streams", "tokens --stream-rate 20 --size 64", "streams
 SIDES = {
     "weir": "Weir",
     "before": "Weir before",
-    "one-group": f"Weir {BASELINE}, one group",
     "tls": "Weir with TLS",
     "nginx": "Weir behind nginx with TLS",
     "durable-streams": "durable-streams",
@@ -67,10 +65,9 @@ class Line(NamedTuple):
 
 LINES = {
     "cluster-ursula": Line(CLUSTER_APPEND, ["ursula"]),
-    "cluster-one-group": Line(CLUSTER_APPEND, ["one-group"]),
     "cluster-ursula-unsynced": Line(CLUSTER_APPEND, ["ursula-unsynced"]),
     "cluster-etcd": Line(CLUSTER_APPEND, ["etcd"]),
-    "cluster-read-8k": Line(CLUSTER_READ, ["one-group"]),
+    "cluster-read-8k": Line(CLUSTER_READ, []),
     "tokens": Line(TOKENS, []),
     "sse-follower": Line(SSE_FOLLOWER, ["durable-streams"]),
     "append-64": Line(APPEND, ["durable-streams"]),

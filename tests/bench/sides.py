@@ -30,7 +30,6 @@ def make(options: Namespace, side: str, workload: Workload, home: Path) -> Serve
     makers: dict[str, Callable[[], Server]] = {
         "weir": lambda: weir(options, options.weir, workload, home),
         "before": lambda: weir(options, options.before, workload, home),
-        "one-group": lambda: WeirServe(options.baseline or peers.baseline(), home, 3, ["--groups", "1"]),
         "tls": lambda: Encrypted(options.weir, home, args=weir(options, options.weir, workload, home).args),
         "nginx": lambda: BehindNginx(options.weir, home, args=weir(options, options.weir, workload, home).args),
         "durable-streams": lambda: DurableStreams(peers.crate("durable-streams"), home),

@@ -7,8 +7,7 @@
 //! A broadcast handles only this simple case. Anything else sends a client back to its own task: the end of the stream,
 //! a slow client, a split character, the end of the response.
 //!
-//! With a thousand clients, events arrive in half the time, and take half the processor time (`tests/bench/short_cuts.py
-//! broadcast`).
+//! With a thousand clients, events arrive in half the time, and take half the processor time.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
