@@ -7,7 +7,8 @@ import threading
 import time
 
 from figures import Figure, say
-from processes import Failure, Home, Process, cpu_seconds, kill_pid, resident_bytes, wait_until
+from launcher import Failure, Process, wait_until
+from processes import Home, cpu_seconds, kill_pid, resident_bytes
 from servers import WeirCluster, WeirDev, data_bytes
 from side_by_side import bench
 

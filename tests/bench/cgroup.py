@@ -3,7 +3,7 @@
 import tempfile
 from pathlib import Path
 
-from processes import Failure
+from launcher import Failure
 
 
 def own_cgroup(memberships: str, mounts: str) -> Path:

@@ -13,7 +13,8 @@ sys.dont_write_bytecode = True
 
 import peers
 from figures import say
-from processes import Failure, Home, resident_bytes, wait_until
+from launcher import Failure, wait_until
+from processes import Home, resident_bytes
 from servers import WeirDev
 
 ROOT = "/v1/stream/"

@@ -6,7 +6,7 @@ import socket
 import threading
 import time
 
-from processes import Failure
+from launcher import Failure
 
 CLIENTS = 64
 ROOT = "/v1/stream"

@@ -6,8 +6,9 @@ from contextlib import ExitStack
 import sides
 from cgroup import Cgroup
 from figures import Figure, Run, errors, say, show_run
+from launcher import Failure
 from lines import TOKENS, Workload
-from processes import Failure, Home
+from processes import Home
 from side_by_side import bench
 from usage import measure
 

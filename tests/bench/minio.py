@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 from typing import Self
 
-from processes import Failure, free_base_port, wait_until
+from launcher import Failure, free_base_port, wait_until
 from servers import Server
 
 BUCKET, REGION = "weir-bench", "us-east-1"

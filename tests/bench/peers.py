@@ -6,13 +6,12 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from processes import Failure
+from launcher import Failure
 
 ROOT = Path(__file__).resolve().parents[2]
 
 # The versions that Weir is compared with.
 CRATES = {"durable-streams": ("0.1.5", "durable-streams-server"), "ursula": ("0.11.5", "ursula")}
-BASELINE = "968022f"
 ETCD_PACKAGES = ["etcd-server"]
 
 
@@ -37,18 +36,6 @@ def weir(package="weir"):
     run(["cargo", "build", "--release", "-p", package], cwd=ROOT)
     target = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target")
     return target / "release" / package
-
-
-def baseline() -> Path:
-    """The release of Weir that shows what one Raft group achieves, built from this repository's history."""
-    program = cache() / f"weir-{BASELINE}"
-    if not program.exists():
-        with tempfile.TemporaryDirectory(prefix="weir-bench-") as tree:
-            run(["git", "archive", "--output", f"{tree}/tree.tar", BASELINE], cwd=ROOT)
-            run(["tar", "-xf", "tree.tar"], cwd=tree)
-            run(["cargo", "build", "--release", "--locked", "--target-dir", cache() / "target"], cwd=tree)
-        (cache() / "target" / "release" / "weir").rename(program)
-    return program
 
 
 def crate(name):

@@ -1,62 +1,14 @@
-"""Processes, ports and files of a run. Every process is ended by its id, and every directory is removed."""
+"""Other processes, and the directories of a run."""
 
 import contextlib
-import itertools
 import os
-import random
 import shutil
 import signal
 import socket
-import subprocess
 import tempfile
-import time
 from pathlib import Path
 
-START_TIMEOUT_S = 120
-END_TIMEOUT_S = 30
-POLL_S = 0.01
-
-# Handed out in turn, so that servers that start at the same time get different ports.
-BASE_PORTS = itertools.cycle(random.sample(range(12_000, 30_000, 50), 360))
-
-
-class Failure(Exception):
-    """A measurement that cannot be made."""
-
-
-class Process:
-    """A running program, with its output in a file."""
-
-    def __init__(self, command, log, cwd=None):
-        self.command = [str(word) for word in command]
-        self.log = Path(log)
-        # Variables from the environment must not configure the servers.
-        plain = {name: value for name, value in os.environ.items() if not name.startswith(("WEIR_", "ETCD_"))}
-        with open(self.log, "ab") as out:
-            self.child = subprocess.Popen(
-                self.command, stdin=subprocess.DEVNULL, stdout=out, stderr=out, env=plain, cwd=cwd
-            )
-        self.pid = self.child.pid
-
-    def must_live(self):
-        """Raises an error with the end of the log if the program has ended."""
-        if self.child.poll() is not None:
-            end = self.log.read_text(errors="replace")[-2000:]
-            raise Failure(f"{self.command[0]} ended with {self.child.returncode}: {end}")
-
-    def kill(self):
-        """kill -9, and waits until it is gone."""
-        self.child.kill()
-        self.child.wait(END_TIMEOUT_S)
-
-    def end(self):
-        """Sends SIGTERM, and SIGKILL after a while."""
-        if self.child.poll() is None:
-            self.child.terminate()
-            try:
-                self.child.wait(END_TIMEOUT_S)
-            except subprocess.TimeoutExpired:
-                self.kill()
+from launcher import END_TIMEOUT_S, Failure, wait_until
 
 
 def kill_pid(pid):
@@ -100,39 +52,11 @@ def cpu_seconds(pid):
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def wait_until(is_so, what, timeout_s=START_TIMEOUT_S, poll_s=POLL_S):
-    """Waits until something is so."""
-    end = time.monotonic() + timeout_s
-    while not is_so():
-        if time.monotonic() > end:
-            raise Failure(f"waited {timeout_s} s in vain for {what}")
-        time.sleep(poll_s)
-
-
 def answers(port):
     """Whether somebody listens on the port."""
     with socket.socket() as probe:
         probe.settimeout(1)
         return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
-def free_base_port(offsets):
-    """A port below the ephemeral range whose neighbours at these offsets are all free."""
-    for _ in range(200):
-        base = next(BASE_PORTS)
-        if all(is_free(base + offset) for offset in offsets):
-            return base
-    raise Failure("no ports are free")
-
-
-def is_free(port):
-    """Whether the port can be listened on."""
-    with socket.socket() as probe:
-        try:
-            probe.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-        return True
 
 
 class Home:

@@ -14,8 +14,8 @@ sys.dont_write_bytecode = True
 import alone
 from chart import Panel, draw
 from figures import DISTURBED_CORES, Run, errors, median, number, p99_ms, say, spread
+from launcher import Failure
 from lines import LINES, SIDES, TOKENS
-from processes import Failure
 from side_by_side import FULL_RUNS, FULL_SECONDS
 from tokens import LIMIT_MS, runs_at
 
@@ -73,11 +73,14 @@ def comparisons(results: list[Result]) -> tuple[str, list[Panel]]:
     for result in results:
         block = blocks.setdefault((LINES[result["line"]].workload, result["conditions"]["started"]), {})
         block.update({label(result, side): runs for side, runs in result["more"]["runs"].items()})
-    rows, panels = [], []
+    rows = []
+    panels: list[Panel] = []
     for (workload, _), block in blocks.items():
         values = {side: [workload.pick(run) for run in runs] for side, runs in block.items()}
         weir = values[SIDES["weir"]]
         title = f"{workload.heading()} ({workload.unit}{', lower is better' if workload.pick is p99_ms else ''})"
+        if any(panel.title == title for panel in panels):
+            title += ", in another session"
         panels.append(Panel(title, values))
         for side, runs in block.items():
             own = values[side]
@@ -112,11 +115,9 @@ def limited_row(result: Result) -> list[str]:
     workload, more = LINES[result["line"]].workload, result["more"]
     runs, others = more["runs"]["weir"], dict(more["weir_errors"])
     refusals = sum(others.pop(name) for name in list(others) if name.endswith(("429", "503")))
-    unit = f"tokens/s, p99 {number(median(runs, p99_ms))} ms" if workload is TOKENS and runs else workload.unit
     return [
         workload.heading(),
         f"{more['limit_mib']:,} MiB",
-        f"{number(median(runs, workload.pick))} {unit} for {sum(run['seconds'] for run in runs):.0f} s" if runs else "",
         f"{result['weir']:,} MiB" if runs else "",
         f"{refusals:,}",
         counts(others),
@@ -147,7 +148,7 @@ def render(results: list[Result]) -> tuple[str, str]:
         parts.append(text)
         panels.insert(0, panel)
     rows = [limited_row(result) for result in results if is_limited(result)]
-    parts.append(table("Workload | Limit per node | Result | Peak memory | Refusals | Other errors | Survived", rows))
+    parts.append(table("Workload | Limit per node | Peak memory | Refusals | Other errors | Survived", rows))
     rows = [[f"`{name}`", f"{number(each['weir'])} {each['unit']}"] for name, each in free.items() if name not in LINES]
     parts.append(table("Weir alone | Result", rows))
     return "\n\n".join(filter(None, parts)), draw(panels)

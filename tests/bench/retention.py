@@ -16,8 +16,9 @@ sys.dont_write_bytecode = True
 
 import peers
 from figures import say
+from launcher import Failure
 from load import ROOT, Connection
-from processes import Failure, Home, resident_bytes
+from processes import Home, resident_bytes
 from servers import WeirCluster, WeirDev, data_bytes
 
 MB = 1_000_000

@@ -18,11 +18,10 @@ sys.dont_write_bytecode = True
 import alone
 from compare import compare
 from figures import Figure, say
+from launcher import Failure
 from lines import LINES, SIDES, TOKENS, by_workload
 from memory_limit import limited
 from options import parse, positive, program
-from peers import BASELINE
-from processes import Failure
 from tokens import capacity
 
 # The default of `weir serve`.
@@ -42,7 +41,6 @@ def arguments(args: list[str]) -> argparse.Namespace:
     add = parser.add_argument
     add("--ursula-groups", type=positive, default=GROUPS, help="how many Raft groups Ursula has (default: %(default)s)")
     add("--weir-groups", type=positive, help="how many Weir has in comparisons (default: that of weir serve)")
-    add("--baseline", type=program, help=f"a release build of {BASELINE}; built from git when absent")
     add("--before", type=program, help="an earlier build of Weir, as one more side")
     add("--before-name", default="before", help="its name in the results, such as its commit")
     add("--memory-limit", type=positive, metavar="MIB", help="run Weir alone, each node in a cgroup with this limit")

@@ -10,8 +10,9 @@ import urllib.request
 sys.dont_write_bytecode = True
 
 import figures
+from launcher import Failure, wait_until
 from options import parse
-from processes import Failure, Home, wait_until
+from processes import Home
 from servers import WeirCluster
 from side_by_side import bench, time_args
 

@@ -8,7 +8,8 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from processes import Failure, Process, answers, free_base_port, is_there, kill_pid, wait_until
+from launcher import Failure, Process, free_base_port, wait_until
+from processes import answers, is_there, kill_pid
 
 
 class Server:
@@ -21,6 +22,8 @@ class Server:
     def __init__(self):
         self.urls = []
         self.processes = []
+        # What its processes get in their environment.
+        self.environment = {}
         # What the load generator needs besides the URLs.
         self.load_args = []
 
@@ -52,7 +55,7 @@ class Server:
 
     def spawn(self, command, log):
         """Starts a process of this server."""
-        process = Process(command, log)
+        process = Process(command, log, self.environment)
         self.processes.append(process)
         return process
 
@@ -84,17 +87,8 @@ class WeirDev(Server):
         command += ["--admin-listen", f"127.0.0.1:{self.port + 2}", "--peer-listen", f"127.0.0.1:{self.port - 1}"]
         self.process = self.spawn([*command, *self.args], self.home / "log")
         if wait:
-            self.wait_for_port(self.process, self.port)
-            wait_until(lambda: is_ready(self.port + 2), "the node to be ready")
+            self.process.wait_until_ready(f"http://127.0.0.1:{self.port + 2}")
         return self
-
-
-def is_ready(admin_port):
-    """Whether the node serves requests."""
-    try:
-        return fetch(f"http://127.0.0.1:{admin_port}/readyz", timeout_s=5) is not None
-    except (urllib.error.URLError, OSError):
-        return False
 
 
 def fetch(url, timeout_s=10):

@@ -5,7 +5,8 @@ import subprocess
 from collections.abc import Sequence
 
 import figures
-from processes import Failure, Home
+from launcher import Failure
+from processes import Home
 
 FULL_RUNS, FULL_SECONDS, QUICK_SECONDS = 3, 8, 4
 

@@ -14,9 +14,10 @@ sys.dont_write_bytecode = True
 import figures
 from alone import is_served
 from figures import say
+from launcher import Failure, wait_until
 from load import ROOT, Connection, Load, Receiver, in_threads
 from options import parse
-from processes import Failure, Home, cpu_seconds, resident_bytes, wait_until
+from processes import Home, cpu_seconds, resident_bytes
 from servers import WeirDev
 from side_by_side import alternate, bench, time_args
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import report
 from cgroup import own_cgroup
 from figures import Run
-from processes import Failure
+from launcher import Failure
 from side_by_side import turns
 from tokens import runs_at, search
 

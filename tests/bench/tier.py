@@ -22,10 +22,11 @@ sys.dont_write_bytecode = True
 
 import peers
 from figures import say
+from launcher import Failure, wait_until
 from load import ROOT
 from minio import BUCKET, Minio
 from options import positive, program
-from processes import Failure, Home, wait_until
+from processes import Home
 from servers import ask_cluster
 from weir_serve import WeirServe
 
@@ -156,8 +157,8 @@ def replace(cluster: WeirServe) -> str:
     for entry in directory.iterdir():
         shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
     begun = time.monotonic()
-    cluster.spawn(old.command, cluster.home / "log-replacement")
-    wait_until(lambda: cluster.is_ready(cluster.ports[-1]), "the new node", 600, 0.2)
+    new = cluster.spawn(old.command, cluster.home / "log-replacement")
+    new.wait_until_ready(cluster.url(cluster.ports[-1] + 1))
     wait_until(lambda: status(cluster)["settled"], "its replicas", 600, 0.2)
     return f"{time.monotonic() - begun:.0f} s"
 
@@ -186,12 +187,10 @@ def measure(options: argparse.Namespace) -> Iterator[tuple[str, str]]:
     with ExitStack() as stack:
         home = stack.enter_context(Home(options.directory))
         minio = stack.enter_context(Minio(options.minio, home)).start()
-        for name in [name for name in os.environ if name.startswith("AWS_")]:
-            del os.environ[name]
-        os.environ.update(minio.variables())
         for node in range(NODES):
             stack.enter_context(disk(home / f"node-{node}", options.disk_mb))
         cluster = stack.enter_context(WeirServe(options.weir, home, NODES, ["--tier-url", f"s3://{BUCKET}/tier"]))
+        cluster.environment = minio.variables()
         cluster.start().settle()
         streams = [Stream(f"{ROOT}/s{number}") for number in range(STREAMS)]
         for stream in streams:

@@ -2,7 +2,6 @@
 
 import ssl
 import subprocess
-import urllib.request
 from collections import Counter
 from collections.abc import Sequence
 from functools import partial
@@ -11,7 +10,8 @@ from typing import Self
 
 import peers
 from cgroup import Cgroup
-from processes import Failure, Process, children, free_base_port, wait_until
+from launcher import Failure, Process, free_base_port, wait_until
+from processes import children
 from servers import Server, ask_cluster
 
 # As the server's manual recommends, but for the retries, which one server does not need. Workers and logs are set in favour
@@ -73,20 +73,11 @@ class WeirServe(Server):
             if len(self.ports) > 1:
                 command += ["--nodes", ",".join(f"127.0.0.1:{other - 1}" for other in self.ports)]
             self.spawn(command, self.home / f"log-{node}")
-        for port in self.ports:
-            wait_until(partial(self.is_ready, port), "a node to be ready")
+        for process, port in zip(self.processes[-len(self.ports) :], self.ports, strict=True):
+            process.wait_until_ready(self.url(port + 1), self.tls)
         if len(self.ports) > 1:
             ask_cluster(self.weir, self.url(self.ports[0] + 1), "status", "--wait")
         return self
-
-    def is_ready(self, port: int) -> bool:
-        for process in self.processes:
-            process.must_live()
-        try:
-            with urllib.request.urlopen(f"{self.url(port + 1)}/readyz", timeout=5, context=self.tls):
-                return True
-        except OSError:
-            return False
 
     def leaders(self) -> Counter[str]:
         """How many groups the node at each client URL leads."""

@@ -10,6 +10,8 @@ import tomllib
 import urllib.request
 from pathlib import Path
 
+from launcher import Process
+
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = ROOT / "deploy/package/build"
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("WEIR_")}
@@ -44,16 +46,15 @@ def check_service(prefix, unit, config, data):
     program, *arguments = settings["ExecStart"].split()
     arguments[arguments.index("/etc/weir/weir.toml")] = config
     arguments += [f"--{port}=127.0.0.1:0" for port in ("listen", "admin-listen", "peer-listen")]
-    command = ["timeout", "--foreground", "300", prefix / "bin" / program, *arguments, "--groups=1", "--data-dir", data]
-    with subprocess.Popen(command, env=ENVIRONMENT, stdout=subprocess.PIPE, text=True) as server:
-        try:
-            url = server.stdout.readline().split()[-1] + "/v1/stream/packaged"
-            http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-            assert http.open(urllib.request.Request(url, b"hello", method="PUT")).status == 201
-            assert http.open(url + "?offset=-1").read() == b"hello"
-        finally:
-            server.terminate()
-        assert server.wait() == 0
+    server = Process([prefix / "bin" / program, *arguments, "--groups=1", "--data-dir", data], data.with_suffix(".log"))
+    try:
+        url = server.urls()[0] + "/v1/stream/packaged"
+        http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        assert http.open(urllib.request.Request(url, b"hello", method="PUT")).status == 201
+        assert http.open(url + "?offset=-1").read() == b"hello"
+    finally:
+        code = server.end()
+    assert code == 0, server.output_end()
 
 
 def check_archive(out, work):
@@ -106,14 +107,14 @@ def check_bad_arguments(out):
 def main(weir, work):
     out = work / "the packages"
     check_bad_arguments(out)
-    with_deb = shutil.which("dpkg") is not None
+    with_deb = all(map(shutil.which, ["dpkg-buildpackage", "dh"]))
     run(BUILD, "--binary", weir, "--out", out, *([] if with_deb else ["--no-deb"]), DPKG_DEB_COMPRESSOR_TYPE="none")
     assert run("sha256sum", "--check", "SHA256SUMS", cwd=out, LC_ALL="C").count(": OK") == 1 + with_deb
     check_archive(out, work)
     if with_deb:
         check_deb(out, work / "root")
     else:
-        print("Debian package: SKIPPED: this system has no dpkg")
+        print("Debian package: SKIPPED: needs dpkg and debhelper")
     check_build_settings(weir)
 
 

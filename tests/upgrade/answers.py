@@ -11,7 +11,8 @@ from pathlib import Path
 import tokens
 from commands import Item, fields
 from exchanges import SUBSCRIPTIONS, TOKENS
-from nodes import Failure, Node, Request, claimed, send, wait_until
+from launcher import Failure, wait_until
+from nodes import Node, Request, claimed, send
 from story import BYTES, JSON, ROOT, TEXT
 from subscriptions import ask, receiving, say
 

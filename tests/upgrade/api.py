@@ -16,8 +16,8 @@ from pathlib import Path
 
 import listing
 from items import REQUIRES, Api
+from launcher import Failure
 from listing import Parts
-from nodes import Failure
 from signatures import Json
 
 HERE = Path(__file__).resolve().parent

@@ -12,7 +12,8 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
-from nodes import Failure, Node, Request, environment, run, send, wait_until
+from launcher import Failure, environment, wait_until
+from nodes import Node, Request, run, send
 
 ANYWHERE = "127.0.0.1:0"
 # Nobody listens there.

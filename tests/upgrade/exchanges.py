@@ -10,7 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import groupby
 from typing import Any
 
-from nodes import POLL_S, Answer, Failure, Node, Request, send
+from launcher import POLL_S, Failure
+from nodes import Answer, Node, Request, send
 
 # Headers that depend on the stored data: if one of these appears or disappears, the stream has changed. All other headers
 # belong to the interface, which interface.txt describes.

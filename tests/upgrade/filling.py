@@ -16,7 +16,8 @@ import tokens
 from bucket import Bucket
 from directories import Recording, servers, unpack
 from exchanges import address
-from nodes import Failure, Node, running, send, settle, upgrade
+from launcher import Failure
+from nodes import Node, running, send, settle, upgrade
 
 # Longer than the interval of checkpoints and of the removal of expired streams.
 UPKEEP_S = 8

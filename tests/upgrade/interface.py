@@ -19,8 +19,9 @@ import commands
 import tier
 import tokens
 from bucket import serving
+from launcher import Failure
 from listing import Parts, grouped, parse, render
-from nodes import Failure, Node, running
+from nodes import Node, running
 
 FILE = Path(__file__).parent / "interface.txt"
 REFERENCE = Path(__file__).parents[2] / "src" / "docs" / "reference"

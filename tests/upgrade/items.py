@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Container, Iterator, Mapping
 
+from launcher import Failure
 from listing import Parts, grouped
-from nodes import Failure
 from signatures import Json, Printer, enclosed
 
 REQUIRES = "requires "

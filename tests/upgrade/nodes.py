@@ -4,30 +4,18 @@ from __future__ import annotations
 
 import http.client
 import json
-import os
-import random
-import signal
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-START_TIMEOUT_S = 120
-END_TIMEOUT_S = 60
+from launcher import POLL_S, START_TIMEOUT_S, Failure, Process, environment, wait_until
+
 ANSWER_TIMEOUT_S = 60
-POLL_S = 0.02
-
-# What the program prints first, with its addresses behind it.
-LISTENING = "weir: listening on http://"
-ADMIN = "weir: admin on http://"
-
-
-class Failure(Exception):
-    """Something is not as it should be."""
 
 
 @dataclass(frozen=True)
@@ -66,20 +54,6 @@ def send_on(connection: http.client.HTTPConnection, request: Request) -> Answer:
     return Answer(answer.status, headers, answer.read())
 
 
-def wait_until(is_so: Callable[[], bool], what: str, timeout_s: float = START_TIMEOUT_S) -> None:
-    """Waits until something is so."""
-    end = time.monotonic() + timeout_s
-    while not is_so():
-        if time.monotonic() > end:
-            raise Failure(f"waited {timeout_s} s in vain for {what}")
-        time.sleep(POLL_S)
-
-
-def environment() -> dict[str, str]:
-    """The environment for the programs, without variables that would configure them."""
-    return {name: value for name, value in os.environ.items() if not name.startswith(("WEIR_", "AWS_"))}
-
-
 def run(
     program: Path,
     arguments: Sequence[str],
@@ -110,49 +84,24 @@ class Node:
         self.variables = dict(variables or {})
         self.client = ""
         self.admin = ""
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: Process | None = None
 
     def start(self) -> None:
         """Starts the process; it may have to wait for others before it serves."""
-        with self.log.open("ab") as log, self._said.open("wb") as said:
-            self._process = subprocess.Popen(
-                [self.program, *self.arguments],
-                stdin=subprocess.DEVNULL,
-                stdout=said,
-                stderr=log,
-                env=environment() | self.variables,
-            )
+        self._process = Process([self.program, *self.arguments], self.log, self.variables)
+
+    @property
+    def process(self) -> Process:
+        if self._process is None:
+            raise Failure(f"{self.log.name} has no process")
+        return self._process
 
     def wait(self) -> None:
         """Waits until the server says where it listens, which is when it serves."""
-        wait_until(self._has_said_where, f"{self.log.name} to serve")
+        self.client, self.admin = (url.removeprefix("http://") for url in self.process.urls())
 
-    def _has_said_where(self) -> bool:
-        if self.is_over():
-            raise Failure(f"{self.program} ended before it served: {self.log_end()}")
-        lines = self._said.read_text().splitlines(keepends=True)
-        whole = [line.strip() for line in lines if line.endswith("\n")]
-        if len(whole) < 2:
-            return False
-        if not (whole[0].startswith(LISTENING) and whole[1].startswith(ADMIN)):
-            raise Failure(f"the first lines are others than programs read: {whole[:2]}")
-        self.client, self.admin = whole[0].removeprefix(LISTENING), whole[1].removeprefix(ADMIN)
-        return True
-
-    @property
-    def _said(self) -> Path:
-        return self.log.with_suffix(".out")
-
-    def is_over(self) -> bool:
-        """Whether there is no process."""
-        return self._process is None or self._process.poll() is not None
-
-    def is_ready(self) -> bool:
-        """Whether `/readyz` says that requests should come here."""
-        try:
-            return send(self.admin, Request("GET", "/readyz")).status == 200
-        except OSError:
-            return False
+    def wait_until_ready(self) -> None:
+        self.process.wait_until_ready(f"http://{self.admin}")
 
     def operate(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Runs a command for operators, such as `cluster status`, on this node."""
@@ -162,15 +111,11 @@ class Node:
         """Ends the process as a crash does."""
         if self._process is not None:
             self._process.kill()
-            self._process.wait(END_TIMEOUT_S)
             self._process = None
 
     def end(self) -> None:
         """Ends the process as an operator does; it must end with 0."""
-        if self._process is None:
-            raise Failure("there is no process to end")
-        self._process.send_signal(signal.SIGTERM)
-        code = self._process.wait(END_TIMEOUT_S)
+        code = self.process.end()
         self._process = None
         if code != 0:
             raise Failure(f"after SIGTERM the server ended with {code}: {self.log_end()}")
@@ -188,9 +133,8 @@ def running(nodes: Sequence[Node]) -> Iterator[None]:
             node.start()
         for node in nodes:
             node.wait()
-        # On a busy machine, a node serves before it has a leader.
         for node in nodes:
-            wait_until(node.is_ready, f"{node.log.name} to be ready")
+            node.wait_until_ready()
         yield
     finally:
         for node in nodes:
@@ -219,7 +163,7 @@ def settle(nodes: Sequence[Node]) -> None:
     if done.returncode != 0:
         raise Failure(f"the cluster does not settle: {done.stdout}{done.stderr}")
     for node in nodes:
-        wait_until(node.is_ready, f"{node.log.name} to be ready")
+        node.wait_until_ready()
 
 
 def compare_replicas(node: Node) -> None:
@@ -260,21 +204,3 @@ def upgrade(node: Node) -> int:
 
     wait_until(is_upgraded, "the cluster version to be raised")
     return int(status["cluster_version"])
-
-
-def free_ports(count: int) -> list[int]:
-    """Ports for nodes that restart on the same ones. They are below the system's ephemeral range."""
-    for _ in range(200):
-        ports = [random.randrange(20_100, 31_400) for _ in range(count)]
-        if len(set(ports)) == count and all(map(_is_free, ports)):
-            return ports
-    raise Failure("no ports are free")
-
-
-def _is_free(port: int) -> bool:
-    with socket.socket() as probe:
-        try:
-            probe.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-        return True

@@ -26,7 +26,8 @@ from bucket import TIER_URL, Bucket
 from directories import DATA, RECORDINGS, Recording, bucket_of, held, pack, servers, unpack
 from exchanges import IDENTITY, LIST, Probe, Recorded, compare, covers, lasting, record
 from filling import Clients, fill_one, fill_three
-from nodes import Failure, Node, compare_replicas, has_upgrade, run, running, scrub, upgrade
+from launcher import Failure
+from nodes import Node, compare_replicas, has_upgrade, run, running, scrub, upgrade
 
 
 class Examiner(Protocol):

@@ -19,8 +19,9 @@ from pathlib import Path
 
 import tier
 from bucket import Bucket, serving
+from launcher import Failure, free_base_port, wait_until
 from load import Load, during
-from nodes import Failure, Node, compare_replicas, free_ports, has_upgrade, run, running, settle, upgrade, wait_until
+from nodes import Node, compare_replicas, has_upgrade, run, running, settle, upgrade
 
 ROOT = Path(__file__).parents[2]
 NODES = 3
@@ -55,7 +56,8 @@ class Cluster:
     """Three nodes, each with a program that can be another one's."""
 
     def __init__(self, old: Path, home: Path, groups: int) -> None:
-        ports = free_ports(NODES * 3)
+        base = free_base_port(range(NODES * 3))
+        ports = list(range(base, base + NODES * 3))
         address = [f"127.0.0.1:{port}" for port in ports]
         peers = address[2::3]
         self.nodes: list[Node] = []
@@ -73,7 +75,7 @@ class Cluster:
         node.program = program
         node.start()
         node.wait()
-        wait_until(node.is_ready, f"{node.log.name} to be ready")
+        node.wait_until_ready()
 
 
 def roll(cluster: Cluster, load: Load, program: Path, name: str, pause_s: float) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from nodes import Failure
+from launcher import Failure
 
 Json = Any
 

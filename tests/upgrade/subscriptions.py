@@ -13,7 +13,8 @@ from threading import Thread
 from typing import Any
 
 from exchanges import SUBSCRIPTIONS, WAKES, Probe, Recorded
-from nodes import Failure, Node, Request, send, wait_until
+from launcher import Failure, wait_until
+from nodes import Node, Request, send
 from story import JSON, TEXT, Write, post, put
 
 HELD, IDLE, QUIET, OWED = "held", "idle", "team%2Fgr%C3%B6%C3%9Fe%20%2B", "owed"

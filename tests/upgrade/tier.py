@@ -11,7 +11,8 @@ from typing import Any
 
 from bucket import TIER_URL, Bucket
 from exchanges import USAGE, Probe, Recorded
-from nodes import Failure, Node, Request, send, wait_until
+from launcher import Failure, wait_until
+from nodes import Node, Request, send
 from retention import FORKS, MESSAGES, read
 from story import BYTES, JSON, ROOT, TEXT, Write, delete, fork, long_text, post, put, trim
 from tokens import OPERATOR, login
