@@ -1,11 +1,11 @@
-//! `sim twice`: checks that a seed always gives the same history and the same trace, byte for byte.
+//! `sim twice`: checks that a seed holds, and always gives the same history and the same trace, byte for byte.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
 
-use super::{Child, Report, RunnerError, Variant, command, pool};
+use super::{Child, Report, RunnerError, Tally, Variant, command, pool};
 
 /// Which seeds.
 #[derive(Debug, Clone, Args)]
@@ -30,7 +30,7 @@ impl TwiceOptions {
     /// When a process cannot be started, or there is no place for its files.
     pub fn run(&self) -> Result<ExitCode, RunnerError> {
         let seeds: Vec<u64> = (self.from..self.from.saturating_add(self.count)).collect();
-        let differences = twice(&Child::this()?.with(self.variant), &seeds, self.jobs)?;
+        let (tally, differences) = twice(&Child::this()?.with(self.variant), &seeds, self.jobs)?;
         for difference in &differences {
             println!("seed {} differs: {}", difference.seed, difference.what);
             println!(
@@ -38,8 +38,11 @@ impl TwiceOptions {
                 command(difference.seed, self.variant)
             );
         }
+        println!("{tally}");
         println!("{} seeds twice, {} differ", self.count, differences.len());
-        Ok(ExitCode::from(u8::from(!differences.is_empty())))
+        Ok(ExitCode::from(u8::from(
+            !(differences.is_empty() && tally.failed().is_empty()),
+        )))
     }
 }
 
@@ -56,20 +59,23 @@ pub struct Difference {
 ///
 /// # Errors
 /// When a process cannot be started, or there is no place for its files.
-pub fn twice(child: &Child, seeds: &[u64], jobs: usize) -> Result<Vec<Difference>, RunnerError> {
+pub fn twice(child: &Child, seeds: &[u64], jobs: usize) -> Result<(Tally, Vec<Difference>), RunnerError> {
     let folder = tempfile::tempdir().map_err(RunnerError::file("a folder for the traces"))?;
-    let mut differences = Vec::new();
+    let (mut tally, mut differences) = (Tally::default(), Vec::new());
     pool::each(
         seeds,
         jobs,
         |seed| compare(child, seed, folder.path()),
-        |difference| differences.extend(difference),
+        |(report, difference)| {
+            tally.add(&report);
+            differences.extend(difference);
+        },
     )?;
     differences.sort_by_key(|difference| difference.seed);
-    Ok(differences)
+    Ok((tally, differences))
 }
 
-fn compare(child: &Child, seed: u64, folder: &Path) -> Result<Option<Difference>, RunnerError> {
+fn compare(child: &Child, seed: u64, folder: &Path) -> Result<(Report, Option<Difference>), RunnerError> {
     let (first, second) = (
         Record::new(child, seed, folder, 1)?,
         Record::new(child, seed, folder, 2)?,
@@ -77,7 +83,7 @@ fn compare(child: &Child, seed: u64, folder: &Path) -> Result<Option<Difference>
     let what = differs("the history", &first.history, &second.history)
         .or_else(|| differs("the trace", &first.trace, &second.trace))
         .or_else(|| (first.report != second.report).then(|| "the report".to_owned()));
-    Ok(what.map(|what| Difference { seed, what }))
+    Ok((first.report, what.map(|what| Difference { seed, what })))
 }
 
 struct Record {

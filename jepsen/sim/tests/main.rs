@@ -31,11 +31,19 @@ fn seeds() -> u32 {
     if is_release { 300 } else { 30 }
 }
 
-#[test]
-fn seeds_hold() {
-    let count = seeds().to_string();
-    let text = must_hold(&["many", "--from", "1", "--count", &count]);
+/// Checks that `count` seeds hold, and that the first `repeated` of them give the same history and trace twice.
+fn must_hold_and_repeat(from: u32, count: u32, repeated: u32) {
+    let text = must_hold(&["twice", "--from", &from.to_string(), "--count", &repeated.to_string()]);
+    assert!(text.contains(&format!("{repeated} seeds, 0 failed")), "{text}");
+    assert!(text.contains(&format!("{repeated} seeds twice, 0 differ")), "{text}");
+    let (from, count) = ((from + repeated).to_string(), (count - repeated).to_string());
+    let text = must_hold(&["many", "--from", &from, "--count", &count]);
     assert!(text.contains(&format!("{count} seeds, 0 failed")), "{text}");
+}
+
+#[test]
+fn seeds_hold_and_repeat_byte_for_byte() {
+    must_hold_and_repeat(1, seeds(), 10);
 }
 
 /// Leaders also die between two steps of the work for subscriptions.
@@ -109,12 +117,6 @@ fn planted_bugs_are_found() {
 }
 
 #[test]
-fn seeds_give_the_same_history_and_the_same_trace_byte_for_byte() {
-    let text = must_hold(&["twice", "--from", "1001", "--count", "10"]);
-    assert!(text.contains("10 seeds twice, 0 differ"), "{text}");
-}
-
-#[test]
 fn seeds_that_once_failed_hold() {
     let text = must_hold(&["regressions"]);
     assert!(text.contains("seeds, 0 failed"), "{text}");
@@ -137,15 +139,11 @@ fn ttls_do_not_end_early_after_a_restart_of_all_nodes() {
 }
 
 /// From this seed on, nodes encrypt what they send each other.
-const FIRST_ENCRYPTED: &str = "1000000000";
+const FIRST_ENCRYPTED: u32 = 1_000_000_000;
 
 #[test]
 fn seeds_with_encrypted_nodes_hold_and_repeat() {
-    let count = (seeds() / 10).to_string();
-    let text = must_hold(&["many", "--from", FIRST_ENCRYPTED, "--count", &count]);
-    assert!(text.contains(&format!("{count} seeds, 0 failed")), "{text}");
-    let text = must_hold(&["twice", "--from", FIRST_ENCRYPTED, "--count", "1"]);
-    assert!(text.contains("1 seeds twice, 0 differ"), "{text}");
+    must_hold_and_repeat(FIRST_ENCRYPTED, seeds() / 10, 1);
 }
 
 /// This bug is planted beneath everything: no acknowledged write is on any disk.
