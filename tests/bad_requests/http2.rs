@@ -68,6 +68,7 @@ impl Whole {
             .unwrap();
         runtime.block_on(async {
             let client = Client::builder()
+                .no_proxy()
                 .http2_prior_knowledge()
                 .tls_backend_preconfigured(weir_tls::trust_nobody())
                 .timeout(Duration::from_secs(20))

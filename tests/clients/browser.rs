@@ -1,10 +1,9 @@
 //! Tests with a real browser: its cache, a caching proxy in front of the server, and pages without a client library.
 
-use std::process::Command;
-
 use super::converse;
 use crate::harness::nginx::Nginx;
 use crate::harness::packages::chromium;
+use crate::harness::process::command;
 use crate::harness::program::Program;
 use crate::harness::{Storage, Weir, packages};
 
@@ -21,7 +20,7 @@ fn a_browser_reads_what_is_there_whatever_caches_keep() {
         "a name used again through a caching proxy",
         "a plain event source gets each message once",
     ];
-    let mut command = Command::new("node");
+    let mut command = command("node");
     command
         .arg("browser.mjs")
         .args([weir.url(), proxy.url()])
@@ -35,7 +34,7 @@ fn the_ai_sdk_goes_on_after_a_reload() {
     let directory = packages::npm("clients");
     let mut weir = Weir::start(Storage::Redb);
     let steps = ["an answer is read while it is written", "it goes on after a reload"];
-    let mut command = Command::new("node");
+    let mut command = command("node");
     command.arg("chat.mjs").arg(weir.url()).arg(chromium());
     let program = Program::start("chat.mjs", command.current_dir(&directory));
     converse(program, &mut weir, &steps);

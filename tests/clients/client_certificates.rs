@@ -1,9 +1,7 @@
 //! A server that wants a certificate of its clients and operators, and whom it refuses.
 
-use std::process::Command;
-
 use crate::harness::certificates::Authority;
-use crate::harness::weir::program;
+use crate::harness::process::{command, program};
 use crate::harness::{Storage, Weir};
 
 /// Somebody's certificate and its key.
@@ -15,7 +13,7 @@ fn identity(authority: &Authority, name: &str) -> Identity {
 
 /// The status that curl gets, or what it says instead.
 fn curl(ca: &str, identity: &Identity, url: &str) -> Result<String, String> {
-    let mut command = Command::new("curl");
+    let mut command = command("curl");
     command.args(["-sS", "-o", "/dev/null", "-w", "%{http_code}", "--cacert", ca, url]);
     if let Some([certificate, key]) = identity {
         command.args(["--cert", certificate, "--key", key]);

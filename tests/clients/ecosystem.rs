@@ -1,14 +1,13 @@
 //! What applications on top of the official clients rely on, beyond the protocol.
 
-use std::process::Command;
-
 use super::{STEP_TIMEOUT, converse};
 use crate::harness::cluster::DevCluster;
+use crate::harness::process::command;
 use crate::harness::program::Program;
 use crate::harness::{Storage, Weir, packages, scratch};
 
 fn start(script: &str, arguments: &[String]) -> Program {
-    let mut command = Command::new("node");
+    let mut command = command("node");
     command.current_dir(packages::npm("clients")).arg(script);
     Program::start(script, command.args(arguments))
 }

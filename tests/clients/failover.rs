@@ -1,12 +1,12 @@
 //! Runs the official clients through a round-robin proxy over three nodes, while the leader of their group is repeatedly
 //! killed and restarted.
 
-use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::harness::cluster::Cluster;
 use crate::harness::nginx::Nginx;
+use crate::harness::process::command;
 use crate::harness::program::Program;
 use crate::harness::{announce, packages};
 
@@ -28,14 +28,11 @@ fn clients_see_nothing_of_leaders_that_are_killed() {
     let proxy = Nginx::start(&cluster.urls());
     let node = Program::start(
         "failover.mjs",
-        Command::new("node")
-            .arg("failover.mjs")
-            .arg(proxy.url())
-            .current_dir(npm),
+        command("node").arg("failover.mjs").arg(proxy.url()).current_dir(npm),
     );
     let python = Program::start(
         "failover.py",
-        Command::new(python)
+        command(python)
             .arg("-u")
             .arg("failover.py")
             .arg(proxy.url())

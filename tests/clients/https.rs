@@ -1,15 +1,13 @@
 //! Clients over HTTPS, with a certificate of `weir cert`.
 
-use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
 use super::converse;
 use crate::harness::certificates::Authority;
-use crate::harness::cluster::eventually;
 use crate::harness::packages::chromium;
+use crate::harness::process::{command, eventually, program};
 use crate::harness::program::Program;
-use crate::harness::weir::program;
 use crate::harness::{Storage, Weir, packages};
 
 fn start(authority: &Authority, flags: &[&str]) -> Weir {
@@ -23,7 +21,7 @@ fn the_official_clients_work_over_https() {
     let authority = Authority::new();
     let mut weir = start(&authority, &["--long-poll-timeout", "2s"]);
     let ca = authority.file("ca.crt");
-    let mut node = Command::new("node");
+    let mut node = command("node");
     node.arg("client.mjs").current_dir(packages::npm("clients"));
     converse(
         Program::start("client.mjs", node.env("NODE_EXTRA_CA_CERTS", &ca).arg(weir.url())),
@@ -31,7 +29,7 @@ fn the_official_clients_work_over_https() {
         &super::NPM_STEPS,
     );
     let (directory, python) = packages::python("clients");
-    let mut command = Command::new(python);
+    let mut command = command(python);
     command.args(["-u", "client.py"]).current_dir(directory);
     converse(
         Program::start("client.py", command.env("SSL_CERT_FILE", &ca).arg(weir.url())),
@@ -45,7 +43,7 @@ fn a_browser_has_many_live_streams_over_one_connection() {
     let authority = Authority::new();
     let mut weir = start(&authority, &[]);
     let directory = packages::npm("clients");
-    let mut command = Command::new("node");
+    let mut command = command("node");
     command.arg("many.mjs").arg(weir.url()).arg(chromium());
     let program = Program::start("many.mjs", command.current_dir(&directory));
     converse(program, &mut weir, &["20 live streams", "over one connection"]);
@@ -53,7 +51,7 @@ fn a_browser_has_many_live_streams_over_one_connection() {
 
 /// Runs `curl` and returns what it prints.
 fn curl(args: &[&str]) -> String {
-    let output = Command::new("curl").args(["-sS"]).args(args).output().unwrap();
+    let output = command("curl").args(["-sS"]).args(args).output().unwrap();
     assert!(output.status.success(), "{args:?}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }

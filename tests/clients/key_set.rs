@@ -103,14 +103,14 @@ fn show(shown: &Shown, keys: &[&Key]) {
 }
 
 fn status(weir: &Weir, key: &Key) -> u16 {
-    let client = http().no_proxy().build().unwrap();
+    let client = http().build().unwrap();
     let request = client.get(format!("{}/v1/streams", weir.url()));
     request.bearer_auth(key.token()).send().unwrap().status().as_u16()
 }
 
 /// Opens a live read. The result says when it has ended.
 fn live_read(stream: &str, key: &Key) -> Receiver<()> {
-    let client = http().no_proxy().timeout(None).build().unwrap();
+    let client = http().timeout(None).build().unwrap();
     let request = client.get(format!("{stream}?offset=-1&live=sse"));
     let mut response = request.bearer_auth(key.token()).send().unwrap();
     assert_eq!(response.status(), 200);
@@ -158,7 +158,7 @@ fn jwts_follow_the_keys_at_a_url() {
 
     // A live read ends with the key that its login rests on, and another one goes on.
     let stream = weir.stream_url("live");
-    let create = http().no_proxy().build().unwrap().put(&stream).bearer_auth(OPERATOR);
+    let create = http().build().unwrap().put(&stream).bearer_auth(OPERATOR);
     assert_eq!(create.send().unwrap().status(), 201);
     let [ended, goes_on] = [&first, &second].map(|key| live_read(&stream, key));
     show(&shown, &[&second, &third]);

@@ -1,11 +1,9 @@
 //! The official clients and a browser with tokens and links.
 
-use std::process::Command;
-
 use super::converse;
 use crate::harness::packages::chromium;
+use crate::harness::process::{command, program};
 use crate::harness::program::Program;
-use crate::harness::weir::program;
 use crate::harness::{Storage, Weir, packages, scratch};
 
 const OPERATOR: &str = "the operator's token of this test";
@@ -30,22 +28,19 @@ fn clients_and_a_browser_log_in() {
     let link = token(&weir, &all, &["link", &weir.stream_url("app/events"), "--for", "1m"]);
 
     let directory = packages::npm("clients");
-    let mut command = Command::new("node");
-    command
-        .arg("logins.mjs")
-        .args([&weir.url(), &all, &link])
-        .arg(chromium());
+    let mut node = command("node");
+    node.arg("logins.mjs").args([&weir.url(), &all, &link]).arg(chromium());
     let steps = [
         "npm client with a token",
         "npm client without a right",
         "a page with a token",
         "an event source with a link",
     ];
-    let client = Program::start("logins.mjs", command.current_dir(&directory));
+    let client = Program::start("logins.mjs", node.current_dir(&directory));
     converse(client, &mut weir, &steps);
 
     let (directory, python) = packages::python("clients");
-    let mut command = Command::new(python);
+    let mut command = command(python);
     command.args(["-u", "logins.py", &weir.url(), &all]);
     let client = Program::start("logins.py", command.current_dir(&directory));
     converse(

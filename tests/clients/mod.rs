@@ -13,6 +13,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use crate::harness::process::command;
 use crate::harness::program::Program;
 use crate::harness::{Storage, Weir, packages};
 
@@ -83,14 +84,14 @@ fn npm_workers_do_all_work_that_wakes_them() {
 #[test]
 fn pypi_client_works_across_restarts() {
     let (directory, python) = packages::python("clients");
-    let mut command = Command::new(python);
+    let mut command = command(python);
     command.arg("-u").arg("client.py");
     run(command, &directory, "client.py", &PYPI_STEPS);
 }
 
 fn run_npm(script: &str, steps: &[&str]) {
     let directory = packages::npm("clients");
-    let mut command = Command::new("node");
+    let mut command = command("node");
     command.arg(script);
     run(command, &directory, script, steps);
 }

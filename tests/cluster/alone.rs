@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use crate::harness::cluster::{Cluster, eventually};
-use crate::harness::weir::program;
+use crate::harness::cluster::Cluster;
+use crate::harness::process::{eventually, program};
 
 use super::load::Load;
 

@@ -7,8 +7,8 @@ use std::thread;
 
 use super::operator::{append, assert_holds, client, command, create, delete, noise, status, stores, stream};
 use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::process::program;
 use crate::harness::proxy::{Fate, Proxy};
-use crate::harness::weir::program;
 use crate::harness::{scratch, tests_dir};
 
 /// A proxy for an admin port that dies for good when it is asked for `path`.

@@ -11,9 +11,9 @@ use std::thread;
 use bytes::Bytes;
 
 use super::operator::client;
+use crate::harness::process::program;
 use crate::harness::proxy::{Decide, Fate, Proxy};
 use crate::harness::s3::{BUCKET, S3};
-use crate::harness::weir::program;
 use crate::harness::{Storage, Weir, scratch};
 
 type Variables = Vec<(&'static str, String)>;

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde_json::Value;
 
 use super::operator::{append, assert_holds, command, create, metric, noise, status, stream};
-use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::process::{eventually, program};
 use crate::harness::proxy::Fate;
 use crate::harness::s3::{Fault, S3, SECRET_KEY};
 use crate::harness::scratch;
-use crate::harness::weir::program;
 
 const BACKED_UP: &str = "weir_backup_completed_timestamp_seconds";
 
@@ -78,14 +78,15 @@ fn a_series_keeps_the_last_backups_and_starts_a_cluster_only_once() {
     (0..NODES).for_each(|node| fs::remove_dir_all(cluster.data_dir(node)).unwrap());
     // A backup that is not there must not leave an empty cluster.
     cluster.set_flags(&["--restore-from", &s3.url("typo")]);
-    let waiting = [1, 2].map(|node| cluster.spawn(node));
+    for node in [1, 2] {
+        cluster.spawn(node);
+    }
     assert!(cluster.start_with(0, &[]).is_some_and(|code| code != 0));
     assert!(
         fs::read_to_string(cluster.log_path(0))
             .unwrap()
             .contains("is not a complete backup")
     );
-    drop(waiting);
     cluster.kill_all();
     cluster.set_flags(&["--restore-from", &series]);
     cluster.start_all();

@@ -8,14 +8,14 @@ use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use reqwest::blocking::Client;
 
-use crate::harness::weir::{drain, program, read_addresses, wait_at_most};
+use crate::harness::process::{Process, program};
 use crate::harness::{Storage, Weir, announce, http, scratch};
 
 /// Number of streams; every group has some.
@@ -297,7 +297,8 @@ fn flip(file: &mut File, mut at: u64, rng: &mut Rng) {
 /// Starts a server on the directory, and compares its data.
 fn try_start(data: &Path, expected: &Contents, what: &str) -> Came {
     let log = data.with_extension("log");
-    let mut process = program()
+    let mut command = program();
+    command
         .args([
             "dev",
             "--storage",
@@ -308,29 +309,20 @@ fn try_start(data: &Path, expected: &Contents, what: &str) -> Came {
             "127.0.0.1:0",
         ])
         .args(["--peer-listen", "127.0.0.1:0", "--data-dir"])
-        .arg(data)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(File::create(&log).unwrap())
-        .spawn()
-        .unwrap();
-    let lines = drain(&mut process);
-    let outcome = match read_addresses(&lines) {
-        Ok(addresses) => compare(&format!("http://{}", addresses.listen), expected, what),
+        .arg(data);
+    let mut process = Process::start(&mut command, File::create(&log).unwrap());
+    let outcome = match process.urls() {
+        Ok(urls) => compare(&urls.client, expected, what),
         Err(_) => None,
     };
     // A missing response is acceptable only if the process has exited.
-    let outcome = outcome.unwrap_or_else(|| Came::Refused(refusal(&mut process, &log, what)));
-    let _ = process.kill();
-    process.wait().unwrap();
-    outcome
+    outcome.unwrap_or_else(|| Came::Refused(refusal(&mut process, &log, what)))
 }
 
 /// Checks that the process exited with a reason.
-fn refusal(process: &mut Child, log: &Path, what: &str) -> String {
+fn refusal(process: &mut Process, log: &Path, what: &str) -> String {
     let text = || fs::read_to_string(log).unwrap();
-    let Some(status) = wait_at_most(process, PATIENCE) else {
-        let _ = process.kill();
+    let Some(status) = process.wait_at_most(PATIENCE) else {
         panic!("{what}: it neither serves nor ends:\n{}", text());
     };
     let text = text();

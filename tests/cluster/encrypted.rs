@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::thread;
 use std::time::Duration;
 
@@ -11,8 +10,9 @@ use tempfile::TempDir;
 
 use crate::harness::alarms::Injected;
 use crate::harness::certificates::Authority;
-use crate::harness::cluster::{Cluster, NODES, Ports, eventually};
-use crate::harness::weir::program;
+use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::node_ports::Ports;
+use crate::harness::process::{Process, eventually, program};
 use crate::harness::{http, scratch};
 
 use super::load::Load;
@@ -132,7 +132,7 @@ fn a_node_is_cut_off_when_its_ca_is_withdrawn() {
     let mut cluster = Cluster::start(&flags.iter().map(String::as_str).collect::<Vec<_>>());
     cluster.restart_with(2, &last.flags("require"));
     cluster.wait_until_settled();
-    let client = http().no_proxy().build().unwrap();
+    let client = http().build().unwrap();
     let url = |node, name: &str| format!("{}/v1/stream/{name}", cluster.url(node));
     cluster.declare(Injected::Fault);
     members.trust(&[&kept]);
@@ -189,23 +189,19 @@ fn strangers_do_not_join() {
     for (who, flags, reason, ours) in strangers {
         let (ports, home) = (Ports::choose(), scratch());
         let log = home.path().join("log");
-        let mut process = program()
+        let mut command = program();
+        command
             .current_dir(home.path())
             .args(["serve", "--listen", &ports.client(0), "--admin-listen", &ports.admin(0)])
             .args(["--peer-listen", &ports.peer(0), "--join", &cluster.ports().peer(0)])
-            .args(flags)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(fs::File::create(&log).unwrap())
-            .spawn()
-            .unwrap();
+            .args(flags);
+        let mut process = Process::start(&mut command, fs::File::create(&log).unwrap());
         let says = |log: &Path, reason| fs::read_to_string(log).unwrap().contains(reason);
         eventually(&format!("{who}: its log has '{reason}'"), || says(&log, reason));
         let refused = format!("{who}: the cluster's log has '{ours}'");
         eventually(&refused, || says(&cluster.log_path(0), ours));
-        assert!(process.try_wait().unwrap().is_none(), "{who}: it goes on trying");
-        process.kill().unwrap();
-        process.wait().unwrap();
+        assert!(process.is_running(), "{who}: it goes on trying");
+        process.kill();
         assert_eq!(cluster.nodes(), NODES, "{who}");
     }
     cluster.wait_until_settled();

@@ -7,8 +7,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::crash::ledger::answer;
-use crate::harness::cluster::{Cluster, Ports, eventually};
-use crate::harness::weir::{Storage, Weir, program};
+use crate::harness::cluster::Cluster;
+use crate::harness::node_ports::Ports;
+use crate::harness::process::{Process, eventually, program};
+use crate::harness::weir::{Storage, Weir};
 use crate::harness::{http, scratch};
 
 /// Sends a request on an open connection, and returns the head of the response.
@@ -67,22 +69,18 @@ fn a_node_that_cannot_serve_yet_lets_no_client_in() {
     let (ports, scratch) = (Ports::choose(), scratch());
     // The node waits for the second first node, which never starts.
     let nodes = format!("127.0.0.1:{},127.0.0.1:{}", ports.base() - 1, ports.base() + 9);
-    let mut process = program()
+    let mut command = program();
+    command
         .args(["serve", "--listen", &ports.client(0), "--admin-listen", &ports.admin(0)])
         .args(["--nodes", &nodes, "--data-dir"])
-        .arg(scratch.path().join("data"))
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
+        .arg(scratch.path().join("data"));
+    let process = Process::start(&mut command, Stdio::null());
     let client = http().build().unwrap();
     eventually("the process lives", || {
         client.get(format!("http://{}/livez", ports.admin(0))).send().is_ok()
     });
     let connected = TcpStream::connect(ports.client(0)).map(drop);
-    process.kill().unwrap();
-    process.wait().unwrap();
+    drop(process);
     assert_eq!(connected.unwrap_err().kind(), ErrorKind::ConnectionRefused);
 }
 

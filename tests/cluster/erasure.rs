@@ -10,7 +10,8 @@ use weir_storage::tier::{self, Block, ObjectId};
 use super::operator::{append, assert_holds, client, command, create, delete, metric, status, stream, text};
 use super::tier::{fork, offset, wait_until_tiered};
 use crate::harness::alarms::{Injected, declare};
-use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::process::eventually;
 use crate::harness::s3::{Fault, S3};
 use crate::harness::scratch;
 

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use reqwest::blocking::{Client, Response};
 
-use crate::harness::cluster::{Cluster, eventually};
+use crate::harness::cluster::Cluster;
 use crate::harness::disk::Disk;
+use crate::harness::process::eventually;
 use crate::harness::{Storage, Weir, announce, http};
 
 /// Large enough for the node's maximum reserve.

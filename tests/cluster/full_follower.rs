@@ -1,8 +1,9 @@
 //! One disk of three is smaller than the data. Its node forwards reads, reports its state, and recovers by itself.
 
 use super::operator::{admin, append, assert_holds, client, create, delete, status, stream};
-use crate::harness::cluster::{Cluster, eventually};
+use crate::harness::cluster::Cluster;
 use crate::harness::disk::Disk;
+use crate::harness::process::eventually;
 use crate::harness::{announce, scratch};
 
 const SMALL: usize = 2;

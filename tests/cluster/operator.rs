@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::harness::cluster::Cluster;
 use crate::harness::http;
-use crate::harness::weir::program;
+use crate::harness::process::program;
 
 pub(super) fn client() -> Client {
     http().build().unwrap()

@@ -7,8 +7,9 @@ use reqwest::StatusCode;
 use reqwest::blocking::RequestBuilder;
 use serde_json::Value;
 
-use crate::harness::cluster::{Cluster, eventually};
+use crate::harness::cluster::Cluster;
 use crate::harness::http;
+use crate::harness::process::eventually;
 
 const SURVIVOR: usize = 0;
 

@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 
 use super::operator::{admin, append, assert_holds, command, create, metric, status, stream, text};
 use crate::harness::alarms::{Injected, declare};
-use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::cluster::{Cluster, NODES};
 use crate::harness::disk::Disk;
+use crate::harness::process::eventually;
 use crate::harness::{announce, scratch};
 
 const FLAGS: [&str; 2] = ["--groups", "2"];
@@ -169,7 +170,9 @@ fn two_damaged_nodes_change_nothing_until_one_is_whole_again() {
     let places = [Place::in_journal(&cluster, 0), Place::in_identity(&cluster, 1)];
     places.iter().for_each(Place::flip);
     let before = [0, 1].map(|node| contents(&cluster, node));
-    let _output = [0, 1, 2].map(|node| cluster.spawn(node));
+    for node in [0, 1, 2] {
+        cluster.spawn(node);
+    }
     for node in [0, 1] {
         eventually("the node says why it waits", || {
             has_logged(&cluster, node, &["waits for a healthy majority", places[node].name()])
@@ -194,7 +197,9 @@ fn a_replica_that_is_damaged_does_not_count_towards_the_majority() {
     for node in [1, 2] {
         Place::of(cluster.data_dir(node), ".redb", "the first message").flip();
     }
-    let _output = [1, 2].map(|node| cluster.spawn(node));
+    for node in [1, 2] {
+        cluster.spawn(node);
+    }
     for node in [1, 2] {
         eventually("the damage is found", || {
             let _ = command(&cluster, node, &["scrub"]);
@@ -203,7 +208,7 @@ fn a_replica_that_is_damaged_does_not_count_towards_the_majority() {
     }
     Place::in_identity(&cluster, 0).flip();
     let before = contents(&cluster, 0);
-    let _output = cluster.spawn(0);
+    cluster.spawn(0);
     eventually("the node says why it waits", || {
         has_logged(&cluster, 0, &["no healthy majority without node 1"])
     });

@@ -8,7 +8,8 @@ use super::operator::{
     admin, append, assert_holds, client, command, create, delete, read_from, status, stores, stream,
 };
 use crate::harness::alarms::Injected;
-use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::process::eventually;
 use crate::harness::s3::S3;
 use crate::harness::tests::failure;
 use crate::harness::{Storage, Weir, scratch};

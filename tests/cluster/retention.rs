@@ -5,9 +5,9 @@ use reqwest::blocking::Response;
 use serde_json::{Value, json};
 
 use super::operator::{admin, append, assert_holds, client, command, create, delete, read_from, stream};
-use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::process::{eventually, program};
 use crate::harness::scratch;
-use crate::harness::weir::program;
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 const TEXT: (&str, &str) = ("content-type", "text/plain");

@@ -8,7 +8,8 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::operator::{admin, append, assert_holds, client, command, create, delete, metric, status, stream, text};
-use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::process::eventually;
 use crate::harness::s3::{Fault, S3};
 use crate::harness::scratch;
 

@@ -9,7 +9,8 @@ use super::operator::{assert_holds, command, create, delete, metric, read_from, 
 use super::tier::{restart_all, tier, usage, wait_until_tiered};
 use super::tier_loss::content;
 use crate::harness::alarms::{Injected, declare};
-use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::process::eventually;
 use crate::harness::s3::{Fault, S3};
 
 /// The keys of the groups' objects, without those of the nodes' checks.

@@ -10,7 +10,8 @@ use super::operator::{
 };
 use super::tier::{fork, offset, restart_all, tier, usage, wait_until_tiered};
 use crate::harness::alarms::{Injected, declare};
-use crate::harness::cluster::{Cluster, NODES, eventually};
+use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::process::eventually;
 use crate::harness::s3::S3;
 use crate::harness::scratch;
 

@@ -1,13 +1,12 @@
 //! Runs the protocol's official test suite (npm `@durable-streams/server-conformance-tests`) on each backend, over HTTPS with
 //! a login, on each node of a cluster, and through a proxy that sends consecutive requests to different nodes.
 
-use std::process::Command;
-
 use serde_json::Value;
 
 use crate::harness::certificates::Authority;
 use crate::harness::cluster::DevCluster;
 use crate::harness::nginx::Nginx;
+use crate::harness::process::command;
 use crate::harness::{Storage, Weir, announce, packages, scratch};
 
 /// How many tests the pinned version of the suite has, those for subscriptions among them.
@@ -119,7 +118,7 @@ fn run_suite(url: &str, variables: &[(&str, &str)]) -> Vec<Test> {
     let directory = packages::npm("conformance");
     let scratch = scratch();
     let report = scratch.path().join("report.json");
-    let output = Command::new("node")
+    let output = command("node")
         .args([
             "node_modules/vitest/vitest.mjs",
             "run",

@@ -1,7 +1,6 @@
 //! Drives the web console with Chromium against three nodes. The Node.js tests beside this file do the work.
 
-use std::process::Command;
-
+use crate::harness::process::{command, require};
 use crate::harness::program::run;
 use crate::harness::{packages, port, tests_dir};
 
@@ -9,8 +8,9 @@ use crate::harness::{packages, port, tests_dir};
 const PORTS: usize = 9;
 
 fn node_test(script: &str) {
+    require(&["curl"]);
     let ports: Vec<String> = (0..PORTS).map(|_| port().to_string()).collect();
-    run(Command::new("node")
+    run(command("node")
         .arg(tests_dir().join("console").join(script))
         .args(["--weir", env!("CARGO_BIN_EXE_weir")])
         .args(["--ports", &ports.join(",")])

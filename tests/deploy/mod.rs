@@ -1,7 +1,6 @@
 //! Checks the Helm chart, the overlays, the compose file and the Dockerfile. The Python beside this file does the work.
 
-use std::process::Command;
-
+use crate::harness::process::{command, require};
 use crate::harness::program::run;
 use crate::harness::{announce, packages, tests_dir};
 
@@ -12,6 +11,7 @@ fn the_manifests_hold_together() {
 
 #[test]
 fn the_chart_and_the_compose_file_start_working_clusters() {
+    require(&["docker-compose"]);
     let output = check("processes.py");
     if output.contains("SKIPPED") {
         announce(output.trim());
@@ -19,8 +19,11 @@ fn the_chart_and_the_compose_file_start_working_clusters() {
 }
 
 fn check(script: &str) -> String {
+    for tool in ["helm", "kubectl"] {
+        require(&[tool]);
+    }
     let (directory, python) = packages::python("deploy");
-    run(Command::new(python)
+    run(command(python)
         .arg("-B")
         // Not the copy in `directory`, which the other test may be rewriting.
         .arg(tests_dir().join("deploy").join(script))

@@ -1,7 +1,6 @@
 //! Runs the manual's examples and snippets. The Node.js tests beside this file do the work.
 
-use std::process::Command;
-
+use crate::harness::process::{command, require};
 use crate::harness::program::run;
 use crate::harness::{packages, tests_dir};
 
@@ -9,7 +8,8 @@ const EXAMPLES: &str = "../src/docs/examples";
 
 /// Runs `script`, which takes its Python packages from the set `python`.
 fn node_test(script: &str, python: &str) {
-    run(Command::new("node")
+    require(&["curl"]);
+    run(command("node")
         .arg(tests_dir().join("examples").join(script))
         .arg("--weir")
         .arg(env!("CARGO_BIN_EXE_weir"))

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, date_time_ymd};
 use tempfile::TempDir;
 
-use super::weir::program;
+use super::process::program;
 
 /// A CA, and what it has signed.
 #[derive(Debug)]

@@ -1,77 +1,26 @@
 //! A cluster of three `weir serve` processes, each of which can be killed, paused and restarted.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::ExitStatus;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use reqwest::blocking::Client;
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::alarms::{Injected, Log};
 use super::http;
-use super::weir::{LOG_TAIL_BYTES, drain, program, read_addresses, wait_at_most};
+use super::node_ports::Ports;
+use super::process::{PATIENCE, Process, Signal, eventually, program};
+use super::weir::show_log;
 
 /// Number of nodes.
 pub(crate) const NODES: usize = 3;
 
-/// Time limit for anything that needs elections and copies, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
-
 /// Time limit for a response of the admin port.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Ports for several nodes. They are below the system's ephemeral range, so a restarting node finds its own ports free.
-#[derive(Debug)]
-pub(crate) struct Ports {
-    base: u16,
-    /// Reserves the ports, so that no other test chooses the same ones.
-    _claim: TcpListener,
-}
-
-/// The range of ports for three nodes, including the one before the base and the reservation.
-const SPAN: u16 = 30;
-const CLAIM: u16 = 5;
-
-impl Ports {
-    pub(crate) fn choose() -> Self {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            assert!(Instant::now() < deadline, "no ports are free");
-            let base = 8_001 + fastrand::u16(..400) * SPAN;
-            let bind = |port: u16| TcpListener::bind(("127.0.0.1", port));
-            let Ok(claim) = bind(base + CLAIM) else { continue };
-            let all = (0..NODES as u16).flat_map(|node| [9, 10, 12].map(|port| base + node * 10 + port - 10));
-            if all.map(bind).all(|bound| bound.is_ok()) {
-                return Self { base, _claim: claim };
-            }
-        }
-    }
-
-    /// The client address of a node. Nodes count from 0.
-    pub(crate) fn client(&self, node: usize) -> String {
-        format!("127.0.0.1:{}", self.base + node as u16 * 10)
-    }
-
-    pub(crate) fn admin(&self, node: usize) -> String {
-        format!("127.0.0.1:{}", self.base + node as u16 * 10 + 2)
-    }
-
-    /// Where other nodes connect.
-    pub(crate) fn peer(&self, node: usize) -> String {
-        format!("127.0.0.1:{}", self.base + node as u16 * 10 - 1)
-    }
-
-    /// The value for `--base-port`.
-    pub(crate) fn base(&self) -> u16 {
-        self.base
-    }
-}
 
 type Variables = Vec<(&'static str, String)>;
 
@@ -88,7 +37,7 @@ pub(crate) struct Cluster {
     /// Reserves the ports of nodes that moved.
     moved: Vec<Ports>,
     dirs: Vec<PathBuf>,
-    processes: Vec<Option<Child>>,
+    processes: Vec<Option<Process>>,
     logs: Vec<Log>,
     scratch: TempDir,
 }
@@ -171,19 +120,16 @@ impl Cluster {
     /// Ends a node like a crash: SIGKILL, without a graceful shutdown.
     pub(crate) fn kill(&mut self, node: usize) {
         self.declare(Injected::Fault);
-        let mut process = self.processes[node].take().expect("the node runs");
-        process.kill().unwrap();
-        process.wait().unwrap();
+        self.processes[node].take().expect("the node runs").kill();
     }
 
     /// Kills all running nodes like a power cut: it signals all of them before it waits for any.
     pub(crate) fn kill_all(&mut self) {
         self.declare(Injected::Fault);
-        let mut ended: Vec<Child> = self.processes.iter_mut().filter_map(Option::take).collect();
-        ended.iter_mut().for_each(|process| process.kill().unwrap());
-        for process in &mut ended {
-            process.wait().unwrap();
+        for process in self.processes.iter().flatten() {
+            process.signal(Signal::KILL);
         }
+        self.processes.fill_with(|| None);
     }
 
     /// Shuts down all running nodes gracefully at the same time. Returns how long the last one took. Each must exit with 0.
@@ -191,22 +137,24 @@ impl Cluster {
         let running: Vec<usize> = (0..NODES).filter(|node| self.is_running(*node)).collect();
         running.iter().for_each(|node| self.signal(*node, Signal::TERM));
         let began = Instant::now();
-        for node in running {
-            let process = self.processes[node].as_mut().expect("the node runs");
-            let status = wait_at_most(process, PATIENCE).expect("the node ends");
-            assert!(status.success(), "after SIGTERM node {} ended with {status}", node + 1);
-            self.processes[node] = None;
-        }
+        running.into_iter().for_each(|node| self.wait_for_success(node));
         began.elapsed()
     }
 
     /// Ends one node as an operator does.
     pub(crate) fn stop(&mut self, node: usize) {
         self.signal(node, Signal::TERM);
-        let process = self.processes[node].as_mut().expect("the node runs");
-        let status = wait_at_most(process, PATIENCE).expect("the node ends");
+        self.wait_for_success(node);
+    }
+
+    fn wait_for_success(&mut self, node: usize) {
+        let status = self.wait_for_end(node);
         assert!(status.success(), "after SIGTERM node {} ended with {status}", node + 1);
-        self.processes[node] = None;
+    }
+
+    fn wait_for_end(&mut self, node: usize) -> ExitStatus {
+        let mut process = self.processes[node].take().expect("the node runs");
+        process.wait_at_most(PATIENCE).expect("the node ends")
     }
 
     /// Ends one node as an operator does, and starts it again with these flags. So do all starts from now on.
@@ -243,36 +191,42 @@ impl Cluster {
     }
 
     fn signal(&self, node: usize, signal: Signal) {
-        let process = self.processes[node].as_ref().expect("the node runs");
-        kill_process(Pid::from_child(process), signal).unwrap();
+        self.process(node).signal(signal);
+    }
+
+    fn process(&self, node: usize) -> &Process {
+        self.processes[node].as_ref().expect("the node runs")
     }
 
     /// Starts all stopped nodes at the same time, and waits until all serve.
     pub(crate) fn start_all(&mut self) {
         let absent: Vec<usize> = (0..NODES).filter(|node| !self.is_running(*node)).collect();
-        let started: Vec<_> = absent.into_iter().map(|node| (node, self.spawn(node))).collect();
-        for (node, lines) in started {
-            if let Err(problem) = read_addresses(&lines) {
-                panic!("node {} did not start: {problem}", node + 1);
-            }
+        absent.iter().for_each(|node| self.spawn(*node));
+        absent.into_iter().for_each(|node| self.wait_until_serving(node));
+    }
+
+    /// Waits for a node that [`Cluster::spawn`] has started.
+    pub(crate) fn wait_until_serving(&self, node: usize) {
+        if let Err(problem) = self.process(node).urls() {
+            panic!("node {} did not start: {problem}", node + 1);
         }
     }
 
     /// Starts a stopped node with more flags than the others. Returns the code that it ended with, or `None` once it serves.
     pub(crate) fn start_with(&mut self, node: usize, more: &[&str]) -> Option<i32> {
-        let lines = self.spawn_with(node, more);
-        read_addresses(&lines).err()?;
-        let mut process = self.processes[node].take().expect("it was started");
-        wait_at_most(&mut process, PATIENCE).expect("the node ends").code()
+        self.spawn_with(node, more);
+        self.process(node).urls().err()?;
+        self.wait_for_end(node).code()
     }
 
     /// Starts a stopped node without waiting for it, because it may need other nodes.
-    pub(crate) fn spawn(&mut self, node: usize) -> std::sync::mpsc::Receiver<String> {
-        self.spawn_with(node, &[])
+    pub(crate) fn spawn(&mut self, node: usize) {
+        self.spawn_with(node, &[]);
     }
 
-    fn spawn_with(&mut self, node: usize, more: &[&str]) -> std::sync::mpsc::Receiver<String> {
-        let mut process = program()
+    fn spawn_with(&mut self, node: usize, more: &[&str]) {
+        let mut command = program();
+        command
             .current_dir(self.scratch.path())
             .arg("serve")
             .args(["--listen", &self.ports.client(node)])
@@ -283,15 +237,8 @@ impl Cluster {
             .arg(&self.dirs[node])
             .args(&self.flags)
             .args(more)
-            .envs(self.variables.clone())
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(self.logs[node].writer())
-            .spawn()
-            .unwrap();
-        let lines = drain(&mut process);
-        self.processes[node] = Some(process);
-        lines
+            .envs(self.variables.clone());
+        self.processes[node] = Some(Process::start(&mut command, self.logs[node].writer()));
     }
 
     /// The node that leads a group. Asks running nodes until there is a leader.
@@ -346,12 +293,7 @@ impl Drop for Cluster {
         for log in &self.logs {
             log.close();
         }
-        for process in self.processes.iter_mut().flatten() {
-            let _ = process.kill();
-        }
-        for process in self.processes.iter_mut().flatten() {
-            let _ = process.wait();
-        }
+        self.processes.clear();
         if thread::panicking() {
             for node in 0..NODES {
                 show_log(&self.log_path(node));
@@ -360,16 +302,10 @@ impl Drop for Cluster {
     }
 }
 
-fn show_log(path: &Path) {
-    let log = fs::read(path).unwrap_or_default();
-    let tail = &log[log.len().saturating_sub(LOG_TAIL_BYTES)..];
-    eprintln!("--- {} ends with\n{}", path.display(), String::from_utf8_lossy(tail));
-}
-
 /// A cluster started by `weir dev --nodes 3`. Dropping it ends all nodes.
 #[derive(Debug)]
 pub(crate) struct DevCluster {
-    process: Child,
+    process: Process,
     ports: Ports,
     log: Log,
     scratch: TempDir,
@@ -380,7 +316,8 @@ impl DevCluster {
     pub(crate) fn start(flags: &[&str]) -> Self {
         let (scratch, ports) = (super::scratch(), Ports::choose());
         let log = Log::create(&scratch.path().join("weir.log"));
-        let mut process = program()
+        let mut command = program();
+        command
             .current_dir(scratch.path())
             .args([
                 "dev",
@@ -391,13 +328,8 @@ impl DevCluster {
             ])
             .arg("--data-dir")
             .arg(scratch.path().join("data"))
-            .args(flags)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(log.writer())
-            .spawn()
-            .unwrap();
-        let lines = drain(&mut process);
+            .args(flags);
+        let process = Process::start(&mut command, log.writer());
         let cluster = Self {
             process,
             ports,
@@ -405,7 +337,7 @@ impl DevCluster {
             scratch,
         };
         for node in 0..NODES {
-            if let Err(problem) = read_addresses(&lines) {
+            if let Err(problem) = cluster.process.urls() {
                 panic!("node {} did not start: {problem}", node + 1);
             }
         }
@@ -434,20 +366,10 @@ impl Drop for DevCluster {
     fn drop(&mut self) {
         self.log.close();
         // The nodes end together with their parent process.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        self.process.kill();
         if thread::panicking() {
             show_log(&self.scratch.path().join("weir.log"));
         }
-    }
-}
-
-/// Waits until a condition is true.
-pub(crate) fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
-        thread::sleep(Duration::from_millis(50));
     }
 }
 

@@ -13,6 +13,7 @@ use rustix::fs::FallocateFlags;
 use tempfile::TempDir;
 
 use super::alarms::{Injected, declare};
+use super::process::require;
 use super::program::run;
 
 /// A mounted image. Dropping it unmounts it; all programs that use it must have ended before.
@@ -35,7 +36,9 @@ impl Disk {
         File::create(&image).unwrap().set_len(bytes).unwrap();
         fs::create_dir(&mount).unwrap();
         // No space is reserved for root, because the tests run as root.
-        run(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]).arg(&image));
+        run(Command::new(require(&["mkfs.ext4"]))
+            .args(["-q", "-F", "-m", "0"])
+            .arg(&image));
         let mounted = Command::new("mount")
             .args(["-o", "loop"])
             .arg(&image)

@@ -2,6 +2,8 @@
 //!
 //! | file | what it holds |
 //! |---|---|
+//! | `process` | Starts, signals and ends programs |
+//! | `launcher.py` | The same for Python |
 //! | `weir` | One `weir dev` process |
 //! | `cluster` | A cluster of three nodes |
 //! | `alarms` | Fails a test whose nodes report damage, repairs or errors without a cause |
@@ -12,6 +14,7 @@
 //! | `proxy` | An HTTP proxy that breaks, stalls and loses responses |
 //! | `packages` | Installs npm and PyPI packages |
 //! | `ports` | Ports that a test may leave and take again |
+//! | `node_ports` | The same for three nodes |
 //! | `program` | A program in another language that a test talks to |
 //! | `disk` | A small separate file system |
 //! | `tests` | Shows that false alarms do fail a test |
@@ -21,8 +24,10 @@ pub(crate) mod certificates;
 pub(crate) mod cluster;
 pub(crate) mod disk;
 pub(crate) mod nginx;
+pub(crate) mod node_ports;
 pub(crate) mod packages;
 pub(crate) mod ports;
+pub(crate) mod process;
 pub(crate) mod program;
 pub(crate) mod proxy;
 pub(crate) mod s3;
@@ -56,7 +61,9 @@ pub(crate) fn scratch() -> tempfile::TempDir {
 
 /// A client for servers without TLS, which needs no CAs and no provider of cryptography.
 pub(crate) fn http() -> reqwest::blocking::ClientBuilder {
-    reqwest::blocking::Client::builder().tls_backend_preconfigured(weir_tls::trust_nobody())
+    reqwest::blocking::Client::builder()
+        .no_proxy()
+        .tls_backend_preconfigured(weir_tls::trust_nobody())
 }
 
 /// A line that is seen although the test passes: the test runner keeps back only what goes through `print!`.

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
+
+use super::process::require;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -38,7 +39,7 @@ impl Nginx {
     }
 
     fn launch(configure: impl FnOnce(SocketAddr, &TempDir) -> String) -> Self {
-        let program = find();
+        let program = require(&PROGRAMS);
         let scratch = super::scratch();
         let address = SocketAddr::from(([127, 0, 0, 1], super::port()));
         let configuration = scratch.path().join("nginx.conf");
@@ -104,17 +105,6 @@ impl Drop for Nginx {
             eprintln!("--- nginx complains\n{}", self.errors());
         }
     }
-}
-
-fn find() -> PathBuf {
-    let works = |program: &&&str| {
-        let tried = Command::new(program).arg("-v").stderr(Stdio::null()).status();
-        tried.is_ok_and(|status| status.success())
-    };
-    let found = PROGRAMS.iter().find(works);
-    found.map(PathBuf::from).unwrap_or_else(|| {
-        panic!("nginx was not found; this test needs it as a proxy (on Debian: apt-get install nginx-light)")
-    })
 }
 
 /// The configuration. nginx runs as one process, so that a SIGKILL ends all of it, and uses its default, round robin. It

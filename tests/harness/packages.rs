@@ -1,24 +1,24 @@
 //! Installs the pinned npm and PyPI packages, each set once per build directory, and finds the programs that run them.
+//!
+//! The package managers keep the caller's environment, which may name a proxy.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
+use super::process::{command, require};
 use super::program::run;
 use super::{build_dir, tests_dir};
 
-/// The oldest Node.js version that the pinned packages support.
-const MIN_NODE_MAJOR: u32 = 20;
-/// The oldest Python 3 version that is tested.
-const MIN_PYTHON_MINOR: u32 = 11;
 /// Names of Chromium on different systems.
 const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 
 /// A directory with the files of `tests/{set}` and their npm packages, as pinned by the lock file.
 pub(crate) fn npm(set: &str) -> PathBuf {
-    require_node();
+    let is_recent = "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)";
+    require_success("Node.js 20 or later", command("node").args(["-e", is_recent]));
     install(set, "package-lock.json", |directory| {
-        run(Command::new("npm")
+        run(Command::new(require(&["npm"]))
             .args([
                 "ci",
                 "--ignore-scripts",
@@ -34,6 +34,10 @@ pub(crate) fn npm(set: &str) -> PathBuf {
 pub(crate) fn python(set: &str) -> (PathBuf, PathBuf) {
     let interpreter = require_python();
     let directory = install(set, "requirements.txt", |directory| {
+        require_success(
+            "Python's venv",
+            command(interpreter).args(["-c", "import ensurepip, venv"]),
+        );
         let environment = directory.join("venv");
         run(Command::new(interpreter)
             .args(["-m", "venv", "--clear"])
@@ -78,65 +82,21 @@ fn install(set: &str, lock: &str, fill: impl FnOnce(&Path)) -> PathBuf {
     directory
 }
 
-fn require_node() {
-    let hint = "this test needs Node.js 20 or later with npm (https://nodejs.org, or your system's package manager)";
-    let version = version_of("node").unwrap_or_else(|| panic!("node was not found; {hint}"));
-    let major = version
-        .trim_start_matches('v')
-        .split('.')
-        .next()
-        .and_then(|text| text.parse().ok());
-    assert!(major >= Some(MIN_NODE_MAJOR), "node is {version}; {hint}");
-    assert!(version_of("npm").is_some(), "npm was not found; {hint}");
-}
-
 /// A Python that is new enough, for programs without packages.
 pub(crate) fn require_python() -> &'static str {
-    let hint =
-        "this test needs Python 3.11 or later with venv and pip (on Debian: apt-get install python3 python3-venv)";
-    let version = version_of("python3").unwrap_or_else(|| panic!("python3 was not found; {hint}"));
-    let mut parts = version
-        .trim_start_matches("Python ")
-        .split('.')
-        .map(|part| part.parse().ok());
-    let (major, minor): (Option<u32>, Option<u32>) = (parts.next().flatten(), parts.next().flatten());
-    assert!(
-        major == Some(3) && minor >= Some(MIN_PYTHON_MINOR),
-        "python3 is {version}; {hint}"
-    );
-    let has_venv = Command::new("python3")
-        .args(["-c", "import ensurepip, venv"])
-        .stderr(Stdio::null())
-        .status();
-    assert!(
-        has_venv.is_ok_and(|status| status.success()),
-        "python3 has no venv; {hint}"
-    );
+    let is_recent = "import sys; sys.exit(sys.version_info < (3, 11))";
+    require_success("Python 3.11 or later", command("python3").args(["-c", is_recent]));
     "python3"
 }
 
 pub(crate) fn chromium() -> PathBuf {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut places = std::env::split_paths(&path).flat_map(|directory| BROWSERS.map(|name| directory.join(name)));
-    let works = |program: &PathBuf| {
-        let tried = Command::new(program)
-            .arg("--version")
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .status();
-        tried.is_ok_and(|status| status.success())
-    };
-    places
-        .find(works)
-        .unwrap_or_else(|| panic!("no Chromium was found; this test needs it (on Debian: apt-get install chromium)"))
+    require(&BROWSERS)
 }
 
-/// The first line of `program --version`. `None` if there is no such program.
-fn version_of(program: &str) -> Option<String> {
-    let output = Command::new(program).arg("--version").output().ok()?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    output
-        .status
-        .success()
-        .then(|| text.lines().next().unwrap_or_default().trim().to_owned())
+/// Like [`require`], for what a command tests.
+fn require_success(what: &str, probe: &mut Command) {
+    assert!(
+        probe.output().unwrap().status.success(),
+        "missing prerequisite: {what}\ntests/run installs it"
+    );
 }

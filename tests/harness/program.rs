@@ -1,15 +1,13 @@
 //! A program in another language that a test talks to, line by line.
 
-use std::fs::File;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::path::Path;
-use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
-use std::thread;
+use std::fs;
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
 use super::alarms::{Injected, Log};
-use super::weir::wait_at_most;
+use super::process::Process;
 
 /// A program that starts nodes passes their logs on to its stderr. It prints this line there before it injects a fault.
 pub(super) const FAULT_MARK: &str = "test: injecting a fault";
@@ -17,9 +15,7 @@ pub(super) const FAULT_MARK: &str = "test: injecting a fault";
 /// A running program. Dropping it kills it.
 pub(crate) struct Program {
     name: String,
-    process: Child,
-    input: ChildStdin,
-    lines: Receiver<String>,
+    process: Process,
     errors: tempfile::NamedTempFile,
 }
 
@@ -49,31 +45,17 @@ impl Program {
     /// Starts `command`.
     pub(crate) fn start(name: &str, command: &mut Command) -> Self {
         let errors = tempfile::NamedTempFile::new_in(super::build_dir()).unwrap();
-        let mut process = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(File::create(errors.path()).unwrap())
-            .spawn()
-            .unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        let (sender, lines) = mpsc::channel();
-        let stdout = process.stdout.take().expect("it is piped");
-        thread::spawn(move || {
-            for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-                let _ = sender.send(line);
-            }
-        });
         Self {
             name: name.to_owned(),
-            input: process.stdin.take().expect("it is piped"),
-            process,
-            lines,
+            process: Process::start(command.stdin(Stdio::piped()), errors.reopen().unwrap()),
             errors,
         }
     }
 
     /// The next line of its output. `None` at its end.
     pub(crate) fn line(&mut self, timeout: Duration) -> Option<String> {
-        match self.lines.recv_timeout(timeout) {
+        let line = self.process.out().recv_timeout(timeout);
+        match line {
             Ok(line) => Some(line),
             Err(RecvTimeoutError::Disconnected) => None,
             Err(RecvTimeoutError::Timeout) => panic!("{} said nothing for {timeout:?}\n{}", self.name, self.errors()),
@@ -82,30 +64,17 @@ impl Program {
 
     /// Sends it a line.
     pub(crate) fn tell(&mut self, line: &str) {
-        writeln!(self.input, "{line}").unwrap();
-        self.input.flush().unwrap();
+        writeln!(self.process.stdin.as_ref().expect("it is piped"), "{line}").unwrap();
     }
 
     /// Waits for its end, and requires a success.
     pub(crate) fn finish(mut self, timeout: Duration) {
-        let status = wait_at_most(&mut self.process, timeout);
+        let status = self.process.wait_at_most(timeout);
         let ended = status.is_some_and(|status| status.success());
         assert!(ended, "{} ended with {status:?}\n{}", self.name, self.errors());
     }
 
     fn errors(&self) -> String {
-        let mut text = String::new();
-        File::open(Path::new(self.errors.path()))
-            .unwrap()
-            .read_to_string(&mut text)
-            .unwrap();
-        text
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        fs::read_to_string(self.errors.path()).unwrap()
     }
 }

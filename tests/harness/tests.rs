@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
 
 use super::alarms::{Injected, declare};
-use super::cluster::eventually;
+use super::process::eventually;
 use super::program::{FAULT_MARK, run};
 use super::{Storage, Weir, scratch};
 

@@ -1,25 +1,20 @@
 //! A `weir dev` process that can be killed, stopped and restarted on the same port and data.
 
 use std::fs::{self, File};
-use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{self, Receiver};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::alarms::{Injected, Log};
+use super::process::{PATIENCE, Process, Signal, eventually, program};
 
-/// Time limit for a start, including recovery. It is generous, as the machine may be busy.
-pub(super) const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time limit for a graceful shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How much of the log a failed test prints, in bytes.
-pub(super) const LOG_TAIL_BYTES: usize = 8 * 1024;
+const LOG_TAIL_BYTES: usize = 8 * 1024;
 
 const LOG_FILE: &str = "weir.log";
 
@@ -49,15 +44,10 @@ pub(crate) struct Weir {
     flags: Vec<String>,
     scratch: TempDir,
     data_dir: PathBuf,
-    addresses: Addresses,
-    process: Option<Child>,
-    log: Log,
-}
-
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Addresses {
-    pub(crate) listen: SocketAddr,
+    listen: SocketAddr,
     admin: SocketAddr,
+    process: Option<Process>,
+    log: Log,
 }
 
 impl Weir {
@@ -90,10 +80,8 @@ impl Weir {
             log: Log::create(&scratch.path().join(LOG_FILE)),
             scratch,
             data_dir,
-            addresses: Addresses {
-                listen: free(),
-                admin: free(),
-            },
+            listen: free(),
+            admin: free(),
             process: None,
         };
         weir.launch();
@@ -107,17 +95,17 @@ impl Weir {
 
     /// The address for clients.
     pub(crate) fn address(&self) -> SocketAddr {
-        self.addresses.listen
+        self.listen
     }
 
     /// The base URL, without a path.
     pub(crate) fn url(&self) -> String {
-        format!("{}://{}", self.scheme(), self.addresses.listen)
+        format!("{}://{}", self.scheme(), self.listen)
     }
 
     /// The base URL of the admin port.
     pub(crate) fn admin_url(&self) -> String {
-        format!("{}://{}", self.scheme(), self.addresses.admin)
+        format!("{}://{}", self.scheme(), self.admin)
     }
 
     fn scheme(&self) -> &'static str {
@@ -143,17 +131,14 @@ impl Weir {
     /// Ends the process like a crash: SIGKILL, without a graceful shutdown.
     pub(crate) fn kill(&mut self) {
         self.log.declare(Injected::Fault);
-        let mut process = self.process.take().expect("the server runs");
-        process.kill().unwrap();
-        process.wait().unwrap();
+        self.process.take().expect("the server runs").kill();
     }
 
     /// Shuts the process down gracefully by SIGTERM. It must exit with 0 within the time limit.
     pub(crate) fn stop(&mut self) {
         let process = self.process.as_mut().expect("the server runs");
-        let pid = Pid::from_child(process);
-        kill_process(pid, Signal::TERM).unwrap();
-        let status = wait_at_most(process, STOP_TIMEOUT);
+        process.signal(Signal::TERM);
+        let status = process.wait_at_most(STOP_TIMEOUT);
         let status = status.unwrap_or_else(|| panic!("SIGTERM did not end the server within {STOP_TIMEOUT:?}"));
         assert!(status.success(), "after SIGTERM the server ended with {status}");
         self.process = None;
@@ -166,28 +151,21 @@ impl Weir {
     }
 
     fn launch(&mut self) {
-        let process = program()
+        let mut command = program();
+        command
             .current_dir(self.scratch.path())
             .arg("dev")
             .args(["--storage", self.storage.name()])
-            .args(["--listen", &self.addresses.listen.to_string()])
-            .args(["--admin-listen", &self.addresses.admin.to_string()])
+            .args(["--listen", &self.listen.to_string()])
+            .args(["--admin-listen", &self.admin.to_string()])
             // The default is a port next to the client port, which another test may be using.
             .args(["--peer-listen", "127.0.0.1:0"])
             .arg("--data-dir")
             .arg(self.data_dir())
-            .args(&self.flags)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(self.log.writer())
-            .spawn()
-            .unwrap();
-        let process = self.process.insert(process);
-        let lines = drain(process);
-        self.addresses = match read_addresses(&lines) {
-            Ok(addresses) => addresses,
-            Err(problem) => panic!("the server did not start: {problem}"),
-        };
+            .args(&self.flags);
+        let process = self.process.insert(Process::start(&mut command, self.log.writer()));
+        let urls = process.urls().expect("the server starts");
+        assert_eq!((urls.client, urls.admin), (self.url(), self.admin_url()));
         self.wait_until_ready();
     }
 
@@ -197,19 +175,11 @@ impl Weir {
         if self.scheme() == "https" {
             return;
         }
-        let client = super::http().no_proxy().timeout(START_TIMEOUT).build().unwrap();
-        let is_ready = || {
+        let client = super::http().timeout(PATIENCE).build().unwrap();
+        eventually("the server is ready", || {
             let answer = client.get(format!("{}/readyz", self.admin_url())).send();
             answer.is_ok_and(|answer| answer.status() == 200)
-        };
-        let deadline = Instant::now() + START_TIMEOUT;
-        while !is_ready() {
-            assert!(
-                Instant::now() < deadline,
-                "the server is not ready after {START_TIMEOUT:?}"
-            );
-            thread::sleep(Duration::from_millis(20));
-        }
+        });
     }
 
     fn log_path(&self) -> PathBuf {
@@ -219,72 +189,18 @@ impl Weir {
 
 impl Drop for Weir {
     fn drop(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.process = None;
         if thread::panicking() {
-            let log = fs::read(self.log_path()).unwrap_or_default();
-            let tail = &log[log.len().saturating_sub(LOG_TAIL_BYTES)..];
-            eprintln!("--- the server's log ends with\n{}", String::from_utf8_lossy(tail));
+            show_log(&self.log_path());
         }
     }
 }
 
-/// The binary, without variables from the tests' environment that would configure it.
-pub(crate) fn program() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("WEIR_") {
-            command.env_remove(name);
-        }
-    }
-    command
-}
-
-/// Reads the process's output to its end, so that the process never blocks on it.
-pub(crate) fn drain(process: &mut Child) -> Receiver<String> {
-    let (sender, receiver) = mpsc::channel();
-    let stdout = process.stdout.take().expect("it is piped");
-    thread::spawn(move || {
-        for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-            // Nobody receives the lines after the first ones.
-            let _ = sender.send(line);
-        }
-    });
-    receiver
-}
-
-pub(crate) fn read_addresses(lines: &Receiver<String>) -> Result<Addresses, String> {
-    let deadline = Instant::now() + START_TIMEOUT;
-    let next = |prefix: &str| {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let line = lines
-            .recv_timeout(left)
-            .map_err(|error| format!("no line '{prefix}...': {error}"))?;
-        let url = line.strip_prefix(prefix);
-        let address = url.and_then(|url| url.strip_prefix("http://").or_else(|| url.strip_prefix("https://")));
-        let address = address.ok_or_else(|| format!("expected '{prefix}http...', got '{line}'"))?;
-        address.parse().map_err(|error| format!("'{line}': {error}"))
-    };
-    Ok(Addresses {
-        listen: next("weir: listening on ")?,
-        admin: next("weir: admin on ")?,
-    })
-}
-
-/// Waits for a process to end. `None` after the time limit.
-pub(crate) fn wait_at_most(process: &mut Child, timeout: Duration) -> Option<ExitStatus> {
-    let deadline = Instant::now() + timeout;
-    loop {
-        if let Some(status) = process.try_wait().unwrap() {
-            return Some(status);
-        }
-        if Instant::now() >= deadline {
-            return None;
-        }
-        thread::sleep(Duration::from_millis(5));
-    }
+/// Prints the end of a log.
+pub(super) fn show_log(path: &Path) {
+    let log = fs::read(path).unwrap_or_default();
+    let tail = &log[log.len().saturating_sub(LOG_TAIL_BYTES)..];
+    eprintln!("--- {} ends with\n{}", path.display(), String::from_utf8_lossy(tail));
 }
 
 /// Copies a directory that holds only files and directories.

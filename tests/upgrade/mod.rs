@@ -2,14 +2,13 @@
 //!
 //! `recordings.py` and `interface.py` beside this file do the work. README.md describes the recordings.
 
-use std::process::Command;
-
+use crate::harness::process::command;
 use crate::harness::program::run;
 use crate::harness::{packages, tests_dir};
 
 /// Runs one of the programs beside this file, which compares the binary with a recording.
 fn check(program: &str, names: &[&str]) {
-    run(Command::new(packages::require_python())
+    run(command(packages::require_python())
         .arg("-B")
         .arg(tests_dir().join("upgrade").join(program))
         .arg("check")

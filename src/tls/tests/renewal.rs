@@ -175,7 +175,10 @@ fn an_error_names_the_file_at_fault() {
         .args(["ecparam", "-genkey", "-name", "secp521r1"])
         .output();
     for (key, reason) in [
-        (p521.unwrap().stdout, "node.key cannot be used: its type of key"),
+        (
+            p521.expect("missing prerequisite: openssl").stdout,
+            "node.key cannot be used: its type of key",
+        ),
         (
             KeyPair::generate().unwrap().serialize_pem().into(),
             "does not belong to the key",

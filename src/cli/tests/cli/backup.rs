@@ -10,7 +10,9 @@ use std::time::Duration;
 use reqwest::blocking::Client;
 
 use crate::many::{Ports, three};
-use crate::support::{ANY, Done, LONG, Server, cluster, cluster_json, eventually, replicas_are_equal, run, weir};
+use crate::support::{
+    ANY, Done, LONG, Server, Signal, cluster, cluster_json, eventually, replicas_are_equal, run, weir,
+};
 
 /// How many streams are appended to while the backup is written.
 const STREAMS: usize = 6;
@@ -268,7 +270,7 @@ fn a_new_cluster_knows_the_tokens_of_the_old_one() {
     read(&new, &revoked).refused(6);
     // A revoked token does not come back at the next start.
     with(OPERATOR, &["token", "revoke", "chat", "--admin-url", &new.admin]).ok();
-    new.signal("-TERM");
+    new.signal(Signal::TERM);
     assert!(new.wait(LONG).0.success());
     read(&new.start_again(&auth), &chat).refused(6);
 }
@@ -399,7 +401,7 @@ fn a_store_that_was_copied_while_it_changed_is_refused_in_one_line() {
     server
         .stream(&["create", "a", "--content-type", "text/plain", "--data", "one"])
         .ok();
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     assert!(server.wait(LONG).0.success());
     let groups = fs::read_dir(home.path().join("groups")).unwrap();
     for group in groups {

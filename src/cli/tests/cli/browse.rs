@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use crate::http::{get_json, header, send, succeed};
 use crate::logins::{OPERATOR, token_file};
-use crate::many::{Ports, kill, process, three};
-use crate::support::{Done, Server, eventually, own_address, weir};
+use crate::many::{Ports, process, three};
+use crate::support::{Done, Server, Signal, eventually, kill, own_address, weir};
 
 /// The names and prefixes of all pages, which must not depend on the page size.
 fn listed(url: &str, query: &str, headers: &[(&str, &str)]) -> Vec<String> {
@@ -137,7 +137,7 @@ fn a_subscription_shows_its_lag_and_next_attempt_also_without_a_quorum() {
 
     assert_eq!(listed(&ports.admin(1), "delimiter=/", &[]), ["a/"]);
     for node in [2, 3] {
-        kill("-KILL", &process(home.path(), node));
+        kill(Signal::KILL, process(home.path(), node));
     }
     assert_eq!(listed(&ports.admin(1), "delimiter=/&consistency=eventual", &[]), ["a/"]);
     let page = get_json(&url("subscriptions?consistency=eventual"), &[]);

@@ -3,12 +3,11 @@
 use std::fmt::Display;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
-use std::process::Command;
 use std::sync::mpsc::{Receiver, channel};
 
 use crate::http::header;
 use crate::logins::token_file;
-use crate::support::{ANY, Done, Running, Server, eventually};
+use crate::support::{ANY, Done, Running, Server, Signal, eventually};
 
 fn url(server: &Server, name: &str) -> String {
     format!("{}/v1/stream/{name}", server.url)
@@ -247,9 +246,9 @@ fn a_cut_over_looks_at_the_targets_of_quiet_streams() {
     server.send("DELETE", "b/a/replaced", &[], "");
     server.send("PUT", "b/a/replaced", &[], "[1]");
     server.send("POST", "b/a/written", &[], "[3]");
-    Done::of(Command::new("kill").args(["-INT", &copy.id()]).output().unwrap()).ok();
+    copy.signal(Signal::INT);
     assert_eq!(copy.wait(), 5);
-    let failed: Vec<bool> = copy.out.iter().map(|line| line.contains("\"error\"")).collect();
+    let failed: Vec<bool> = copy.out().iter().map(|line| line.contains("\"error\"")).collect();
     assert_eq!(failed, [false, true, false, true]);
     assert_eq!(
         ["b/a/deleted", "b/a/replaced"].map(|name| server.text(name)),
@@ -265,7 +264,7 @@ fn a_cut_over_fails_while_the_source_is_written_to() {
     let (source, _requests) = scripted((0..1000).flat_map(pass));
     let mut copy = Running::start(target.command(&["copy", &format!("{source}/a"), "--follow"]));
     copy.until_it_says("following");
-    Done::of(Command::new("kill").args(["-INT", &copy.id()]).output().unwrap()).ok();
+    copy.signal(Signal::INT);
     copy.until_it_says("stop its writers");
     assert_eq!(copy.wait(), 5);
 }
@@ -286,7 +285,7 @@ fn following_survives_a_restart_and_ends_with_a_last_pass() {
     let target = target.start_again(&[]);
     eventually("the new stream arrives", || target.text("b") == "[1]");
     source.send("POST", "a", &[("stream-closed", "true")], "3");
-    Done::of(Command::new("kill").args(["-INT", &copy.id()]).output().unwrap()).ok();
+    copy.signal(Signal::INT);
     assert_eq!(copy.wait(), 0);
     assert_eq!(["a", "deleted"].map(|name| target.text(name)), ["[1,2,3]", "[1]"]);
     assert_eq!(header(&target.send("HEAD", "a", &[], ""), "stream-closed"), "true");

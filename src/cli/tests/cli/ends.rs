@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::alarms::{Injected, declare};
-use crate::support::{ANY, LONG, Server, eventually, get, run};
+use crate::support::{ANY, LONG, Server, Signal, eventually, get, run};
 
 fn start_refused(dir: &Path, listen: &str, admin_listen: &str, code: i32) -> String {
     let dir = dir.to_str().unwrap();
@@ -175,7 +175,7 @@ fn it_goes_on_when_nobody_reads_its_log() {
         .stream(&["create", "log", "--content-type", "text/plain", "--data", "served"])
         .ok();
     assert_eq!(server.stream(&["read", "log"]).ok(), "served");
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     assert_eq!(server.wait(LONG).0.code(), Some(0));
 }
 
@@ -207,10 +207,10 @@ fn a_data_directory_that_cannot_be_made_is_told() {
 #[test]
 fn a_signal_ends_it_with_0_and_loses_nothing() {
     for (signal, storage) in [
-        ("-TERM", "redb"),
-        ("-INT", "redb"),
-        ("-TERM", "file"),
-        ("-INT", "memory"),
+        (Signal::TERM, "redb"),
+        (Signal::INT, "redb"),
+        (Signal::TERM, "file"),
+        (Signal::INT, "memory"),
     ] {
         let home = tempfile::tempdir().unwrap();
         let args = [
@@ -254,18 +254,18 @@ fn a_closed_terminal_ends_it_gracefully_unless_nohup_was_asked_for() {
         .stream(&["create", "log", "--content-type", "text/plain", "--data", "kept"])
         .ok();
     // The terminal and its shell both send SIGHUP.
-    server.signal("-HUP");
-    server.signal("-HUP");
+    server.signal(Signal::HUP);
+    server.signal(Signal::HUP);
     let (status, log) = server.wait(LONG);
     assert_eq!(status.code(), Some(0), "{log}");
     assert!(log.contains("signal=\"SIGHUP\""), "{log}");
 
     let mut server = Server::start_limited(home.path(), "trap '' HUP");
-    server.signal("-HUP");
+    server.signal(Signal::HUP);
     assert_eq!(server.stream(&["read", "log"]).ok(), "kept");
     thread::sleep(Duration::from_millis(200));
     assert_eq!(server.stream(&["read", "log"]).ok(), "kept");
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     assert_eq!(server.wait(LONG).0.code(), Some(0));
 }
 
@@ -281,7 +281,7 @@ fn a_start_that_failed_does_not_decide_what_the_directory_is_for() {
 fn what_is_logged_of_one_module_brings_no_others() {
     let home = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(home.path(), &["--log-filter", "info,weir_http=debug"]);
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     let (_, log) = server.wait(LONG);
     assert!(log.contains("serving") && !log.contains("openraft"), "{log}");
 }
@@ -326,7 +326,7 @@ fn a_request_in_flight_gets_its_time() {
     let home = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(home.path(), &["--drain-timeout", "1h", "--storage", "memory"]);
     let mut finishing = stuck_request(&server);
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     until_draining(&server);
     until_refusing(&server);
     finishing.write_all(b"defghi").unwrap();
@@ -351,7 +351,7 @@ fn a_request_that_does_not_finish_gets_no_more_than_its_time() {
     let mut server = Server::start_with(home.path(), &args);
     let mut stuck = stuck_request(&server);
     let begin = Instant::now();
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     assert_eq!(server.wait(LONG).0.code(), Some(0));
     let took = begin.elapsed();
     assert!(took >= Duration::from_secs(3), "it took {took:?}");
@@ -365,9 +365,9 @@ fn a_second_signal_ends_it_at_once() {
     let home = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(home.path(), &["--drain-timeout", "1h", "--storage", "memory"]);
     let _stuck = stuck_request(&server);
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     until_draining(&server);
-    server.signal("-INT");
+    server.signal(Signal::INT);
     let (status, log) = server.wait(LONG);
     assert_eq!((status.code(), status.signal()), (Some(130), None), "{log}");
     assert!(
@@ -380,7 +380,7 @@ fn a_second_signal_ends_it_at_once() {
 fn logs_are_lines_of_json_when_asked_for() {
     let home = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(home.path(), &["--storage", "memory", "--log-format", "json"]);
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     let (_, log) = server.wait(LONG);
     let lines: Vec<serde_json::Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(

@@ -1,9 +1,7 @@
 //! Runs the commands in the manual's page on TLS.
 
-use std::process::Command;
-
 use crate::many::Ports;
-use crate::support::{BINARY, Done, LONG, Server, clean, eventually};
+use crate::support::{BINARY, Done, LONG, Server, Signal, command, eventually, require};
 
 /// The code blocks.
 fn blocks() -> Vec<&'static str> {
@@ -16,6 +14,7 @@ fn blocks() -> Vec<&'static str> {
 
 #[test]
 fn its_commands_do_what_it_says() {
+    require(&["curl"]);
     let home = tempfile::tempdir().unwrap();
     let bin = home.path().join("bin");
     std::fs::create_dir_all(&bin).unwrap();
@@ -28,11 +27,11 @@ fn its_commands_do_what_it_says() {
             .replace("node-1.example", "localhost")
             .replace("0.0.0.0", "127.0.0.1");
         (4436..=4439).fold(script, |script, port: u16| {
-            script.replace(&port.to_string(), &(ports.base + port - 4437).to_string())
+            script.replace(&port.to_string(), &(ports.base() + port - 4437).to_string())
         })
     };
     let shell = |script: &str| {
-        let mut command = clean(Command::new("bash"));
+        let mut command = command("bash");
         let path = std::env::var("PATH").unwrap();
         command.env("PATH", format!("{}:{path}", bin.display()));
         command.env("CURL_HOME", home.path()).current_dir(home.path());
@@ -77,7 +76,7 @@ fn its_commands_do_what_it_says() {
     let said = Done::of(shell(mistake).output().unwrap()).refused(1);
     assert!(said.contains("weir token create"), "{said}");
 
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     assert_eq!(server.wait(LONG).0.code(), Some(0));
     let _server = start(with_others);
     let nodes = format!(

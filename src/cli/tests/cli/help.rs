@@ -1,8 +1,6 @@
 //! Help pages, completions and man pages.
 
-use std::process::Command;
-
-use crate::support::{Done, run};
+use crate::support::{Done, command, run};
 
 #[test]
 fn the_short_help_of_dev_fits_a_screen_and_the_long_one_has_every_key() {
@@ -27,7 +25,7 @@ fn bash_completes_commands_and_flags() {
     std::fs::write(&script, run(&["completions", "bash"]).ok()).unwrap();
     let complete = r#". "$0"; COMP_WORDS=(weir "$1" "$2"); COMP_CWORD=2; _weir weir "$2" "$1"; echo "${COMPREPLY[@]}""#;
     for (typed, expected) in [(["stream", "cop"], "copy\n"), (["dev", "--tls-k"], "--tls-key\n")] {
-        let output = Command::new("bash")
+        let output = command("bash")
             .args(["-c", complete])
             .arg(script.path())
             .args(typed)

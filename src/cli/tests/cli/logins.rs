@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
@@ -11,8 +11,8 @@ use reqwest::StatusCode;
 use reqwest::blocking::Client;
 
 use crate::alarms::{Injected, declare};
-use crate::many::{Ports, kill, process, three};
-use crate::support::{ANY, Done, LONG, Server, eventually, run, weir};
+use crate::many::{Ports, process, three};
+use crate::support::{ANY, Done, LONG, Server, Signal, command, eventually, kill, run, weir};
 
 pub(crate) const OPERATOR: &str = "an operator's token of this test";
 
@@ -131,7 +131,7 @@ fn a_node_of_every_storage_has_tokens_and_keeps_them() {
             StatusCode::UNAUTHORIZED
         );
 
-        server.signal("-TERM");
+        server.signal(Signal::TERM);
         let log = server.wait(LONG).1;
         assert!(
             !log.contains(OPERATOR) && !log.contains(&chat) && !log.contains("NO AUTHENTICATION"),
@@ -255,12 +255,12 @@ fn a_node_without_a_majority_stops_honouring_tokens() {
     let list = format!("{}/v1/streams?consistency=eventual", ports.client(1));
     let status = |url: &str, token: &str| client().get(url).bearer_auth(token).send().unwrap().status();
     eventually("the token works", || status(&list, &token) == 200);
-    kill("-KILL", &process(&data, 3));
-    kill("-STOP", &process(&data, 2));
+    kill(Signal::KILL, process(&data, 3));
+    kill(Signal::STOP, process(&data, 2));
     std::thread::sleep(Duration::from_secs(4));
     let metrics = format!("{}/metrics", ports.admin(1));
     let alone = [status(&list, &token), status(&list, OPERATOR), status(&metrics, &token)];
-    kill("-CONT", &process(&data, 2));
+    kill(Signal::CONT, process(&data, 2));
     assert_eq!(alone, [503, 200, 200]);
     eventually("two of three are enough", || status(&list, &token) == 200);
 }
@@ -274,7 +274,7 @@ pub(crate) fn sign(secret: &[u8], claims: &str) -> String {
     let key: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
     let parts = [r#"{"alg":"HS256"}"#, claims];
     let message = parts.map(|part| BASE64.encode(part)).join(".");
-    let mut sign = Command::new("openssl");
+    let mut sign = command("openssl");
     sign.args([
         "dgst",
         "-sha256",
@@ -410,7 +410,7 @@ fn a_grant_like_a_pattern_is_noticed() {
     ];
     let refused = with_token(OPERATOR, &args).refused(2);
     assert!(refused.contains("write read:chat"), "{refused}");
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     let log = server.wait(LONG).1;
     assert!(log.contains("write read:chat"), "{log}");
 }

@@ -23,12 +23,16 @@ mod late;
 mod logins;
 mod many;
 mod maps;
+#[path = "../../../../tests/harness/node_ports.rs"]
+mod node_ports;
 mod openapi;
 mod orders;
 mod policy;
 #[path = "../../../../tests/harness/ports.rs"]
 mod ports;
 mod preconditions;
+#[path = "../../../../tests/harness/process.rs"]
+mod process;
 mod readme;
 mod secrets;
 mod serve;
@@ -37,3 +41,4 @@ mod support;
 mod tail;
 mod traces;
 mod typed;
+mod workspace;

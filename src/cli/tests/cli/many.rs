@@ -2,49 +2,35 @@
 
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::Command;
-use std::time::Instant;
 
-use crate::support::{Done, LONG, Running, Server, cluster, cluster_json, eventually, replicas_are_equal, run, weir};
+use rustix::process::Pid;
 
-/// Ports for three nodes, below the range from which the system assigns ports.
-pub(crate) struct Ports {
-    pub(crate) base: u16,
-    /// Bound as long as the ports are in use, so that no other test chooses them.
-    _claim: TcpListener,
-}
+use crate::support::{
+    Done, LONG, Running, Server, Signal, cluster, cluster_json, eventually, kill, replicas_are_equal, run, weir,
+};
 
-/// How many ports three nodes need, including the one before the base port and the claimed one.
-const SPAN: u16 = 30;
-const CLAIM: u16 = 5;
+/// The addresses of the nodes 1 to 3, as URLs where commands take those.
+pub(crate) struct Ports(crate::node_ports::Ports);
 
 impl Ports {
     pub(crate) fn choose() -> Self {
-        let deadline = Instant::now() + LONG;
-        loop {
-            assert!(Instant::now() < deadline, "no ports are free");
-            let base = 20_001 + fastrand::u16(..400) * SPAN;
-            let bind = |port: u16| TcpListener::bind(("127.0.0.1", port));
-            let Ok(claim) = bind(base + CLAIM) else { continue };
-            let all = [0, 10, 20]
-                .into_iter()
-                .flat_map(|node| [base + node - 1, base + node, base + node + 2]);
-            if all.map(bind).all(|bound| bound.is_ok()) {
-                return Self { base, _claim: claim };
-            }
-        }
+        Self(crate::node_ports::Ports::choose())
+    }
+
+    pub(crate) fn base(&self) -> u16 {
+        self.0.base()
     }
 
     pub(crate) fn client(&self, node: u16) -> String {
-        format!("http://127.0.0.1:{}", self.base + (node - 1) * 10)
+        format!("http://{}", self.0.client(usize::from(node) - 1))
     }
 
     pub(crate) fn admin(&self, node: u16) -> String {
-        format!("http://127.0.0.1:{}", self.base + (node - 1) * 10 + 2)
+        format!("http://{}", self.0.admin(usize::from(node) - 1))
     }
 
     pub(crate) fn peer(&self, node: u16) -> String {
-        format!("127.0.0.1:{}", self.base + (node - 1) * 10 - 1)
+        self.0.peer(usize::from(node) - 1)
     }
 }
 
@@ -55,49 +41,37 @@ pub(crate) fn three(ports: &Ports, dir: &Path, args: &[&str]) -> Running {
 
 /// As [`three`], with environment variables.
 pub(crate) fn three_with(ports: &Ports, dir: &Path, args: &[&str], variables: &[(&str, &str)]) -> Running {
-    let base = ports.base.to_string();
+    let base = ports.base().to_string();
     let mut command = weir(&["dev", "--nodes", "3", "--base-port", &base, "--data-dir"]);
     command.arg(dir).args(args).envs(variables.iter().copied());
     let nodes = Running::start(command);
     for node in 1..=3 {
-        for expected in [
-            format!("weir: listening on {}", ports.client(node)),
-            format!("weir: admin on {}", ports.admin(node)),
-        ] {
-            let line = nodes.out.recv_timeout(LONG * 2);
-            let line = line.unwrap_or_else(|_| panic!("not started: {:?}", nodes.err.try_iter().collect::<Vec<_>>()));
-            assert_eq!(line, expected);
-        }
+        let urls = nodes.urls().expect("the nodes start");
+        assert_eq!((urls.client, urls.admin), (ports.client(node), ports.admin(node)));
     }
     nodes
 }
 
 /// The process id of the node with this data directory.
-pub(crate) fn process(dir: &Path, node: u16) -> String {
+pub(crate) fn process(dir: &Path, node: u16) -> Pid {
     let lock = dir.join(format!("node-{node}/LOCK"));
-    std::fs::read_to_string(lock).unwrap().trim().to_owned()
-}
-
-pub(crate) fn kill(signal: &str, process: &str) {
-    crate::support::declare_signal(signal);
-    let status = Command::new("kill").args([signal, process]).status().unwrap();
-    assert!(status.success());
+    Pid::from_raw(std::fs::read_to_string(lock).unwrap().trim().parse().unwrap()).unwrap()
 }
 
 /// The fields of `/proc/PID/stat` from field 3 on, the state. They follow the process's name, which ends with a
 /// parenthesis.
-fn stat(process: &str) -> std::io::Result<String> {
-    let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
+fn stat(process: Pid) -> std::io::Result<String> {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", process.as_raw_nonzero()))?;
     Ok(stat.rsplit(')').next().unwrap().to_owned())
 }
 
 /// Whether a process runs. A zombie does not.
-fn is_there(process: &str) -> bool {
+fn is_there(process: Pid) -> bool {
     stat(process).is_ok_and(|stat| !stat.starts_with(" Z"))
 }
 
 /// The scheduling policy of a process: field 41.
-fn policy(process: &str) -> String {
+fn policy(process: Pid) -> String {
     let stat = stat(process).unwrap();
     stat.split_whitespace().nth(41 - 3).unwrap().to_owned()
 }
@@ -124,11 +98,11 @@ fn three_nodes_start_with_one_command_and_outlive_one_of_them() {
 
     const SCHED_BATCH: &str = "3";
     for node in 1..=3 {
-        assert_eq!(policy(&process(home.path(), node)), SCHED_BATCH);
+        assert_eq!(policy(process(home.path(), node)), SCHED_BATCH);
     }
 
     let second = process(home.path(), 2);
-    kill("-KILL", &second);
+    kill(Signal::KILL, second);
     nodes.until_it_says("weir: node 2 ended (signal: 9 (SIGKILL)); to start it again:");
     let command = nodes.err.recv_timeout(LONG).unwrap();
     assert!(command.starts_with("  weir serve "), "{command}");
@@ -142,7 +116,7 @@ fn three_nodes_start_with_one_command_and_outlive_one_of_them() {
     // The printed command restarts the node.
     let args: Vec<&str> = command.split_whitespace().skip(1).collect();
     let mut again = Running::start(weir(&args));
-    let first_line = again.out.recv_timeout(LONG * 2).unwrap();
+    let first_line = again.out().recv_timeout(LONG * 2).unwrap();
     assert_eq!(first_line, format!("weir: listening on {}", ports.client(2)));
     eventually("it is read", || {
         stream(&ports.client(2), &["read", "log"]).out == "written on on"
@@ -151,10 +125,10 @@ fn three_nodes_start_with_one_command_and_outlive_one_of_them() {
     replicas_are_equal(&ports.admin(1));
 
     let (first, third) = (process(home.path(), 1), process(home.path(), 3));
-    kill("-TERM", &nodes.id());
+    nodes.signal(Signal::TERM);
     assert_eq!(nodes.wait(), 0);
-    assert!(!is_there(&first) && !is_there(&third));
-    kill("-INT", &again.id());
+    assert!(!is_there(first) && !is_there(third));
+    again.signal(Signal::INT);
     assert_eq!(again.wait(), 0);
 }
 
@@ -163,9 +137,11 @@ fn the_nodes_end_with_the_process_that_started_them() {
     let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
     let mut nodes = three(&ports, home.path(), &[]);
     let processes = [1, 2, 3].map(|node| process(home.path(), node));
-    assert!(processes.iter().all(|process| is_there(process)));
+    assert!(processes.iter().all(|process| is_there(*process)));
     nodes.kill();
-    eventually("all nodes ended", || !processes.iter().any(|process| is_there(process)));
+    eventually("all nodes ended", || {
+        !processes.iter().any(|process| is_there(*process))
+    });
     // The cluster still has all its data.
     let nodes = three(&ports, home.path(), &[]);
     let status = cluster_json(&ports.admin(2), &["status", "--wait", "--json"]);
@@ -186,19 +162,21 @@ fn a_second_signal_ends_all_at_once() {
                 Expect: 100-continue\r\n\r\n";
     std::io::Write::write_all(&mut stuck, head.as_bytes()).unwrap();
     std::io::Read::read_exact(&mut stuck, &mut [0; 12]).unwrap();
-    kill("-TERM", &nodes.id());
+    nodes.signal(Signal::TERM);
     nodes.until_it_says("weir: SIGTERM: stopping all nodes");
     nodes.until_it_says("node-1 | ");
-    kill("-INT", &nodes.id());
+    nodes.signal(Signal::INT);
     assert_eq!(nodes.wait(), 130);
-    eventually("all nodes ended", || !processes.iter().any(|process| is_there(process)));
+    eventually("all nodes ended", || {
+        !processes.iter().any(|process| is_there(*process))
+    });
 }
 
 #[test]
 fn what_cannot_start_ends_all_and_says_why() {
     let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
-    let taken = TcpListener::bind(("127.0.0.1", ports.base + 10)).unwrap();
-    let base = ports.base.to_string();
+    let taken = TcpListener::bind(("127.0.0.1", ports.base() + 10)).unwrap();
+    let base = ports.base().to_string();
     let dir = home.path().to_str().unwrap();
     let dev = |more: &[&str]| run(&[&["dev", "--nodes", "3", "--base-port", &base, "--data-dir", dir], more].concat());
     let complaint = dev(&[]).refused(10);
@@ -239,7 +217,7 @@ fn streams_of_one_node_are_not_passed_over_by_several() {
         "--nodes",
         "3",
         "--base-port",
-        &ports.base.to_string(),
+        &ports.base().to_string(),
         "--data-dir",
         dir,
     ])

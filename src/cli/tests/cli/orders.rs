@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::many::{Ports, kill, process, three};
-use crate::support::{Server, cluster, cluster_json, eventually};
+use crate::many::{Ports, process, three};
+use crate::support::{Server, Signal, cluster, cluster_json, eventually, kill};
 
 fn groups(admin: &str) -> Vec<Value> {
     cluster_json(admin, &["groups", "--json"])["groups"]
@@ -105,7 +105,7 @@ fn nodes_are_replaced_and_decommissioned_and_removed() {
         "node 2 may be removed: stop it, then run `weir cluster remove 2`\n"
     );
     assert!(groups(&first).iter().all(|group| !nodes_of(group).contains(&2)));
-    kill("-TERM", &process(&dir, 2));
+    kill(Signal::TERM, process(&dir, 2));
     nodes.until_it_says("weir: node 2 ended (exit status: 0)");
     cluster(&first, &["remove", "2"]).ok();
     eventually("node 2 is removed", || state(&fourth.admin, 2) == "removed");
@@ -122,7 +122,7 @@ fn nodes_are_replaced_and_decommissioned_and_removed() {
         said,
         "node 3 may be removed: stop it, then run `weir cluster remove 3`\n"
     );
-    kill("-KILL", &process(&dir, 3));
+    kill(Signal::KILL, process(&dir, 3));
     cluster(&fifth.admin, &["remove", "3"]).ok();
     waiting(&fifth.admin, &["status"]);
     for group in groups(&first) {

@@ -1,9 +1,9 @@
 //! Runs the README's first commands unchanged.
 
 use std::os::unix::fs::symlink;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use crate::support::{ANY, BINARY, Done, LONG, Server, clean};
+use crate::support::{ANY, BINARY, Done, LONG, Server, Signal, command, require};
 
 /// The code blocks in the README up to the first stream.
 fn blocks() -> Vec<&'static str> {
@@ -18,6 +18,7 @@ fn its_first_commands_do_what_it_says() {
     let [start, curl, client] = blocks()[..] else {
         panic!("README.md has other blocks: {:?}", blocks())
     };
+    require(&["curl"]);
     let home = tempfile::tempdir().unwrap();
     let built = home.path().join("target/local");
     std::fs::create_dir_all(&built).unwrap();
@@ -25,7 +26,7 @@ fn its_first_commands_do_what_it_says() {
     // An error response must end the script.
     std::fs::write(home.path().join(".curlrc"), "fail-with-body\nsilent\nshow-error\n").unwrap();
     let shell = |script: &str| {
-        let mut command = clean(Command::new("bash"));
+        let mut command = command("bash");
         command.args(["-euc", script]).current_dir(home.path());
         command.env("CURL_HOME", home.path());
         command
@@ -60,6 +61,6 @@ fn its_first_commands_do_what_it_says() {
             .unwrap_or_else(|| panic!("{printed}\nlacks {expected}"))
             .1;
     }
-    server.signal("-INT");
+    server.signal(Signal::INT);
     assert_eq!(server.wait(LONG).0.code(), Some(0));
 }

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::alarms::{Injected, declare};
 use crate::logins::{OPERATOR, client, get, sign};
-use crate::support::{LONG, Server, eventually, run};
+use crate::support::{LONG, Server, Signal, eventually, run};
 
 const READER: &str = r#"{"exp":253402300000,"weir":"read:/"}"#;
 
@@ -28,7 +28,7 @@ fn start(dir: &Path, flags: &[&str]) -> Server {
 }
 
 fn log_of(mut server: Server) -> String {
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     server.wait(LONG).1
 }
 

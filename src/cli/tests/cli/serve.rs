@@ -1,6 +1,6 @@
 //! `weir serve` before the node belongs to a cluster.
 
-use crate::support::{ANY, LONG, Running, Server, eventually, get, own_address, run, weir};
+use crate::support::{ANY, LONG, Running, Server, Signal, eventually, get, own_address, run, weir};
 
 #[test]
 fn a_wildcard_is_not_advertised() {
@@ -43,7 +43,7 @@ fn a_node_that_waits_for_others_is_alive_and_not_ready_and_ends_when_asked() {
         // This simulates the end of the parent process.
         node.stdin = None;
         assert_eq!(node.wait(), 0);
-        eventually("nothing was said on stdout", || node.out.recv_timeout(LONG).is_err());
+        eventually("nothing was said on stdout", || node.out().recv_timeout(LONG).is_err());
     }
 }
 
@@ -88,7 +88,7 @@ fn a_number_of_groups_that_cannot_take_effect_is_warned_of() {
     let home = tempfile::tempdir().unwrap();
     for (groups, is_warned) in [("2", false), ("32", true)] {
         let mut server = Server::serve(home.path(), &["--groups", groups]);
-        server.signal("-TERM");
+        server.signal(Signal::TERM);
         let (_, log) = server.wait(crate::support::LONG);
         assert_eq!(log.contains("the setting `groups` is ignored"), is_warned, "{log}");
     }

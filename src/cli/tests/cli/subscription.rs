@@ -9,7 +9,7 @@ use std::thread;
 use serde_json::Value;
 use tokio_rustls::rustls::{self, ServerConfig, ServerConnection, StreamOwned};
 
-use crate::support::{ANY, Done, LONG, Running, Server, eventually, get, weir};
+use crate::support::{ANY, Done, LONG, Running, Server, Signal, eventually, get, weir};
 
 fn command(server: &Server, args: &[&str]) -> Command {
     let mut command = weir(&["subscription", "--url", &server.url]);
@@ -151,12 +151,12 @@ fn tail_works_from_wake_to_wake_and_leaves_no_lease() {
     run(&server, &create).ok();
     write(&server, "in/1", "before\n");
     let mut tail = Running::start(command(&server, &["tail", "s"]));
-    assert_eq!(tail.out.recv_timeout(LONG).unwrap(), "before");
+    assert_eq!(tail.out().recv_timeout(LONG).unwrap(), "before");
     assert_eq!(tail.err.recv_timeout(LONG).unwrap(), "==> in/1 <==");
     for round in 0..5 {
         let (stream, line) = (format!("in/{round}"), format!("line {round}"));
         write(&server, &stream, &format!("{line}\n"));
-        assert_eq!(tail.out.recv_timeout(LONG).unwrap(), line);
+        assert_eq!(tail.out().recv_timeout(LONG).unwrap(), line);
     }
     eventually("all of it is acknowledged", || {
         let shown = json(&server, &["show", "s"]);
@@ -166,10 +166,9 @@ fn tail_works_from_wake_to_wake_and_leaves_no_lease() {
             .iter()
             .all(|stream| stream["pending_bytes"] == 0)
     });
-    let stopped = Command::new("kill").args(["-INT", &tail.id()]).status().unwrap();
-    assert!(stopped.success());
+    tail.signal(Signal::INT);
     assert_eq!(tail.wait(), 0);
-    assert!(tail.out.recv().is_err(), "it has printed something twice");
+    assert!(tail.out().recv().is_err(), "it has printed something twice");
     write(&server, "in/new", "more");
     run(&server, &["claim", "s"]).ok();
 }

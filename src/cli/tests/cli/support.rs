@@ -1,20 +1,24 @@
 //! Runs the binary, as a server or for one command.
 
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, ExitStatus, Output, Stdio};
+use std::process::{ChildStderr, Command, ExitStatus, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::Receiver;
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use rustix::process::{Pid, kill_process};
 use tempfile::TempDir;
 
 use crate::alarms::{Injected, Log};
 use crate::ports::port;
+pub(crate) use crate::process::{BINARY, Signal, command, eventually, require};
+use crate::process::{PATIENCE, Process, lines, program};
 
 /// Timeout for operations that should take a moment.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
@@ -27,26 +31,10 @@ pub(crate) fn own_address() -> String {
     format!("127.0.0.1:{}", port())
 }
 
-/// Timeout for operations that need elections, snapshots or restarts, on a busy machine.
-const VERY_LONG: Duration = Duration::from_secs(120);
-
-pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_weir");
-
-/// The binary, without the variables of the tests' own environment.
+/// The binary with these arguments.
 pub(crate) fn weir(args: &[&str]) -> Command {
-    let mut command = Command::new(BINARY);
+    let mut command = program();
     command.args(args);
-    clean(command)
-}
-
-pub(crate) fn clean(mut command: Command) -> Command {
-    command.stdin(Stdio::null());
-    for (name, _) in std::env::vars_os() {
-        let text = name.to_string_lossy().to_ascii_lowercase();
-        if text.starts_with("weir_") || text.starts_with("otel_") || text.ends_with("_proxy") {
-            command.env_remove(name);
-        }
-    }
     command
 }
 
@@ -92,8 +80,9 @@ pub(crate) fn run(args: &[&str]) -> Done {
 
 /// Runs a command on a pseudo-terminal, where `answer` is typed. Both of its outputs end up in `out`.
 pub(crate) fn on_terminal(answer: &str, args: &str) -> Done {
+    require(&["script"]);
     let script = format!("echo {answer} | script --quiet --return --command '\"$BINARY\" {args}' /dev/null");
-    let mut shell = clean(Command::new("sh"));
+    let mut shell = command("sh");
     shell
         .args(["-c", &script])
         .env("BINARY", BINARY)
@@ -123,18 +112,9 @@ pub(crate) fn replicas_are_equal(admin: &str) {
     });
 }
 
-/// Waits until the condition holds.
-pub(crate) fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + VERY_LONG;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not within {VERY_LONG:?}: {what}");
-        thread::sleep(Duration::from_millis(50));
-    }
-}
-
 /// A running server on ports that the system chose.
 pub(crate) struct Server {
-    child: Child,
+    process: Process,
     pub(crate) url: String,
     pub(crate) admin: String,
     dir: PathBuf,
@@ -186,19 +166,17 @@ impl Server {
 
     /// Starts a server with this data directory, after a shell has run `limits`, such as `ulimit` commands.
     pub(crate) fn start_limited(dir: &Path, limits: &str) -> Self {
-        let mut command = Command::new("sh");
+        let mut command = command("sh");
         command.args(["-c", &format!("{limits}; exec \"$0\" \"$@\""), BINARY]);
         command.args(["dev", "--listen", ANY, "--admin-listen", ANY, "--peer-listen", ANY]);
         command.arg("--data-dir");
         command.arg(dir);
-        Self::spawn_command(clean(command), dir).when_ready()
+        Self::spawn_command(command, dir).when_ready()
     }
 
     pub(crate) fn spawn_command(mut command: Command, dir: &Path) -> Self {
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().unwrap();
-        let mut stdout = BufReader::new(child.stdout.take().unwrap());
-        let stderr = child.stderr.take().unwrap();
+        let mut process = Process::start(&mut command, Stdio::piped());
+        let stderr = process.take_stderr();
         let log_is_read = Arc::new(AtomicBool::new(true));
         let alarms = Log::anonymous();
         // Reads the log constantly, so that the server never blocks on a full pipe.
@@ -206,15 +184,17 @@ impl Server {
             let (log_is_read, copy) = (Arc::clone(&log_is_read), alarms.writer());
             thread::spawn(move || read_log(stderr, &log_is_read, copy))
         };
-        let (url, admin) = match (announced(&mut stdout, "listening"), announced(&mut stdout, "admin")) {
-            (Some(url), Some(admin)) => (url, admin),
-            _ => panic!("the server did not start: {}", log.join().unwrap()),
+        let urls = match process.urls() {
+            Ok(urls) => urls,
+            Err(problem) => {
+                process.kill();
+                panic!("the server did not start: {problem}\n{}", log.join().unwrap());
+            }
         };
-        thread::spawn(move || std::io::copy(&mut stdout, &mut std::io::sink()));
         Self {
-            child,
-            url,
-            admin,
+            process,
+            url: urls.client,
+            admin: urls.admin,
             dir: dir.to_owned(),
             _home: None,
             log: Some(log),
@@ -274,25 +254,15 @@ impl Server {
         get(&self.admin, path).unwrap()
     }
 
-    pub(crate) fn signal(&self, signal: &str) {
+    pub(crate) fn signal(&self, signal: Signal) {
         declare_signal(signal);
-        let status = Command::new("kill")
-            .args([signal, &self.child.id().to_string()])
-            .status()
-            .unwrap();
-        assert!(status.success());
+        self.process.signal(signal);
     }
 
     /// Waits until the process ends, for at most `bound`.
     pub(crate) fn wait(&mut self, bound: Duration) -> (ExitStatus, String) {
-        let deadline = Instant::now() + bound;
-        let status = loop {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                break status;
-            }
-            assert!(Instant::now() < deadline, "the server is still there after {bound:?}");
-            thread::sleep(Duration::from_millis(10));
-        };
+        let status = self.process.wait_at_most(bound);
+        let status = status.unwrap_or_else(|| panic!("the server is still there after {bound:?}"));
         let log = self.log.take().map(|log| log.join().unwrap());
         (status, log.unwrap_or_default())
     }
@@ -304,31 +274,35 @@ impl Server {
 
     pub(crate) fn kill(&mut self) {
         self.alarms.declare(Injected::Fault);
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
+        self.process.kill();
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        end_node(&mut self.child, &self.alarms);
+        end_node(&mut self.process, &self.alarms);
     }
 }
 
+/// Sends a signal to a process that another one has started.
+pub(crate) fn kill(signal: Signal, pid: Pid) {
+    declare_signal(signal);
+    kill_process(pid, signal).unwrap();
+}
+
 /// Declares a fault unless the signal asks for a graceful shutdown or a reload.
-pub(crate) fn declare_signal(signal: &str) {
-    if !["-TERM", "-INT", "-HUP"].contains(&signal) {
+fn declare_signal(signal: Signal) {
+    if ![Signal::TERM, Signal::INT, Signal::HUP].contains(&signal) {
         crate::alarms::declare(Injected::Fault);
     }
 }
 
 /// Kills a node, unless it has ended already. For the test's other nodes that is a fault.
-fn end_node(child: &mut Child, log: &Log) {
-    if log.close() && child.try_wait().is_ok_and(|status| status.is_none()) {
+fn end_node(process: &mut Process, log: &Log) {
+    if log.close() && process.is_running() {
         log.declare(Injected::Fault);
     }
-    let _ = child.kill();
-    let _ = child.wait();
+    process.kill();
 }
 
 /// Reads the log, until it ends or `is_wanted` is false.
@@ -345,17 +319,6 @@ fn read_log(mut stderr: ChildStderr, is_wanted: &AtomicBool, mut copy: File) -> 
         }
     }
     String::from_utf8(log).unwrap()
-}
-
-fn announced(stdout: &mut BufReader<ChildStdout>, what: &str) -> Option<String> {
-    let mut line = String::new();
-    stdout.read_line(&mut line).unwrap();
-    let url = line
-        .trim_end()
-        .strip_prefix("weir: ")?
-        .strip_prefix(what)?
-        .strip_prefix(" on ")?;
-    Some(url.to_owned())
 }
 
 /// Sends a minimal GET, for ports that no client of this program uses.
@@ -376,9 +339,7 @@ pub(crate) fn get(url: &str, path: &str) -> Option<(u16, String)> {
 
 /// A running command, with its output line by line.
 pub(crate) struct Running {
-    child: Child,
-    pub(crate) stdin: Option<ChildStdin>,
-    pub(crate) out: Receiver<String>,
+    process: Process,
     pub(crate) err: Receiver<String>,
     /// Present if the command runs nodes.
     alarms: Option<Log>,
@@ -386,19 +347,11 @@ pub(crate) struct Running {
 
 impl Running {
     pub(crate) fn start(mut command: Command) -> Self {
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut process = Process::start(&mut command, Stdio::piped());
         let is_node = command.get_args().any(|word| word == "dev" || word == "serve");
         let alarms = is_node.then(Log::anonymous);
-        let out = lines(child.stdout.take().unwrap(), None);
-        let err = lines(child.stderr.take().unwrap(), alarms.as_ref().map(Log::writer));
-        let stdin = child.stdin.take();
-        Self {
-            child,
-            stdin,
-            out,
-            err,
-            alarms,
-        }
+        let err = lines(process.take_stderr(), alarms.as_ref().map(Log::writer));
+        Self { process, err, alarms }
     }
 
     /// Waits for a line on stderr that contains `part`.
@@ -406,58 +359,43 @@ impl Running {
         while !self.err.recv_timeout(LONG).unwrap().contains(part) {}
     }
 
-    /// Its process id.
-    pub(crate) fn id(&self) -> String {
-        self.child.id().to_string()
-    }
-
     /// Kills the process.
     pub(crate) fn kill(&mut self) {
         self.alarms.iter().for_each(|log| log.declare(Injected::Fault));
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
+        self.process.kill();
     }
 
     pub(crate) fn wait(&mut self) -> i32 {
-        let deadline = Instant::now() + VERY_LONG;
-        loop {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                return status.code().unwrap();
-            }
-            assert!(Instant::now() < deadline, "the command is still there");
-            thread::sleep(Duration::from_millis(10));
-        }
+        let status = self.process.wait_at_most(PATIENCE);
+        status.expect("the command ends").code().unwrap()
+    }
+}
+
+impl Deref for Running {
+    type Target = Process;
+
+    fn deref(&self) -> &Process {
+        &self.process
+    }
+}
+
+impl DerefMut for Running {
+    fn deref_mut(&mut self) -> &mut Process {
+        &mut self.process
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
         if let Some(log) = &self.alarms {
-            end_node(&mut self.child, log);
+            end_node(&mut self.process, log);
         }
-        // The process may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.process.kill();
         if thread::panicking() {
             // Unread output may explain the failure.
-            let said = self.out.try_iter().chain(self.err.try_iter());
+            let out = self.out();
+            let said = out.try_iter().chain(self.err.try_iter());
             said.for_each(|line| eprintln!("{line}"));
         }
     }
-}
-
-fn lines(from: impl std::io::Read + Send + 'static, copy: Option<File>) -> Receiver<String> {
-    let (sender, receiver) = channel();
-    thread::spawn(move || {
-        for line in BufReader::new(from).lines() {
-            let line = line.unwrap();
-            if let Some(mut copy) = copy.as_ref() {
-                writeln!(copy, "{line}").unwrap();
-            }
-            if sender.send(line).is_err() {
-                return;
-            }
-        }
-    });
-    receiver
 }

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::thread;
 use std::time::Duration;
 
-use crate::support::{Done, LONG, Running, Server, eventually};
+use crate::support::{Done, LONG, Running, Server, Signal, eventually};
 
 #[test]
 fn tail_shows_the_last_lines() {
@@ -29,11 +29,11 @@ fn following_ends_with_the_stream() {
         .stream(&["create", "log", "--content-type", "text/plain", "--data", "old\n"])
         .ok();
     let mut tail = Running::start(server.command(&["tail", "-f", "log"]));
-    assert_eq!(tail.out.recv_timeout(LONG).unwrap(), "old");
+    assert_eq!(tail.out().recv_timeout(LONG).unwrap(), "old");
     server.stream(&["append", "log", "new\n"]).ok();
-    assert_eq!(tail.out.recv_timeout(LONG).unwrap(), "new");
+    assert_eq!(tail.out().recv_timeout(LONG).unwrap(), "new");
     server.stream(&["append", "log", "last\n", "--close"]).ok();
-    assert_eq!(tail.out.recv_timeout(LONG).unwrap(), "last");
+    assert_eq!(tail.out().recv_timeout(LONG).unwrap(), "last");
     assert_eq!(tail.wait(), 0);
     assert!(tail.err.recv().is_err(), "it complained");
 }
@@ -83,9 +83,9 @@ fn following_survives_restarts_and_shows_every_line_once() {
                     .ok();
             }
             // Checks only the first line, as some others may arrive only after the restart.
-            assert_eq!(tail.out.recv_timeout(LONG).unwrap(), (round * 5).to_string());
+            assert_eq!(tail.out().recv_timeout(LONG).unwrap(), (round * 5).to_string());
             if round == 1 {
-                server.signal("-TERM");
+                server.signal(Signal::TERM);
                 assert!(server.wait(LONG).0.success());
             } else {
                 server.kill();
@@ -94,12 +94,12 @@ fn following_survives_restarts_and_shows_every_line_once() {
             server = server.start_again(&args);
             tail.until_it_says("reconnected, resuming at ");
             for number in 1..5 {
-                assert_eq!(tail.out.recv_timeout(LONG).unwrap(), (round * 5 + number).to_string());
+                assert_eq!(tail.out().recv_timeout(LONG).unwrap(), (round * 5 + number).to_string());
             }
         }
         server.stream(&["close", "log"]).ok();
         assert_eq!(tail.wait(), 0);
-        assert!(tail.out.recv().is_err(), "it printed more than was appended");
+        assert!(tail.out().recv().is_err(), "it printed more than was appended");
         assert!(tail.err.recv().is_err(), "it complained without a cause");
     }
 }
@@ -115,12 +115,12 @@ fn an_append_waits_for_the_server_to_come_back() {
     let mut input = append.stdin.take().unwrap();
     input.write_all(b"one\n").unwrap();
     let mut tail = Running::start(server.command(&["tail", "-f", "log"]));
-    assert_eq!(tail.out.recv_timeout(LONG).unwrap(), "one");
+    assert_eq!(tail.out().recv_timeout(LONG).unwrap(), "one");
     server.kill();
     input.write_all(b"two\n").unwrap();
     append.until_it_says("retrying in");
     let server = server.start_again(&[]);
-    assert_eq!(tail.out.recv_timeout(LONG).unwrap(), "two");
+    assert_eq!(tail.out().recv_timeout(LONG).unwrap(), "two");
     drop(input);
     assert_eq!(append.wait(), 0);
     assert_eq!(server.stream(&["read", "log"]).ok(), "one\ntwo\n");

@@ -17,13 +17,13 @@ use tokio::runtime::Runtime;
 use crate::http::{header, send, succeed};
 use crate::logins::{client, create, token_file};
 use crate::many::{Ports, three_with};
-use crate::support::{ANY, LONG, Server, eventually, weir};
+use crate::support::{ANY, LONG, Server, Signal, eventually, weir};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const PARENT: &str = "b7ad6b7169203331";
 
 fn log_of(mut server: Server) -> String {
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     let (status, log) = server.wait(LONG);
     assert!(status.success(), "{log}");
     log

@@ -1,0 +1,21 @@
+//! A plain `cargo test` tests only this package. Its last test says how to run the others.
+
+use std::io::Write as _;
+
+const COMMANDS: [(&str, &str); 2] = [
+    ("cargo test --workspace", "all tests that need only Rust"),
+    ("tests/run", "all tests"),
+];
+
+#[test]
+fn the_commands_for_more_tests_are_the_documented_ones() {
+    let guide = include_str!("../../../../.github/CONTRIBUTING.md");
+    let mut hint = "\nThese are the tests of the package `weir`. For more:\n".to_owned();
+    for (command, what) in COMMANDS {
+        let documents = |line: &str| line.starts_with(command) && line.contains(what);
+        assert!(guide.lines().any(documents), "{command}");
+        hint += &format!("    {command:24}{what}\n");
+    }
+    // Unlike `println!`, this is shown although the test passes.
+    writeln!(std::io::stdout(), "{hint}").unwrap();
+}
