@@ -1,5 +1,6 @@
 //! Runs the profile `ci`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -27,12 +28,15 @@ fn all_runs_of_the_profile_ci_are_valid() {
     let output = command.output().unwrap();
     let took = started.elapsed();
     let said = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-    // The test prints what was skipped, though it passes.
-    let is_told = |line: &&str| line.contains("no namespaces") || line.contains("skipped");
-    let table = said[0].rsplit_once("\n\n").map_or("", |(_, table)| table);
-    for line in said[1].lines().filter(is_told).chain(table.lines()) {
-        announce(line);
+    let skipped = said[1].lines().filter_map(|line| line.strip_prefix("jepsen: skipped "));
+    for fault in skipped.collect::<BTreeSet<_>>() {
+        announce(&format!("SKIPPED: {fault}"));
     }
+    if said[1].contains("no namespaces") {
+        announce("SKIPPED: namespaces, so the nodes ran on loopback");
+    }
+    let table = said[0].rsplit_once("\n\n").map_or("", |(_, table)| table);
+    table.lines().for_each(announce);
     assert!(
         output.status.success(),
         "{}: {}\n{}\nreports: {}",

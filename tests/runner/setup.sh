@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # Installs the programs that tests and lints need: system packages by apt, the others into the target directory.
 # The tests install their npm and PyPI packages themselves (tests/harness/packages.rs).
+# A program that cannot be installed is no error here: the tests that need it are listed as skipped.
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # Debian leaves sbin, with nginx and mkfs.ext4, out of ordinary users' PATH.
@@ -16,8 +17,8 @@ fail() {
     exit 1
 }
 
-install_system_packages() {
-    local packages=() as_root=()
+missing_system_packages() {
+    local packages=()
     { has cc && has make; } || packages+=(build-essential)
     has chromium || has chromium-browser || has google-chrome || packages+=(chromium)
     has curl || packages+=(ca-certificates curl)
@@ -29,27 +30,32 @@ install_system_packages() {
     has ip || packages+=(iproute2)
     has mkfs.ext4 || packages+=(e2fsprogs)
     has nginx || packages+=(nginx-light)
-    { has node && has npm; } || packages+=(nodejs npm)
+    has openssl || packages+=(openssl)
     python3 -c 'import ensurepip, venv' 2>/dev/null || packages+=(python3 python3-venv)
     has script || packages+=(bsdutils)
     has unshare || packages+=(util-linux)
-    ((${#packages[@]})) || return 0
-
-    has apt-get || fail "install your system's equivalents of these Debian packages: ${packages[*]}"
-    if ((EUID != 0)); then
-        has sudo || fail "sudo is missing, so run this as root first: apt-get install ${packages[*]}"
-        as_root=(sudo)
-    fi
-    echo "installing ${packages[*]}"
-    "${as_root[@]}" apt-get update -qq
-    "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${packages[@]}"
+    echo "${packages[*]}"
 }
+
+install_system_packages() {
+    local as_root=()
+    if ((EUID != 0)); then
+        as_root=(sudo)
+        # Without a terminal, nobody could type a password.
+        [ -t 0 ] && [ -t 1 ] || as_root+=(--non-interactive)
+        has sudo || return
+    fi
+    has apt-get && "${as_root[@]}" apt-get update -qq &&
+        "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@"
+}
+
+is_installed() { [ -e "$target/tools/$1-$3/.installed" ]; }
 
 # install_tool PROGRAM PACKAGE VERSION URL: puts a pinned program on PATH. It is conda-forge's PACKAGE if micromamba is
 # installed, and otherwise its makers' release at URL, in which @ stands for the version.
 install_tool() {
     local prefix=$target/tools/$1-$3 url=${4//@/$3}
-    if [ ! -e "$prefix/.installed" ]; then
+    if ! is_installed "$@"; then
         echo "installing $1 $3"
         rm -rf "$prefix"
         if has micromamba; then
@@ -58,9 +64,8 @@ install_tool() {
             mkdir -p "$prefix"
             curl -fsSL "$url" | tar -C "$prefix" --no-same-owner -xz
         else
-            curl -fsSL --create-dirs -o "$prefix/$1" "$url"
-            chmod +x "$prefix/$1"
-        fi
+            curl -fsSL --create-dirs -o "$prefix/$1" "$url" && chmod +x "$prefix/$1"
+        fi || return
         touch "$prefix/.installed"
     fi
     local directory
@@ -70,14 +75,32 @@ install_tool() {
 
 set_up_tests() {
     has cargo || fail "install Rust 1.90 or later first: https://rustup.rs"
-    install_system_packages
-    python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || fail "the tests need Python 3.11 or later"
+    local packages tool words missing=() tools=(
+        "helm kubernetes-helm 4.2.0 https://get.helm.sh/helm-v@-linux-$go_arch.tar.gz"
+        "kubectl kubernetes-client 1.34.3 https://dl.k8s.io/release/v@/bin/linux/$go_arch/kubectl"
+        "docker-compose docker-compose 5.5.1 https://github.com/docker/compose/releases/download/v@/docker-compose-linux-$machine"
+    )
     # Debian 12 and Ubuntu 24.04 have Node.js 18.
-    if ! printf 'v20.19\n%s\n' "$(node --version)" | sort --version-sort --check=quiet; then
-        install_tool node nodejs 20.20.2 "https://nodejs.org/dist/v@/node-v@-linux-${go_arch/amd64/x64}.tar.gz"
+    if ! { has npm && printf 'v20.19\n%s\n' "$(node --version)" | sort --version-sort --check=quiet; }; then
+        tools+=("node nodejs 20.20.2 https://nodejs.org/dist/v@/node-v@-linux-${go_arch/amd64/x64}.tar.gz")
     fi
-    install_tool helm kubernetes-helm 4.2.0 "https://get.helm.sh/helm-v@-linux-$go_arch.tar.gz"
-    install_tool kubectl kubernetes-client 1.34.3 "https://dl.k8s.io/release/v@/bin/linux/$go_arch/kubectl"
-    install_tool docker-compose docker-compose 5.5.1 \
-        "https://github.com/docker/compose/releases/download/v@/docker-compose-linux-$machine"
+    for tool in "${tools[@]}"; do
+        read -ra words <<<"$tool"
+        is_installed "${words[@]}" || missing+=("${words[0]}-${words[2]}")
+    done
+    read -ra packages <<<"$(missing_system_packages)"
+
+    echo "== to be installed"
+    echo "system packages, with apt as root: ${packages[*]:-none}"
+    echo "tools, into $target/tools: ${missing[*]:-none}"
+    echo "pinned npm and PyPI packages, into $target/tmp: when a test first needs them"
+    if ((${#packages[@]})) && ! install_system_packages "${packages[@]}"; then
+        echo "warning: cannot install the Debian packages ${packages[*]}; tests that need them will be skipped" >&2
+    fi
+    for tool in "${tools[@]}"; do
+        read -ra words <<<"$tool"
+        install_tool "${words[@]}" || echo "warning: cannot install ${words[0]}; tests that need it will be skipped" >&2
+    done
+    has cc || fail "the build needs a C compiler"
+    python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || fail "the tests need Python 3.11 or later"
 }

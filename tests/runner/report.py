@@ -1,0 +1,69 @@
+"""Prints progress and the summary, and keeps each test's output and time."""
+
+import time
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from pathlib import Path
+
+from jobs import Result
+
+# A test that passes gets a line only if there was none for so long.
+PROGRESS_SECONDS = 5
+SLOWEST = 15
+
+
+def times(results: Iterable[Result], name: str) -> str:
+    seconds, cpu_seconds = map(sum, zip(*((each.seconds, each.cpu_seconds) for each in results), strict=True))
+    return f"{seconds:7.1f} s {cpu_seconds:7.1f} s CPU  {name}"
+
+
+class Report:
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._started = time.monotonic()
+        self._printed = 0.0
+        self._results: list[Result] = []
+
+    def begin(self, built: Result, total: int) -> None:
+        self._built, self._total = built, total
+        self._directory.mkdir(parents=True, exist_ok=True)
+        for name in ("output.log", "times.txt"):
+            (self._directory / name).write_text("")
+        print(f"== running {total} tests", flush=True)
+
+    def add(self, result: Result) -> None:
+        self._results.append(result)
+        line = f"{result.verdict:7} {times([result], result.job.name)}"
+        for name, text in ("output.log", f"== {line}\n{result.output}"), ("times.txt", line):
+            with (self._directory / name).open("a") as file:
+                print(text, file=file)
+        now = time.monotonic() - self._started
+        if result.verdict != "ok" or now - self._printed >= PROGRESS_SECONDS:
+            self._printed = now
+            print(f"[{now // 60:2.0f}:{int(now % 60):02} {len(self._results):4}/{self._total}] {line}", flush=True)
+        if result.verdict == "FAILED":
+            print(result.output, flush=True)
+
+    def end(self, no_skips: bool) -> bool:
+        """Prints the summary. Returns whether the run has passed."""
+        binaries = defaultdict(list)
+        for result in [self._built, *self._results]:
+            binaries[result.job.binary].append(result)
+        print("\n== sums by binary")
+        for name, results in sorted(binaries.items(), key=lambda item: sum(each.cpu_seconds for each in item[1])):
+            print(times(results, name))
+        print(times([self._built, *self._results], "in all"))
+        print(f"\n== most CPU time; {self._directory} has the time and output of every test")
+        for result in sorted(self._results, key=lambda each: each.cpu_seconds)[-SLOWEST:]:
+            print(times([result], result.job.name))
+        print(f"\n== summary, after {time.monotonic() - self._started:.0f} s")
+        for verdict in ("skipped", "FAILED"):
+            for result in self._results:
+                if result.verdict == verdict:
+                    print(f"{verdict} {result.job.name}", *result.skips, sep="\n    ")
+        count = Counter(result.verdict for result in self._results)
+        print(f"{count['ok']} passed, {count['FAILED']} failed, {count['skipped']} skipped")
+        is_incomplete = no_skips and count["skipped"] > 0
+        if is_incomplete:
+            print("error: no test may be skipped in this run")
+        return not (count["FAILED"] or is_incomplete)

@@ -1,0 +1,51 @@
+"""Tests the runner on shell scripts: `python3 -B -m unittest discover tests/runner`."""
+
+import contextlib
+import io
+import os
+import signal
+import tempfile
+import unittest
+from pathlib import Path
+from unittest import mock
+
+from jobs import Job, Result, Runner
+from report import Report
+
+PASS = "echo 'test result: ok. 1 passed'"
+
+
+def run(script: str) -> Result:
+    results: list[Result] = []
+    Runner(results.append).run(Job("binary", "test", ["sh", "-c", script], Path.cwd()))
+    return results[0]
+
+
+def passes(script: str, no_skips: bool) -> bool:
+    with tempfile.TemporaryDirectory() as directory, contextlib.redirect_stdout(io.StringIO()):
+        report = Report(Path(directory))
+        report.begin(run(PASS), 1)
+        report.add(run(script))
+        return report.end(no_skips)
+
+
+class Tests(unittest.TestCase):
+    def test_only_a_test_that_ran_passes_and_a_skip_hides_no_failure(self) -> None:
+        for script, verdict in [
+            (PASS, "ok"),
+            ("true", "FAILED"),
+            (f"{PASS}; exit 101", "FAILED"),
+            (f"echo 'disk: SKIPPED: needs root'; {PASS}", "skipped"),
+            ("echo 'disk: SKIPPED: needs root'; exit 101", "FAILED"),
+            ("echo 'missing prerequisite: nginx'; exit 101", "skipped"),
+        ]:
+            self.assertEqual(run(script).verdict, verdict, script)
+            self.assertEqual(passes(script, no_skips=False), verdict != "FAILED", script)
+            self.assertEqual(passes(script, no_skips=True), verdict == "ok", script)
+
+    def test_the_callers_shell_passes_nothing_on(self) -> None:
+        signal.signal(signal.SIGHUP, signal.SIG_IGN)
+        os.umask(0o077)
+        with mock.patch.dict(os.environ, WEIR_AUTH="on", WEIR_TESTS="release"):
+            result = run('echo "$(umask) $WEIR_AUTH $WEIR_TESTS"; kill -HUP $$')
+        self.assertEqual((result.output, result.code), ("0022  release\n", -signal.SIGHUP))
