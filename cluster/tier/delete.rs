@@ -84,24 +84,26 @@ impl GroupTier {
     /// Those of the `dead` objects from which a block has moved to one that may be missing or damaged. Blocks that are recorded
     /// as lost are taken from them now.
     async fn last_copies(&self, dead: &[ObjectId], bucket: &BucketState) -> Result<Vec<ObjectId>, TierError> {
-        let mut doubted = BTreeSet::from_iter(bucket.suspects.iter().copied());
+        let mut missing = BTreeSet::new();
         if self.has_bucket_state() && !self.tier.compared.lock().contains(&self.id()) {
-            let missing = self.unlisted().await?;
+            missing.extend(self.unlisted().await?);
             self.tier
                 .compared
                 .lock()
                 .extend(missing.is_empty().then_some(self.id()));
-            doubted.extend(missing);
         }
         if bucket.lost_bytes > 0 {
             self.salvage_lost(Catalog::of(dead.to_vec())).await?;
         }
-        let dead = if doubted.is_empty() { Vec::new() } else { dead.to_vec() };
+        if missing.is_empty() && bucket.suspects.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (dead, bucket) = (dead.to_vec(), bucket.clone());
         let last_copies = self.group.read_store(move |store| {
             let mut last_copies = Vec::new();
             for id in dead {
-                let is_needed =
-                    (tier::published_with(store, id)?.iter()).any(|extent| doubted.contains(&extent.object));
+                let is_needed = (tier::published_with(store, id)?.iter())
+                    .any(|extent| missing.contains(&extent.object) || bucket.doubts(extent.object));
                 last_copies.extend(is_needed.then_some(id));
             }
             Ok(last_copies)

@@ -116,7 +116,7 @@ impl GroupTier {
             let scan = || {
                 let after = after.clone();
                 self.group
-                    .read_replica_store(move |store| store.scan_cuts(after.as_ref()))
+                    .read_replica_store(move |store| store.scan_cuts(after.as_ref(), None))
             };
             let (page, mut attempts) = (scan().await?, Attempts::default());
             let mut cuts = page.cuts;

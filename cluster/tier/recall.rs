@@ -40,7 +40,7 @@ impl GroupTier {
             let page = after.clone();
             let cuts = self
                 .group
-                .read_replica_store(move |store| store.scan_cuts(page.as_ref()))
+                .read_replica_store(move |store| store.scan_cuts(page.as_ref(), None))
                 .await?
                 .cuts;
             match self

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use weir_consensus::blocking::blocking;
 use weir_protocol::Fault;
-use weir_storage::tier::{self, Extent, MAX_BLOCK_BYTES, OBJECT_BYTES, ObjectId, Salvage};
+use weir_storage::tier::{self, Block, Extent, MAX_BLOCK_BYTES, OBJECT_BYTES, ObjectId, Salvage};
 
 use super::cache::spans;
 use super::client::CONFIRMATIONS;
@@ -72,44 +72,50 @@ impl GroupTier {
             self.store_found(&mut salvage, OBJECT_BYTES).await?;
         }
         self.store_found(&mut salvage, 1).await?;
-        let pieces = Vec::from_iter(known.into_iter().filter(|extent| salvage.wants(extent)));
-        self.salvage_pieces(&pieces, &salvage).await
+        let left = wanted.iter().filter(|extent| salvage.wants(extent));
+        self.salvage_pieces(left.copied().collect(), &known).await
     }
 
-    /// Replaces wanted blocks that a trim has freed in part with their `pieces`, which another cluster has cut. No checksum links
-    /// the two, but within one lineage a position of a stream has only ever had one content.
-    async fn salvage_pieces(&self, pieces: &[Extent], salvage: &Salvage) -> Result<(), TierError> {
-        let mut after = Some(None).filter(|_| !pieces.is_empty());
+    /// Replaces inherited blocks with what the `sources` have of their bytes, as the old cluster may have cut them. No checksum
+    /// links the two, but within one lineage a position of a stream has only ever had one content.
+    async fn salvage_pieces(&self, mut wanted: Vec<Extent>, sources: &[Extent]) -> Result<(), TierError> {
+        let pieces_of = |extent: Extent| {
+            sources.iter().filter(move |piece| {
+                (piece.stream_id, piece.object.lineage()) == (extent.stream_id, extent.object.lineage())
+                    && (piece.start < extent.end && extent.start < piece.end)
+            })
+        };
+        let lineage = self.states().await?.0.lineage();
+        wanted.retain(|extent| extent.object.lineage() != lineage && pieces_of(*extent).next().is_some());
+        let mut after = Some(None).filter(|_| !wanted.is_empty());
         while let Some(name) = after {
+            let among = wanted.clone();
             let page = self
                 .group
-                .read_replica_store(move |store| store.scan_cuts(name.as_ref()))
-                .await?;
-            for cut in page.cuts.iter().filter(|cut| salvage.wants(&cut.extent)) {
-                let Extent {
-                    stream_id,
-                    start,
-                    end,
-                    object,
-                    ..
-                } = cut.extent;
-                let is_piece = |piece: &&Extent| {
-                    (piece.stream_id, piece.object.lineage()) == (stream_id, object.lineage())
-                        && (start <= piece.start && piece.end <= end)
-                };
+                .read_replica_store(move |store| store.scan_cuts(name.as_ref(), Some(&among)));
+            let page = page.await?;
+            for cut in &page.cuts {
                 let (_memory, mut blocks) = (self.tier.memory.acquire().await, Vec::new());
-                for piece in pieces.iter().filter(is_piece) {
-                    blocks.extend(self.tier.client.get_blocks(self.id(), &[*piece]).await?.pop().flatten());
+                for piece in pieces_of(cut.extent) {
+                    blocks.extend(self.confirmed_block(*piece).await?);
                 }
-                if !blocks.is_empty() {
-                    let mut pack = self.new_pack(end - start).await?;
-                    pack.add_cut(cut, &blocks);
-                    self.store(pack).await?;
-                }
+                let mut pack = self.new_pack(cut.extent.decoded_bytes()).await?;
+                pack.add_cut(cut, &blocks);
+                self.store(pack).await?;
             }
             after = page.next.map(Some);
         }
         Ok(())
+    }
+
+    /// `None` if no read returns the block intact.
+    async fn confirmed_block(&self, extent: Extent) -> Result<Option<Block>, TierError> {
+        for _ in 0..=CONFIRMATIONS {
+            if let Some(block) = self.tier.client.get_blocks(self.id(), &[extent]).await?.pop().flatten() {
+                return Ok(Some(block));
+            }
+        }
+        Ok(None)
     }
 
     /// Searches for all extents that are recorded as lost.
@@ -181,18 +187,16 @@ impl GroupTier {
         if catalog.former.is_none() {
             catalog.former = Some(self.group.read_store(tier::objects_with_dead_blocks).await?);
         }
-        let places = BTreeMap::from_iter(
-            wanted
-                .iter()
-                .map(|extent| ((extent.stream_id, extent.end), extent.object)),
-        );
+        // A gap's own object may be back.
+        let place = |extent: &Extent| Some(extent.object).filter(|_| !extent.is_gap());
+        let places = BTreeMap::from_iter((wanted.iter()).map(|extent| ((extent.stream_id, extent.end), place(extent))));
         let former = catalog.former.clone().unwrap_or_default();
         let holders = self.group.read_store(move |store| {
             let mut holders = Vec::new();
             for id in former {
                 let has_moved = |&(stream_id, end): &(u64, u64)| {
                     let mut near = places.range((stream_id, end.saturating_sub(MAX_BLOCK_BYTES))..=(stream_id, end));
-                    near.any(|(_, place)| *place != id)
+                    near.any(|(_, place)| *place != Some(id))
                 };
                 if tier::contents(store, id)?.iter().any(has_moved) {
                     holders.extend(tier::object(store, id)?);

@@ -14,7 +14,7 @@ use weir_protocol::{
     Timestamp, Windowed,
 };
 
-use crate::tier::{Blocks, BoundaryQuery, Candidate, CutPage, LocalBoundary, LostPage, Object, Pack, ScanPage};
+use crate::tier::{Blocks, BoundaryQuery, Candidate, CutPage, Extent, LocalBoundary, LostPage, Object, Pack, ScanPage};
 use crate::{
     DiskPressure, DiskUsage, Fetched, ForkOf, MemtableBudget, Moment, Reclaimed, Reference, ReferenceCursor,
     ReferencePage, RemoteRange, RowRange, Storage, StorageError,
@@ -74,8 +74,8 @@ pub trait ReplicaStore: Send + Sync {
     /// One page of the streams after `after` whose tiered payload is partly lost.
     fn scan_lost(&self, after: Option<&StreamName>) -> Result<LostPage, StorageError>;
 
-    /// The extents of which a trim has freed only a part, for one page of the streams after `after`.
-    fn scan_cuts(&self, after: Option<&StreamName>) -> Result<CutPage, StorageError>;
+    /// The extents of which a trim has freed only a part, or those `among`, for one page of the streams after `after`.
+    fn scan_cuts(&self, after: Option<&StreamName>, among: Option<&[Extent]>) -> Result<CutPage, StorageError>;
 
     /// Adds a stream's due rows to an object until that is full, and sets [`Candidate::due_bytes`] to the rest. The object
     /// stays valid after an error.

@@ -5,13 +5,14 @@ use std::fs;
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::operator::{assert_holds, command, create, delete, metric, read_from, status, stream};
-use super::tier::{restart_all, tier, usage, wait_until_tiered};
+use super::operator::{append, assert_holds, client, command, create, delete, metric, read_from, status, stream};
+use super::tier::{offset, restart_all, tier, usage, wait_until_tiered};
 use super::tier_loss::content;
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
 use crate::harness::process::eventually;
 use crate::harness::s3::{Fault, S3};
+use crate::harness::scratch;
 
 /// The keys of the groups' objects, without those of the nodes' checks.
 fn objects(s3: &S3, path: &str) -> BTreeSet<String> {
@@ -179,6 +180,47 @@ fn a_forced_new_cluster_finds_its_streams_and_deletes_nothing_of_the_old_one() {
     eventually("the warning is gone", || {
         status(&cluster, 0)["tier_warnings"] == serde_json::json!([])
     });
+}
+
+#[test]
+fn a_forced_survivor_that_missed_a_trim_reads_the_rest_of_the_block() {
+    let s3 = S3::start();
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
+    create(&stream(&cluster, 0, "a"), "<trimmed>");
+    append(&stream(&cluster, 0, "a"), "<rest>");
+    wait_until_tiered(&cluster);
+    eventually("node 0 has applied the upload", || {
+        read_from(&stream(&cluster, 0, "a"), "-1").1.is_none() && objects(&s3, "tier").len() == 1
+    });
+    cluster.stop(0);
+    let known = objects(&s3, "tier");
+    let originals = s3.bucket().objects.clone();
+    let trim = client().post(stream(&cluster, 1, "a"));
+    assert_eq!(trim.header("weir-trim-before", offset(9)).send().unwrap().status(), 204);
+    // A backup cuts the block.
+    let backup = scratch();
+    command(&cluster, 1, &["backup", backup.path().to_str().unwrap()]).unwrap();
+    s3.bucket()
+        .objects
+        .retain(|key, _| !known.iter().any(|id| key.ends_with(id)));
+    for node in [1, 2] {
+        cluster.kill(node);
+    }
+
+    declare(Injected::Damage);
+    assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
+    let url = stream(&cluster, 0, "a");
+    eventually("the rest is readable, and never called lost", || {
+        let (data, error) = read_from(&url, &offset(9));
+        assert!(!error.unwrap_or_default().contains("data-damaged"));
+        data == "<rest>"
+    });
+    let error = read_from(&url, "-1").1.unwrap();
+    assert!(error.contains("data-damaged") && error.contains(&offset(9)), "{error}");
+    s3.bucket().objects.extend(originals);
+    command(&cluster, 0, &["scrub"]).unwrap();
+    assert_holds(&url, "<trimmed><rest>");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::tier::{fork, offset, restart_all, tier, usage, wait_until_tiered};
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
 use crate::harness::process::eventually;
-use crate::harness::s3::S3;
+use crate::harness::s3::{Fault, S3};
 use crate::harness::scratch;
 
 /// Changes the objects that contain `marker`. `None` deletes one.
@@ -361,16 +361,24 @@ fn the_sources_of_a_merge_stay_and_repair_it_while_it_is_damaged() {
     }
     // Only a follower finds out, and the object stays in listings.
     change_objects(&s3, "<b>", |object, _| Some(vec![0; object.len()]));
+    // It cannot even compare its bucket with the others'.
+    s3.bucket().fault = Fault::OverQuota;
+    let fails = || {
+        read_from(&stream(&cluster, 1 - cluster.leader_of(1), "a"), "-1")
+            .1
+            .is_some()
+    };
+    eventually("the follower cannot read", fails);
+    // The grace period passes.
+    sleep(Duration::from_secs(11));
+    s3.bucket().fault = Fault::default();
     eventually("the loss waits for the node", || {
-        let error = read_from(&stream(&cluster, 1 - cluster.leader_of(1), "a"), "-1").1;
-        error.is_some()
+        fails()
             && status(&cluster, 0)["tier_warnings"]
                 .to_string()
                 .contains("counts as lost once")
     });
     assert!(command(&cluster, 0, &["tier", "lost"]).is_err());
-    // The grace period passes.
-    sleep(Duration::from_secs(11));
     assert_eq!(s3.keys("tier").iter().filter(|key| key.contains("/1/")).count(), 2);
     cluster.start_all();
     eventually("only the other stream is lost", || {

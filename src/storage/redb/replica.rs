@@ -14,7 +14,7 @@ use crate::replica::ReplicaStore;
 use crate::retention::ranges;
 use crate::rows::{Mutations, Rows as _};
 use crate::tier::read::WithBlocks;
-use crate::tier::{self, Blocks, BoundaryQuery, Candidate, CutPage, LocalBoundary, LostPage, Pack, ScanPage};
+use crate::tier::{self, Blocks, BoundaryQuery, Candidate, CutPage, Extent, LocalBoundary, LostPage, Pack, ScanPage};
 use crate::{
     DiskPressure, DiskUsage, Export, Fetched, Inherited, MemtableBudget, Moment, PendingCheckpoint, Reclaimed,
     Reference, ReferenceCursor, ReferencePage, RemoteRange, RowRange, StorageError, rules,
@@ -84,8 +84,8 @@ impl ReplicaStore for RedbStorage {
         self.with_view(|view| tier::lost::scan(view, after))
     }
 
-    fn scan_cuts(&self, after: Option<&StreamName>) -> Result<CutPage, StorageError> {
-        self.with_view(|view| tier::cut::scan(view, after))
+    fn scan_cuts(&self, after: Option<&StreamName>, among: Option<&[Extent]>) -> Result<CutPage, StorageError> {
+        self.with_view(|view| tier::cut::scan(view, after, among))
     }
 
     fn pack(&self, pack: &mut Pack, stream: &mut Candidate) -> Result<(), StorageError> {

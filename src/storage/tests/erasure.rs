@@ -1,8 +1,10 @@
 //! Dropped bytes leave the files, the exports and the objects, and all others stay.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use weir_protocol::{Lifetime, ReadFrom};
-use weir_storage::tier::{self, Block, Salvage};
+use weir_storage::tier::{self, Block, ObjectId, Salvage};
 use weir_storage::{Dropped, Erasure, Op, RulesVersion};
 
 use crate::support::*;
@@ -136,7 +138,7 @@ fn a_block_is_cut_to_what_its_stream_and_a_fork_need() {
     assert_eq!(dirty(&tiered), []);
     tiered.apply(Op::Trim(name("a"), offset(14)));
     tiered.apply(Op::Delete(name("deleted")));
-    let cut = tiered.store.replica().scan_cuts(None).unwrap().cuts.remove(0);
+    let cut = tiered.store.replica().scan_cuts(None, None).unwrap().cuts.remove(0);
     let recalled = Block::extract(&cut.extent, &original, 0)
         .unwrap()
         .masked(&cut.extent, &cut.kept);
@@ -199,4 +201,60 @@ fn token_deltas_shrink_fivefold_and_are_found_without_the_objects_index() {
     let mut salvage = Salvage::new(tiered.extents());
     salvage.offer_unindexed(&object.into());
     assert!(salvage.is_complete());
+}
+
+#[test]
+fn what_the_pieces_of_a_block_lack_is_lost_until_it_is_found() {
+    let mut tiered = with_text(&[("a", "<one>"), ("b", "<other>")]);
+    for message in ["<two>", "<six>", "<ten>"] {
+        tiered.apply(Op::Append(name("a"), text(message)));
+    }
+    tiered.offload();
+    let (whole, other) = (tiered.extents()[0], tiered.extents()[1]);
+    let block = [Block::extract(&whole, &tiered.bucket[&whole.object], 0).unwrap()];
+    let find = |tiered: &mut Tiered, extent, part: Range<u64>| {
+        let mut page = tiered.store.replica().scan_cuts(None, Some(&[extent])).unwrap();
+        page.cuts[0].kept = vec![part];
+        let mut pack = tiered.new_pack();
+        pack.add_cut(&page.cuts[0], &block);
+        let publish = tiered.put(pack);
+        tiered.publish(publish);
+    };
+    let lost = |tiered: &Tiered| tier::lost_extents(&**tiered.store.storage(), (0, 0), 9).unwrap();
+    let bounds = |tiered: &Tiered| Vec::from_iter(lost(tiered).iter().map(|gap| (gap.start, gap.end)));
+
+    find(&mut tiered, whole, 5..15);
+    // The same piece again changes nothing, and an intact object does not make its gaps readable.
+    find(&mut tiered, whole, 5..15);
+    let gaps = lost(&tiered);
+    tiered.update(|update| update.found.clone_from(&gaps));
+    assert_eq!(bounds(&tiered), [(0, 5), (15, 20)]);
+    let in_object = tier::extents_in(&**tiered.store.storage(), whole.object).unwrap();
+    assert_eq!(in_object, [gaps[0], gaps[1], other]);
+    assert_eq!(tiered.state().payload_bytes, 20 + 7);
+    assert!(tiered.read(&name("a"), ReadFrom::Start, ALL).is_err());
+
+    find(&mut tiered, gaps[1], 15..20);
+    let read = tiered.read(&name("a"), ReadFrom::At(offset(5)), ALL).unwrap();
+    assert_eq!(texts(&read), ["<two>", "<six>", "<ten>"]);
+    tiered.apply(Op::Trim(name("a"), offset(5)));
+    tiered.apply(Op::Delete(name("b")));
+    tiered.collect(100);
+    assert_eq!(bounds(&tiered), []);
+    assert_eq!(tier::bucket_state(&**tiered.store.storage()).unwrap().lost_bytes, 0);
+    assert_eq!(tiered.state().payload_bytes, 15);
+    let live = tier::live_objects(&**tiered.store.storage(), 9).unwrap();
+    assert!(!live.contains(&whole.object));
+}
+
+#[test]
+fn all_objects_are_in_doubt_once_the_suspects_have_no_room() {
+    let mut tiered = with_text(&[("a", "<one>")]);
+    tiered.offload();
+    let id = |random| ObjectId { epoch: 0, random };
+    for (suspects, doubts_others) in [(10, false), (300, true)] {
+        tiered.update(|update| update.suspected = (0..suspects).map(id).collect());
+        let bucket = tier::bucket_state(&**tiered.store.storage()).unwrap();
+        assert_eq!([1, 299].map(|random| bucket.doubts(id(random))), [true, doubts_others]);
+    }
 }

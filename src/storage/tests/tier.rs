@@ -76,7 +76,7 @@ impl Tiered {
         new(ObjectId { epoch, random }, 0)
     }
 
-    fn put(&mut self, pack: Pack) -> Option<Publish> {
+    pub(crate) fn put(&mut self, pack: Pack) -> Option<Publish> {
         let (data, publish) = pack.finish()?;
         self.bucket.insert(publish.id, data);
         Some(publish)
@@ -145,7 +145,7 @@ impl Tiered {
     /// Stores an object with what trims have left of blocks.
     pub(crate) fn cut(&mut self) -> Option<Publish> {
         let mut pack = self.new_pack();
-        for cut in self.store.replica().scan_cuts(None).unwrap().cuts {
+        for cut in self.store.replica().scan_cuts(None, None).unwrap().cuts {
             pack.add_cut(&cut, &[self.block(&cut.extent)]);
         }
         self.put(pack)
@@ -167,7 +167,7 @@ impl Tiered {
     }
 
     pub(crate) fn recall(&mut self, extents: usize) {
-        let (mut recalls, cuts) = (Vec::new(), self.store.replica().scan_cuts(None).unwrap().cuts);
+        let (mut recalls, cuts) = (Vec::new(), self.store.replica().scan_cuts(None, None).unwrap().cuts);
         for stream in self.candidates(Duration::ZERO) {
             let Some(tiered) = stream.last_tiered else { continue };
             for extent in tier::last_extents(&**self.store.storage(), stream.id, tiered, (extents, 4 << 20)).unwrap() {
@@ -374,7 +374,7 @@ fn run(rules: RulesVersion, steps: Vec<Step>) {
             Step::Cut(true) if rules.has_bucket_state() => {
                 let publish = tiered.cut();
                 tiered.publish(publish);
-                assert_eq!(tiered.store.replica().scan_cuts(None).unwrap().cuts, []);
+                assert_eq!(tiered.store.replica().scan_cuts(None, None).unwrap().cuts, []);
             }
             Step::Cut(false) if rules.has_bucket_state() => uploaded.extend(tiered.cut()),
             Step::LoseAndRepair(_) | Step::Cut(_) => {}

@@ -98,10 +98,10 @@ impl Block {
         Self::decode(&Extent { checksum, ..*extent }, encoded.slice_ref(rest))
     }
 
-    /// Whether it has all of these positions.
-    pub(super) fn covers(&self, positions: &Range<u64>) -> bool {
-        let ends = self.rows.first().zip(self.rows.last());
-        ends.is_some_and(|(first, last)| first.start <= positions.start && positions.end <= last.end())
+    /// Those of the `positions` that it has, if any.
+    pub(super) fn part_of(&self, positions: Range<u64>) -> Option<Range<u64>> {
+        let (first, last) = self.rows.first().zip(self.rows.last())?;
+        Some(first.start.max(positions.start)..last.end().min(positions.end)).filter(|part| !part.is_empty())
     }
 
     /// The block without compression.

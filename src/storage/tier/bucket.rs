@@ -42,6 +42,12 @@ pub struct BucketState {
 }
 
 impl BucketState {
+    /// Whether an object may be among those that a node cannot read. Any may be, while [`Self::suspects`] has no room.
+    #[must_use]
+    pub fn doubts(&self, id: ObjectId) -> bool {
+        self.suspects.len() >= MAX_SUSPECTS || self.suspects.contains(&id)
+    }
+
     /// A group without objects may use any bucket.
     pub(super) fn forget_location(&mut self) {
         (self.location, self.scrubbed_at, self.verify_from) = (String::new(), 0, None);
@@ -121,10 +127,9 @@ pub(crate) fn update(overlay: &mut Overlay<'_, impl Rows>, update: Update, at: M
             index.publish(publish)?;
         }
         update.lost.iter().try_for_each(|extent| index.set_lost(extent, true))?;
-        update
-            .found
-            .iter()
-            .try_for_each(|extent| index.set_lost(extent, false))?;
+        for extent in update.found.iter().filter(|extent| !extent.is_gap()) {
+            index.set_lost(extent, false)?;
+        }
         update.damaged.into_iter().try_for_each(|id| index.set_damaged(id))?;
         let bucket = &mut index.bucket;
         bucket.unknown_objects = update.unknown_objects.unwrap_or(bucket.unknown_objects);

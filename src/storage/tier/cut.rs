@@ -1,11 +1,15 @@
 //! Cuts the blocks of which a trim has freed only a part.
 //!
 //! A [`Part`] of a cut block names both its stream and the object that it comes from. The pieces of one block are neighbours.
+//!
+//! The survivor of a forced new cluster may have missed a trim, and then finds only the pieces that the old cluster has kept.
+//! The rest of the block becomes [gaps](Extent::is_gap).
 
 use std::ops::Range;
 
 use weir_protocol::StreamName;
 
+use super::index::{Contents, GAP_BYTES};
 use super::{Extent, Index, Key, ObjectId, Part};
 use crate::damage::continue_if;
 use crate::entry;
@@ -16,7 +20,7 @@ use crate::rows::Rows;
 /// How many records one page reads.
 const PAGE_ENTRIES: usize = 1024;
 
-/// An extent that has freed bytes, and others.
+/// An extent, and the parts of it that are not freed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Cut {
@@ -39,26 +43,28 @@ pub struct CutPage {
 }
 
 /// See [`crate::replica::ReplicaStore::scan_cuts`].
-pub(crate) fn scan(view: &impl Rows, after: Option<&StreamName>) -> Result<CutPage, StorageError> {
-    let (mut page, mut trimmed, mut visited) = (CutPage::default(), Vec::new(), 0);
+pub(crate) fn scan(
+    view: &impl Rows,
+    after: Option<&StreamName>,
+    among: Option<&[Extent]>,
+) -> Result<CutPage, StorageError> {
+    let (mut page, mut tiered, mut visited) = (CutPage::default(), Vec::new(), 0);
     view.streams("", after.map(StreamName::as_str), &mut |name, record| {
         visited += 1;
         page.next = (visited == PAGE_ENTRIES).then(|| name.clone());
-        if record.history.tiered_until > 0 && record.history.freed_bytes > 0 {
-            trimmed.push((name, record.id, record.history.freed()));
+        if record.history.tiered_until > 0 {
+            tiered.push((name, record.id, record.history.freed()));
         }
         continue_if(page.next.is_none())
     })?;
-    for (name, id, freed) in trimmed {
-        // Only the extents at the ends of a freed range can reach beyond it.
-        for position in freed.iter().flat_map(|range| [range.start, range.end - 1]) {
-            let (from, until) = Key::extents(id, position..u64::MAX);
-            let holder = entry::decode_all::<Extent>(&view.entries(&from, &until, 1)?)?.pop();
-            let Some(extent) = holder.filter(|extent| extent.start <= position) else {
-                continue;
-            };
+    for (name, id, freed) in tiered {
+        let extents = match among {
+            Some(among) => Vec::from_iter(among.iter().filter(|extent| extent.stream_id == id).copied()),
+            None => at_ends(view, id, &freed)?,
+        };
+        for extent in extents {
             let kept = ranges::without(extent.start..extent.end, &freed);
-            if !kept.is_empty() && page.cuts.last().is_none_or(|last| last.extent != extent) {
+            if !kept.is_empty() {
                 let name = name.clone();
                 page.cuts.push(Cut { name, extent, kept });
             }
@@ -67,9 +73,21 @@ pub(crate) fn scan(view: &impl Rows, after: Option<&StreamName>) -> Result<CutPa
     Ok(page)
 }
 
+/// The extents at the ends of a stream's `freed` ranges. Only they can reach beyond one.
+fn at_ends(view: &impl Rows, stream_id: u64, freed: &[Range<u64>]) -> Result<Vec<Extent>, StorageError> {
+    let mut extents = Vec::new();
+    for position in freed.iter().flat_map(|range| [range.start, range.end - 1]) {
+        let (from, until) = Key::extents(stream_id, position..u64::MAX);
+        let next = entry::decode_all::<Extent>(&view.entries(&from, &until, 1)?)?.pop();
+        extents.extend(next.filter(|extent| extent.start <= position));
+    }
+    extents.dedup();
+    Ok(extents)
+}
+
 impl<R: Rows> Index<'_, '_, R> {
-    /// Drops the extent whose pieces `parts` begins with, if it is still in `from`, and they have all that is needed of it.
-    /// Returns how many pieces there are, and those that replace it.
+    /// Drops the extent whose pieces `parts` begins with, if it is still in `from`. Returns how many pieces there are, and
+    /// those that replace it.
     pub(super) fn cut(&mut self, from: ObjectId, parts: &[Part]) -> Result<(usize, Vec<Extent>), StorageError> {
         let Some(Part {
             extent: first, stream, ..
@@ -93,15 +111,46 @@ impl<R: Rows> Index<'_, '_, R> {
                 && part.extent.end <= old.end
         };
         let mut pieces = Vec::from_iter(parts.iter().take_while(is_piece).map(|part| part.extent));
-        let (count, freed) = (pieces.len().max(1), record.history.freed());
-        let covered = pieces.iter().map(|piece| piece.start..piece.end).chain(freed.clone());
-        if !ranges::without(old.start..old.end, &ranges::normalized(covered.collect())).is_empty() {
-            return Ok((count, Vec::new()));
+        if pieces.is_empty() {
+            return Ok((1, pieces));
         }
-        self.drop_extent(&old)?;
+        let (count, freed) = (pieces.len(), record.history.freed());
+        let covered = pieces.iter().map(|piece| piece.start..piece.end).chain(freed.clone());
+        let gaps = ranges::without(old.start..old.end, &ranges::normalized(covered.collect()));
+        self.replace_with_gaps(&old, &gaps)?;
         // Nothing would collect a piece that a later trim has freed already.
         pieces.retain(|piece| !ranges::without(piece.start..piece.end, &freed).is_empty());
         self.state.payload_bytes += pieces.iter().map(|piece| piece.end - piece.start).sum::<u64>();
         Ok((count, pieces))
+    }
+
+    /// Drops an extent, but for these positions. They stay with its object, and are lost.
+    fn replace_with_gaps(&mut self, old: &Extent, gaps: &[Range<u64>]) -> Result<(), StorageError> {
+        if gaps.is_empty() {
+            return self.drop_extent(old);
+        }
+        // First, as an object that has died stays dead.
+        let (mut object, condition) = self.object_of(old)?;
+        object.live_bytes += gaps.len() as u64 * (GAP_BYTES + condition.entry_bytes);
+        self.put_object(object, condition);
+        self.drop_extent(old)?;
+
+        let key = Key::Contents(old.object).encode();
+        let mut contents: Contents = self.overlay.entry(&key)?.unwrap_or_default();
+        contents.insert_before(old, gaps.iter().map(|gap| gap.end));
+        self.overlay.put_entry(key, entry::encode(&contents));
+        for &Range { start, end } in gaps {
+            let gap = Extent {
+                start,
+                end,
+                bytes: GAP_BYTES,
+                checksum: 0,
+                ..*old
+            };
+            self.overlay.put_entry(gap.key(), entry::encode(&gap));
+            self.state.payload_bytes += end - start;
+            self.set_lost(&gap, true)?;
+        }
+        Ok(())
     }
 }

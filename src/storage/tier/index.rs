@@ -15,6 +15,9 @@ use crate::rows::Rows;
 
 const PAGE_OBJECTS: usize = 1024;
 
+/// The size of a [gap](Extent::is_gap). No block is this small.
+pub(super) const GAP_BYTES: u64 = 1;
+
 /// Names an object within its group. Each attempt to upload draws a new one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Message)]
 pub struct ObjectId {
@@ -92,6 +95,12 @@ impl Extent {
     #[must_use]
     pub fn decoded_bytes(&self) -> u64 {
         self.bytes.max(self.end.saturating_sub(self.start))
+    }
+
+    /// Whether it is the rest of a lost block of which pieces were found. It has no block of its own, and is lost.
+    #[must_use]
+    pub fn is_gap(&self) -> bool {
+        self.bytes == GAP_BYTES
     }
 
     pub(super) fn key(&self) -> String {
@@ -186,6 +195,20 @@ pub(super) struct Contents {
     pub(super) stream_ids: Vec<u64>,
     #[prost(uint64, repeated, tag = "2")]
     pub(super) ends: Vec<u64>,
+}
+
+impl Contents {
+    /// Adds extents of the same stream that end within `extent`. They keep the object's order.
+    pub(super) fn insert_before(&mut self, extent: &Extent, ends: impl Iterator<Item = u64>) {
+        for end in ends {
+            let keys = || self.stream_ids.iter().copied().zip(self.ends.iter().copied());
+            if keys().all(|key| key != (extent.stream_id, end)) {
+                let at = keys().take_while(|key| *key != (extent.stream_id, extent.end)).count();
+                self.stream_ids.insert(at, extent.stream_id);
+                self.ends.insert(at, end);
+            }
+        }
+    }
 }
 
 /// An entry that the verification of an export follows.

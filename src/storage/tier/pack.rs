@@ -1,5 +1,6 @@
 //! Builds an object.
 
+use std::cmp::Reverse;
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
@@ -96,11 +97,20 @@ impl Pack {
         self.data.extend_from_slice(&block.encoded);
     }
 
-    /// Adds what a trim has left of a block, if each of those ranges is in one of the `blocks`. Needs format 2.
+    /// Adds the parts of a cut's kept ranges that the `blocks` have. Needs format 2.
     pub fn add_cut(&mut self, cut: &Cut, blocks: &[Block]) {
-        let source = |kept| Some((kept, blocks.iter().find(|block| block.covers(kept))?));
-        let sources: Option<Vec<_>> = cut.kept.iter().map(source).collect();
-        for (kept, block) in sources.unwrap_or_default() {
+        let mut sources = Vec::new();
+        for kept in &cut.kept {
+            let mut at = kept.start;
+            while let Some((part, block)) = (blocks.iter())
+                .filter_map(|block| Some((block.part_of(at..kept.end)?, block)))
+                .min_by_key(|(part, _)| (part.start, Reverse(part.end)))
+            {
+                at = part.end;
+                sources.push((part, block));
+            }
+        }
+        for (kept, block) in sources {
             let mut builder = Builder::default();
             for row in block
                 .rows
@@ -111,7 +121,7 @@ impl Pack {
                 builder.push(&part.as_ref());
             }
             let stream = (cut.extent.stream_id, &cut.name);
-            self.add_built(builder, stream, kept.clone(), Some(cut.extent.object));
+            self.add_built(builder, stream, kept, Some(cut.extent.object));
         }
     }
 
