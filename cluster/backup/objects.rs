@@ -10,9 +10,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use backon::{ConstantBuilder, Retryable as _};
 use bytes::Bytes;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
 use weir_storage::tier::{Command, Object, ObjectId, index_bytes};
 
@@ -24,6 +25,9 @@ const MARK: u8 = 0xff;
 
 /// An erasure waits for the end of a hold.
 const MAX_HOLD: Duration = Duration::from_secs(60);
+
+/// The command waits longer than this for a piece, so it learns the cause.
+const MAX_PATIENCE: Duration = Duration::from_secs(120);
 
 /// The object in a frame's body; `None` for a chunk of the store.
 pub(super) fn parse(body: &Bytes) -> Option<(ObjectId, Bytes)> {
@@ -37,11 +41,12 @@ pub(super) async fn send(
     tier: &Tier,
     group: &Arc<Group>,
     objects: &[Object],
+    began: Instant,
     client: &mpsc::Sender<io::Result<Bytes>>,
 ) -> io::Result<()> {
     for object in objects {
         let id = object.id;
-        let Some(data) = tier.client.get(group.id(), *object).await? else {
+        let Some(data) = patiently(began, || tier.client.get(group.id(), *object)).await? else {
             // The next attempt then has the intact blocks in a new object, or names the streams that are lost.
             if let Some(examined) = tier.of(Arc::clone(group)).and_then(|tier| tier.start_examination(id)) {
                 let _ = examined.await;
@@ -65,6 +70,13 @@ pub(super) async fn send(
     Ok(())
 }
 
+/// Retries for as long as the download that `began` then has run, as a failure makes it begin again.
+async fn patiently<T, E, F: Future<Output = Result<T, E>>>(began: Instant, read: impl FnMut() -> F) -> Result<T, E> {
+    let deadline = Instant::now() + began.elapsed().min(MAX_PATIENCE);
+    let every_second = ConstantBuilder::new().without_max_times();
+    read.retry(every_second).when(|_| Instant::now() < deadline).await
+}
+
 /// Keeps the group from deleting objects until this is dropped, as a backup may take longer than their grace period. If that
 /// fails, the backup may fail too, but it never lacks anything.
 pub(super) async fn hold(tier: &Tier, group: &Arc<Group>) {
@@ -75,5 +87,21 @@ pub(super) async fn hold(tier: &Tier, group: &Arc<Group>) {
         };
         let _ = propose_tier(group, command).await;
         sleep(grace / 4).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_download_waits_for_the_bucket_as_long_as_it_has_run() {
+        for (has_run, outage, survives) in [(0, 1, false), (60, 50, true), (60, 70, false), (3600, 130, false)] {
+            let began = Instant::now();
+            sleep(Duration::from_secs(has_run)).await;
+            let back_at = Instant::now() + Duration::from_secs(outage);
+            let read = || async { (Instant::now() >= back_at).then_some(()).ok_or(()) };
+            assert_eq!(patiently(began, read).await.is_ok(), survives, "{has_run} {outage}");
+        }
     }
 }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream, StreamExt as _};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use weir_consensus::blocking::blocking;
 use weir_storage::Export;
@@ -49,6 +49,7 @@ pub(crate) fn stream(
     let (sender, receiver) = mpsc::channel(1);
     let (id, disk) = (group.id(), Arc::clone(&group.context().disk));
     tokio::spawn(async move {
+        let began = Instant::now();
         let sent = async {
             let export = loop {
                 match timeout(FILLER_INTERVAL, &mut export).await {
@@ -66,7 +67,7 @@ pub(crate) fn stream(
             };
             let mut sent = pin!(async {
                 download.run(&sender).await?;
-                objects::send(&tier, &group, &objects, &sender).await
+                objects::send(&tier, &group, &objects, began, &sender).await
             });
             tokio::select! {
                 biased;
