@@ -44,9 +44,11 @@ pub(crate) fn check(view: &View<'_>) -> Check {
             Observation::Background {
                 scrubbed_bytes,
                 tiered_bytes,
+                rewritten_bytes,
             } => {
                 findings.figure("scrubbed-bytes", *scrubbed_bytes);
                 findings.figure("tiered-bytes", *tiered_bytes);
+                findings.figure("erasure-rewritten-bytes", *rewritten_bytes);
                 if *scrubbed_bytes == 0 || *tiered_bytes == 0 {
                     findings.undecided("nothing was scrubbed, or nothing was tiered");
                 }

@@ -26,6 +26,9 @@ pub enum Observation {
         scrubbed_bytes: u64,
         /// The payload in the bucket.
         tiered_bytes: u64,
+        /// What erasures have rewritten.
+        #[serde(default)]
+        rewritten_bytes: u64,
     },
     /// A scrub ran to its end while the bucket lacked intact bytes of a stream.
     ScrubOfLoss {

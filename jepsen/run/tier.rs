@@ -12,8 +12,9 @@ use crate::cluster::{Cluster, Error, plain};
 use crate::history::Observation;
 use crate::nemesis::{Stage, operator};
 
-/// Data moves at once, and scrubs follow each other closely.
-pub(super) const SETTINGS: [(&str, &str); 2] = [("tier_after", "1s"), ("scrub_interval", "2s")];
+/// Data moves at once, and scrubs and erasures follow each other closely.
+pub(super) const SETTINGS: [(&str, &str); 3] =
+    [("tier_after", "1s"), ("scrub_interval", "2s"), ("erase_within", "20s")];
 
 const BULK_STREAMS: u32 = 4;
 const BULK_MESSAGE_BYTES: usize = 50_000;
@@ -46,6 +47,7 @@ pub(super) async fn observe_background(stage: &Stage) -> Result<(), Error> {
     let background = Observation::Background {
         scrubbed_bytes: admin.counter("weir_scrubbed_bytes_total").await?,
         tiered_bytes: usage["tiered_bytes"].as_u64().unwrap_or_default(),
+        rewritten_bytes: admin.counter("weir_erasure_rewritten_bytes_total").await?,
     };
     stage.observe(1, background);
     Ok(())

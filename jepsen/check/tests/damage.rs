@@ -143,6 +143,7 @@ fn a_run_without_scrubs_or_unknown_objects_proves_nothing() {
         let background = Observation::Background {
             scrubbed_bytes: 0,
             tiered_bytes: 1,
+            rewritten_bytes: 0,
         };
         see(b, 35, 1, background);
         unknown_objects(b, 0, &[]);
