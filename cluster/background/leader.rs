@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, FutureExt};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -101,6 +102,13 @@ impl Supervisor {
         G: Leadership,
         F: Future<Output = Duration> + Send + 'static,
     {
+        let groups: Groups<G> = Box::new(groups);
+        let round: Round<G> = Box::new(move |group| round(group).map(FutureExt::boxed));
+        self.spawn_rounds(duty, groups, round);
+    }
+
+    /// Takes boxes, so that it is compiled once, and not once per duty.
+    fn spawn_rounds<G: Leadership>(&self, duty: Duty, groups: Groups<G>, round: Round<G>) {
         self.spawn(duty.name, Arc::new((duty, groups, round)), |shared| async move {
             let (duty, groups, round) = &*shared;
             run(duty, groups, round).await;
@@ -108,10 +116,10 @@ impl Supervisor {
     }
 }
 
-async fn run<G: Leadership, F>(duty: &Duty, groups: impl Fn() -> Vec<Arc<G>>, round: impl Fn(Arc<G>) -> Option<F>)
-where
-    F: Future<Output = Duration> + Send + 'static,
-{
+type Groups<G> = Box<dyn Fn() -> Vec<Arc<G>> + Send + Sync>;
+type Round<G> = Box<dyn Fn(Arc<G>) -> Option<BoxFuture<'static, Duration>> + Send + Sync>;
+
+async fn run<G: Leadership>(duty: &Duty, groups: &Groups<G>, round: &Round<G>) {
     let mut rounds: JoinSet<(u64, Option<Duration>)> = JoinSet::new();
     let mut schedules: BTreeMap<u64, Schedule> = BTreeMap::new();
     let mut next_interval = Instant::now() + duty.interval;

@@ -17,7 +17,7 @@ mod tests;
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -44,12 +44,17 @@ impl Supervisor {
     pub fn spawn<S, F>(&self, name: &'static str, state: S, task: impl Fn(S) -> F + Send + 'static)
     where
         S: Clone + Send + 'static,
-        F: Future<Output = ()> + Send,
+        F: Future<Output = ()> + Send + 'static,
     {
-        self.start(name, async move {
+        self.spawn_boxed(name, Box::new(move || task(state.clone()).boxed()));
+    }
+
+    /// Not generic, so that it is compiled once, and not once per task.
+    fn spawn_boxed(&self, name: &'static str, task: Box<dyn Fn() -> BoxFuture<'static, ()> + Send>) {
+        let restarting = async move {
             let mut delays = restart_delays();
             loop {
-                let (began, run) = (Instant::now(), task(state.clone()));
+                let (began, run) = (Instant::now(), task());
                 if catch_panic(name, run).await.is_ok() {
                     return;
                 }
@@ -58,17 +63,19 @@ impl Supervisor {
                 }
                 sleep(delays.next_delay()).await;
             }
-        });
+        };
+        self.start(name, restarting.boxed());
     }
 
     /// Runs a task that cannot be restarted, as its panic would leave the node's state in doubt. A panic fails the node.
     pub(crate) fn spawn_critical(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        let failed = self.failed.clone();
-        self.start(name, async move {
+        let (failed, task) = (self.failed.clone(), task.boxed());
+        let watched = async move {
             if let Err(message) = catch_panic(name, task).await {
                 failed.send_replace(Some(format!("the task {name} panicked: {message}")));
             }
-        });
+        };
+        self.start(name, watched.boxed());
     }
 
     /// A supervisor of the same node whose tasks also end when `stopped` becomes true, or its sender is dropped.
@@ -84,7 +91,7 @@ impl Supervisor {
         &self.failed
     }
 
-    fn start(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+    fn start(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         metrics::describe_counter!(PANICS, "panics of background tasks");
         // An alert on the increase needs the series before the first panic.
         metrics::counter!(PANICS, "task" => name).increment(0);

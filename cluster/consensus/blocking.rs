@@ -1,5 +1,6 @@
 //! Runs blocking calls on separate threads, so that they do not block the runtime.
 
+use std::any::Any;
 use std::cell::Cell;
 use std::future::Future;
 use std::io;
@@ -8,6 +9,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use futures_util::future::{Either, ready};
 use prost::Message;
 use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 
 thread_local! {
     static INLINE: Cell<bool> = const { Cell::new(false) };
@@ -68,8 +70,18 @@ pub fn blocking<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> 
     if INLINE.get() {
         return Either::Left(ready(Ok(run())));
     }
-    let task = tokio::task::spawn_blocking(run);
-    Either::Right(async move { task.await.map_err(io::Error::other) })
+    let task = spawn_erased(Box::new(move || Box::new(run())));
+    Either::Right(async move {
+        let output = task.await.map_err(io::Error::other)?.downcast();
+        output
+            .map(|output| *output)
+            .map_err(|_| io::ErrorKind::InvalidData.into())
+    })
+}
+
+/// tokio's code for a task is large, and would otherwise be compiled once per caller.
+fn spawn_erased(run: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>) -> JoinHandle<Box<dyn Any + Send>> {
+    tokio::task::spawn_blocking(run)
 }
 
 /// Like [`blocking`], but on a new thread. For long calls that must not occupy a thread of the runtime's pool.
