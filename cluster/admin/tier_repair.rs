@@ -131,7 +131,8 @@ impl Admin {
     /// As [`Admin::lost_streams`].
     pub async fn lost_blocks(&self, group: u64, after: (u64, u64)) -> Result<Vec<LostBlock>, AdminError> {
         let known = self.local_group(group)?;
-        let page = known.read_after_barrier(move |store| tier::lost_extents(store, after, PAGE_BLOCKS));
+        let page = known
+            .read_after_barrier(move |store| tier::origins(store, &tier::lost_extents(store, after, PAGE_BLOCKS)?));
         let page = page.await.map_err(|fault| failed(group, fault))?;
         Ok(page.into_iter().map(LostBlock::of).collect())
     }

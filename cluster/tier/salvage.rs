@@ -15,6 +15,9 @@ use super::{GroupTier, TierError};
 /// How many lost extents are searched for at a time.
 const WANTED_EXTENTS: usize = 4096;
 
+/// How many gaps of a block one request of a repair fills.
+const GAPS_PER_BLOCK: usize = 8;
+
 /// Where lost blocks may be, once that was needed.
 #[derive(Default)]
 pub(super) struct Catalog {
@@ -44,7 +47,7 @@ impl GroupTier {
             return Ok(());
         }
         let Indexes(known, unindexed) = self.sources(wanted, catalog).await?;
-        let mut salvage = Salvage::new(wanted.iter().copied());
+        let mut salvage = self.search_for(wanted.to_vec()).await?;
         let useful: Vec<Extent> = known.iter().filter(|extent| salvage.wants(extent)).copied().collect();
         for mut span in spans(useful) {
             for _ in 0..=CONFIRMATIONS {
@@ -76,17 +79,23 @@ impl GroupTier {
         self.salvage_pieces(left.copied().collect(), &known).await
     }
 
-    /// Replaces inherited blocks with what the `sources` have of their bytes, as the old cluster may have cut them. No checksum
-    /// links the two, but within one lineage a position of a stream has only ever had one content.
+    async fn search_for(&self, wanted: Vec<Extent>) -> Result<Salvage, Fault> {
+        self.group
+            .read_store(move |store| Salvage::in_store(store, &wanted))
+            .await
+    }
+
+    /// Replaces inherited blocks with what the `sources` have of their bytes, as an old cluster may have cut them. No checksum
+    /// links the two, only their lineages.
     async fn salvage_pieces(&self, mut wanted: Vec<Extent>, sources: &[Extent]) -> Result<(), TierError> {
+        let bucket = &self.states().await?.1;
         let pieces_of = |extent: Extent| {
             sources.iter().filter(move |piece| {
-                (piece.stream_id, piece.object.lineage()) == (extent.stream_id, extent.object.lineage())
-                    && (piece.start < extent.end && extent.start < piece.end)
+                let overlaps = piece.start < extent.end && extent.start < piece.end;
+                piece.stream_id == extent.stream_id && overlaps && bucket.shares_history(extent.object, piece.object)
             })
         };
-        let lineage = self.states().await?.0.lineage();
-        wanted.retain(|extent| extent.object.lineage() != lineage && pieces_of(*extent).next().is_some());
+        wanted.retain(|extent| pieces_of(*extent).next().is_some());
         let mut after = Some(None).filter(|_| !wanted.is_empty());
         while let Some(name) = after {
             let among = wanted.clone();
@@ -135,14 +144,15 @@ impl GroupTier {
         let wanted = self.group.read_after_barrier(move |store| {
             let mut wanted = Vec::new();
             for extent in extents {
-                let lost = tier::lost_extents(store, (extent.stream_id, extent.end.saturating_sub(1)), 1)?.pop();
-                wanted.extend(lost.filter(|lost| (lost.stream_id, lost.end) == (extent.stream_id, extent.end)));
+                let later = tier::lost_extents(store, (extent.stream_id, extent.start), GAPS_PER_BLOCK)?;
+                let is_part = |lost: &Extent| lost.stream_id == extent.stream_id && lost.end <= extent.end;
+                wanted.extend(later.into_iter().take_while(is_part));
             }
             Ok(wanted)
         });
         let wanted = wanted.await?;
         self.require_location().await?;
-        let mut salvage = Salvage::new(wanted.iter().copied());
+        let mut salvage = self.search_for(wanted.clone()).await?;
         salvage.offer_object(ObjectId::default(), &object);
         self.store_found(&mut salvage, 1).await?;
         let restored = wanted.iter().filter(|extent| !salvage.wants(extent));

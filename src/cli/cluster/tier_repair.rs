@@ -1,5 +1,6 @@
 //! `tier lost`, `repair`, `prune` and `relocate`: a bucket that differs from the cluster's index.
 
+use std::collections::VecDeque;
 use std::path::Path;
 
 use reqwest::header::CONTENT_TYPE;
@@ -166,8 +167,9 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
     let manifest = Manifest::read_in(&backup)?;
     let (mut replicas, groups) = Replicas::of(client).await?;
     let (before, mut restored) = (replicas.check(&groups).await?, 0);
-    for group in &groups {
-        let lost = replicas.lost_blocks(group).await?;
+    let mut unsearched = VecDeque::from_iter(&groups);
+    while let Some(group) = unsearched.pop_front() {
+        let (lost, restored_before) = (replicas.lost_blocks(group).await?, restored);
         if lost.is_empty() {
             continue;
         }
@@ -186,6 +188,11 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
             };
             let (_, response): (_, Value) = replicas.ask(group, "blocks", post).await?;
             restored += response["restored_bytes"].as_u64().unwrap_or_default();
+        }
+        // A search finds only one of the blocks that overlap, such as a block and a piece of it.
+        let overlap = |pair: &[LostBlock]| pair[0].stream_id == pair[1].stream_id && pair[0].end > pair[1].start;
+        if restored > restored_before && lost.windows(2).any(overlap) {
+            unsearched.push_front(group);
         }
     }
     let left = if before.lost_bytes > 0 {

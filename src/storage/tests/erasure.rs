@@ -234,7 +234,10 @@ fn what_the_pieces_of_a_block_lack_is_lost_until_it_is_found() {
     assert_eq!(tiered.state().payload_bytes, 20 + 7);
     assert!(tiered.read(&name("a"), ReadFrom::Start, ALL).is_err());
 
-    find(&mut tiered, gaps[1], 15..20);
+    // The whole block's checksum proves a copy of a gap.
+    let mut salvage = Salvage::in_store(&**tiered.store.storage(), &gaps[1..]).unwrap();
+    salvage.offer_object(whole.object, &tiered.bucket[&whole.object]);
+    tiered.put_back(&mut salvage);
     let read = tiered.read(&name("a"), ReadFrom::At(offset(5)), ALL).unwrap();
     assert_eq!(texts(&read), ["<two>", "<six>", "<ten>"]);
     tiered.apply(Op::Trim(name("a"), offset(5)));
@@ -256,5 +259,29 @@ fn all_objects_are_in_doubt_once_the_suspects_have_no_room() {
         tiered.update(|update| update.suspected = (0..suspects).map(id).collect());
         let bucket = tier::bucket_state(&**tiered.store.storage()).unwrap();
         assert_eq!([1, 299].map(|random| bucket.doubts(id(random))), [true, doubts_others]);
+    }
+}
+
+#[test]
+fn only_ancestors_that_had_a_block_can_have_cut_it() {
+    let mut tiered = with_text(&[("a", "<one>")]);
+    tiered.offload();
+    for lineage in [7, 7, 3] {
+        tiered.update(|update| update.begin_lineage = Some(lineage));
+    }
+    let bucket = tier::bucket_state(&**tiered.store.storage()).unwrap();
+    let of = |lineage: u64| ObjectId {
+        epoch: lineage << 32,
+        random: 1,
+    };
+    for (block, piece, shares) in [
+        (0, 0, true),
+        (0, 7, true),
+        (7, 7, true),
+        (7, 0, false),
+        (0, 9, false),
+        (3, 3, false),
+    ] {
+        assert_eq!(bucket.shares_history(of(block), of(piece)), shares, "{block} {piece}");
     }
 }

@@ -39,9 +39,23 @@ pub struct BucketState {
     /// Some objects that a node cannot read, and could not record as lost.
     #[prost(message, repeated, tag = "8")]
     pub suspects: Vec<ObjectId>,
+    /// The lineages of the clusters that this one was forced from, the oldest first.
+    #[prost(uint32, repeated, tag = "9")]
+    pub ancestors: Vec<u32>,
 }
 
 impl BucketState {
+    /// Whether an ancestor that had the `inherited` object's blocks has written the `other` one. Then they have the same bytes
+    /// at the same position of a stream.
+    #[must_use]
+    pub fn shares_history(&self, inherited: ObjectId, other: ObjectId) -> bool {
+        let mut since = self
+            .ancestors
+            .iter()
+            .skip_while(|lineage| **lineage != inherited.lineage());
+        since.any(|lineage| *lineage == other.lineage())
+    }
+
     /// Whether an object may be among those that a node cannot read. Any may be, while [`Self::suspects`] has no room.
     #[must_use]
     pub fn doubts(&self, id: ObjectId) -> bool {
@@ -111,6 +125,7 @@ pub(crate) fn update(overlay: &mut Overlay<'_, impl Rows>, update: Update, at: M
     change(overlay, at, |index| {
         let (state, bucket) = (&mut index.state, &mut index.bucket);
         if let Some(lineage) = update.begin_lineage.filter(|lineage| *lineage != state.lineage()) {
+            bucket.ancestors.push(state.lineage());
             (state.epoch, bucket.is_shared) = (u64::from(lineage) << u32::BITS, true);
         }
         bucket.is_shared &= !update.unshare;

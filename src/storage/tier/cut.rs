@@ -7,10 +7,12 @@
 
 use std::ops::Range;
 
+use prost::Message as _;
 use weir_protocol::StreamName;
 
-use super::index::{Contents, GAP_BYTES};
+use super::index::{Contents, GAP_BYTES, get};
 use super::{Extent, Index, Key, ObjectId, Part};
+use crate::contract::Storage;
 use crate::damage::continue_if;
 use crate::entry;
 use crate::error::StorageError;
@@ -30,6 +32,28 @@ pub struct Cut {
     pub extent: Extent,
     /// The positions that the stream or its forks still need.
     pub kept: Vec<Range<u64>>,
+}
+
+/// Follows the fields of a gap in its entry.
+#[derive(Clone, Copy, prost::Message)]
+struct Origin {
+    /// The extent that it was a part of. Only that one's checksum can prove a copy of its bytes.
+    #[prost(message, optional, tag = "8")]
+    extent: Option<Extent>,
+}
+
+/// The extents, with each gap replaced by the one that it was a part of.
+///
+/// # Errors
+/// If the store cannot be read.
+pub fn origins(storage: &dyn Storage, extents: &[Extent]) -> Result<Vec<Extent>, StorageError> {
+    let mut origins = extents.to_vec();
+    for gap in origins.iter_mut().filter(|extent| extent.is_gap()) {
+        let (stream_id, end) = (gap.stream_id, gap.end);
+        let origin: Option<Origin> = get(storage, Key::Extent { stream_id, end })?;
+        *gap = origin.and_then(|origin| origin.extent).unwrap_or(*gap);
+    }
+    Ok(origins)
 }
 
 /// A page of [`crate::replica::ReplicaStore::scan_cuts`].
@@ -129,6 +153,10 @@ impl<R: Rows> Index<'_, '_, R> {
         if gaps.is_empty() {
             return self.drop_extent(old);
         }
+        let earlier: Option<Origin> = self.overlay.entry(&old.key())?;
+        let origin = Origin {
+            extent: earlier.and_then(|origin| origin.extent).or(Some(*old)),
+        };
         // First, as an object that has died stays dead.
         let (mut object, condition) = self.object_of(old)?;
         object.live_bytes += gaps.len() as u64 * (GAP_BYTES + condition.entry_bytes);
@@ -147,7 +175,8 @@ impl<R: Rows> Index<'_, '_, R> {
                 checksum: 0,
                 ..*old
             };
-            self.overlay.put_entry(gap.key(), entry::encode(&gap));
+            let value = [gap.encode_to_vec(), origin.encode_to_vec()].concat();
+            self.overlay.put_entry(gap.key(), Some(value.into()));
             self.state.payload_bytes += end - start;
             self.set_lost(&gap, true)?;
         }

@@ -31,7 +31,8 @@ pub struct LostStream {
     pub ranges: Vec<Range<u64>>,
     /// Whether it is deleted, and only kept for its forks.
     pub is_deleted: bool,
-    /// Some of the forks that have inherited lost bytes, or may have, if they are from before version 5.
+    /// Some of the forks that have inherited lost bytes, or may have, if they are from before version 5. Of a deleted
+    /// stream any fork, as each keeps all of it.
     pub forks: Vec<StreamName>,
 }
 
@@ -146,8 +147,11 @@ fn describe(view: &impl Rows, name: StreamName, record: &StreamRecord) -> Result
         continue_if(candidates.len() < PAGE_ENTRIES)
     })?;
     let has_lost_bytes = |pin: Range<u64>| ranges.iter().any(|lost| lost.start < pin.end && pin.start < lost.end);
+    let is_deleted = record.state == State::Deleted;
     for fork in candidates {
-        if forks.len() < NAMED_FORKS && pins::inherited(view, record.id, &fork)?.is_none_or(has_lost_bytes) {
+        if forks.len() < NAMED_FORKS
+            && (is_deleted || pins::inherited(view, record.id, &fork)?.is_none_or(has_lost_bytes))
+        {
             forks.push(match fork {
                 ForkKey::Local(name) => name,
                 ForkKey::Remote(reference) => reference.fork,
@@ -157,7 +161,7 @@ fn describe(view: &impl Rows, name: StreamName, record: &StreamRecord) -> Result
     Ok(Some(LostStream {
         name,
         ranges,
-        is_deleted: record.state == State::Deleted,
+        is_deleted,
         forks,
     }))
 }

@@ -47,7 +47,7 @@ pub(crate) use self::bucket::update;
 pub use self::bucket::{BucketState, Update, bucket_state};
 pub use self::collect::{dead_objects, has_dead_ranges};
 pub(crate) use self::collect::{freed, removed};
-pub use self::cut::{Cut, CutPage};
+pub use self::cut::{Cut, CutPage, origins};
 pub(crate) use self::index::Indexed;
 pub use self::index::{
     Extent, Object, ObjectId, State, contents, current_extent, extents_in, live_objects, live_objects_from, object,

@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
-use weir_protocol::StreamName;
 
 use super::block::{self, Block, Builder};
 use super::object::{MAGIC, encode_index, indexed_bytes};
@@ -99,7 +98,6 @@ impl Pack {
 
     /// Adds the parts of a cut's kept ranges that the `blocks` have. Needs format 2.
     pub fn add_cut(&mut self, cut: &Cut, blocks: &[Block]) {
-        let mut sources = Vec::new();
         for kept in &cut.kept {
             let mut at = kept.start;
             while let Some((part, block)) = (blocks.iter())
@@ -107,22 +105,21 @@ impl Pack {
                 .min_by_key(|(part, _)| (part.start, Reverse(part.end)))
             {
                 at = part.end;
-                sources.push((part, block));
+                self.add_piece(&cut.extent, cut.name.as_str(), block, part);
             }
         }
-        for (kept, block) in sources {
-            let mut builder = Builder::default();
-            for row in block
-                .rows
-                .iter()
-                .filter(|row| row.start < kept.end && kept.start < row.end())
-            {
-                let part = row.as_ref().slice(row.start.max(kept.start)..row.end().min(kept.end));
-                builder.push(&part.as_ref());
+    }
+
+    /// Adds some `positions` of a block, which replace those of `old`. A gap that they fill needs no stream's name.
+    pub(super) fn add_piece(&mut self, old: &Extent, name: &str, block: &Block, positions: Range<u64>) {
+        let mut builder = Builder::default();
+        for row in &block.rows {
+            let part = row.start.max(positions.start)..row.end().min(positions.end);
+            if !part.is_empty() {
+                builder.push(&row.as_ref().slice(part).as_ref());
             }
-            let stream = (cut.extent.stream_id, &cut.name);
-            self.add_built(builder, stream, kept, Some(cut.extent.object));
         }
+        self.add_built(builder, (old.stream_id, name), positions, Some(old.object));
     }
 
     /// The object, and the command that publishes it; `None` if it is empty.
@@ -189,14 +186,14 @@ impl Pack {
         if at == positions.start {
             return Err(StorageError::Damaged(format!("a stream has no bytes at position {at}")));
         }
-        self.add_built(builder, (stream.id, &stream.name), positions.start..at, None);
+        self.add_built(builder, (stream.id, stream.name.as_str()), positions.start..at, None);
         Ok(at)
     }
 
     fn add_built(
         &mut self,
         builder: Builder,
-        (stream_id, name): (u64, &StreamName),
+        (stream_id, name): (u64, &str),
         positions: Range<u64>,
         from: Option<ObjectId>,
     ) {
@@ -213,10 +210,10 @@ impl Pack {
                 bytes: encoded.len() as u64,
                 checksum: block::checksum(stream_id, positions.start, encoded),
             },
-            stream: name.to_string(),
+            stream: name.to_owned(),
             from,
         });
-        self.name_bytes += name.as_str().len();
+        self.name_bytes += name.len();
     }
 }
 

@@ -101,7 +101,8 @@ impl<R: Rows> Index<'_, '_, R> {
     /// Releases an extent's old object, if it is still there.
     fn take_from(&mut self, from: ObjectId, extent: &Extent) -> Result<bool, StorageError> {
         let old: Option<Extent> = self.overlay.entry(&extent.key())?;
-        let Some(old) = old.filter(|old| (old.object, old.checksum) == (from, extent.checksum)) else {
+        let is_same = |old: &Extent| old.checksum == extent.checksum || (old.is_gap() && old.start == extent.start);
+        let Some(old) = old.filter(|old| old.object == from && is_same(old)) else {
             return Ok(false);
         };
         self.release(&old)?;

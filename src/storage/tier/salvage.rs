@@ -8,7 +8,8 @@ use bytes::Bytes;
 
 use super::block::Builder;
 use super::object::row_starts;
-use super::{Block, Extent, Indexed, ObjectId, Pack, read_index};
+use super::{Block, Extent, Indexed, ObjectId, Pack, origins, read_index};
+use crate::contract::Storage;
 use crate::error::StorageError;
 use crate::redb::{visit_exported_entries, visit_exported_rows};
 use crate::row::{Row, RowRef};
@@ -22,6 +23,8 @@ pub struct Salvage {
     /// By stream id and end, with the parts that were found so far.
     wanted: BTreeMap<(u64, u64), (Extent, Vec<Row>)>,
     found: Vec<(Extent, Block)>,
+    /// The gaps for which their [`origins`] are wanted.
+    gaps: Vec<Extent>,
     /// The useful extents of a backup's index, as objects of format 1 have none of their own.
     listed: BTreeMap<ObjectId, Vec<Extent>>,
 }
@@ -34,6 +37,17 @@ impl Salvage {
             wanted: wanted.into_iter().map(entry).collect(),
             ..Self::default()
         }
+    }
+
+    /// A search for extents of a store, which may be gaps.
+    ///
+    /// # Errors
+    /// If the store cannot be read.
+    pub fn in_store(storage: &dyn Storage, wanted: &[Extent]) -> Result<Self, StorageError> {
+        Ok(Self {
+            gaps: wanted.iter().copied().filter(Extent::is_gap).collect(),
+            ..Self::new(origins(storage, wanted)?)
+        })
     }
 
     /// Whether all blocks were found.
@@ -127,7 +141,13 @@ impl Salvage {
     pub fn pack(&mut self, pack: &mut Pack) {
         let mut found = std::mem::take(&mut self.found).into_iter();
         while let Some((extent, block)) = (!pack.is_full()).then(|| found.next()).flatten() {
-            pack.add_block(&extent, &block);
+            let is_part =
+                |gap: &&Extent| gap.stream_id == extent.stream_id && extent.start <= gap.start && gap.end <= extent.end;
+            let mut gaps = self.gaps.iter().filter(is_part).peekable();
+            if gaps.peek().is_none() {
+                pack.add_block(&extent, &block);
+            }
+            gaps.for_each(|gap| pack.add_piece(gap, "", &block, gap.start..gap.end));
         }
         self.found.extend(found);
     }
