@@ -117,14 +117,16 @@ impl GroupTier {
     }
 
     /// Deletes orphans. A fence decides in log order which uploads can still be published, so no clock is trusted.
-    pub(super) async fn sweep(&self) -> Result<(), TierError> {
-        let (mut has_fenced, mut is_allowed) = (false, false);
+    /// Returns how many unknown objects of other lineages stay.
+    pub(super) async fn sweep(&self) -> Result<u64, TierError> {
+        let (mut has_fenced, mut is_allowed, mut foreign) = (false, false, 0);
         for id in self.unknown_among(self.list().await?).await? {
             let mut fate = self.fate(id).await?;
             if fate == Fate::Undecided && !std::mem::replace(&mut has_fenced, true) {
                 self.fence().await?;
                 fate = self.fate(id).await?;
             }
+            foreign += u64::from(fate == Fate::Foreign);
             if fate == Fate::Orphan {
                 // It may be an old one that was put back, with the last copy of something.
                 if !std::mem::replace(&mut is_allowed, true) && self.has_bucket_state() {
@@ -138,7 +140,7 @@ impl GroupTier {
                 self.tier.client.delete(self.id(), id).await?;
             }
         }
-        Ok(())
+        Ok(foreign)
     }
 
     /// Reads the epoch first, and both from one store: a repair may put an older one in its place.

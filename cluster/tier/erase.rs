@@ -54,8 +54,11 @@ impl GroupTier {
         }
         drop(self.tier.memory.acquire_many(CONCURRENT_OBJECTS as u32).await);
         rest?;
-        self.sweep().await?;
-        Ok(self.update(|update| update.erased_at = Some(began)).await?)
+        // They may have erased bytes, and no scrub may have counted them yet.
+        let unknown = self.sweep().await?;
+        Ok(self
+            .update(|update| (update.erased_at, update.unknown_objects) = (Some(began), Some(unknown)))
+            .await?)
     }
 
     /// Moves all that lives out of the objects that have dropped payload, and returns them. The inner error is for
