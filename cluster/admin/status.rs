@@ -130,7 +130,13 @@ impl Admin {
     pub async fn status(&self) -> ClusterStatus {
         let state = self.state();
         let groups = self.groups().await;
-        let meta_leader = self.meta_leader(&state).await;
+        let meta = self.meta_leader(&state).await;
+        let meta_leader = meta
+            .as_ref()
+            .and_then(|leader| leader.members.get(&leader.replica).copied());
+        // Right after the bootstrap only the first node votes, whatever the state intends.
+        let voters = BTreeSet::from_iter(state.meta_voters().iter().map(|replica| replica.0));
+        let has_all_voters = meta.is_some_and(|leader| leader.voters == [voters]);
         let nodes = self.surveyed_nodes(&state).await;
         let troubled = |node: u64| {
             let mut surveyed = nodes
@@ -162,7 +168,7 @@ impl Admin {
                 .collect(),
             settled: is_planned(&self.repairs.without_dead_nodes(&state))
                 && self.health().problems.is_empty()
-                && meta_leader.is_some()
+                && has_all_voters
                 && groups.iter().all(|group| group.leader.is_some())
                 && silent_nodes.is_empty()
                 && unfit_leaders.is_empty(),
@@ -175,13 +181,12 @@ impl Admin {
         }
     }
 
-    /// The node that leads the meta group and has a majority behind it.
-    async fn meta_leader(&self, state: &MetaState) -> Option<u64> {
+    /// The replica that leads the meta group and has a majority behind it.
+    async fn meta_leader(&self, state: &MetaState) -> Option<ReplicaStatus> {
         let nodes = state.nodes().iter().filter(|(_, info)| info.state.in_use());
         let asked = nodes.map(|(node, info)| group_status(&self.peers, 0, info.meta_replica.0, node.0));
         let statuses = futures_util::future::join_all(asked).await;
-        let leader = followed(statuses.iter().flatten())?;
-        leader.members.get(&leader.replica).copied()
+        followed(statuses.iter().flatten()).cloned()
     }
 
     /// The nodes, without what they report about themselves.

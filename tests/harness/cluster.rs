@@ -390,7 +390,13 @@ fn wait_until_settled(admin_urls: &[String]) {
         status.is_some_and(|status| {
             let nodes = status["nodes"].as_array().unwrap();
             let voters = nodes.iter().filter(|node| node["votes_in_meta_group"] == true);
-            status["settled"] == true && voters.count() == admin_urls.len()
+            let (voters, is_settled) = (voters.count(), status["settled"] == true);
+            let has_three = nodes.iter().filter(|node| node["state"] == "active").count() == 3;
+            // A follower may not know the voters yet.
+            if is_settled && has_three && status["meta_leader"] == status["answered_by"] {
+                assert_eq!(voters, 3, "settled, but the loss of one node could stop the meta group");
+            }
+            is_settled && voters == admin_urls.len()
         })
     });
 }
