@@ -8,8 +8,8 @@ use reqwest::blocking::RequestBuilder;
 use serde_json::Value;
 
 use crate::harness::cluster::Cluster;
-use crate::harness::http;
 use crate::harness::process::eventually;
+use crate::harness::{http, scratch};
 
 const SURVIVOR: usize = 0;
 
@@ -91,4 +91,31 @@ fn a_lost_quorum_is_told_of_and_nobody_waits_for_it() {
 
 fn cluster_groups(status: &Value) -> usize {
     usize::try_from(status["groups"].as_u64().unwrap()).unwrap()
+}
+
+#[test]
+fn a_node_without_a_majority_lists_no_tokens() {
+    const OPERATOR: &str = "the operator's token of this test";
+    let (mut cluster, directory) = (Cluster::start(&["--groups", "1"]), scratch());
+    let file = directory.path().join("token");
+    fs::write(&file, OPERATOR).unwrap();
+    cluster.kill_all();
+    cluster.set_flags(&[
+        "--groups",
+        "1",
+        "--auth",
+        "on",
+        "--auth-token-file",
+        file.to_str().unwrap(),
+    ]);
+    cluster.start_all();
+    let (client, admin) = (http().build().unwrap(), cluster.admin_urls()[SURVIVOR].clone());
+    let statuses = || {
+        let request = |path| client.get(format!("{admin}{path}")).bearer_auth(OPERATOR);
+        ["/v1/tokens", "/v1/cluster/backup"].map(|path| request(path).send().unwrap().status().as_u16())
+    };
+    eventually("the tokens are listed", || statuses() == [200, 200]);
+    cluster.kill(1);
+    cluster.kill(2);
+    assert_eq!(statuses(), [503, 503]);
 }

@@ -1,5 +1,7 @@
 //! The cluster's simple tokens. The client generates a token's secret, and sends only its hash.
 
+use std::sync::Arc;
+
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, State};
@@ -10,12 +12,15 @@ use serde::Deserialize;
 use serde_json::json;
 use weir_auth::{Grants, check_expiry};
 use weir_cluster::BackupToken;
-use weir_cluster::meta::{MetaCommand, TokenInfo};
+use weir_cluster::meta::{MetaCommand, MetaState, TokenInfo};
 
 use super::Admin;
 use super::changes::{NoArguments, parse};
 use super::cluster::{node, response};
 use super::problem::{Code, Problem};
+
+/// One fails if the voters change meanwhile.
+const CONFIRM_ATTEMPTS: u32 = 3;
 
 /// Routes for tokens.
 pub(super) fn routes() -> Router<Admin> {
@@ -25,14 +30,26 @@ pub(super) fn routes() -> Router<Admin> {
         .route("/v1/cluster/backup", get(backup))
 }
 
+/// A node that lags would show revoked tokens, and miss new ones.
+async fn current_state(admin: &Admin) -> Result<Arc<MetaState>, Problem> {
+    let node = node(admin)?;
+    for _ in 0..CONFIRM_ATTEMPTS {
+        if node.confirm_state().await {
+            return Ok(node.states().borrow().clone());
+        }
+    }
+    let detail = "this node cannot confirm its tokens with a majority of the meta group";
+    Err(Problem::new(Code::Unavailable, detail))
+}
+
 /// The tokens, for a backup. Links are signed with these hashes, so the route requires authentication.
 async fn backup(State(admin): State<Admin>) -> Result<Response, Problem> {
-    let state = node(&admin)?.states().borrow().clone();
+    let state = current_state(&admin).await?;
     Ok(response(StatusCode::OK, &json!({ "tokens": BackupToken::all(&state) })))
 }
 
 async fn list(State(admin): State<Admin>) -> Result<Response, Problem> {
-    let state = node(&admin)?.states().borrow().clone();
+    let state = current_state(&admin).await?;
     let tokens = state.tokens().iter();
     let tokens: Vec<_> = tokens
         .map(|(name, token)| json!({ "name": name, "grants": token.grants, "expires_at": token.expires_at }))
