@@ -27,7 +27,7 @@ pub(crate) struct DeleteArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing, required = true, conflicts_with = "prefix")]
     pub(super) name: Option<Named>,
-    /// Delete what `weir stream list PREFIX` shows, after asking; chat includes chatter, and chat/ does not
+    /// Delete what `weir stream list PREFIX` shows to this token, after asking; chat includes chatter, and chat/ does not
     #[arg(long, value_parser = some_streams)]
     pub(super) prefix: Option<Prefix>,
     /// Do not ask

@@ -114,18 +114,24 @@ impl<'a> Target<'a> {
     ///
     /// Equal bytes do not prove it for a trimmed source, as messages may repeat. So the first append names the origin in its
     /// `Producer-Id`, which the stream remembers. A closed copy needs no such proof: it ends where its source does.
-    pub(super) async fn align(&mut self, origin: Option<&str>) -> Result<(), CopyError> {
-        let mark = origin.map(|origin| format!("weir-copy-from-{origin}"));
+    ///
+    /// The mark of an untrimmed source names its `incarnation`, which is the only proof once retention has emptied the stream.
+    pub(super) async fn align(&mut self, origin: Option<&str>, incarnation: Option<&str>) -> Result<(), CopyError> {
+        let mark = match origin {
+            Some(origin) => format!("weir-copy-from-{origin}"),
+            None => format!("weir-copy-of-{}", incarnation.unwrap_or("unknown")),
+        };
         if self.tail == Offset::ZERO {
-            self.mark = mark;
+            self.mark = Some(mark);
             return Ok(());
         }
-        if self.earliest == self.tail && !self.has_retention {
+        let is_emptied = self.earliest == self.tail;
+        if is_emptied && !self.has_retention {
             return Err(all_trimmed());
         }
-        let Some(mark) = mark.filter(|_| !self.is_closed) else {
+        if self.is_closed || (origin.is_none() && !is_emptied) {
             return Ok(());
-        };
+        }
         // A duplicate if the stream knows the mark, and refused otherwise, as the stream is not empty.
         let probe = || {
             let request = self.context.target.stream(Method::POST, self.name);
@@ -133,6 +139,7 @@ impl<'a> Target<'a> {
             marked(request, &mark).header(CONTENT_TYPE, self.content_type).body("0")
         };
         match self.send(probe).await {
+            Err(CopyError::Raced) if origin.is_none() => Err(all_trimmed()),
             Err(CopyError::Raced) => Err(CopyError::Differs(
                 "by an unknown distance, as the source was trimmed after the copy began".to_owned(),
             )),

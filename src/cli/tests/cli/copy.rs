@@ -197,6 +197,19 @@ fn a_copy_that_cannot_be_proven_fails() {
     assert!(failure("purged").contains("all its messages were trimmed"));
     assert_eq!(server.text("purged-copy"), "[]");
 
+    // Retention has emptied a copy. It resumes, but not from another stream of the same name.
+    server.send("PUT", "aged", &[], "[1]");
+    server.send("PUT", "aged-copy", &[("weir-retain-seconds", "3600")], "");
+    copy("aged").ok();
+    trim("aged-copy", "now");
+    server.send("POST", "aged", &[], "[2]");
+    copy("aged").ok();
+    trim("aged-copy", "now");
+    server.send("DELETE", "aged", &[], "");
+    server.send("PUT", "aged", &[], "[3,4,5]");
+    assert!(failure("aged").contains("all its messages were trimmed"));
+    assert_eq!(server.text("aged-copy"), "[]");
+
     // Equal messages hide that a source was trimmed between two runs.
     server.send("PUT", "equal", &[], "[1]");
     let first = tail(&server, "equal");
