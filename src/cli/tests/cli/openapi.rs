@@ -150,7 +150,7 @@ fn client_routes() -> BTreeSet<String> {
     for line in source("route").lines().map(str::trim) {
         if let Some((module, _)) = line
             .strip_prefix("None if path == ")
-            .and_then(|rest| rest.split_once("::"))
+            .and_then(|rest| rest.split_once("::PATH"))
         {
             routes.extend(strings_after(&source(module), "const PATH").map(ToOwned::to_owned));
         } else if let Some((pattern, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once("] =>")) {
