@@ -14,6 +14,8 @@ use crate::client::error::ClientError;
 use crate::client::http::FullResponse;
 use crate::client::retry;
 
+const MARKED_SOURCE_BYTES: usize = 128;
+
 /// A target stream. Positions are those of [`Offset`], so a JSON message counts one byte more than its length.
 pub(super) struct Target<'a> {
     context: &'a Context<'a>,
@@ -115,12 +117,13 @@ impl<'a> Target<'a> {
     /// Equal bytes do not prove it for a trimmed source, as messages may repeat. So the first append names the origin in its
     /// `Producer-Id`, which the stream remembers. A closed copy needs no such proof: it ends where its source does.
     ///
-    /// The mark of an untrimmed source names its `incarnation`, which is the only proof once retention has emptied the stream.
-    pub(super) async fn align(&mut self, origin: Option<&str>, incarnation: Option<&str>) -> Result<(), CopyError> {
-        let mark = match origin {
-            Some(origin) => format!("weir-copy-from-{origin}"),
-            None => format!("weir-copy-of-{}", incarnation.unwrap_or("unknown")),
-        };
+    /// The mark also names the `source`, which is the only proof once retention has emptied the stream.
+    pub(super) async fn align(&mut self, source: &str, origin: Option<&str>) -> Result<(), CopyError> {
+        // Its end tells most, and a `Producer-Id` is short.
+        let source = source
+            .get(source.len().saturating_sub(MARKED_SOURCE_BYTES)..)
+            .unwrap_or(source);
+        let mark = format!("weir-copy-of-{source}-from-{}", origin.unwrap_or("-1"));
         if self.tail == Offset::ZERO {
             self.mark = Some(mark);
             return Ok(());
@@ -141,7 +144,7 @@ impl<'a> Target<'a> {
         match self.send(probe).await {
             Err(CopyError::Raced) if origin.is_none() => Err(all_trimmed()),
             Err(CopyError::Raced) => Err(CopyError::Differs(
-                "by an unknown distance, as the source was trimmed after the copy began".to_owned(),
+                "by an unknown distance, as the source was trimmed or re-created after the copy began".to_owned(),
             )),
             response => response.map(drop),
         }

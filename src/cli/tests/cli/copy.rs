@@ -230,6 +230,15 @@ fn a_copy_that_cannot_be_proven_fails() {
     assert!(failure("equal").contains("the source was trimmed"));
     assert_eq!(server.text("equal-copy"), "[1,1,1]");
 
+    // Another stream of the same name is trimmed at the same offset.
+    for (messages, is_copied) in [("[2]", true), ("[2,3]", false)] {
+        server.send("PUT", "again", &[], "[1]");
+        trim("again", "now");
+        server.send("POST", "again", &[], messages);
+        assert_eq!(copy("again").code == 0, is_copied);
+        server.send("DELETE", "again", &[], "");
+    }
+
     // One cluster under two addresses.
     let alias = server.url.replace("127.0.0.1", "localhost");
     let refused = server.stream(&["copy", &alias, "archive", "--prefix="]).refused(2);
