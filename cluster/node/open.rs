@@ -116,6 +116,8 @@ struct Opening {
     /// Whether the node was a member before this start.
     comes_back: bool,
     forces_new_cluster: bool,
+    /// Whether the settings ask for that, even if it was done before.
+    is_ordered_to_force: bool,
     stop: signal::Sender<bool>,
     /// Its tasks do not end with `stop`.
     supervisor: Supervisor,
@@ -138,7 +140,7 @@ struct Services {
 
 impl Opening {
     /// Opens the data directory and the peer port. On the first start, finds or forms a cluster.
-    async fn join(setup: NodeSetup, forces_new_cluster: bool) -> Result<Self, OpenError> {
+    async fn join(setup: NodeSetup, is_ordered_to_force: bool) -> Result<Self, OpenError> {
         let NodeSetup {
             options,
             memory,
@@ -154,7 +156,7 @@ impl Opening {
         }
         let mut data_dir = DataDirectory::open(&options)?;
         let introduced = introduce(&options, &data_dir.identity)?;
-        let forces_new_cluster = force_new_cluster::is_due(&data_dir, forces_new_cluster)?;
+        let forces_new_cluster = force_new_cluster::is_due(&data_dir, is_ordered_to_force)?;
         let comes_back = data_dir.identity.member.is_some();
         let flush_requested = Arc::default();
         let stores = store_options(&options, &data_dir, memory, Arc::clone(&flush_requested));
@@ -196,6 +198,7 @@ impl Opening {
             upgrade_after: options.upgrade_after,
             comes_back,
             forces_new_cluster,
+            is_ordered_to_force,
             stop,
             supervisor,
         })
@@ -361,8 +364,10 @@ impl Opening {
         };
         followed.map_err(|error| Failure::new(error.to_string(), matches!(error, HostError::LogLost { .. })))?;
         if self.forces_new_cluster {
-            force_new_cluster::leave_objects(manager, &state).await?;
+            force_new_cluster::leave_objects(manager, &state, state.epoch()).await?;
             force_new_cluster::note_end(&self.data_dir)?;
+        } else if self.is_ordered_to_force {
+            force_new_cluster::leave_objects_again(manager, &state).await?;
         }
         Ok(states)
     }

@@ -221,6 +221,15 @@ fn a_forced_survivor_that_missed_a_trim_reads_the_rest_of_the_block() {
     s3.bucket().objects.extend(originals);
     command(&cluster, 0, &["scrub"]).unwrap();
     assert_holds(&url, "<trimmed><rest>");
+
+    // A copy of this node has the marker that makes it ignore the flag. It must still leave the original's objects alone.
+    cluster.stop(0);
+    let before = objects(&s3, "tier");
+    assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
+    delete(&url);
+    let said = command(&cluster, 0, &["erase", "--wait"]).unwrap_err();
+    assert!(said.contains("tier prune"), "{said}");
+    assert!(objects(&s3, "tier").is_superset(&before));
 }
 
 #[test]
