@@ -14,7 +14,6 @@ use weir_proto::control as pb;
 use weir_proto::peer::Frame;
 use weir_protocol::Timestamp;
 
-use crate::codec::Malformed;
 use crate::control::{CommandError, Commands, Fitness, MetaGroupState, Process};
 use crate::limits::READ_TIMEOUT;
 use crate::repair::Repairs;
@@ -311,7 +310,7 @@ impl Dispatcher {
             Method::Usage => retention::serve_usage(&group, frame.body).await,
             _ => group.serve(&local, method, frame.body, permit).await,
         };
-        response.unwrap_or_else(|Malformed| (Status::Malformed, NOTHING))
+        response.unwrap_or((Status::Malformed, NOTHING))
     }
 
     /// What this node says about itself to the node `asker`, which is 0 while that belongs to no cluster.

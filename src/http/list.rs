@@ -100,8 +100,8 @@ pub(crate) async fn handle(app: &App, request: Request) -> Result<Response, Prob
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert(VARY, HeaderValue::from_static("accept-encoding"));
-    let response = admission::respond(&app, &parts, response).await?;
-    Ok(compression::allow(&app, &parts.headers, response))
+    let response = admission::respond(app, &parts, response).await?;
+    Ok(compression::allow(app, &parts.headers, response))
 }
 
 fn parse(query: &Query<'_>) -> Result<(ListRequest, ListFilter), Problem> {
