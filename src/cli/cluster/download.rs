@@ -19,6 +19,9 @@ const MIN_ATTEMPTS: u32 = 4;
 const PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(3);
 
+/// Enough for a piece with a whole object of the cold tier.
+const RESERVED_BYTES: u64 = 16 << 20;
+
 /// A node ends an idle download by itself, so the command does not wait long to do it.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -108,6 +111,7 @@ async fn piece(client: &Client, path: &str, offset: u64, patience: Duration) -> 
             let mut response = client
                 .begin(client.list(path, &[("offset", &offset.to_string())]))
                 .await?;
+            data.reserve(response.content_length().unwrap_or_default().min(RESERVED_BYTES) as usize);
             while let Some(chunk) = response.chunk().await.map_err(|error| client.broken(&error))? {
                 data.extend_from_slice(&chunk);
             }

@@ -187,7 +187,10 @@ async fn cut_into_pieces(file: impl Stream<Item = io::Result<Bytes>>, pieces: &m
                 bytes += frame.len();
                 frames.push(frame);
             }
-            Ok(frames.concat().into())
+            Ok(match frames.as_slice() {
+                [frame] => frame.clone(),
+                frames => frames.concat().into(),
+            })
         };
         permit.send(piece.await);
     }
