@@ -192,6 +192,14 @@ impl Kind {
         matches!(self, Self::Object | Self::Force)
     }
 
+    /// Whether the fault picks a file or an object to damage, which an erasure might remove first.
+    pub(crate) const fn picks_files(self) -> bool {
+        matches!(
+            self,
+            Self::Damage | Self::BitRot | Self::Rejoin | Self::Journals | Self::Object | Self::Force
+        )
+    }
+
     /// Whether the fault needs a replica of every group on every node.
     pub(crate) const fn needs_full_replication(self) -> bool {
         matches!(self, Self::Journals | Self::Force)

@@ -284,6 +284,9 @@ fn setup(
     }
     if options.has_tier() {
         defaults.extend(tier::SETTINGS);
+        if !options.nemesis.iter().any(|kind| kind.picks_files()) {
+            defaults.push(tier::ERASURES);
+        }
     }
     flags.extend(options.flags(&defaults));
     let mutant = options

@@ -12,9 +12,11 @@ use crate::cluster::{Cluster, Error, plain};
 use crate::history::Observation;
 use crate::nemesis::{Stage, operator};
 
-/// Data moves at once, and scrubs and erasures follow each other closely.
-pub(super) const SETTINGS: [(&str, &str); 3] =
-    [("tier_after", "1s"), ("scrub_interval", "2s"), ("erase_within", "20s")];
+/// Data moves at once, and scrubs follow each other closely.
+pub(super) const SETTINGS: [(&str, &str); 2] = [("tier_after", "1s"), ("scrub_interval", "2s")];
+
+/// So do erasures.
+pub(super) const ERASURES: (&str, &str) = ("erase_within", "20s");
 
 const BULK_STREAMS: u32 = 4;
 const BULK_MESSAGE_BYTES: usize = 50_000;
