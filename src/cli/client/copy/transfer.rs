@@ -225,7 +225,9 @@ impl Transfer {
             if !std::mem::replace(&mut is_aligned, true) {
                 // Not the HEAD's offset: retention may have moved it since.
                 let origin = page.head.header(headers::STREAM_EARLIEST_OFFSET);
-                target.align(incarnation.unwrap_or(self.url.path()), origin).await?;
+                // Streams of different names may have the same incarnation.
+                let source = format!("{}-{}", self.url.path(), incarnation.unwrap_or_default());
+                target.align(&source, origin).await?;
             }
             let next = page.head.next_offset().map_err(CopyError::Source)?;
             let has_advanced = next != offset;
