@@ -88,7 +88,7 @@ pub(super) async fn leave_objects(manager: &ReplicaManager, state: &MetaState, e
 }
 
 /// For an order that is ignored. The data directory may be a copy, with the marker of an earlier order, and its original may
-/// still use the bucket. A copy can only do harm if it needs no other node.
+/// still use the bucket. Only a sole node can commit at its start, so a copy of a larger cluster is not covered.
 pub(super) async fn leave_objects_again(manager: &ReplicaManager, state: &MetaState) -> Result<(), OpenError> {
     if in_use(state).count() == 1 && state.groups().values().all(|group| group.replicas.len() == 1) {
         leave_objects(manager, state, uuid::Uuid::new_v4().as_u64_pair().1).await?;
