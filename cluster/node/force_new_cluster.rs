@@ -17,7 +17,7 @@ use weir_storage::RulesVersion;
 
 use super::data_directory::DataDirectory;
 use super::options::OpenError;
-use crate::control::{Commands, Member, MetaGroupState, in_use, read, write_atomically};
+use crate::control::{Commands, Member, MetaGroupState, read, write_atomically};
 use crate::repair::OldFiles;
 use crate::replicas::ReplicaManager;
 
@@ -79,21 +79,12 @@ pub(super) async fn begin(
 }
 
 /// Keeps all groups from deleting the objects of the cluster that this one came from. It precedes the tier's background work.
-pub(super) async fn leave_objects(manager: &ReplicaManager, state: &MetaState, epoch: u64) -> Result<(), OpenError> {
+pub(super) async fn leave_objects(manager: &ReplicaManager, state: &MetaState) -> Result<(), OpenError> {
     if !RulesVersion::new(state.cluster_version()).is_ok_and(RulesVersion::has_bucket_state) {
         return Ok(());
     }
-    let begun = crate::tier::begin_lineage(manager.groups(), epoch).await;
+    let begun = crate::tier::begin_lineage(manager.groups(), state.epoch()).await;
     begun.map_err(|fault| OpenError::Replica(format!("forcing a new cluster failed: {fault}")))
-}
-
-/// For an order that is ignored. The data directory may be a copy, with the marker of an earlier order, and its original may
-/// still use the bucket. Only a sole node can commit at its start, so a copy of a larger cluster is not covered.
-pub(super) async fn leave_objects_again(manager: &ReplicaManager, state: &MetaState) -> Result<(), OpenError> {
-    if in_use(state).count() == 1 && state.groups().values().all(|group| group.replicas.len() == 1) {
-        leave_objects(manager, state, uuid::Uuid::new_v4().as_u64_pair().1).await?;
-    }
-    Ok(())
 }
 
 pub(super) fn note_end(data_dir: &DataDirectory) -> Result<(), OpenError> {

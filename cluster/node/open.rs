@@ -364,10 +364,11 @@ impl Opening {
         };
         followed.map_err(|error| Failure::new(error.to_string(), matches!(error, HostError::LogLost { .. })))?;
         if self.forces_new_cluster {
-            force_new_cluster::leave_objects(manager, &state, state.epoch()).await?;
+            force_new_cluster::leave_objects(manager, &state).await?;
             force_new_cluster::note_end(&self.data_dir)?;
         } else if self.is_ordered_to_force {
-            force_new_cluster::leave_objects_again(manager, &state).await?;
+            // The data directory may be a copy that has the marker of an earlier order, and its original may still run.
+            services.repairs.tier.suspend_deletes();
         }
         Ok(states)
     }

@@ -2,26 +2,32 @@
 //!
 //! A forced new cluster shares its folder with the cluster that it came from, whose nodes may live on, and may have moved blocks
 //! to objects that the survivor never heard of. So it begins a new lineage of object ids, and deletes no object of another one
-//! until an operator prunes them.
+//! until an operator prunes them. A node that ignores a repeated order to force one may be a copy, and does the same.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use tokio::time::sleep;
 use weir_mutant::Mutant;
 use weir_protocol::Fault;
+use weir_storage::RulesVersion;
 use weir_storage::tier::{self, BucketState, Command, ObjectId, Update};
 
 use super::group::{PER_COMMAND, states};
 use super::salvage::Catalog;
-use super::{GroupTier, TierError, losses, propose_bucket, propose_tier};
+use super::{GroupTier, Tier, TierError, losses, propose_bucket, propose_tier};
 use crate::group::Group;
+use crate::limits::HOUSEKEEPING_INTERVAL;
+use crate::replicas::ReplicaManager;
 
 const CONCURRENT_DELETES: usize = 8;
 
 const IN_DOUBT: Fault = Fault::Unavailable("an object may have the last copy of one that cannot be read");
+const SUSPENDED: Fault = Fault::Unavailable("this node was started with force_new_cluster, and deletes no objects yet");
 
 /// Begins the lineage of a forced new cluster in all groups. `epoch` is the cluster's new one.
 pub(crate) async fn begin_lineage(groups: Vec<Arc<Group>>, epoch: u64) -> Result<(), Fault> {
@@ -29,6 +35,43 @@ pub(crate) async fn begin_lineage(groups: Vec<Arc<Group>>, epoch: u64) -> Result
     update.begin_lineage = Some(((epoch >> u32::BITS) as u32).max(1));
     let begun = groups.iter().map(|group| propose_bucket(group, update.clone()));
     try_join_all(begun).await.map(drop)
+}
+
+/// Ends a suspension of deletes with a new lineage. That needs a leader of every group, and cluster version 6.
+pub(super) async fn resume_deletes((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)) {
+    let epoch = uuid::Uuid::new_v4().as_u64_pair().1;
+    let begin = async || {
+        if !RulesVersion::new(manager.context().versions.running()).is_ok_and(RulesVersion::has_bucket_state) {
+            return Err(SUSPENDED);
+        }
+        begin_lineage(manager.groups(), epoch).await?;
+        // A sweep reads the lineage from the local replica.
+        for group in manager.groups().into_iter().filter(|group| group.local().is_some()) {
+            group.read_after_barrier(|_| Ok(())).await?;
+        }
+        Ok(())
+    };
+    while tier.are_deletes_suspended.load(Ordering::Acquire) {
+        match begin().await {
+            Ok(()) => tier.are_deletes_suspended.store(false, Ordering::Release),
+            Err(_) => sleep(HOUSEKEEPING_INTERVAL).await,
+        }
+    }
+}
+
+impl Tier {
+    /// Keeps this node from deleting objects until all groups have begun a new lineage. It precedes the background work.
+    pub(crate) fn suspend_deletes(&self) {
+        self.are_deletes_suspended.store(true, Ordering::Release);
+    }
+
+    /// Must precede the read of the lineage by which objects are deleted.
+    fn require_lineage(&self) -> Result<(), Fault> {
+        if self.are_deletes_suspended.load(Ordering::Acquire) {
+            return Err(SUSPENDED);
+        }
+        Ok(())
+    }
 }
 
 impl GroupTier {
@@ -46,6 +89,7 @@ impl GroupTier {
             if self.group.read_store(dead).await?.0.is_empty() {
                 return Ok(());
             }
+            self.tier.require_lineage()?;
             // After a restart, the store may be from before the new lineage.
             let (mut forget, state, bucket) = self.group.read_after_barrier(dead).await?;
             self.allow_delete().await?;
@@ -119,6 +163,7 @@ impl GroupTier {
     /// Deletes orphans. A fence decides in log order which uploads can still be published, so no clock is trusted.
     /// Returns how many unknown objects of other lineages stay.
     pub(super) async fn sweep(&self) -> Result<u64, TierError> {
+        self.tier.require_lineage()?;
         let (mut has_fenced, mut is_allowed, mut foreign) = (false, false, 0);
         for id in self.unknown_among(self.list().await?).await? {
             let mut fate = self.fate(id).await?;
@@ -162,6 +207,7 @@ impl GroupTier {
     /// Deletes the unknown objects of other lineages, after taking from them what the group has lost, and lets the leader
     /// delete inherited objects when they die. Returns how many it has deleted. Fails if anything stays lost.
     pub(crate) async fn prune(&self) -> Result<u64, TierError> {
+        self.tier.require_lineage()?;
         self.tier.confirm_server(self.group.context()).await?;
         // An object that appears after this listing is not deleted, and so cannot have been missed by the check.
         let listed = self.list().await?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_proto::control::tier_report::Disk;
 
-use super::{Cluster, GroupTier, Tier, TierError, monitor};
+use super::{Cluster, GroupTier, Tier, TierError, delete, monitor};
 use crate::background::{Backoff, Duty, Supervisor};
 use crate::group::Group;
 use crate::limits::HOUSEKEEPING_INTERVAL;
@@ -43,6 +43,7 @@ pub(crate) fn spawn(
     // A node starts its work once.
     let _ = tier.cluster.set(cluster);
     supervisor.spawn("tier-report", shared(), monitor::watch_node);
+    supervisor.spawn("tier-lineage", shared(), delete::resume_deletes);
     if tier.options.is_none() {
         return;
     }

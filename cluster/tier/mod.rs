@@ -49,6 +49,7 @@ mod server;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -123,6 +124,7 @@ pub(crate) struct Tier {
     server: Mutex<Server>,
     /// The groups whose live objects this process has looked for before it deleted any.
     compared: Mutex<BTreeSet<u64>>,
+    are_deletes_suspended: AtomicBool,
     examinations: Examinations,
     /// How often a leader scrubs its group's objects. Zero: only on request.
     pub(crate) scrub_interval: Mutex<Duration>,
@@ -150,6 +152,7 @@ impl Tier {
             accepted: Mutex::default(),
             server: Mutex::default(),
             compared: Mutex::default(),
+            are_deletes_suspended: AtomicBool::new(false),
             examinations: Examinations::default(),
             scrub_interval: Mutex::new(scrub_interval),
             pace: Pace::default(),

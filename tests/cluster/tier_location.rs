@@ -224,12 +224,29 @@ fn a_forced_survivor_that_missed_a_trim_reads_the_rest_of_the_block() {
 
     // A copy of this node has the marker that makes it ignore the flag. It must still leave the original's objects alone.
     cluster.stop(0);
-    let before = objects(&s3, "tier");
+    assert_an_ignored_order_keeps_objects(&mut cluster, &s3);
+}
+
+fn assert_an_ignored_order_keeps_objects(cluster: &mut Cluster, s3: &S3) {
+    let before = objects(s3, "tier");
     assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
-    delete(&url);
-    let said = command(&cluster, 0, &["erase", "--wait"]).unwrap_err();
+    delete(&stream(cluster, 0, "a"));
+    let said = command(cluster, 0, &["erase", "--wait"]).unwrap_err();
     assert!(said.contains("tier prune"), "{said}");
-    assert!(objects(&s3, "tier").is_superset(&before));
+    assert!(objects(s3, "tier").is_superset(&before));
+}
+
+#[test]
+fn a_copy_of_a_forced_cluster_that_has_grown_again_leaves_the_originals_objects() {
+    declare(Injected::Fault);
+    let s3 = S3::start();
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
+    create(&stream(&cluster, 0, "a"), "a");
+    wait_until_tiered(&cluster);
+    cluster.stop(0);
+    fs::write(cluster.data_dir(0).join("forced-new-cluster"), "done\n").unwrap();
+    assert_an_ignored_order_keeps_objects(&mut cluster, &s3);
 }
 
 #[test]
