@@ -9,12 +9,10 @@ WORKDIR /src
 ENV CARGO_PROFILE_RELEASE_STRIP=debuginfo
 COPY . .
 # The caches are no part of the image, so the program is copied out of them in the same step.
-# jemalloc refuses to start on larger pages than it was built for, and arm64 kernels use up to 64 KiB.
 ARG TARGETARCH
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/src/target,id=weir-target-${TARGETARCH},sharing=locked \
-    if [ "$TARGETARCH" = arm64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi \
-    && cargo build --release --locked --package weir --bin weir \
+    cargo build --release --locked --package weir --bin weir \
     && install -D -m 0755 target/release/weir /image/usr/local/bin/weir \
     && install -d -m 0750 /image/var/lib/weir
 

@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `cli` | the command line |
+//! | `allocator` | the memory allocator |
 //! | `arguments` | cleaning up the arguments before they are parsed |
 //! | `help`, `examples.txt` | help pages, `weir completions` and `weir man` |
 //! | `confirm` | the question before data is dropped |
@@ -25,6 +26,7 @@
 //! - stdout has only the results of a command; logs and errors go to stderr.
 //! - The process always ends with a documented exit code. If that is not 0, the last line on stderr says why.
 
+mod allocator;
 mod arguments;
 mod bench;
 mod cert;
@@ -47,12 +49,6 @@ mod usage;
 use std::process::ExitCode;
 
 use weir_server::exit::Exit;
-
-/// jemalloc. Under load, the system's allocator took a seventh of the time, mostly to coalesce freed memory. mimalloc is as
-/// fast as jemalloc, but returns free memory to the system only on threads that used it, and these may be idle for hours.
-/// jemalloc has background threads, which return it after some seconds.
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     #[cfg(feature = "mutants")]
