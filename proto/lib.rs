@@ -6,6 +6,8 @@
 //! | `raft.proto` | Raft's messages and log records |
 //! | `peer.proto` | Frames between two nodes |
 //! | `control.proto` | Nodes, group membership, the meta group |
+//! | `meta.proto` | The meta group's commands and state |
+//! | `generated/` | Their Rust code. After a change, `cargo test -p weir-checks generated` rewrites it |
 //!
 //! Compatibility: fields are only ever added, and a field number is never reused.
 
@@ -13,26 +15,26 @@
 
 /// Commands in log entries and their results; reads from other nodes.
 pub mod entry {
-    include!(concat!(env!("OUT_DIR"), "/weir.entry.rs"));
+    include!("generated/weir.entry.rs");
 }
 
 /// Raft's messages and log records.
 pub mod raft {
-    include!(concat!(env!("OUT_DIR"), "/weir.raft.rs"));
+    include!("generated/weir.raft.rs");
 }
 
 /// Frames between two nodes.
 #[cfg(feature = "peer")]
 pub mod peer {
-    include!(concat!(env!("OUT_DIR"), "/weir.peer.rs"));
+    include!("generated/weir.peer.rs");
 }
 
 /// Nodes, group membership, the meta group.
 pub mod control {
-    include!(concat!(env!("OUT_DIR"), "/weir.control.rs"));
+    include!("generated/weir.control.rs");
 }
 
 /// The meta group's commands, answers and state.
 pub mod meta {
-    include!(concat!(env!("OUT_DIR"), "/weir.meta.rs"));
+    include!("generated/weir.meta.rs");
 }

@@ -1,6 +1,7 @@
 //! Runs every check on its seeds, on modified seeds, and on random bytes, within a limit. `tests/fuzz` has no limit.
-//! `layers` checks the structure of the cluster's code.
+//! `layers` checks the structure of the cluster's code, and `generated` the protobuf code.
 
+mod generated;
 mod layers;
 
 use proptest::prelude::*;
