@@ -51,7 +51,7 @@ pub(crate) const RELEASES_PER_ROUND: usize = 64;
 /// References of one group that are checked in one round.
 pub(crate) const REFERENCES_PER_ROUND: usize = 256;
 
-/// Minimum age of a reference before it is checked. The fork of a younger one may still be in the making.
+/// Minimum age of a reference before it is checked. The fork of a younger one may not have been created yet.
 pub(crate) const REFERENCE_PROBE_AGE_MS: u64 = 60_000;
 
 /// Fork ids remembered as existing, so that they are not checked again.
@@ -60,13 +60,13 @@ pub(crate) const MAX_CONFIRMED_REFERENCES: usize = 65_536;
 /// How long the response to a create that made no fork waits for the release of the source.
 pub(crate) const RELEASE_WAIT: Duration = Duration::from_secs(1);
 
-/// How often a leader looks whether anything is due for subscriptions, if nobody tells it before.
+/// How often a leader checks for due work of subscriptions, unless it is triggered earlier.
 pub(crate) const SUBSCRIPTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often a leader counts its subscriptions for metrics, at most, and how many entries it reads at a time.
 pub(crate) const SUBSCRIPTION_COUNT_INTERVAL: Duration = Duration::from_secs(10);
 /// See [`SUBSCRIPTION_COUNT_INTERVAL`].
-pub(crate) const COUNTED_AT_A_TIME: usize = 1024;
+pub(crate) const COUNT_PAGE_ENTRIES: usize = 1024;
 /// The pause after a count, as a multiple of the time that the count took.
 pub(crate) const SUBSCRIPTION_COUNT_PAUSES: u32 = 200;
 
@@ -82,7 +82,7 @@ pub(crate) const LONGEST_SUBSCRIPTION_PAUSE: Duration = Duration::from_secs(15);
 /// Failed steps that a node remembers at a time. Further ones have no pause.
 pub(crate) const MAX_PAUSES: usize = 131_072;
 
-/// How long a step has to fail before the log says so.
+/// How long a step must keep failing before that is logged.
 pub(crate) const FAILURE_REPORTED_AFTER: Duration = Duration::from_secs(10);
 
 /// How long a node remembers a failed step that it does not repeat, because another node leads now.
@@ -91,21 +91,21 @@ pub(crate) const PAUSE_FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
 /// How long the response to a delete waits for the removal of the subscription's watches.
 pub(crate) const UNWATCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Streams that are looked at or watched for one subscription at a time.
+/// Streams that are read or watched for one subscription at a time.
 pub(crate) const SUBSCRIPTION_STEPS_UNDER_WAY: usize = 64;
 
 /// Streams of one subscription that are watched in one round. A new pattern or a restored backup may bring a million.
 pub(crate) const WATCHES_PER_ROUND: usize = 10_000;
 
-/// How long a claim or a wake waits to learn how streams are, where it can do without.
-pub(crate) const OPTIONAL_LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a claim or a wake waits for stream positions that it can do without.
+pub(crate) const OPTIONAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Changed streams that are told in one round, per group, and subscriptions that are told of one at a time.
-pub(crate) const NOTES_PER_ROUND: usize = 64;
-/// See [`NOTES_PER_ROUND`].
-pub(crate) const WATCHERS_PER_NOTE: usize = 256;
+/// Notifications that a group delivers in one round, and the subscriptions that get one of them at a time.
+pub(crate) const NOTIFICATIONS_PER_ROUND: usize = 64;
+/// See [`NOTIFICATIONS_PER_ROUND`].
+pub(crate) const WATCHERS_PER_NOTIFICATION: usize = 256;
 
-/// Subscriptions that are looked after in one round, per group.
+/// Subscriptions that get their upkeep in one round, per group.
 pub(crate) const UPKEEP_PER_ROUND: usize = 64;
 
 /// How long a node uses the published keys of webhooks' signatures before it reads them again.
@@ -122,11 +122,11 @@ pub(crate) const WEBHOOKS_UNDER_WAY: usize = 256;
 /// See [`WEBHOOKS_UNDER_WAY`].
 pub(crate) const WEBHOOKS_PER_HOST: usize = 32;
 
-/// From when on a webhook counts as slow. It may last as long as its lease, but must not hold up others.
+/// The duration after which a webhook counts as slow. It may last as long as its lease, but must not hold up others.
 pub(crate) const WEBHOOK_SLOW_AFTER: Duration = Duration::from_secs(30);
 
-/// How often to look whether anybody still needs a webhook's answer.
-pub(crate) const SLOW_WEBHOOK_CHECKED_EVERY: Duration = Duration::from_secs(5);
+/// How often to check whether a slow webhook's response is still needed.
+pub(crate) const SLOW_WEBHOOK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Slow webhooks that a node has in flight for one tenant, in all and to one host. Further ones are given up.
 pub(crate) const SLOW_WEBHOOKS: usize = 512;
@@ -134,7 +134,7 @@ pub(crate) const SLOW_WEBHOOKS: usize = 512;
 pub(crate) const SLOW_WEBHOOKS_PER_HOST: usize = 128;
 
 /// Due webhooks that a leader looks up in one round.
-pub(crate) const WEBHOOKS_LOOKED_AT: usize = 1024;
+pub(crate) const WEBHOOKS_PER_ROUND: usize = 1024;
 
 /// Webhooks that a node remembers as waiting for their host. Further ones are looked up again in each round.
 pub(crate) const WEBHOOKS_WAITING: usize = 131_072;

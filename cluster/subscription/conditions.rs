@@ -11,7 +11,7 @@ use weir_subscription::Condition;
 
 use super::Service;
 use crate::group::Group;
-use crate::limits::{COUNTED_AT_A_TIME, SUBSCRIPTION_COUNT_INTERVAL, SUBSCRIPTION_COUNT_PAUSES};
+use crate::limits::{COUNT_PAGE_ENTRIES, SUBSCRIPTION_COUNT_INTERVAL, SUBSCRIPTION_COUNT_PAUSES};
 
 /// How many subscriptions are in each condition, by its name.
 pub(crate) type Conditions = BTreeMap<&'static str, u64>;
@@ -43,7 +43,7 @@ async fn count(group: &Group) -> Result<Conditions, Fault> {
     let mut counts = Conditions::new();
     let mut next = Some(String::new());
     while let Some(from) = next {
-        let read = move |storage: &dyn Storage| subscriptions::conditions(storage, &from, COUNTED_AT_A_TIME);
+        let read = move |storage: &dyn Storage| subscriptions::conditions(storage, &from, COUNT_PAGE_ENTRIES);
         let (conditions, rest) = group.read_store(read).await?;
         for condition in conditions {
             *counts.entry(condition.name()).or_default() += 1;

@@ -7,7 +7,7 @@ use weir_protocol::{Consistency, HeadError, StreamMetadata, StreamName, Streams 
 use weir_subscription::{Code, Refusal, StreamPosition, StreamPositions, Subscription};
 
 use super::Service;
-use crate::limits::{OPTIONAL_LOOK_TIMEOUT, SUBSCRIPTION_STEPS_UNDER_WAY};
+use crate::limits::{OPTIONAL_READ_TIMEOUT, SUBSCRIPTION_STEPS_UNDER_WAY};
 
 /// A stream's metadata in the form that subscriptions keep.
 pub(crate) fn seen(metadata: &StreamMetadata) -> StreamPosition {
@@ -66,7 +66,7 @@ impl Service {
             .map(fetch)
             .buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY);
         let fetched: Vec<_> = fetched
-            .take_until(tokio::time::sleep(OPTIONAL_LOOK_TIMEOUT))
+            .take_until(tokio::time::sleep(OPTIONAL_READ_TIMEOUT))
             .collect()
             .await;
         let positions: StreamPositions = fetched.into_iter().flatten().collect();

@@ -9,7 +9,7 @@ use weir_subscription::{Action, Notification, Notify, Pattern, Refusal, Watcher}
 use super::pattern::is_gone;
 use super::{Service, ops};
 use crate::group::Group;
-use crate::limits::{NOTES_PER_ROUND, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, WATCHERS_PER_NOTE};
+use crate::limits::{NOTIFICATIONS_PER_ROUND, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, WATCHERS_PER_NOTIFICATION};
 
 impl Service {
     /// Delivers the group's notifications, except to groups that are backing off. Returns the delay until the next
@@ -21,9 +21,10 @@ impl Service {
                 .control_group(id)
                 .is_some_and(|group| backoffs.is_waiting(&group))
         };
-        let notifications = ops::notifications(group, NOTES_PER_ROUND, WATCHERS_PER_NOTE, may_notify).await?;
-        let is_full = |notification: &Notification| notification.watchers.len() == WATCHERS_PER_NOTE;
-        let more = notifications.len() == NOTES_PER_ROUND || notifications.iter().any(is_full);
+        let notifications =
+            ops::notifications(group, NOTIFICATIONS_PER_ROUND, WATCHERS_PER_NOTIFICATION, may_notify).await?;
+        let is_full = |notification: &Notification| notification.watchers.len() == WATCHERS_PER_NOTIFICATION;
+        let more = notifications.len() == NOTIFICATIONS_PER_ROUND || notifications.iter().any(is_full);
         let results = notifications
             .into_iter()
             .map(|notification| self.fan_out(group, notification));

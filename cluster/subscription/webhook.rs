@@ -17,7 +17,7 @@ use super::recheck::Before;
 use super::{Service, counters, ops};
 use crate::group::Group;
 use crate::limits::{
-    SLOW_WEBHOOK_CHECKED_EVERY, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, WEBHOOK_SLOW_AFTER, WEBHOOKS_LOOKED_AT,
+    SLOW_WEBHOOK_CHECK_INTERVAL, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, WEBHOOK_SLOW_AFTER, WEBHOOKS_PER_ROUND,
 };
 
 /// The result of one attempt to post a webhook.
@@ -50,8 +50,8 @@ impl Service {
         let now = group.now().steady.as_millis();
         let in_flight = Arc::clone(&self.in_flight);
         let may_begin = move |entry: &QueueEntry| in_flight.may_begin(entry);
-        let entries = ops::queued(group, Queue::Webhooks, WEBHOOKS_LOOKED_AT, may_begin).await?;
-        let is_full = entries.len() == WEBHOOKS_LOOKED_AT;
+        let entries = ops::queued(group, Queue::Webhooks, WEBHOOKS_PER_ROUND, may_begin).await?;
+        let is_full = entries.len() == WEBHOOKS_PER_ROUND;
         for entry in entries {
             let (at, id) = &entry;
             if *at > now {
@@ -134,7 +134,7 @@ impl Service {
         };
         let began = Instant::now();
         loop {
-            match timeout(SLOW_WEBHOOK_CHECKED_EVERY, &mut response).await {
+            match timeout(SLOW_WEBHOOK_CHECK_INTERVAL, &mut response).await {
                 Ok((status, Ok(body))) => return Attempt::Accepted { status, body },
                 Ok((status, Err(reason))) => return Attempt::Failed { status, reason },
                 // The next wake must not wait for a response that is no longer needed.
