@@ -8,6 +8,7 @@ use serde_json::json;
 use weir_auth::token::{self, SecretHash};
 use weir_auth::{Grant, MAX_EXPIRY, link};
 use weir_server::config;
+use weir_server::exit::Exit;
 
 use crate::client::{Client, ClientError, DEFAULT_URL, Named, existing_stream, print_stderr, report};
 use crate::cluster::{AdminArgs, api};
@@ -130,7 +131,11 @@ impl TokensArgs {
         if let Some(fields) = response.as_object_mut() {
             fields.insert("token".to_owned(), json!(token));
         }
-        report(self.json, &response, &token)?;
+        // A closed pipe is a failure here, as the token cannot be shown again.
+        report(self.json, &response, &token).map_err(|error| ClientError::Incomplete {
+            summary: format!("{error}; the token {} was created, so revoke it", args.name),
+            exit: Exit::Failed,
+        })?;
         print_stderr("store it now: the server keeps only its hash");
         Ok(())
     }

@@ -110,7 +110,7 @@ pub(crate) enum ClientError {
     /// The user did not confirm.
     #[error("cancelled; nothing was changed")]
     Cancelled,
-    /// A command for many streams failed for some, which it has reported.
+    /// A command has done only a part of its work.
     #[error("{summary}")]
     Incomplete {
         /// What was not done.

@@ -75,6 +75,11 @@ fn a_node_of_every_storage_has_tokens_and_keeps_them() {
         let mut server = Server::start_with(&data, &[&auth[..], &["--auth-anonymous", "read:public"]].concat());
         let (url, admin) = (server.url.clone(), server.admin.clone());
         let chat = create(&admin, "chat", "create+append+read:chat");
+        let mut unread = weir(&["token", "create", "unread", "--allow", "read:a", "--admin-url", &admin]);
+        let (_, closed) = std::io::pipe().unwrap();
+        let unread = Done::of(unread.env("WEIR_TOKEN", OPERATOR).stdout(closed).output().unwrap());
+        assert!(unread.refused(1).contains("revoke it"));
+        with_token(OPERATOR, &["token", "revoke", "unread", "--admin-url", &admin]).ok();
         let stream = |token: &str, args: &[&str]| with_token(token, &[&["stream", "--url", &url], args].concat());
         stream(&chat, &["create", "chat/a", "--content-type", "text/plain"]).ok();
         stream(&chat, &["append", "chat/a", "hello"]).ok();
