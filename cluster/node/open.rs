@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore, watch as signal};
 use weir_consensus::blocking::{blocking, stay_on_this_thread};
 use weir_consensus::peer::{Addresses, Network, Peers};
@@ -55,7 +56,12 @@ impl Node {
         Self::open_as(options.into(), true).await
     }
 
-    async fn open_as(setup: NodeSetup, forces_new_cluster: bool) -> Result<Self, OpenError> {
+    /// Boxed, so that it is compiled here, and not in every crate that awaits it.
+    fn open_as(setup: NodeSetup, forces_new_cluster: bool) -> BoxFuture<'static, Result<Self, OpenError>> {
+        Box::pin(Self::open_or_rejoin(setup, forces_new_cluster))
+    }
+
+    async fn open_or_rejoin(setup: NodeSetup, forces_new_cluster: bool) -> Result<Self, OpenError> {
         // Damage in a simulation is a bug, and only redb is replicated.
         if setup.options.storage != StorageKind::Redb || matches!(setup.options.platform.threads, Threads::None(_)) {
             let opened = Self::attempt(setup, forces_new_cluster, false).await;

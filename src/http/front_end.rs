@@ -229,7 +229,16 @@ where
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        let mut request = request.map(Body::new);
+        self.respond(request.map(Body::new))
+    }
+}
+
+impl FrontEnd {
+    /// Not generic, so that the handlers are compiled once.
+    fn respond(
+        &self,
+        mut request: http::Request<Body>,
+    ) -> Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>> {
         let app = Shared::clone(&self.app);
         if let Some(own) = app.public_url.as_ref().and_then(|url| url.own_target(request.uri())) {
             *request.uri_mut() = own;

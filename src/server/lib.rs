@@ -4,7 +4,6 @@
 //! |---|---|
 //! | `config/` | the configuration and its layers |
 //! | `run` | a server process: ports, storage, front end, graceful shutdown |
-//! | `drain` | closing clients' connections before shutdown |
 //! | `admin/` | the admin port: the console, health, metrics and the admin API |
 //! | `peer_tls` | encrypted connections between nodes |
 //! | `failure_log` | logging failures that repeat |
@@ -29,7 +28,6 @@
 mod admin;
 pub mod config;
 pub mod data_dir;
-mod drain;
 pub mod exit;
 mod exposure;
 mod failure_log;

@@ -5,8 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpSocket};
+use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tower::util::BoxCloneService;
@@ -14,14 +16,13 @@ use weir_auth::Limits;
 use weir_cluster::{
     Node, NodeOptions, OpenError, PeerListener, Platform, StorageKind, Supervisor, SystemClock, Versions,
 };
-use weir_http::{ConnectionLimits, FrontEnd, Observer, STALL_TIMEOUT, ShutdownSignal, Trigger};
+use weir_http::{ConnectionLimits, Drain, FrontEnd, Observer, STALL_TIMEOUT, ShutdownSignal, Trigger};
 use weir_tls::{ClientsTls, ServerFiles, TlsError};
 use weir_webhook::{Poster, SystemResolver};
 
 use crate::admin::{self, Hosts, Phase, Readiness};
 use crate::config::{Advertised, Bound, Config, Mode, Storage, Switch, Unreachable, Wanted};
 use crate::data_dir::{self, DataDir, DataDirError};
-use crate::drain::Drain;
 use crate::exit::Exit;
 use crate::exposure;
 use crate::logins::{self, Logins, LoginsError};
@@ -149,6 +150,27 @@ impl From<OpenError> for RunError {
 /// Runs a server until it is asked to end or the storage fails. Calls `started` once, when this node belongs to a cluster,
 /// has recovered and responds to requests.
 pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl FnOnce(&Bound)) -> Result<(), RunError> {
+    let (report, bound) = oneshot::channel();
+    let mut running = start(config, mode, parent, report);
+    tokio::select! {
+        biased;
+        Ok(bound) = bound => started(&bound),
+        ended = &mut running => return ended,
+    }
+    running.await
+}
+
+/// Boxed and not generic, so that the server is compiled once, in this crate.
+fn start(
+    config: &Config,
+    mode: Mode,
+    parent: Parent,
+    started: oneshot::Sender<Bound>,
+) -> LocalBoxFuture<'_, Result<(), RunError>> {
+    Box::pin(run(config, mode, parent, started))
+}
+
+async fn run(config: &Config, mode: Mode, parent: Parent, started: oneshot::Sender<Bound>) -> Result<(), RunError> {
     telemetry::start_logs(config);
     #[cfg(feature = "mutants")]
     tracing::warn!(active = ?weir_mutant::chosen(), "this build has planted bugs");
@@ -183,7 +205,8 @@ pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl Fn
         }
     }
     let clients = process.serve_clients(&node, ports.client, &ports.bound, client_url)?;
-    started(&ports.bound);
+    // The receiver lives as long as this future.
+    let _ = started.send(ports.bound);
     process.run(node, clients, signals).await?;
     process.traces.flush().await;
     Ok(())
@@ -396,10 +419,11 @@ impl<'a> Process<'a> {
             tells_address: self.needs_addresses(),
         };
         let drain = Drain::default();
-        let server = tokio::spawn(weir_http::serve(
+        let service = self.observer("client", &[]).over(drain.over(front_end));
+        let server = tokio::spawn(weir_http::serve_clients(
             listener,
             self.tls.clone(),
-            self.observer("client", &[]).over(drain.over(front_end)),
+            service,
             shutdown,
             limits,
         ));

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, Fatal, ForwardToLeader, RaftError};
@@ -165,7 +166,12 @@ pub struct Replica {
 
 impl Replica {
     /// Opens a replica, which then takes part in its group.
-    pub async fn open(options: ReplicaOptions) -> Result<Arc<Self>, OpenReplicaError> {
+    pub fn open(options: ReplicaOptions) -> BoxFuture<'static, Result<Arc<Self>, OpenReplicaError>> {
+        // An async function is compiled in every crate that awaits it, and this one brings all of openraft.
+        Box::pin(Self::start(options))
+    }
+
+    async fn start(options: ReplicaOptions) -> Result<Arc<Self>, OpenReplicaError> {
         let (group, replica) = (options.group, options.replica);
         let failed = |reason: String| OpenReplicaError {
             group,

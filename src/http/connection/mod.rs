@@ -8,10 +8,12 @@
 //! | `accept_queue`, `arrival` | graceful shutdown: connections not accepted yet, and requests on their way |
 //! | `half_close` | clients that have ended their side of the connection |
 //! | `fragment` | request targets with a `#`, which the parser cuts |
+//! | `drain` | closing clients' connections before shutdown |
 //! | `shutdown` | the signal that ends live reads and the server |
 
 mod accept_queue;
 mod arrival;
+pub(crate) mod drain;
 pub(crate) mod fragment;
 mod guarded_io;
 pub(crate) mod half_close;

@@ -55,6 +55,17 @@ pub struct ConnectionLimits {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Excess;
 
+/// [`serve`] for the client port. It is not generic, so that the path of every request is compiled and optimised in this crate.
+pub fn serve_clients(
+    listener: TcpListener,
+    tls: Option<ClientsTls>,
+    service: crate::Observed<crate::Drained<crate::FrontEnd>>,
+    shutdown: ShutdownSignal,
+    limits: ConnectionLimits,
+) -> futures_util::future::BoxFuture<'static, io::Result<()>> {
+    Box::pin(serve(listener, tls, service, shutdown, limits))
+}
+
 /// Serves `service` until `shutdown` fires. Then it accepts no more connections, and responds to all requests that have
 /// arrived or are arriving. After the drain timeout it refuses requests whose bodies are still arriving, closes the
 /// remaining connections, and returns. With `tls`, every connection is encrypted.

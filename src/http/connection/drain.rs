@@ -10,9 +10,9 @@ use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use axum::http::header::CONNECTION;
-use axum::http::{HeaderValue, Request, Version};
 use axum::response::Response;
+use http::header::CONNECTION;
+use http::{HeaderValue, Request, Version};
 use tower::Service;
 
 /// After this long without a request, all clients know about the shutdown or have nothing to send.
@@ -25,7 +25,7 @@ static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Whether the shutdown has begun, and when the last request arrived.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Drain(Arc<State>);
+pub struct Drain(Arc<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -39,7 +39,7 @@ fn now_ms() -> u64 {
 
 impl Drain {
     /// Wraps a service, so that its responses close their connections once the shutdown has begun.
-    pub(crate) fn over<S>(&self, service: S) -> Drained<S> {
+    pub fn over<S>(&self, service: S) -> Drained<S> {
         Drained {
             service,
             drain: self.clone(),
@@ -47,7 +47,7 @@ impl Drain {
     }
 
     /// Begins the shutdown. Returns when no more requests arrive, or after the time limit.
-    pub(crate) async fn run(&self) {
+    pub async fn run(&self) {
         self.0.has_begun.store(true, Ordering::Relaxed);
         let begin = Instant::now();
         let is_quiet = || {
@@ -62,7 +62,7 @@ impl Drain {
 
 /// The service that [`Drain::over`] returns.
 #[derive(Debug, Clone)]
-pub(crate) struct Drained<S> {
+pub struct Drained<S> {
     service: S,
     drain: Drain,
 }
@@ -92,7 +92,7 @@ where
 
 /// A pending response.
 #[derive(Debug)]
-pub(crate) struct ResponseFuture<F> {
+pub struct ResponseFuture<F> {
     response: F,
     has_header: bool,
     drain: Drain,
