@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use http::{HeaderMap, Uri};
+use http::{HeaderMap, HeaderValue, Uri};
 use weir_protocol::name::STREAM_ROOT;
 use weir_protocol::{Consistency, StreamName, headers};
 
@@ -18,9 +18,16 @@ pub(crate) fn stream_name(uri: &Uri) -> Result<StreamName, Problem> {
     Ok(StreamName::from_url_path(raw)?)
 }
 
+/// The values of a header, whose name must be in lower case. Most are absent, and comparing a request's few names is cheaper than
+/// parsing and hashing this one.
+pub(crate) fn values<'a>(headers: &'a HeaderMap, name: &str) -> impl Iterator<Item = &'a HeaderValue> + use<'a> {
+    let found = headers.keys().find(|key| key.as_str() == name);
+    found.into_iter().flat_map(|key| headers.get_all(key))
+}
+
 /// A header's value as text. Repeated headers and bytes outside printable ASCII are refused.
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<Option<&'a str>, Problem> {
-    let mut values = headers.get_all(name).iter();
+    let mut values = values(headers, name);
     let Some(value) = values.next() else {
         return Ok(None);
     };
@@ -41,7 +48,7 @@ pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<O
 /// Whether `Stream-Closed` is `true`, in any case. Any other value counts as absent and is never an error (protocol
 /// section 4.1). The same holds for a repeated header.
 pub(crate) fn stream_closed(headers: &HeaderMap) -> bool {
-    let mut values = headers.get_all(headers::STREAM_CLOSED).iter();
+    let mut values = values(headers, headers::STREAM_CLOSED);
     match (values.next(), values.next()) {
         (Some(value), None) => value.as_bytes().eq_ignore_ascii_case(b"true"),
         _ => false,

@@ -58,7 +58,13 @@ impl Operation {
             (&Method::GET, true) => Self::of_read(request.uri().query().unwrap_or_default()),
             (&Method::HEAD, true) => Self::Head,
             (&Method::PUT, true) => Self::Create,
-            (&Method::POST, true) if request.headers().contains_key(headers::WEIR_TRIM_BEFORE) => Self::Trim,
+            (&Method::POST, true)
+                if crate::request::values(request.headers(), headers::WEIR_TRIM_BEFORE)
+                    .next()
+                    .is_some() =>
+            {
+                Self::Trim
+            }
             (&Method::POST, true) => Self::Append,
             (&Method::DELETE, true) => Self::Delete,
             (&Method::GET, false) if matches!(path, "/v1/streams" | "/v1/subscriptions") => Self::List,

@@ -1,5 +1,7 @@
 //! Builds responses, mainly from a read's result (protocol sections 5.6 and 10.1).
 
+use std::fmt::{Display, Write as _};
+
 use axum::body::Body;
 use axum::response::Response;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, IF_NONE_MATCH, VARY};
@@ -26,8 +28,12 @@ pub(crate) fn empty(status: StatusCode) -> Response {
 }
 
 /// Sets a header whose value consists of digits, letters and punctuation.
-pub(crate) fn set(headers: &mut HeaderMap, name: &'static str, value: &impl ToString) {
-    if let Ok(value) = HeaderValue::try_from(value.to_string()) {
+pub(crate) fn set(headers: &mut HeaderMap, name: &'static str, value: &impl Display) {
+    // Room for an offset, so that the text need not grow.
+    let mut text = String::with_capacity(40);
+    if write!(text, "{value}").is_ok()
+        && let Ok(value) = HeaderValue::try_from(text)
+    {
         headers.insert(HeaderName::from_static(name), value);
     }
 }

@@ -29,6 +29,10 @@ impl ContentType {
     /// [`ContentTypeError`] if type or subtype is missing or no token, if a parameter is not `name=token` or
     /// `name="text"`, on characters outside printable ASCII, or beyond [`MAX_CONTENT_TYPE_BYTES`].
     pub fn parse(text: &str) -> Result<Self, ContentTypeError> {
+        // Every append has a content type, and most have one of these.
+        if let "application/json" | "application/octet-stream" | "text/plain" = text {
+            return Ok(Self(text.into()));
+        }
         let text = text.trim_matches(WHITE_SPACE);
         if text.len() > MAX_CONTENT_TYPE_BYTES || !text.bytes().all(|byte| matches!(byte, b' '..=b'~' | b'\t')) {
             return Err(ContentTypeError);
@@ -37,7 +41,6 @@ impl ContentType {
         let (kind, subtype) = essence.split_once('/').ok_or(ContentTypeError)?;
         let parameters = text.get(essence.len()..).unwrap_or_default();
         if is_token(kind) && is_token(subtype) && are_parameters(parameters) {
-            // Every append has a content type, and nearly all are in lower case already.
             Ok(Self(if essence.bytes().any(|byte| byte.is_ascii_uppercase()) {
                 format!("{}{parameters}", essence.to_ascii_lowercase()).into()
             } else {
@@ -85,8 +88,10 @@ impl ContentType {
     }
 }
 
+/// `text` must not end in white space.
 fn essence(text: &str) -> &str {
-    text.split(';').next().unwrap_or_default().trim_end_matches(WHITE_SPACE)
+    let end = text.bytes().position(|byte| byte == b';');
+    end.map_or(text, |end| text[..end].trim_end_matches(WHITE_SPACE))
 }
 
 fn is_token(text: &str) -> bool {

@@ -71,7 +71,9 @@ impl Offset {
 
 impl fmt::Display for Offset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{PREFIX}{:0DIGITS$}", self.0)
+        // Every response has an offset, and the formatter's padding writes one character at a time.
+        let digits = self.0.checked_ilog10().unwrap_or(0) as usize + 1;
+        write!(f, "{PREFIX}{}{}", &PREFIX[..DIGITS - digits], self.0)
     }
 }
 
