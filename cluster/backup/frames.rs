@@ -103,20 +103,28 @@ impl<R: Read> Frames<R> {
 
     fn next_stored(&mut self) -> Result<Option<Bytes>, Broken> {
         let mut head = [0; HEAD_BYTES];
-        self.read(&mut head)?;
+        self.file
+            .read_exact(&mut head)
+            .map_err(|error| self.unreadable(error))?;
+        self.at += HEAD_BYTES as u64;
         let (length, expected) = head.split_at(4);
         let [length, expected] = [length, expected].map(|bytes| bytes.try_into().map_or(0, u32::from_le_bytes));
         if u64::from(length) > self.size - self.at {
             return Err(self.damaged("it is truncated"));
         }
-        let mut body = BytesMut::zeroed(length as usize);
-        self.read(&mut body)?;
+        // The allocator would clear a buffer of this size by giving its pages back, and each would then cost a fault.
+        let mut body = Vec::with_capacity(length as usize);
+        let read = (&mut self.file).take(length.into()).read_to_end(&mut body);
+        self.at += read.map_err(|error| self.unreadable(error))? as u64;
+        if body.len() < length as usize {
+            return Err(self.damaged("it is truncated"));
+        }
         if sum(length, &[&body]) != expected {
             return Err(self.damaged("a checksum is wrong"));
         }
         self.checksum = crc32c::crc32c_append(self.checksum, &expected.to_le_bytes());
         match (body.is_empty(), self.at == self.size) {
-            (false, _) => Ok(Some(body.freeze())),
+            (false, _) => Ok(Some(body.into())),
             (true, true) => Ok(None),
             (true, false) => Err(self.damaged("it has trailing data")),
         }
@@ -127,14 +135,10 @@ impl<R: Read> Frames<R> {
         (self.at, self.checksum)
     }
 
-    fn read(&mut self, into: &mut [u8]) -> Result<(), Broken> {
-        match self.file.read_exact(into) {
-            Ok(()) => {
-                self.at += into.len() as u64;
-                Ok(())
-            }
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(self.damaged("it is truncated")),
-            Err(error) => Err(Broken::Io(error)),
+    fn unreadable(&self, error: io::Error) -> Broken {
+        match error.kind() {
+            io::ErrorKind::UnexpectedEof => self.damaged("it is truncated"),
+            _ => Broken::Io(error),
         }
     }
 
