@@ -5,8 +5,6 @@
 # Both stages are of one Debian release, so that the program finds the C library it was linked against.
 FROM rust:1.90-trixie AS build
 WORKDIR /src
-# Function names stay for backtraces; the line tables would make the image several times as large.
-ENV CARGO_PROFILE_RELEASE_STRIP=debuginfo
 COPY . .
 # The caches are no part of the image, so the program is copied out of them in the same step.
 ARG TARGETARCH

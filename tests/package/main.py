@@ -83,8 +83,10 @@ def check_deb(out, root):
     check_service(root / "usr", unit, root / "etc/weir/weir.toml", root / "data")
 
 
-def check_release_profile():
-    """Builds outside the checkout get the release profile."""
+def check_build_settings(weir):
+    """Builds outside the checkout get the allocator's options and the release profile."""
+    sources = run(weir, "--version", _RJEM_MALLOC_CONF="confirm_conf:true")
+    assert 'global variable malloc_conf): "oversize_threshold:0"' in sources, sources
     workspace, crate = (
         tomllib.loads((ROOT / name).read_text()) for name in ("Cargo.toml", "src/cli/.cargo/config.toml")
     )
@@ -113,7 +115,7 @@ def main(weir, work):
         check_deb(out, work / "root")
     else:
         print("Debian package: SKIPPED: needs dpkg and debhelper")
-    check_release_profile()
+    check_build_settings(weir)
 
 
 if __name__ == "__main__":

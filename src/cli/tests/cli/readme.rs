@@ -33,7 +33,9 @@ fn its_first_commands_do_what_it_says() {
     };
 
     let start = start.lines().next().unwrap();
-    let start = start.strip_prefix("cargo run --profile local --").unwrap();
+    let start = start
+        .strip_prefix("cargo run --profile local --no-default-features --")
+        .unwrap();
     let mut command = shell(&format!("exec target/local/weir {start}"));
     command.env("WEIR_SSE_MAX_DURATION", "300ms");
     for variable in ["WEIR_LISTEN", "WEIR_ADMIN_LISTEN", "WEIR_PEER_LISTEN"] {
