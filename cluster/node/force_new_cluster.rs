@@ -20,10 +20,13 @@ use super::options::OpenError;
 use crate::control::{Commands, Member, MetaGroupState, read, write_atomically};
 use crate::repair::OldFiles;
 use crate::replicas::ReplicaManager;
+use crate::tier::Tier;
 
 const FILE: &str = "forced-new-cluster";
 const BEGUN: &[u8] = b"begun\n";
 const DONE: &[u8] = b"done\n";
+/// Done, and ordered again since, so the directory may be a copy. It stays until the cold tier has begun a new lineage.
+const IGNORED: &[u8] = b"ignored\n";
 
 /// Whether to force a new cluster now. That is the case if it was `ordered` and not done before, or if it was interrupted.
 pub(super) fn is_due(data_dir: &DataDirectory, ordered: bool) -> Result<bool, OpenError> {
@@ -38,6 +41,8 @@ pub(super) fn is_due(data_dir: &DataDirectory, ordered: bool) -> Result<bool, Op
                     "force_new_cluster is ignored, because it was already carried out. Remove it from the \
                      configuration; to force a new cluster again, delete the file {FILE} in the data directory"
                 );
+                write_atomically(&*data_dir.disk, &data_dir.dir, FILE, IGNORED)
+                    .map_err(|source| failed(data_dir, source))?;
             }
             Ok(false)
         }
@@ -47,6 +52,16 @@ pub(super) fn is_due(data_dir: &DataDirectory, ordered: bool) -> Result<bool, Op
         },
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(source) => Err(failed(data_dir, source)),
+    }
+}
+
+/// Keeps the cold tier as it is if an order was ignored, as the original of a copy may still run. It precedes the tier's
+/// background work.
+pub(super) fn suspend_tier_if_ignored(data_dir: &DataDirectory, tier: &Tier) {
+    if !data_dir.in_memory && read(&*data_dir.disk, &data_dir.dir.join(FILE)).is_ok_and(|text| text == IGNORED) {
+        let (disk, dir) = (Arc::clone(&data_dir.disk), data_dir.dir.clone());
+        // If this fails, the next start only begins another lineage.
+        tier.suspend(Box::new(move || drop(write_atomically(&*disk, &dir, FILE, DONE))));
     }
 }
 

@@ -123,7 +123,6 @@ struct Opening {
     comes_back: bool,
     forces_new_cluster: bool,
     /// Whether the settings ask for that, even if it was done before.
-    is_ordered_to_force: bool,
     stop: signal::Sender<bool>,
     /// Its tasks do not end with `stop`.
     supervisor: Supervisor,
@@ -204,7 +203,6 @@ impl Opening {
             upgrade_after: options.upgrade_after,
             comes_back,
             forces_new_cluster,
-            is_ordered_to_force,
             stop,
             supervisor,
         })
@@ -315,6 +313,7 @@ impl Opening {
             Arc::clone(&survey),
             Arc::clone(&tier),
         ));
+        force_new_cluster::suspend_tier_if_ignored(&self.data_dir, &tier);
         // From here on, other nodes can reach this node's replicas.
         self.endpoint.let_in(MemberParts {
             cluster: member.cluster.to_string(),
@@ -372,9 +371,6 @@ impl Opening {
         if self.forces_new_cluster {
             force_new_cluster::leave_objects(manager, &state).await?;
             force_new_cluster::note_end(&self.data_dir)?;
-        } else if self.is_ordered_to_force {
-            // The data directory may be a copy that has the marker of an earlier order, and its original may still run.
-            services.repairs.tier.suspend_deletes();
         }
         Ok(states)
     }

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use tokio::time::sleep;
+use weir_consensus::blocking::blocking;
 use weir_mutant::Mutant;
 use weir_protocol::Fault;
 use weir_storage::RulesVersion;
@@ -27,7 +27,14 @@ use crate::replicas::ReplicaManager;
 const CONCURRENT_DELETES: usize = 8;
 
 const IN_DOUBT: Fault = Fault::Unavailable("an object may have the last copy of one that cannot be read");
-const SUSPENDED: Fault = Fault::Unavailable("this node was started with force_new_cluster, and deletes no objects yet");
+const SUSPENDED: Fault = Fault::Unavailable("this node has ignored force_new_cluster, and changes no objects yet");
+
+/// A node that may be a copy neither uploads nor deletes until all groups have begun a new lineage.
+pub(super) struct Suspension {
+    /// Records its end on the disk. It blocks.
+    end: Box<dyn FnOnce() + Send>,
+    lacks_version: bool,
+}
 
 /// Begins the lineage of a forced new cluster in all groups. `epoch` is the cluster's new one.
 pub(crate) async fn begin_lineage(groups: Vec<Arc<Group>>, epoch: u64) -> Result<(), Fault> {
@@ -37,11 +44,14 @@ pub(crate) async fn begin_lineage(groups: Vec<Arc<Group>>, epoch: u64) -> Result
     try_join_all(begun).await.map(drop)
 }
 
-/// Ends a suspension of deletes with a new lineage. That needs a leader of every group, and cluster version 6.
-pub(super) async fn resume_deletes((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)) {
+/// Ends a [`Suspension`]. That needs a leader of every group, and cluster version 6.
+pub(super) async fn resume((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)) {
     let epoch = uuid::Uuid::new_v4().as_u64_pair().1;
     let begin = async || {
-        if !RulesVersion::new(manager.context().versions.running()).is_ok_and(RulesVersion::has_bucket_state) {
+        let has_version =
+            RulesVersion::new(manager.context().versions.running()).is_ok_and(RulesVersion::has_bucket_state);
+        (tier.suspension.lock().iter_mut()).for_each(|suspension| suspension.lacks_version = !has_version);
+        if !has_version {
             return Err(SUSPENDED);
         }
         begin_lineage(manager.groups(), epoch).await?;
@@ -51,26 +61,35 @@ pub(super) async fn resume_deletes((tier, manager): (Arc<Tier>, Arc<ReplicaManag
         }
         Ok(())
     };
-    while tier.are_deletes_suspended.load(Ordering::Acquire) {
-        match begin().await {
-            Ok(()) => tier.are_deletes_suspended.store(false, Ordering::Release),
-            Err(_) => sleep(HOUSEKEEPING_INTERVAL).await,
-        }
+    while tier.require_lineage().is_err() && begin().await.is_err() {
+        sleep(HOUSEKEEPING_INTERVAL).await;
+    }
+    let ended = tier.suspension.lock().take();
+    if let Some(Suspension { end, .. }) = ended {
+        // It fails only while the runtime shuts down.
+        let _ = blocking(end).await;
     }
 }
 
 impl Tier {
-    /// Keeps this node from deleting objects until all groups have begun a new lineage. It precedes the background work.
-    pub(crate) fn suspend_deletes(&self) {
-        self.are_deletes_suspended.store(true, Ordering::Release);
+    /// Begins a [`Suspension`], which calls `end` when it is over.
+    pub(crate) fn suspend(&self, end: Box<dyn FnOnce() + Send>) {
+        *self.suspension.lock() = Some(Suspension {
+            end,
+            lacks_version: false,
+        });
     }
 
-    /// Must precede the read of the lineage by which objects are deleted.
-    fn require_lineage(&self) -> Result<(), Fault> {
-        if self.are_deletes_suspended.load(Ordering::Acquire) {
-            return Err(SUSPENDED);
-        }
-        Ok(())
+    /// Must precede the read of the lineage by which objects are named or deleted.
+    pub(super) fn require_lineage(&self) -> Result<(), Fault> {
+        self.suspension.lock().as_ref().map_or(Ok(()), |_| Err(SUSPENDED))
+    }
+
+    /// Why a suspension does not end by itself.
+    pub(super) fn suspension_problem(&self) -> Option<String> {
+        let lacks_version = self.suspension.lock().as_ref()?.lacks_version;
+        let problem = "it has ignored force_new_cluster, and neither uploads nor deletes before `weir cluster upgrade`";
+        (lacks_version && self.options.is_some()).then(|| problem.to_owned())
     }
 }
 

@@ -82,6 +82,7 @@ impl GroupTier {
 
     /// Begins an object with room for about `payload_bytes`.
     pub(super) async fn new_pack(&self, payload_bytes: u64) -> Result<Pack, TierError> {
+        self.tier.require_lineage()?;
         if self.has_bucket_state() {
             self.tier.confirm_server(self.group.context()).await?;
         }

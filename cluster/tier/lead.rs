@@ -43,7 +43,7 @@ pub(crate) fn spawn(
     // A node starts its work once.
     let _ = tier.cluster.set(cluster);
     supervisor.spawn("tier-report", shared(), monitor::watch_node);
-    supervisor.spawn("tier-lineage", shared(), delete::resume_deletes);
+    supervisor.spawn("tier-lineage", shared(), delete::resume);
     if tier.options.is_none() {
         return;
     }

@@ -49,7 +49,6 @@ mod server;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -124,7 +123,7 @@ pub(crate) struct Tier {
     server: Mutex<Server>,
     /// The groups whose live objects this process has looked for before it deleted any.
     compared: Mutex<BTreeSet<u64>>,
-    are_deletes_suspended: AtomicBool,
+    suspension: Mutex<Option<delete::Suspension>>,
     examinations: Examinations,
     /// How often a leader scrubs its group's objects. Zero: only on request.
     pub(crate) scrub_interval: Mutex<Duration>,
@@ -152,7 +151,7 @@ impl Tier {
             accepted: Mutex::default(),
             server: Mutex::default(),
             compared: Mutex::default(),
-            are_deletes_suspended: AtomicBool::new(false),
+            suspension: Mutex::default(),
             examinations: Examinations::default(),
             scrub_interval: Mutex::new(scrub_interval),
             pace: Pace::default(),
@@ -172,7 +171,9 @@ impl Tier {
             .or_else(|| self.client.problem())
             .or_else(|| self.examinations.problem());
         report.stops_only_uploads = unreadable.is_none();
-        report.problem = unreadable.or_else(|| server.problem()).unwrap_or_default();
+        report.problem = (unreadable.or_else(|| server.problem()))
+            .or_else(|| self.suspension_problem())
+            .unwrap_or_default();
         (self.options.is_some() || !report.problem.is_empty()).then_some(report)
     }
 }

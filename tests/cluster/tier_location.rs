@@ -244,9 +244,19 @@ fn a_copy_of_a_forced_cluster_that_has_grown_again_leaves_the_originals_objects(
     let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
     create(&stream(&cluster, 0, "a"), "a");
     wait_until_tiered(&cluster);
-    cluster.stop(0);
+    cluster.stop_all();
     fs::write(cluster.data_dir(0).join("forced-new-cluster"), "done\n").unwrap();
-    assert_an_ignored_order_keeps_objects(&mut cluster, &s3);
+    // The order is ignored, so the node finds no majority. The operator removes it, and starts all nodes.
+    assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
+    cluster.stop(0);
+    let before = objects(&s3, "tier");
+    cluster.start_all();
+    let marker = cluster.data_dir(0).join("forced-new-cluster");
+    eventually("a new lineage has begun", || fs::read(&marker).unwrap() == b"done\n");
+    delete(&stream(&cluster, 0, "a"));
+    let said = command(&cluster, 0, &["erase", "--wait"]).unwrap_err();
+    assert!(said.contains("tier prune"), "{said}");
+    assert!(objects(&s3, "tier").is_superset(&before));
 }
 
 #[test]
