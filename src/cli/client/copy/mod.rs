@@ -137,9 +137,10 @@ impl Context<'_> {
             let streams = self.source.streams().await?;
             self.source.refuse_loop(&streams, self.target).await?;
             for (name, url) in streams {
-                transfers
-                    .entry(name.clone())
-                    .or_insert_with(|| Transfer::new(url, name));
+                // The file of names may have been edited.
+                if transfers.get(&name).is_none_or(|known| known.url != url) {
+                    transfers.insert(name.clone(), Transfer::new(url, name));
+                }
             }
         }
         self.streams.set(transfers.len() as u64);
@@ -219,6 +220,10 @@ fn report(transfers: &Transfers, json: bool) -> Result<(), ClientError> {
             *exit,
         ),
         None if transfers.is_empty() => ("there is no stream to copy".to_owned(), Exit::NotFound),
+        None if transfers.values().all(Transfer::may_be_unrouted) => (
+            "every source is gone, or the route to them is".to_owned(),
+            Exit::NotFound,
+        ),
         None => return printed,
     };
     Err(ClientError::Incomplete { summary, exit })

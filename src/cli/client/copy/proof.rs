@@ -1,6 +1,6 @@
 //! The last comparison of a copy with its source, by incarnation, range and end.
 
-use weir_protocol::{Offset, headers};
+use weir_protocol::Offset;
 
 use super::error::CopyError;
 use super::target::{all_trimmed, earliest, has_retention, next_offset};
@@ -12,6 +12,8 @@ pub(super) const TARGET_REPLACED: CopyError =
 /// Offsets up to which source and target are known to be equal.
 pub(super) struct Checkpoint {
     pub(super) source: String,
+    /// The source's position at which the copy begins.
+    pub(super) source_start: Offset,
     pub(super) source_incarnation: Option<String>,
     pub(super) target: Offset,
     pub(super) target_incarnation: String,
@@ -22,6 +24,8 @@ pub(super) struct Checkpoint {
 pub(super) struct Gaps {
     /// The source has later messages, or was closed.
     pub(super) source_has_grown: bool,
+    /// So has the target, perhaps by another copy. That part is not compared yet.
+    pub(super) target_has_grown: bool,
     pub(super) trimmed_bytes: u64,
 }
 
@@ -38,8 +42,8 @@ impl Checkpoint {
             return Err(TARGET_REPLACED);
         }
         let mut gaps = Gaps::default();
-        // How much of the copied range the source can still serve.
-        let mut source_bytes = self.target.position();
+        // How much of the copied range the source has trimmed since.
+        let mut source_trim = 0;
         if let Some(source) = source {
             let tail = source.next_offset().map_err(CopyError::Source)?;
             // A server's reads may be ahead of its HEAD, so only the incarnation tells of another stream.
@@ -49,21 +53,16 @@ impl Checkpoint {
                 ));
             }
             gaps.source_has_grown = tail > self.source || source.closed() != was_closed;
-            if let (Some(_), Ok(end)) = (
-                source.header(headers::STREAM_EARLIEST_OFFSET),
-                Offset::parse(&self.source),
-            ) {
-                source_bytes = source_bytes.min(end.position().saturating_sub(earliest(source).position()));
-            }
+            source_trim = earliest(source).position().saturating_sub(self.source_start.position());
         }
-        // Another copy may have followed a source that has grown.
-        if !gaps.source_has_grown && (target_tail != self.target || target.closed() != was_closed) {
+        gaps.target_has_grown = target_tail != self.target || target.closed() != was_closed;
+        if gaps.target_has_grown && !gaps.source_has_grown {
             return Err(CopyError::Differs(
                 "in its end, as another client wrote to it".to_owned(),
             ));
         }
-        let target_bytes = self.target.position().saturating_sub(earliest(target).position());
-        gaps.trimmed_bytes = source_bytes.saturating_sub(target_bytes);
+        // A source may serve longer messages than it stores, which only makes this larger.
+        gaps.trimmed_bytes = earliest(target).min(self.target).position().saturating_sub(source_trim);
         if gaps.trimmed_bytes > 0 && earliest(target) == target_tail && !has_retention(target) {
             return Err(all_trimmed());
         }
@@ -73,6 +72,8 @@ impl Checkpoint {
 
 #[cfg(test)]
 mod tests {
+    use weir_protocol::headers;
+
     use super::*;
 
     /// The response to a HEAD.
@@ -92,6 +93,7 @@ mod tests {
         let end = Offset::new(10).unwrap();
         let checkpoint = Checkpoint {
             source: end.to_string(),
+            source_start: Offset::ZERO,
             source_incarnation: Some("s".to_owned()),
             target: end,
             target_incarnation: "t".to_owned(),
@@ -124,5 +126,15 @@ mod tests {
             }
         }
         assert!(checkpoint.compare(false, None, &head("new", 0, 10, None)).is_err());
+        let grown = checkpoint.compare(false, Some(&head("s", 0, 12, None)), &head("t", 0, 12, None));
+        assert!(grown.unwrap().target_has_grown);
+
+        // The source was trimmed before the copy began, and has served its 6 bytes as 10.
+        let longer = Checkpoint {
+            source_start: Offset::new(4).unwrap(),
+            ..checkpoint
+        };
+        let gaps = longer.compare(false, Some(&head("s", 4, 10, None)), &head("t", 3, 10, None));
+        assert_eq!(gaps.unwrap().trimmed_bytes, 3);
     }
 }

@@ -1,9 +1,11 @@
 //! Takes the source's messages in order: compares them with what a target stream has, and appends the rest.
 
+use std::collections::BTreeMap;
+
 use bytes::{Buf as _, Bytes};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Method, RequestBuilder, StatusCode};
-use serde_json::Value;
+use serde_json::value::RawValue;
 use weir_protocol::{Offset, StreamName, headers};
 
 use super::Context;
@@ -340,11 +342,33 @@ pub(super) fn next_offset(response: &FullResponse) -> Result<Offset, CopyError> 
 
 /// With `compat = "reference"`, the target serves state events with its own `headers.offset`.
 fn is_same_json(served: &[u8], source: &[u8]) -> bool {
+    // Values stay text, as numbers may have more digits than a float.
+    let fields = |json: &[u8]| {
+        let fields: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(json).ok()?;
+        Some(BTreeMap::from_iter(
+            fields.into_iter().map(|(key, value)| (key, value.get().to_owned())),
+        ))
+    };
     let state_event = |message| {
-        let mut event: Value = serde_json::from_slice(message).ok()?;
-        let headers = event.get_mut("headers")?.as_object_mut()?;
+        let mut event = fields(message)?;
+        let mut headers = fields(event.remove("headers")?.as_bytes())?;
         headers.remove("offset");
-        (headers.contains_key("operation") || headers.contains_key("control")).then_some(event)
+        (headers.contains_key("operation") || headers.contains_key("control")).then_some((event, headers))
     };
     served == source || state_event(served).is_some_and(|event| Some(event) == state_event(source))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn state_events_may_differ_only_in_their_offset() {
+        let event =
+            |value: &str, more: &str| format!(r#"{{"value":{value},"headers":{{{more}"operation":"insert"}}}}"#);
+        let source = event("100000000000000000001", "");
+        let is_same = |served: String| is_same_json(served.as_bytes(), source.as_bytes());
+        assert!(is_same(event("100000000000000000001", r#""offset":"1","#)));
+        assert!(!is_same(event("100000000000000000999", "")));
+    }
 }

@@ -3,6 +3,7 @@
 use reqwest::{Method, Url};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use weir_http::STREAM_ROOT;
 use weir_protocol::{Offset, StreamName, headers};
 use weir_server::exit::Exit;
 
@@ -11,7 +12,7 @@ use super::error::CopyError;
 use super::page::Page;
 use super::proof::{self, Checkpoint};
 use super::source::name_in;
-use super::target::Target;
+use super::target::{Target, earliest};
 use crate::client::error::ClientError;
 use crate::client::http::{FullResponse, in_incarnation};
 use crate::client::{output, retry};
@@ -35,17 +36,19 @@ pub(super) enum Pass {
     Poll,
     /// Also checks every target.
     Full,
-    /// Changes nothing, and checks that what was copied is still the whole source.
+    /// Checks that what was copied is still the whole source.
     Proof,
 }
 
 pub(super) struct Transfer {
-    url: Url,
+    pub(super) url: Url,
     name: StreamName,
     pub(super) state: State,
     checkpoint: Option<Checkpoint>,
     /// The furthest position of any attempt. Retries go on while it grows.
     reached: u64,
+    /// Whether the source has shown an incarnation. Only Weir does.
+    is_weir: bool,
     copied_bytes: u64,
     /// How much of the source the target has lost to trims.
     trimmed_bytes: u64,
@@ -61,6 +64,7 @@ impl Transfer {
             state: State::New,
             checkpoint: None,
             reached: 0,
+            is_weir: false,
             copied_bytes: 0,
             trimmed_bytes: 0,
             error: None,
@@ -82,7 +86,7 @@ impl Transfer {
             }
         };
         if state == State::Gone && self.state != State::Gone {
-            context.note(&format!("{}: the source is gone; the target stays as it is", self.name));
+            self.note_gone(context);
         }
         if std::mem::replace(&mut self.state, state) == State::New {
             context.streams_done.update(|count| count + 1);
@@ -114,13 +118,48 @@ impl Transfer {
         }
     }
 
+    fn note_gone(&self, context: &Context<'_>) {
+        context.note(&format!("{}: the source is gone; the target stays as it is", self.name));
+    }
+
+    /// Whether the source is gone as far as a 404 can tell, which a proxy without a route sends too.
+    pub(super) fn may_be_unrouted(&self) -> bool {
+        self.state == State::Gone && !self.is_weir
+    }
+
     /// The source's metadata; `None` if it has existed and is gone.
-    async fn head(&self, context: &Context<'_>) -> Result<Option<FullResponse>, CopyError> {
-        let has_existed = self.state != State::New || context.source.is_listed();
-        let request = context.source.request(Method::HEAD, self.url.clone());
-        match context.source.client.send(request).await {
-            Err(error) if has_existed && error.exit() == Exit::NotFound => Ok(None),
-            head => head.map(Some).map_err(CopyError::Source),
+    async fn head(&mut self, context: &Context<'_>) -> Result<Option<FullResponse>, CopyError> {
+        let source = &context.source;
+        let has_existed = self.state != State::New || source.is_listed();
+        self.is_weir |= source.is_listed();
+        let error = match source.client.send(source.request(Method::HEAD, self.url.clone())).await {
+            Ok(head) => {
+                self.is_weir |= head.incarnation().is_some();
+                return Ok(Some(head));
+            }
+            Err(error) if has_existed && error.exit() == Exit::NotFound => error,
+            Err(error) => return Err(CopyError::Source(error)),
+        };
+        if !self.is_weir || self.state == State::Gone {
+            return Ok(None);
+        }
+        // Only a body shows that Weir itself has responded.
+        let mut url = self.url.clone();
+        url.query_pairs_mut().append_pair("offset", "now");
+        match source.client.send(source.request(Method::GET, url)).await {
+            Err(gone)
+                if gone.exit() == Exit::NotFound && gone.code().is_some_and(|code| code.starts_with("stream-")) =>
+            {
+                Ok(None)
+            }
+            Err(other) if other.is_transient() => Err(CopyError::Source(other)),
+            // It may have been created again meanwhile.
+            _ => match source.client.send(source.request(Method::HEAD, self.url.clone())).await {
+                Ok(head) => Ok(Some(head)),
+                Err(_) => Err(CopyError::Source(
+                    error.and("Weir has not said so: check the proxy before the source"),
+                )),
+            },
         }
     }
 
@@ -153,6 +192,12 @@ impl Transfer {
                 self.name, checkpoint.source
             ));
         }
+        if source.is_none() {
+            self.note_gone(context);
+        }
+        if gaps.target_has_grown {
+            self.state = self.attempt(context, Pass::Full).await?;
+        }
         self.trimmed_bytes = gaps.trimmed_bytes;
         if gaps.trimmed_bytes > 0 {
             context.note(&format!(
@@ -182,7 +227,10 @@ impl Transfer {
         }
         let name = self.name.clone();
         let mut target = Target::open(context, &name, &head).await?;
-        if incarnation == Some(&target.incarnation) && name_in(self.url.path()).is_ok_and(|source| source == name) {
+        // Behind a proxy, the path may not tell the source's name.
+        let may_have_name =
+            !self.url.path().contains(STREAM_ROOT) || name_in(self.url.path()).is_ok_and(|source| source == name);
+        if incarnation == Some(&target.incarnation) && may_have_name {
             return Err(CopyError::Same);
         }
         self.checkpoint
@@ -209,9 +257,9 @@ impl Transfer {
         target: &mut Target<'_>,
     ) -> Result<(), CopyError> {
         let incarnation = head.incarnation();
-        let (mut offset, position) = match &self.checkpoint {
-            Some(checkpoint) => (checkpoint.source.clone(), checkpoint.target),
-            None => ("-1".to_owned(), Offset::ZERO),
+        let (mut source_start, mut offset, position) = match &self.checkpoint {
+            Some(checkpoint) => (checkpoint.source_start, checkpoint.source.clone(), checkpoint.target),
+            None => (Offset::ZERO, "-1".to_owned(), Offset::ZERO),
         };
         target.seek(position).await?;
         let mut is_aligned = position > Offset::ZERO;
@@ -225,6 +273,7 @@ impl Transfer {
             if !std::mem::replace(&mut is_aligned, true) {
                 // Not the HEAD's offset: retention may have moved it since.
                 let origin = page.head.header(headers::STREAM_EARLIEST_OFFSET);
+                source_start = earliest(&page.head);
                 // Streams of different names may have the same incarnation.
                 let source = format!("{}-{}", self.url.path(), incarnation.unwrap_or_default());
                 target.align(&source, origin).await?;
@@ -239,6 +288,7 @@ impl Transfer {
             if !target.is_ahead() {
                 self.checkpoint = Some(Checkpoint {
                     source: offset.clone(),
+                    source_start,
                     source_incarnation: incarnation.map(ToOwned::to_owned),
                     target: target.tail,
                     target_incarnation: target.incarnation.clone(),
@@ -267,7 +317,8 @@ impl Transfer {
             return if json { output::report(true, &value, "") } else { Ok(()) };
         }
         let Some(Checkpoint { source, target, .. }) = &self.checkpoint else {
-            return Ok(());
+            let value = json!({ "stream": name, "copied_bytes": bytes, "gone": true });
+            return if json { output::report(true, &value, "") } else { Ok(()) };
         };
         let value = json!({
             "stream": name, "copied_bytes": bytes, "source_offset": source, "next_offset": target.to_string(),

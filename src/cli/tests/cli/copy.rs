@@ -313,6 +313,31 @@ fn following_survives_a_restart_and_ends_with_a_last_pass() {
     assert_eq!(header(&target.send("HEAD", "a", &[], ""), "stream-closed"), "true");
 }
 
+#[test]
+fn a_proxy_that_loses_its_route_is_not_taken_for_a_deleted_source() {
+    for (incarnation, cause) in [("Stream-Incarnation: 1.1\r\n", "check the proxy"), ("", "or the route")] {
+        let (target, listener) = (Server::start(), TcpListener::bind(ANY).unwrap());
+        let source = format!("http://{}/a", listener.local_addr().unwrap());
+        let (unroute, unrouted) = channel::<()>();
+        std::thread::spawn(move || {
+            for mut socket in listener.incoming().map(Result::unwrap) {
+                let lines = BufReader::new(&socket).lines().map(Result::unwrap);
+                lines.take_while(|line| !line.is_empty()).for_each(drop);
+                let is_routed = unrouted.try_recv() == Err(std::sync::mpsc::TryRecvError::Empty);
+                let status = if is_routed { "200 OK" } else { "404 Not Found" };
+                let headers =
+                    "Connection: close\r\nContent-Type: text/plain\r\nStream-Next-Offset: 1\r\nContent-Length: 1";
+                let _ = write!(socket, "HTTP/1.1 {status}\r\n{incarnation}{headers}\r\n\r\nx");
+            }
+        });
+        let mut copy = Running::start(target.command(&["copy", &source, "--follow"]));
+        copy.until_it_says("following");
+        drop(unroute);
+        copy.until_it_says(cause);
+        assert_eq!(copy.wait(), 4);
+    }
+}
+
 /// A server that sends these offsets and bodies in turn, and reports the requests' heads. A `|` breaks a body off.
 fn scripted<O: Display>(
     responses: impl IntoIterator<Item = (O, &'static str)> + Send + 'static,
