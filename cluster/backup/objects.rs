@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use backon::{ConstantBuilder, Retryable as _};
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
@@ -44,9 +45,9 @@ pub(super) async fn send(
     began: Instant,
     client: &mpsc::Sender<io::Result<Bytes>>,
 ) -> io::Result<()> {
-    for object in objects {
+    let frame = |object: Object| async move {
         let id = object.id;
-        let Some(data) = patiently(began, || tier.client.get(group.id(), *object)).await? else {
+        let Some(data) = patiently(began, || tier.client.get(group.id(), object)).await? else {
             // The next attempt then has the intact blocks in a new object, or names the streams that are lost.
             if let Some(examined) = tier.of(Arc::clone(group)).and_then(|tier| tier.start_examination(id)) {
                 let _ = examined.await;
@@ -64,8 +65,13 @@ pub(super) async fn send(
                 frame_of(&parts)
             }
         });
-        let frame = frame.await?;
-        client.send(Ok(frame)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok::<_, io::Error>(frame.await?)
+    };
+    // One object is downloaded while another is verified. No download is open while a slow client holds up the frames.
+    for pair in objects.chunks(2) {
+        for frame in try_join_all(pair.iter().copied().map(frame)).await? {
+            client.send(Ok(frame)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
+        }
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 //! It comes in pieces, each with its own request. So a broken connection loses nothing, and none is open while a slow bucket
 //! holds up the command.
 
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -19,9 +20,6 @@ const MIN_ATTEMPTS: u32 = 4;
 const PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(3);
 
-/// Enough for a piece with a whole object of the cold tier.
-const RESERVED_BYTES: u64 = 16 << 20;
-
 /// A node ends an idle download by itself, so the command does not wait long to do it.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -30,6 +28,8 @@ pub(super) struct Download<'a> {
     /// The path of the group's file.
     path: String,
     source: Source,
+    /// What is left of the last piece.
+    chunks: VecDeque<Bytes>,
     offset: u64,
     began: Instant,
 }
@@ -64,6 +64,7 @@ impl<'a> Download<'a> {
             client,
             path,
             source,
+            chunks: VecDeque::new(),
             offset: 0,
             began: Instant::now(),
         })
@@ -71,12 +72,17 @@ impl<'a> Download<'a> {
 
     /// The next bytes; `None` at the end.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
-        let piece = match &mut self.source {
+        match &mut self.source {
             Source::Whole(response) => return response.chunk().await.map_err(|error| self.client.broken(&error)),
-            Source::Pieces(path) => piece(self.client, path, self.offset, patience(self.began)).await?,
-        };
-        self.offset += piece.len() as u64;
-        Ok((!piece.is_empty()).then_some(piece))
+            Source::Pieces(path) if self.chunks.is_empty() => {
+                self.chunks = piece(self.client, path, self.offset, patience(self.began)).await?;
+            }
+            Source::Pieces(_) => {}
+        }
+        Ok(self
+            .chunks
+            .pop_front()
+            .inspect(|chunk| self.offset += chunk.len() as u64))
     }
 
     /// Begins the file again in one response if `error` says that the download is unknown, as it is to the other nodes behind a
@@ -103,22 +109,21 @@ async fn whole(client: &Client, path: &str) -> Result<Source, ClientError> {
 }
 
 /// Requests the bytes at an offset until some arrive. There are none at the end.
-async fn piece(client: &Client, path: &str, offset: u64, patience: Duration) -> Result<Bytes, ClientError> {
+async fn piece(client: &Client, path: &str, offset: u64, patience: Duration) -> Result<VecDeque<Bytes>, ClientError> {
     let (began, mut attempts, mut previous) = (Instant::now(), 0, None);
     loop {
-        let mut data = Vec::new();
+        let mut data = VecDeque::new();
         let received = async {
             let mut response = client
                 .begin(client.list(path, &[("offset", &offset.to_string())]))
                 .await?;
-            data.reserve(response.content_length().unwrap_or_default().min(RESERVED_BYTES) as usize);
             while let Some(chunk) = response.chunk().await.map_err(|error| client.broken(&error))? {
-                data.extend_from_slice(&chunk);
+                data.extend((!chunk.is_empty()).then_some(chunk));
             }
             Ok::<_, ClientError>(())
         };
         let Some(error) = received.await.err().filter(|_| data.is_empty()) else {
-            return Ok(data.into());
+            return Ok(data);
         };
         attempts += 1;
         // A node forgets a download when it reports its failure, or restarts.
