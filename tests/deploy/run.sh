@@ -2,7 +2,7 @@
 # Checks deploy/, as deploy/README.md describes: tests/deploy/run.sh [processes|api_server] [--weir PROGRAM]
 # Packages and what is rendered go to target/deploy.
 set -euo pipefail
-here="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
+here="$(CDPATH='' cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
 root="$(cd "$here/../.." && pwd)"
 work="$root/target/deploy"
 if ! cmp -s "$here/requirements.txt" "$work/requirements.txt"; then

@@ -18,6 +18,8 @@ UNWANTED = re.compile(r"WEIR_(?!TEST|CRASH_|JOURNAL_CRASH_|MODEL_)|OTEL_|CLICOLO
 # Only the package managers may use a proxy.
 LOOPBACK = "localhost,127.0.0.1,127.0.0.0/8,::1"
 OPEN_FILES = 65_536
+# A test that hangs fails after this time. The simulation runs in idle CPU time, and may wait for all others.
+LIMIT_S = 3600
 
 # A test prints the first when it leaves something out, and panics with the second (tests/harness/process.rs).
 SKIPPED = re.compile(r"SKIPPED: (.*)")
@@ -106,7 +108,11 @@ class Runner:
                     process_group=0,
                 )
                 self._running.add(process.pid)
+            limit = threading.Timer(LIMIT_S, os.killpg, (process.pid, signal.SIGKILL))
+            limit.daemon = True
+            limit.start()
             _, status, usage = os.wait4(process.pid, 0)
+            limit.cancel()
             process.returncode = os.waitstatus_to_exitcode(status)
             seconds = time.monotonic() - started
             log.seek(0)

@@ -63,9 +63,10 @@ def main() -> int:
 
     report = Report(Path(os.environ.get("CARGO_TARGET_DIR", "target")) / "test-results")
     tests, built = build()
+    for part in options.filters:
+        if not any(part in job.name for job in tests):
+            parser.error(f"no test has {part} in its name")
     tests = [job for job in tests if any(part in job.name for part in options.filters or [""])]
-    if not tests:
-        parser.error("no test has such a name")
     meanwhile = [Job(command, "", shlex.split(command), Path.cwd()) for command in options.meanwhile]
     report.begin(built, len(tests) + len(meanwhile))
     run_all(Runner(report.add), tests, meanwhile, options.jobs)

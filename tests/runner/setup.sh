@@ -73,7 +73,12 @@ install_tool() {
     PATH=${directory:?$prefix lacks $1}:$PATH
 }
 
+check_python() {
+    python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || fail "the tests need Python 3.11 or later"
+}
+
 set_up_tests() {
+    if has python3; then check_python; fi
     has cargo || fail "install Rust 1.90 or later first: https://rustup.rs"
     local packages tool words missing=() tools=(
         "helm kubernetes-helm 4.2.0 https://get.helm.sh/helm-v@-linux-$go_arch.tar.gz"
@@ -102,5 +107,5 @@ set_up_tests() {
         install_tool "${words[@]}" || echo "warning: cannot install ${words[0]}; tests that need it will be skipped" >&2
     done
     has cc || fail "the build needs a C compiler"
-    python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || fail "the tests need Python 3.11 or later"
+    check_python
 }
