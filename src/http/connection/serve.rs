@@ -55,7 +55,7 @@ pub struct ConnectionLimits {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Excess;
 
-/// [`serve`] for the client port. It is not generic, so that the path of every request is compiled and optimised in this crate.
+/// [`serve`] for the client port. It is not generic, so that this crate compiles it, at the same time as the cluster's.
 pub fn serve_clients(
     listener: TcpListener,
     tls: Option<ClientsTls>,
