@@ -149,7 +149,7 @@ impl Reconciler {
                     return;
                 }
                 let changed = replica.set_voters_keep_learners(wanted, expected).await;
-                tracing::info!(?changed, "changing the meta group's voters");
+                tracing::info!(is_done = changed.is_ok(), "changing the meta group's voters");
             }
             return;
         }

@@ -118,7 +118,7 @@ fn parse(headers: &HeaderMap) -> Result<Append, Problem> {
 async fn frame(app: &App, headers: &HeaderMap, body: (Bytes, Reservation)) -> Result<(ContentType, Payload), Problem> {
     let content_type = request::header(headers, "content-type")?
         .filter(|text| !text.is_empty())
-        .ok_or_else(|| Problem::new(Code::MissingContentType, "name the stream's content type"))?;
+        .ok_or_else(|| Problem::new(Code::MissingContentType, "send the stream's Content-Type"))?;
     let content_type =
         ContentType::parse(content_type).map_err(|error| Problem::of(Code::InvalidContentType, &error))?;
     let payload = framing::frame(app, &content_type, body).await?;

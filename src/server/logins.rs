@@ -223,7 +223,7 @@ impl Logins {
                 Ok(secrets) => {
                     self.change_keys(|all| all.secret = secrets.jwt);
                     self.change(|policy| policy.operator = secrets.operator);
-                    tracing::info!("reloaded the operator's token and the JWT secret");
+                    tracing::info!("reloaded the files with secrets");
                 }
                 Err(error) => tracing::error!(error, "changed secrets cannot be used; keeping the previous ones"),
             }

@@ -52,7 +52,7 @@ pub(crate) enum ClientError {
     ErrorResponse {
         /// The status.
         status: StatusCode,
-        /// The protocol's code, where it has one: of the control paths.
+        /// The protocol's code on the control paths, or else the type of Weir's problem document.
         code: Option<String>,
         /// The kind of problem.
         title: String,

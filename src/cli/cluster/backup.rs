@@ -108,7 +108,7 @@ pub(super) fn describe(dir: &Path, manifest: &Manifest, what: &str) -> (Value, S
     let bytes: u64 = manifest.groups.iter().map(|group| group.bytes).sum();
     let tokens = match manifest.tokens.len() {
         0 => String::new(),
-        tokens => format!(" and {}", count(tokens as u64, "token")),
+        tokens => format!(", with {}", count(tokens as u64, "token")),
     };
     let text = format!(
         "{} has {what} of cluster {}, {} in {}{tokens}",

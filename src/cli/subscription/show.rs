@@ -68,7 +68,7 @@ fn described(subscription: &Subscription) -> String {
     if !subscription.streams.is_empty() {
         let rows: Vec<_> = subscription.streams.iter().map(row).collect();
         text += "\n\n";
-        text += &table(["STREAM", "LINK", "DONE UP TO", "TAIL", "BEHIND"], &rows);
+        text += &table(["STREAM", "LINK", "ACKNOWLEDGED", "TAIL", "BEHIND"], &rows);
     }
     text
 }
