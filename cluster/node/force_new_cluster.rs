@@ -28,41 +28,51 @@ const DONE: &[u8] = b"done\n";
 /// Done, and ordered again since, so the directory may be a copy. It stays until the cold tier has begun a new lineage.
 const IGNORED: &[u8] = b"ignored\n";
 
-/// Whether to force a new cluster now. That is the case if it was `ordered` and not done before, or if it was interrupted.
-pub(super) fn is_due(data_dir: &DataDirectory, ordered: bool) -> Result<bool, OpenError> {
+/// What a start does about forcing a new cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Order {
+    None,
+    /// It was ordered and not done before, or it was interrupted.
+    Due,
+    /// See [`IGNORED`].
+    Ignored,
+}
+
+pub(super) fn order(data_dir: &DataDirectory, ordered: bool) -> Result<Order, OpenError> {
     if data_dir.in_memory {
-        return Ok(false);
+        return Ok(Order::None);
     }
     match read(&*data_dir.disk, &data_dir.dir.join(FILE)) {
-        Ok(text) if text == BEGUN => Ok(true),
-        Ok(_) => {
-            if ordered {
-                tracing::warn!(
-                    "force_new_cluster is ignored, because it was already carried out. Remove it from the \
-                     configuration; to force a new cluster again, delete the file {FILE} in the data directory"
-                );
-                write_atomically(&*data_dir.disk, &data_dir.dir, FILE, IGNORED)
-                    .map_err(|source| failed(data_dir, source))?;
+        Ok(text) if text == BEGUN => Ok(Order::Due),
+        Ok(text) if ordered => {
+            tracing::warn!(
+                "force_new_cluster is ignored, because it was already carried out. Remove it from the \
+                 configuration; to force a new cluster again, delete the file {FILE} in the data directory"
+            );
+            // A node must start on a full disk too.
+            if text != IGNORED
+                && let Err(error) = write_atomically(&*data_dir.disk, &data_dir.dir, FILE, IGNORED)
+            {
+                tracing::warn!(%error, "the file {FILE} cannot be written");
             }
-            Ok(false)
+            Ok(Order::Ignored)
         }
+        Ok(text) => Ok(if text == IGNORED { Order::Ignored } else { Order::None }),
         Err(error) if error.kind() == io::ErrorKind::NotFound && ordered => match &data_dir.identity.member {
-            Some(_) => Ok(true),
+            Some(_) => Ok(Order::Due),
             None => Err(OpenError::NothingToForce(data_dir.dir.clone())),
         },
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Order::None),
         Err(source) => Err(failed(data_dir, source)),
     }
 }
 
-/// Keeps the cold tier as it is if an order was ignored, as the original of a copy may still run. It precedes the tier's
+/// Keeps the cold tier as it is after an ignored order, as the original of a copy may still run. It precedes the tier's
 /// background work.
-pub(super) fn suspend_tier_if_ignored(data_dir: &DataDirectory, tier: &Tier) {
-    if !data_dir.in_memory && read(&*data_dir.disk, &data_dir.dir.join(FILE)).is_ok_and(|text| text == IGNORED) {
-        let (disk, dir) = (Arc::clone(&data_dir.disk), data_dir.dir.clone());
-        // If this fails, the next start only begins another lineage.
-        tier.suspend(Box::new(move || drop(write_atomically(&*disk, &dir, FILE, DONE))));
-    }
+pub(super) fn suspend_tier(data_dir: &DataDirectory, tier: &Tier) {
+    let (disk, dir) = (Arc::clone(&data_dir.disk), data_dir.dir.clone());
+    // If this fails, the next start only begins another lineage.
+    tier.suspend(Box::new(move || drop(write_atomically(&*disk, &dir, FILE, DONE))));
 }
 
 fn failed(data_dir: &DataDirectory, source: io::Error) -> OpenError {

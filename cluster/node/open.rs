@@ -122,6 +122,7 @@ struct Opening {
     /// Whether the node was a member before this start.
     comes_back: bool,
     forces_new_cluster: bool,
+    has_ignored_order: bool,
     /// Whether the settings ask for that, even if it was done before.
     stop: signal::Sender<bool>,
     /// Its tasks do not end with `stop`.
@@ -161,7 +162,8 @@ impl Opening {
         }
         let mut data_dir = DataDirectory::open(&options)?;
         let introduced = introduce(&options, &data_dir.identity)?;
-        let forces_new_cluster = force_new_cluster::is_due(&data_dir, is_ordered_to_force)?;
+        let order = force_new_cluster::order(&data_dir, is_ordered_to_force)?;
+        let forces_new_cluster = order == force_new_cluster::Order::Due;
         let comes_back = data_dir.identity.member.is_some();
         let flush_requested = Arc::default();
         let stores = store_options(&options, &data_dir, memory, Arc::clone(&flush_requested));
@@ -203,6 +205,7 @@ impl Opening {
             upgrade_after: options.upgrade_after,
             comes_back,
             forces_new_cluster,
+            has_ignored_order: order == force_new_cluster::Order::Ignored,
             stop,
             supervisor,
         })
@@ -313,7 +316,9 @@ impl Opening {
             Arc::clone(&survey),
             Arc::clone(&tier),
         ));
-        force_new_cluster::suspend_tier_if_ignored(&self.data_dir, &tier);
+        if self.has_ignored_order {
+            force_new_cluster::suspend_tier(&self.data_dir, &tier);
+        }
         // From here on, other nodes can reach this node's replicas.
         self.endpoint.let_in(MemberParts {
             cluster: member.cluster.to_string(),

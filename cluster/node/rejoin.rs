@@ -142,7 +142,10 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
         },
     };
     // The operator has declared this directory the last copy.
-    if !matches!(force_new_cluster::is_due(&data_dir, is_forced), Ok(false)) {
+    if matches!(
+        force_new_cluster::order(&data_dir, is_forced),
+        Ok(force_new_cluster::Order::Due) | Err(_)
+    ) {
         return Ok(false);
     }
     tracing::error!(

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
 use weir_mutant::Mutant;
 use weir_protocol::Fault;
@@ -26,6 +26,8 @@ use crate::replicas::ReplicaManager;
 
 const CONCURRENT_DELETES: usize = 8;
 
+const USUAL_SUSPENSION: Duration = Duration::from_secs(15);
+
 const IN_DOUBT: Fault = Fault::Unavailable("an object may have the last copy of one that cannot be read");
 const SUSPENDED: Fault = Fault::Unavailable("this node has ignored force_new_cluster, and changes no objects yet");
 
@@ -33,7 +35,7 @@ const SUSPENDED: Fault = Fault::Unavailable("this node has ignored force_new_clu
 pub(super) struct Suspension {
     /// Records its end on the disk. It blocks.
     end: Box<dyn FnOnce() + Send>,
-    lacks_version: bool,
+    since: Instant,
 }
 
 /// Begins the lineage of a forced new cluster in all groups. `epoch` is the cluster's new one.
@@ -48,10 +50,7 @@ pub(crate) async fn begin_lineage(groups: Vec<Arc<Group>>, epoch: u64) -> Result
 pub(super) async fn resume((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)) {
     let epoch = uuid::Uuid::new_v4().as_u64_pair().1;
     let begin = async || {
-        let has_version =
-            RulesVersion::new(manager.context().versions.running()).is_ok_and(RulesVersion::has_bucket_state);
-        (tier.suspension.lock().iter_mut()).for_each(|suspension| suspension.lacks_version = !has_version);
-        if !has_version {
+        if !RulesVersion::new(manager.context().versions.running()).is_ok_and(RulesVersion::has_bucket_state) {
             return Err(SUSPENDED);
         }
         begin_lineage(manager.groups(), epoch).await?;
@@ -76,7 +75,7 @@ impl Tier {
     pub(crate) fn suspend(&self, end: Box<dyn FnOnce() + Send>) {
         *self.suspension.lock() = Some(Suspension {
             end,
-            lacks_version: false,
+            since: Instant::now(),
         });
     }
 
@@ -85,11 +84,12 @@ impl Tier {
         self.suspension.lock().as_ref().map_or(Ok(()), |_| Err(SUSPENDED))
     }
 
-    /// Why a suspension does not end by itself.
+    /// A suspension that lasts longer than a start.
     pub(super) fn suspension_problem(&self) -> Option<String> {
-        let lacks_version = self.suspension.lock().as_ref()?.lacks_version;
-        let problem = "it has ignored force_new_cluster, and neither uploads nor deletes before `weir cluster upgrade`";
-        (lacks_version && self.options.is_some()).then(|| problem.to_owned())
+        let is_long = self.suspension.lock().as_ref()?.since.elapsed() >= USUAL_SUSPENSION;
+        let problem = "it has ignored force_new_cluster, and neither uploads nor deletes until every group has a leader and \
+                       the cluster has version 6: see `weir cluster upgrade`";
+        (is_long && self.options.is_some()).then(|| problem.to_owned())
     }
 }
 
