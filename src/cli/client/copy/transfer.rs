@@ -86,7 +86,7 @@ impl Transfer {
             }
         };
         if state == State::Gone && self.state != State::Gone {
-            self.note_gone(context);
+            context.note(&format!("{}: the source is gone; the target stays as it is", self.name));
         }
         if std::mem::replace(&mut self.state, state) == State::New {
             context.streams_done.update(|count| count + 1);
@@ -118,17 +118,13 @@ impl Transfer {
         }
     }
 
-    fn note_gone(&self, context: &Context<'_>) {
-        context.note(&format!("{}: the source is gone; the target stays as it is", self.name));
-    }
-
     /// Whether the source is gone as far as a 404 can tell, which a proxy without a route sends too.
     pub(super) fn may_be_unrouted(&self) -> bool {
         self.state == State::Gone && !self.is_weir
     }
 
     /// The source's metadata; `None` if it has existed and is gone.
-    async fn head(&mut self, context: &Context<'_>) -> Result<Option<FullResponse>, CopyError> {
+    async fn head(&mut self, context: &Context<'_>, pass: Pass) -> Result<Option<FullResponse>, CopyError> {
         let source = &context.source;
         let has_existed = self.state != State::New || source.is_listed();
         self.is_weir |= source.is_listed();
@@ -140,7 +136,7 @@ impl Transfer {
             Err(error) if has_existed && error.exit() == Exit::NotFound => error,
             Err(error) => return Err(CopyError::Source(error)),
         };
-        if !self.is_weir || self.state == State::Gone {
+        if !self.is_weir || (self.state == State::Gone && pass == Pass::Poll) {
             return Ok(None);
         }
         // Only a body shows that Weir itself has responded.
@@ -164,7 +160,7 @@ impl Transfer {
     }
 
     async fn prove(&mut self, context: &Context<'_>) -> Result<State, CopyError> {
-        let source = self.head(context).await?;
+        let source = self.head(context, Pass::Proof).await?;
         let Some(checkpoint) = &self.checkpoint else {
             return match source {
                 Some(_) => Err(CopyError::Outdated("the source was created after the last pass")),
@@ -193,7 +189,8 @@ impl Transfer {
             ));
         }
         if source.is_none() {
-            self.note_gone(context);
+            self.checkpoint = None;
+            return Ok(State::Gone);
         }
         if gaps.target_has_grown {
             self.state = self.attempt(context, Pass::Full).await?;
@@ -210,7 +207,7 @@ impl Transfer {
     }
 
     async fn attempt(&mut self, context: &Context<'_>, pass: Pass) -> Result<State, CopyError> {
-        let Some(head) = self.head(context).await? else {
+        let Some(head) = self.head(context, pass).await? else {
             self.checkpoint = None;
             return Ok(State::Gone);
         };
