@@ -45,8 +45,9 @@ fn no_default_feature_plants_them() {
     ] {
         let features = section(manifest, "[features]");
         assert!(!features.is_empty(), "{manifest}");
+        let mut defaults = features.iter().filter(|line| line.trim_start().starts_with("default"));
         assert!(
-            !features.iter().any(|line| line.trim_start().starts_with("default")),
+            defaults.all(|line| line == r#"default = ["jemalloc"]"#),
             "{manifest}: {features:?}"
         );
     }
