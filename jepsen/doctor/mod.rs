@@ -29,6 +29,8 @@ pub fn main() -> Result<ExitCode, Error> {
     match can_sandbox() {
         Ok(()) => sandbox::enter(None),
         Err(why) => {
+            // This removes what dead runs have left, as entering a sandbox does.
+            drop(sandbox::scratch_outside()?);
             print!("{}", runtime.block_on(Machine::outside(&why)).describe());
             Ok(ExitCode::SUCCESS)
         }
