@@ -25,8 +25,9 @@ use crate::tier::Tier;
 const FILE: &str = "forced-new-cluster";
 const BEGUN: &[u8] = b"begun\n";
 const DONE: &[u8] = b"done\n";
-/// Done, and ordered again since, so the directory may be a copy. It stays until the cold tier has begun a new lineage.
-const IGNORED: &[u8] = b"ignored\n";
+/// Done, and ordered again since, so the directory may be a copy. It stays until the cold tier has begun a new lineage. An
+/// empty file fits on a full disk.
+const IGNORED: &[u8] = b"";
 
 /// What a start does about forcing a new cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +50,7 @@ pub(super) fn order(data_dir: &DataDirectory, ordered: bool) -> Result<Order, Op
                 "force_new_cluster is ignored, because it was already carried out. Remove it from the \
                  configuration; to force a new cluster again, delete the file {FILE} in the data directory"
             );
-            // A node must start on a full disk too.
+            // That must not keep the node from starting.
             if text != IGNORED
                 && let Err(error) = write_atomically(&*data_dir.disk, &data_dir.dir, FILE, IGNORED)
             {
