@@ -172,6 +172,11 @@ impl Transfer {
             .send(context.target.stream(Method::HEAD, &self.name))
             .await
         {
+            // A copy expires with its source.
+            Err(error) if error.exit() == Exit::NotFound && source.is_none() => {
+                self.checkpoint = None;
+                return Ok(State::Gone);
+            }
             Err(error) if error.exit() == Exit::NotFound => return Err(proof::TARGET_REPLACED),
             head => head.map_err(CopyError::Target)?,
         };
@@ -193,7 +198,14 @@ impl Transfer {
             return Ok(State::Gone);
         }
         if gaps.target_has_grown {
-            self.state = self.attempt(context, Pass::Full).await?;
+            self.state = match self.attempt(context, Pass::Full).await? {
+                State::Gone => {
+                    return Err(CopyError::Outdated(
+                        "the source is gone, and the target's end is not compared",
+                    ));
+                }
+                state => state,
+            };
         }
         self.trimmed_bytes = gaps.trimmed_bytes;
         if gaps.trimmed_bytes > 0 {
