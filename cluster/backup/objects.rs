@@ -65,7 +65,7 @@ pub(super) async fn send(
                 frame_of(&parts)
             }
         });
-        Ok::<_, io::Error>(frame.await?)
+        frame.await
     };
     // One object is downloaded while another is verified. No download is open while a slow client holds up the frames.
     for pair in objects.chunks(2) {

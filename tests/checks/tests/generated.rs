@@ -7,6 +7,7 @@ use std::path::Path;
 
 const SOURCES: [&str; 5] = ["entry.proto", "raft.proto", "peer.proto", "control.proto", "meta.proto"];
 
+#[cfg(test)]
 fn files(dir: &Path) -> BTreeMap<OsString, String> {
     let entries = fs::read_dir(dir).unwrap().map(Result::unwrap);
     entries
