@@ -27,8 +27,8 @@ impl Service {
         let is_pending = known.links.values().any(Linked::is_pending);
         let now = self.router().control_group(id)?.reported_now().steady.as_millis();
         let lease = known.wake.as_ref().and_then(|wake| wake.lease_until);
-        let seen = if known.config.is_webhook() || lease.is_some_and(|until| until > now) {
-            // The claim is going to be refused.
+        let is_refused = known.config.is_webhook() || lease.is_some_and(|until| until > now);
+        let seen = if is_refused {
             StreamPositions::default()
         } else if is_pending {
             // Pending streams are not watched during a wake. The worker can start without those whose group is
@@ -45,8 +45,10 @@ impl Service {
             self.command(id, Action::Claim(Claim { worker, seen })).await
         };
         let claimed = match claim(seen).await {
-            // The pending streams are gone, and the others have not been checked yet.
-            Err(refusal) if is_pending && refusal.code == Code::NoPendingWork => claim(self.barrier(id).await?).await?,
+            // The lease has ended or the pending streams are gone, and the others have not been checked yet.
+            Err(refusal) if (is_refused || is_pending) && refusal.code == Code::NoPendingWork => {
+                claim(self.barrier(id).await?).await?
+            }
             claimed => claimed?,
         };
         let mut subscription = subscription_of(claimed)?;

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use serde_json::Value;
 use weir_cluster::{Node, StorageKind, Versions};
 use weir_protocol::{Consistency, ContentType, Create, Offset, Payload};
-use weir_subscription::{Acknowledgement, Claimed, Code, Config, Linked, Refusal, Subscription, Transport, Webhook};
+use weir_subscription::{
+    Acknowledgement, Action, Claimed, Code, Config, Linked, Refusal, Subscription, Transport, Webhook,
+};
 
 use crate::support::{
     Place, append, create_text, name, read_all, replicas_are_equal, scattered, three, until, until_led,
@@ -103,6 +106,31 @@ async fn a_wake_survives_the_loss_of_any_node() {
     .await;
     let claimed = nodes[1].subscriptions().claim("s", "w".to_owned()).await.unwrap();
     assert_eq!(finish(&nodes[0], &claimed).await, Ok(false));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_claim_that_the_end_of_a_lease_overtakes_sees_every_append() {
+    let mut place = Place::new().await;
+    let node = place.open(|_| {}).await.unwrap();
+    node.streams().create(&name("wakes"), create_json()).await.unwrap();
+    let subscriptions = node.subscriptions();
+    subscriptions.create("s", pull("in/*"), BASE_URL).await.unwrap();
+    write(&node, "in/1").await;
+    let claimed = subscriptions.claim("s", "first".to_owned()).await.unwrap();
+
+    node.probe()
+        .delay_subscription_commands(|command| match command.action {
+            Some(Action::Notify(_)) => Some(Duration::from_millis(1000)),
+            Some(Action::Claim(_)) => Some(Duration::from_millis(300)),
+            _ => None,
+        });
+    write(&node, "in/2").await;
+    let (second, finished) = tokio::join!(subscriptions.claim("s", "second".to_owned()), finish(&node, &claimed));
+    finished.unwrap();
+    match second {
+        Ok(second) => assert!(second.subscription.links["in/2"].is_pending()),
+        Err(refusal) => assert_eq!(refusal.code, Code::AlreadyClaimed),
+    }
 }
 
 /// A receiver that does at once whatever it is sent.
