@@ -10,6 +10,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 use weir_meta::MetaState;
 use weir_proto::control as pb;
+use weir_protocol::Fault;
 use weir_storage::tier::{self, BucketState};
 
 use super::group::states;
@@ -217,6 +218,10 @@ impl GroupTier {
             found == live.len() && (has_known || has_others)
         };
         if !is_there {
+            // During a slow listing, another leader may have replaced the objects.
+            if self.group.read_after_barrier(read).await?.1 != live {
+                return Err(Fault::Unavailable("the group's objects changed while they were listed").into());
+            }
             let advice = if location.is_empty() {
                 format!("none of the objects is at {url}: set tier_url to the bucket that has them")
             } else {
