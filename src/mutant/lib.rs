@@ -69,10 +69,24 @@ pub enum Mutant {
     ForcedClusterSweeps,
     /// A node with damaged files gives them up, whether or not its groups have a majority without it.
     RejoinWithoutMajority,
+    /// A group applies writes to streams that a split has taken from it.
+    WriteAfterFence,
+    /// A group tells that a fork does not exist, although a split has only taken it away.
+    ProbeOldOwner,
+    /// A split leaves forks local whose source is on the other side of the cut.
+    KeepLocalForks,
+    /// A split's child refers to its parent's objects.
+    ShareObjects,
+    /// The replicas of a split's child are taken for first members, which start an empty group.
+    FoundChild,
+    /// A write whose outcome is unknown during a split counts as refused, and is routed again.
+    RerouteUnknown,
+    /// A split assigns all slots anew, as if the cluster had begun with one more group.
+    ReassignSlots,
 }
 
 /// All bugs with their names.
-pub const MUTANTS: [(Mutant, &str); 21] = [
+pub const MUTANTS: [(Mutant, &str); 28] = [
     (Mutant::AnswerBeforeFsync, "answer-before-fsync"),
     (Mutant::AnswerBeforeQuorum, "answer-before-quorum"),
     (Mutant::ReadWithoutBarrier, "read-without-barrier"),
@@ -94,6 +108,13 @@ pub const MUTANTS: [(Mutant, &str); 21] = [
     (Mutant::DeleteWhileReferenced, "delete-while-referenced"),
     (Mutant::ForcedClusterSweeps, "forced-cluster-sweeps"),
     (Mutant::RejoinWithoutMajority, "rejoin-without-majority"),
+    (Mutant::WriteAfterFence, "write-after-fence"),
+    (Mutant::ProbeOldOwner, "probe-old-owner"),
+    (Mutant::KeepLocalForks, "keep-local-forks"),
+    (Mutant::ShareObjects, "share-objects"),
+    (Mutant::FoundChild, "found-child"),
+    (Mutant::RerouteUnknown, "reroute-unknown"),
+    (Mutant::ReassignSlots, "reassign-slots"),
 ];
 
 impl Mutant {

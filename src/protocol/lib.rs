@@ -8,6 +8,7 @@
 //! | `precondition` | conditional writes |
 //! | `retention` | the readable part of a trimmed stream, and its limits |
 //! | `name` | stream names: what a path may be |
+//! | `slot` | the hash that spreads names over a cluster |
 //! | `offset` | offsets and the `-1` / `now` sentinels (protocol section 8) |
 //! | `input` | streams, prefixes and offsets as people type them |
 //! | `content_type` | media types and how they compare (section 9) |
@@ -49,6 +50,7 @@ pub mod precondition;
 pub mod producer;
 pub mod retention;
 pub mod service;
+pub mod slot;
 pub mod sse;
 pub mod stream_seq;
 pub mod streams;

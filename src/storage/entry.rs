@@ -42,6 +42,13 @@ pub(crate) fn entries_of(
     Ok(found)
 }
 
+/// Adds a range of a view's entries to changes of another store.
+pub(crate) fn copy(view: &impl Rows, (from, until): &KeyRange, to: &mut ChangedEntries) -> Result<(), StorageError> {
+    let entries = view.entries(from, until, usize::MAX)?;
+    to.extend(entries.into_iter().map(|(key, value)| (key, Some(value))));
+    Ok(())
+}
+
 /// # Errors
 /// [`StorageError::Damaged`] unless the value is such a message.
 pub(crate) fn decode<M: Message + Default>(value: &Bytes) -> Result<M, StorageError> {

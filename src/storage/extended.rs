@@ -20,6 +20,8 @@ pub enum ExtendedOp {
     /// [`Op::Retain`], with the current time on the steady clock of the fork's group, which dates the reference. Rules with one
     /// clock for all groups use the command's time.
     Retain(crate::Retain, weir_protocol::Timestamp),
+    /// A step of a split. The outcome is [`crate::Outcome::Acknowledge`]. Only the redb backend can be split.
+    Split(Box<crate::split::Command>),
 }
 
 impl ExtendedOp {
@@ -28,7 +30,7 @@ impl ExtendedOp {
     pub fn into_basic(self) -> Option<Op> {
         match self {
             Self::Basic(op) => Some(op),
-            Self::Bucket(_) | Self::Retain(..) => None,
+            Self::Bucket(_) | Self::Retain(..) | Self::Split(_) => None,
         }
     }
 }

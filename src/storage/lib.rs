@@ -20,7 +20,8 @@
 //! | `subscriptions/` | what a store keeps for subscriptions |
 //! | `retention/` | limits, policies and quotas; what forks need of a trimmed stream |
 //! | `tier/` | the index of the payload that is in object storage |
-//! | `entry` | the ordered table in which those three keep their state |
+//! | `split/` | which slots a store owns, and the steps of a split |
+//! | `entry` | the ordered table in which subscriptions, retention and the tier keep their state |
 //! | `row` | payload, cut into rows of consecutive bytes |
 //! | `meta` | records, producers, forks and deadlines in maps, for the memory and the file backend |
 //! | `memory` | backend: maps in memory |
@@ -70,6 +71,7 @@ pub mod retention;
 mod row;
 mod rows;
 mod rules;
+pub mod split;
 pub mod subscriptions;
 pub mod tier;
 mod version;
@@ -87,7 +89,9 @@ pub use limits::{LATE_FORK, MAX_FORK_DEPTH, UNSETTLED_END};
 pub use memory::MemoryStorage;
 pub use memtable_budget::MemtableBudget;
 pub use moment::Moment;
-pub use redb::{ExportVerifier, RealFiles, RedbOptions, RedbStorage, SparseFile, StoreFiles};
+pub use redb::{
+    ChildProgress, ChildStore, ExportVerifier, RealFiles, RedbOptions, RedbStorage, SparseFile, StoreFiles,
+};
 pub use reference::{
     Boundary, Fetched, ForkOf, Probed, RETAINED_FOR_MS, Reference, ReferenceCursor, ReferencePage, RemoteRange,
     ResolvedOrigin, Retained,

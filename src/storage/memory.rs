@@ -23,6 +23,7 @@ use crate::retention::{Usage, UsageQuery, usage};
 use crate::row::Row;
 use crate::rows::{Lookup, Mutations, Rows, VisitFork, VisitProducer, VisitRow, VisitStream};
 use crate::rules;
+use crate::split::Ownership;
 use crate::version::RulesVersion;
 
 /// Streams in memory.
@@ -57,7 +58,7 @@ impl Storage for MemoryStorage {
 
     fn apply_extended(&self, batch: ExtendedBatch) -> Result<Applied, StorageError> {
         let mut tables = self.tables.write().map_err(|_| StorageError::panicked())?;
-        let (applied, mutations) = rules::run(&*tables, tables.meta.rules, batch)?;
+        let (applied, mutations) = rules::run(&*tables, tables.meta.rules, &Ownership::default(), batch)?;
         tables.commit(mutations);
         Ok(applied)
     }
@@ -87,7 +88,7 @@ impl Storage for MemoryStorage {
     }
 
     fn usage(&self, query: &UsageQuery, now: Moment) -> Result<Usage, StorageError> {
-        usage::usage(&*self.tables()?, query, now)
+        usage::usage(&*self.tables()?, &Ownership::default(), query, now)
     }
 
     fn fork_names(&self, source: &StreamName, request: &ListRequest) -> Result<Vec<StreamName>, StorageError> {
@@ -96,7 +97,7 @@ impl Storage for MemoryStorage {
 
     fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
         let tables = self.tables().map_err(weir_protocol::Fault::from)?;
-        rules::list(&*tables, request, now)
+        rules::list(&*tables, &Ownership::default(), request, now)
     }
 
     fn applied(&self) -> Result<Option<Bytes>, StorageError> {

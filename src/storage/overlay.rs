@@ -18,6 +18,7 @@ use crate::record::{StreamRecord, due_ranges};
 use crate::reference::{ForkKey, Reference};
 use crate::row::{Packer, Row};
 use crate::rows::{Lookup, Mutations, Rows, VisitRow, visit_merged};
+use crate::split::Ownership;
 use crate::tier::recall::Recalled;
 use crate::version::RulesVersion;
 
@@ -41,6 +42,8 @@ pub(crate) struct Overlay<'a, R: Rows> {
     rules: RulesVersion,
     /// Whether the batch raised the version of the rules.
     is_upgraded: bool,
+    ownership: &'a Ownership,
+    changed_ownership: Option<Arc<Ownership>>,
     /// How many more tombstones the current command may remove.
     cascade_left: usize,
     changes: Vec<Change>,
@@ -52,7 +55,7 @@ struct OverlayRecord {
 }
 
 impl<'a, R: Rows> Overlay<'a, R> {
-    pub(crate) fn new(view: &'a R, rules: RulesVersion) -> Self {
+    pub(crate) fn new(view: &'a R, rules: RulesVersion, ownership: &'a Ownership) -> Self {
         Self {
             view,
             streams: BTreeMap::new(),
@@ -68,6 +71,8 @@ impl<'a, R: Rows> Overlay<'a, R> {
             next_id: None,
             rules,
             is_upgraded: false,
+            ownership,
+            changed_ownership: None,
             cascade_left: MAX_CASCADE,
             changes: Vec::new(),
         }
@@ -94,6 +99,15 @@ impl<'a, R: Rows> Overlay<'a, R> {
     pub(crate) fn upgrade(&mut self, rules: RulesVersion) {
         self.is_upgraded |= rules > self.rules;
         self.rules = self.rules.max(rules);
+    }
+
+    /// The slots that the store owns.
+    pub(crate) fn ownership(&self) -> &Ownership {
+        self.changed_ownership.as_deref().unwrap_or(self.ownership)
+    }
+
+    pub(crate) fn set_ownership(&mut self, ownership: Ownership) {
+        self.changed_ownership = Some(Arc::new(ownership));
     }
 
     /// A stream's record, with the batch's changes. Caches it.
@@ -188,11 +202,12 @@ impl<'a, R: Rows> Overlay<'a, R> {
         self.entries.insert(key, value);
     }
 
+    pub(crate) fn next_id(&self) -> Result<u64, StorageError> {
+        self.next_id.map_or_else(|| self.view.next_id(), Ok)
+    }
+
     pub(crate) fn allocate_id(&mut self) -> Result<u64, StorageError> {
-        let id = match self.next_id {
-            Some(id) => id,
-            None => self.view.next_id()?,
-        };
+        let id = self.next_id()?;
         let used_up = || StorageError::Failed("all stream ids are used up".to_owned());
         self.next_id = Some(id.checked_add(1).ok_or_else(used_up)?);
         Ok(id)
@@ -226,6 +241,7 @@ impl<'a, R: Rows> Overlay<'a, R> {
             recalled: self.recalled,
             next_id: self.next_id,
             rules: self.is_upgraded.then_some(self.rules),
+            ownership: self.changed_ownership,
             applied: None,
         };
         (mutations, self.changes)
@@ -275,19 +291,23 @@ impl<R: Rows> Overlay<'_, R> {
     }
 
     pub(crate) fn has_forks(&self, id: u64) -> Result<bool, StorageError> {
+        Ok(!self.forks(id, 1)?.is_empty())
+    }
+
+    /// The first `limit` forks of a stream.
+    pub(crate) fn forks(&self, id: u64, limit: usize) -> Result<Vec<ForkKey>, StorageError> {
         let cached = self.forks.get(&id);
-        let mut found = cached.is_some_and(|forks| forks.values().any(|is_fork| *is_fork));
-        if !found {
+        let added = cached.into_iter().flatten().filter(|(_, is_fork)| **is_fork);
+        let mut forks: Vec<ForkKey> = added.map(|(fork, _)| fork.clone()).take(limit).collect();
+        if forks.len() < limit {
             self.view.forks(id, &mut |fork| {
-                found = cached.and_then(|forks| forks.get(&fork)).copied().unwrap_or(true);
-                if found {
-                    ControlFlow::Break(())
-                } else {
-                    ControlFlow::Continue(())
+                if cached.is_none_or(|cached| !cached.contains_key(&fork)) {
+                    forks.push(fork);
                 }
+                continue_if(forks.len() < limit)
             })?;
         }
-        Ok(found)
+        Ok(forks)
     }
 
     /// Up to `limit` streams, as [`Rows::streams`] shows them.

@@ -14,10 +14,13 @@ use weir_protocol::{
     Timestamp, Windowed,
 };
 
-use crate::tier::{Blocks, BoundaryQuery, Candidate, CutPage, Extent, LocalBoundary, LostPage, Object, Pack, ScanPage};
+use crate::split::{Ownership, Size, SlotSet};
+use crate::tier::{
+    Blocks, BoundaryQuery, Candidate, CutPage, Extent, LeavingPage, LocalBoundary, LostPage, Object, Pack, ScanPage,
+};
 use crate::{
-    DiskPressure, DiskUsage, Fetched, ForkOf, MemtableBudget, Moment, Reclaimed, Reference, ReferenceCursor,
-    ReferencePage, RemoteRange, RowRange, Storage, StorageError,
+    ChildProgress, ChildStore, DiskPressure, DiskUsage, Fetched, ForkOf, MemtableBudget, Moment, Reclaimed, Reference,
+    ReferenceCursor, ReferencePage, RemoteRange, RowRange, Storage, StorageError,
 };
 
 /// The part of a store that only a cluster uses. Unless noted, methods may block, and reads and writes go on meanwhile.
@@ -80,6 +83,26 @@ pub trait ReplicaStore: Send + Sync {
     /// Adds a stream's due rows to an object until that is full, and sets [`Candidate::due_bytes`] to the rest. The object
     /// stays valid after an error.
     fn pack(&self, pack: &mut Pack, stream: &mut Candidate) -> Result<(), StorageError>;
+
+    // Splits.
+
+    /// Which slots the store serves. It is at least as new as any view taken before. Never blocks.
+    fn ownership(&self) -> Arc<Ownership>;
+
+    /// Does a bounded step of building the child of the split in progress.
+    fn build_child(&self, child: &mut ChildStore) -> Result<ChildProgress, StorageError>;
+
+    /// The size of the streams in these slots. Reads all records.
+    fn size_of(&self, slots: &SlotSet) -> Result<Size, StorageError>;
+
+    /// The objects that the child needs, for one page of the streams after `after`.
+    fn scan_leaving(&self, after: Option<&StreamName>) -> Result<LeavingPage, StorageError>;
+
+    /// The size of the open file's page cache.
+    fn cache_bytes(&self) -> usize;
+
+    /// Gives a smaller cache to the files that replace the open one. redb cannot resize a cache that is in use.
+    fn limit_cache(&self, bytes: usize);
 
     // Memtables.
 

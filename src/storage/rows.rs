@@ -14,6 +14,7 @@ use crate::moment::Moment;
 use crate::record::{StreamRecord, due_ranges};
 use crate::reference::{ForkKey, Reference};
 use crate::row::{Row, RowRef};
+use crate::split::Ownership;
 use crate::tier::recall::Recalled;
 use crate::version::RulesVersion;
 
@@ -104,6 +105,8 @@ pub(crate) struct Mutations {
     pub(crate) next_id: Option<u64>,
     /// The new version of the rules, if the batch raised it.
     pub(crate) rules: Option<RulesVersion>,
+    /// The slots that the store owns, if the batch changed them.
+    pub(crate) ownership: Option<Arc<Ownership>>,
     /// See [`crate::Batch::applied`].
     pub(crate) applied: Option<Bytes>,
 }
@@ -123,6 +126,7 @@ impl Mutations {
             && self.recalled.is_empty()
             && self.next_id.is_none()
             && self.rules.is_none()
+            && self.ownership.is_none()
             && self.applied.is_none()
     }
 }

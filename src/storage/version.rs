@@ -11,7 +11,7 @@
 //! | 3 | none here: subscriptions, and tokens in the meta group |
 //! | 4 | a create does not replace a stream whose instant may not have passed (`rules/create`); limits on the length of a fork chain and on the producers that a stream remembers; limits on subscriptions and their links, their owners, the last response of a webhook, and replacing the key that signs it; subscriptions can watch an expired stream until it is removed |
 //! | 5 | conditional writes; trims, retention and quotas; the cold tier; the changes to subscriptions that [`Rules::V5`] lists |
-//! | 6 | the cold tier records its location, lost extents and the progress of scrubs; objects have an index, and compressed blocks; a block can be cut to what a trim has left; each group has its own steady clock, so a fork's reference is dated by the clock of the fork's group |
+//! | 6 | the cold tier records its location, lost extents and the progress of scrubs; objects have an index, and compressed blocks; a block can be cut to what a trim has left; each group has its own steady clock, so a fork's reference is dated by the clock of the fork's group; groups can be split |
 
 use std::fmt;
 
@@ -72,6 +72,12 @@ impl RulesVersion {
     /// Whether a store has a [`crate::tier::BucketState`], and objects may have an index.
     #[must_use]
     pub fn has_bucket_state(self) -> bool {
+        self.0 >= 6
+    }
+
+    /// Whether a group can be split.
+    #[must_use]
+    pub fn has_splits(self) -> bool {
         self.0 >= 6
     }
 

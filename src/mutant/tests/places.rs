@@ -8,7 +8,7 @@ use weir_mutant::MUTANTS;
 use crate::absent::workspace;
 
 /// Each bug's file, and how often the file names the bug.
-const PLACES: [(&str, &str, usize); 26] = [
+const PLACES: [(&str, &str, usize); 33] = [
     ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 1),
     ("AnswerBeforeQuorum", "cluster/consensus/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/group/read.rs", 1),
@@ -34,6 +34,13 @@ const PLACES: [(&str, &str, usize); 26] = [
     ("DeleteWhileReferenced", "src/storage/tier/collect.rs", 1),
     ("RejoinWithoutMajority", "cluster/node/rejoin.rs", 1),
     ("RejoinWithoutMajority", "cluster/node/readmit.rs", 1),
+    ("WriteAfterFence", "src/storage/split/admit.rs", 1),
+    ("ProbeOldOwner", "src/storage/split/admit.rs", 1),
+    ("KeepLocalForks", "src/storage/split/convert.rs", 1),
+    ("ShareObjects", "src/storage/tier/split.rs", 1),
+    ("FoundChild", "cluster/meta/state.rs", 1),
+    ("RerouteUnknown", "cluster/group/attempt.rs", 1),
+    ("ReassignSlots", "cluster/meta/apply/splits.rs", 1),
     // What `weir` says of itself names none of them.
     ("", "src/cli/main.rs", 0),
 ];

@@ -53,6 +53,7 @@ use crate::moment::Moment;
 use crate::retention::{Usage, UsageQuery, usage};
 use crate::rows::{Lookup as _, Rows as _};
 use crate::rules;
+use crate::split::Ownership;
 use crate::version::RulesVersion;
 
 /// Options for opening a store.
@@ -159,7 +160,7 @@ impl Storage for FileStorage {
             let durable = batch.durable;
             let (applied, mutations) = {
                 let tables = writer::read(&self.tables)?;
-                rules::run(&self.view(&tables), tables.meta.rules, batch)?
+                rules::run(&self.view(&tables), tables.meta.rules, &Ownership::default(), batch)?
             };
             if !mutations.is_empty() {
                 writer.commit(mutations, durable, &self.tables, &self.files)?;
@@ -200,7 +201,12 @@ impl Storage for FileStorage {
     }
 
     fn usage(&self, query: &UsageQuery, now: Moment) -> Result<Usage, StorageError> {
-        usage::usage(&self.view(&*writer::read(&self.tables)?), query, now)
+        usage::usage(
+            &self.view(&*writer::read(&self.tables)?),
+            &Ownership::default(),
+            query,
+            now,
+        )
     }
 
     fn fork_names(&self, source: &StreamName, request: &ListRequest) -> Result<Vec<StreamName>, StorageError> {
@@ -209,7 +215,7 @@ impl Storage for FileStorage {
 
     fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
         let tables = self.tables()?;
-        rules::list(&self.view(&tables), request, now)
+        rules::list(&self.view(&tables), &Ownership::default(), request, now)
     }
 
     fn applied(&self) -> Result<Option<Bytes>, StorageError> {

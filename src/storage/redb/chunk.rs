@@ -126,6 +126,7 @@ pub struct ExportVerifier {
     /// The same for extents.
     unindexed: BTreeMap<u64, Incomplete>,
     objects: BTreeMap<ObjectId, Object>,
+    ownership: crate::split::Ownership,
 }
 
 impl ExportVerifier {
@@ -148,6 +149,9 @@ impl ExportVerifier {
                 self.incomplete.extend(rows.map(|rows| (record.id, rows)));
                 let extents = Incomplete::of(name, base..history.tiered_until, history.freed());
                 self.unindexed.extend(extents.map(|extents| (record.id, extents)));
+            }
+            META_TABLE if key == super::tables::OWNERSHIP_KEY.as_bytes() => {
+                self.ownership = crate::entry::decode(value)?
             }
             ENTRIES_TABLE => self.admit_entry(text(key)?, value)?,
             ROWS_TABLE => return self.admit_row(key[..].try_into().map_err(|_| malformed())?, value),
@@ -176,6 +180,12 @@ impl ExportVerifier {
             _ => {}
         }
         Ok(())
+    }
+
+    /// The slots that the exported store owns.
+    #[must_use]
+    pub fn ownership(&self) -> &crate::split::Ownership {
+        &self.ownership
     }
 
     /// The objects of the cold tier that the export needs.

@@ -4,8 +4,8 @@ use ::redb::{Database, Durability, Table, WriteTransaction};
 
 use super::memtable::Memtable;
 use super::tables::{
-    APPLIED_KEY, ENTRIES, EXPIRY, FORKS, FORMAT_KEY, GARBAGE, META, NEXT_ID_KEY, OUTBOX, PRODUCERS, ROWS, STREAMS,
-    encode_entry, encode_format, encode_record, encode_reference, row_head, row_key,
+    APPLIED_KEY, ENTRIES, EXPIRY, FORKS, FORMAT_KEY, GARBAGE, META, NEXT_ID_KEY, OUTBOX, OWNERSHIP_KEY, PRODUCERS,
+    ROWS, STREAMS, encode_entry, encode_format, encode_record, encode_reference, row_head, row_key,
 };
 use super::{fault, freed};
 use crate::error::StorageError;
@@ -42,7 +42,7 @@ pub(super) fn commit(database: &Database, memtable: &Memtable, end: End) -> Resu
     transaction.commit().map_err(fault)
 }
 
-fn write(transaction: &WriteTransaction, memtable: &Memtable) -> Result<(), StorageError> {
+pub(super) fn write(transaction: &WriteTransaction, memtable: &Memtable) -> Result<(), StorageError> {
     if !memtable.streams.is_empty() {
         let mut streams = transaction.open_table(STREAMS).map_err(fault)?;
         for (name, record) in page_filling(memtable.streams.iter()) {
@@ -151,7 +151,7 @@ fn write_index(transaction: &WriteTransaction, memtable: &Memtable) -> Result<()
             garbage.insert(id, ()).map_err(fault)?;
         }
     }
-    if memtable.next_id.is_some() || memtable.rules.is_some() || memtable.applied.is_some() {
+    if memtable.has_metadata() {
         let mut meta = transaction.open_table(META).map_err(fault)?;
         if let Some(next_id) = memtable.next_id {
             meta.insert(NEXT_ID_KEY, next_id.to_be_bytes().as_slice())
@@ -160,6 +160,10 @@ fn write_index(transaction: &WriteTransaction, memtable: &Memtable) -> Result<()
         if let Some(rules) = memtable.rules {
             meta.insert(FORMAT_KEY, encode_format(rules).as_slice())
                 .map_err(fault)?;
+        }
+        if let Some(ownership) = &memtable.ownership {
+            let value = prost::Message::encode_to_vec(&**ownership);
+            meta.insert(OWNERSHIP_KEY, value.as_slice()).map_err(fault)?;
         }
         if let Some(applied) = &memtable.applied {
             meta.insert(APPLIED_KEY, applied.as_ref()).map_err(fault)?;

@@ -14,7 +14,9 @@ use super::chunk::{
 };
 use super::export::visit;
 use super::fault;
-use super::tables::{FORMAT_KEY, GARBAGE, NEXT_ID_KEY, ROWS, STREAMS, decode_record, decode_row, encode_format};
+use super::tables::{
+    FORMAT_KEY, GARBAGE, NEXT_ID_KEY, OWNERSHIP_KEY, ROWS, STREAMS, decode_record, decode_row, encode_format,
+};
 use crate::error::StorageError;
 use crate::row::RowRef;
 use crate::subscriptions::key::Kind;
@@ -38,7 +40,7 @@ pub(super) fn digest(transaction: &ReadTransaction) -> Result<u128, StorageError
             let counts = match table {
                 // The first version is left out, so that stores that never had another one keep their hash.
                 META_TABLE if key == FORMAT_KEY.as_bytes() => value != encode_format(RulesVersion::FIRST),
-                META_TABLE => key == NEXT_ID_KEY.as_bytes(),
+                META_TABLE => key == NEXT_ID_KEY.as_bytes() || key == OWNERSHIP_KEY.as_bytes(),
                 // The hash is shown to operators, so it must not depend on secrets.
                 ENTRIES_TABLE => Kind::of(key) != Some(Kind::Secrets),
                 PRODUCERS_TABLE => !garbage.contains(&stream_id(key)),

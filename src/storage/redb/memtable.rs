@@ -41,6 +41,7 @@ pub(super) struct Memtable {
     pub(super) recalled: Recalled,
     pub(super) next_id: Option<u64>,
     pub(super) rules: Option<RulesVersion>,
+    pub(super) ownership: Option<Arc<crate::split::Ownership>>,
     pub(super) applied: Option<Bytes>,
     /// How many forks were removed.
     removed_forks: usize,
@@ -114,6 +115,7 @@ impl Memtable {
         }
         self.next_id = mutations.next_id.or(self.next_id);
         self.rules = mutations.rules.or(self.rules);
+        self.ownership = mutations.ownership.or(self.ownership.take());
         if mutations.applied.is_some() {
             self.applied = mutations.applied;
         }
@@ -121,7 +123,12 @@ impl Memtable {
 
     /// Whether there is nothing to commit.
     pub(super) fn is_empty(&self) -> bool {
-        self.bytes == 0 && self.next_id.is_none() && self.rules.is_none() && self.applied.is_none()
+        self.bytes == 0 && !self.has_metadata()
+    }
+
+    /// Whether it has anything for the table `meta`.
+    pub(super) fn has_metadata(&self) -> bool {
+        self.next_id.is_some() || self.rules.is_some() || self.ownership.is_some() || self.applied.is_some()
     }
 
     /// How many forks were removed.

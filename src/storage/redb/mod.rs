@@ -16,12 +16,14 @@
 //! | `erase` | copying it without what was dropped, while writes go on |
 //! | `space` | checking the disk's free space before writes |
 //! | `export`, `import`, `chunk` | copying a whole store in chunks; their format and verification |
+//! | `child` | building the store of a split's child |
 //! | `digest` | the hash of a store |
 //! | `patch` | replacing damaged rows |
 //! | `files` | the file system behind a trait |
 //! | `internals/` | all that depends on redb's private file format: verifying pages, returning free ones |
 //! | `tests/` | a store whose locks are held; the shared budget; cached reads; reclaiming, with crashes |
 
+mod child;
 mod chunk;
 mod commit;
 mod compaction_candidates;
@@ -55,6 +57,7 @@ use weir_protocol::{
     StreamName, Windowed,
 };
 
+pub use self::child::{ChildProgress, ChildStore};
 pub use self::chunk::ExportVerifier;
 pub(crate) use self::chunk::{visit_exported_entries, visit_exported_rows};
 use self::commit::End;
@@ -130,13 +133,20 @@ impl RedbStorage {
         shrink::clean(options, &*files)?;
         let control = backend::Control::of(&*files, &options.path)?;
         let database = backend::open(&builder, files.open(&options.path)?, &control)?;
+        control
+            .cache_bytes
+            .store(options.cache_bytes, std::sync::atomic::Ordering::Relaxed);
         let rules = prepare(&database)?;
         if options.waits_for_space {
             control.wait_for_space();
         }
         let space = Space::of(&options.path, Arc::clone(&files));
+        let store = Store::new(database, rules, space, control);
+        if let Some(ownership) = view::View::begin(&store.open())?.meta(tables::OWNERSHIP_KEY)? {
+            store.set_ownership(Arc::new(crate::entry::decode(&ownership.into())?));
+        }
         Ok(Self {
-            store: Arc::new(Store::new(database, rules, space, control)),
+            store: Arc::new(store),
             options: options.clone(),
             files,
         })
@@ -167,6 +177,7 @@ impl RedbStorage {
         read: impl FnOnce(&Snapshot) -> Result<T, E>,
     ) -> Result<T, E> {
         let result = self.store.snapshot().and_then(|view| contain(|| read(&view)));
+        self.require(stream)?;
         result
             .unwrap_or_else(|error| Err(Fault::from(error).into()))
             .map_err(|error| match error.as_fault() {
@@ -188,10 +199,17 @@ impl RedbStorage {
     /// Like [`Self::serve`], but never waits for the disk. Faults are left to `serve`, which records damage.
     fn try_serve<T, E: AsFault>(
         &self,
+        stream: &StreamName,
         read: impl FnOnce(&Snapshot<CachedView>) -> Option<Result<T, E>>,
     ) -> Option<Result<T, E>> {
         let result = self.store.try_read(read)?;
+        self.require(Some(stream)).ok()?;
         result.as_ref().err().and_then(E::as_fault).is_none().then_some(result)
+    }
+
+    /// Fails if a split has taken the stream. It follows a read: if the store still owns the stream, so did the read's view.
+    fn require(&self, stream: Option<&StreamName>) -> Result<(), Fault> {
+        stream.map_or(Ok(()), |stream| self.store.ownership().require(stream.as_str()))
     }
 
     /// Runs optional work. If it meets damage, it is rolled back, and the store keeps serving.
@@ -257,7 +275,8 @@ impl Storage for RedbStorage {
     }
 
     fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
-        self.serve(None, |view| rules::list(view, request, now))
+        let ownership = self.store.ownership();
+        self.serve(None, |view| rules::list(view, &ownership, request, now))
     }
 
     fn apply(&self, batch: Batch) -> Result<Applied, StorageError> {
@@ -271,7 +290,8 @@ impl Storage for RedbStorage {
             if is_checkpoint {
                 self.store.check_room()?;
             }
-            let (applied, mutations) = rules::run(&self.store.snapshot()?, writer.rules, batch)?;
+            let (applied, mutations) =
+                rules::run(&self.store.snapshot()?, writer.rules, &self.store.ownership(), batch)?;
             let changes = !mutations.is_empty();
             if changes {
                 self.store.insert(writer, mutations)?;
@@ -314,7 +334,8 @@ impl Storage for RedbStorage {
     }
 
     fn usage(&self, query: &UsageQuery, now: Moment) -> Result<Usage, StorageError> {
-        self.with_view(|view| usage::usage(view, query, now))
+        let ownership = self.store.ownership();
+        self.with_view(|view| usage::usage(view, &ownership, query, now))
     }
 
     fn fork_names(&self, source: &StreamName, request: &ListRequest) -> Result<Vec<StreamName>, StorageError> {

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -13,11 +14,14 @@ use super::{RedbStorage, patch, shrink};
 use crate::replica::ReplicaStore;
 use crate::retention::ranges;
 use crate::rows::{Mutations, Rows as _};
+use crate::split::{Ownership, Size, SlotSet};
+use crate::tier::LeavingPage;
 use crate::tier::read::WithBlocks;
 use crate::tier::{self, Blocks, BoundaryQuery, Candidate, CutPage, Extent, LocalBoundary, LostPage, Pack, ScanPage};
 use crate::{
-    DiskPressure, DiskUsage, Export, Fetched, Inherited, MemtableBudget, Moment, PendingCheckpoint, Reclaimed,
-    Reference, ReferenceCursor, ReferencePage, RemoteRange, RowRange, StorageError, rules,
+    ChildProgress, ChildStore, DiskPressure, DiskUsage, Export, Fetched, Inherited, MemtableBudget, Moment,
+    PendingCheckpoint, Reclaimed, Reference, ReferenceCursor, ReferencePage, RemoteRange, RowRange, StorageError,
+    rules,
 };
 
 /// About how much a stream takes besides its name and payload.
@@ -31,11 +35,11 @@ impl ReplicaStore for RedbStorage {
         max_bytes: u64,
         now: Moment,
     ) -> Option<Result<Windowed<ReadResult>, ReadError>> {
-        self.try_serve(|view| rules::read_if_short(view, name, from, max_bytes, now))
+        self.try_serve(name, |view| rules::read_if_short(view, name, from, max_bytes, now))
     }
 
     fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Windowed<StreamMetadata>, HeadError>> {
-        self.try_serve(|view| Some(rules::head(view, name, now)))
+        self.try_serve(name, |view| Some(rules::head(view, name, now)))
     }
 
     fn inherited(&self, name: &StreamName, now: Moment) -> Result<Windowed<Inherited>, ReadError> {
@@ -77,7 +81,10 @@ impl ReplicaStore for RedbStorage {
     }
 
     fn scan_tier(&self, after: Option<&StreamName>, age: Duration, now: Moment) -> Result<ScanPage, StorageError> {
-        self.with_view(|view| tier::scan::scan(view, after, age, now))
+        let mut page = self.with_view(|view| tier::scan::scan(view, after, age, now))?;
+        let ownership = self.store.ownership();
+        page.candidates.retain(|stream| ownership.owns(stream.name.as_str()));
+        Ok(page)
     }
 
     fn scan_lost(&self, after: Option<&StreamName>) -> Result<LostPage, StorageError> {
@@ -90,6 +97,32 @@ impl ReplicaStore for RedbStorage {
 
     fn pack(&self, pack: &mut Pack, stream: &mut Candidate) -> Result<(), StorageError> {
         self.with_view(|view| tier::pack::pack(view, pack, stream))
+    }
+
+    fn ownership(&self) -> Arc<Ownership> {
+        self.store.ownership()
+    }
+
+    fn cache_bytes(&self) -> usize {
+        self.store.open().control.cache_bytes.load(Ordering::Relaxed)
+    }
+
+    fn limit_cache(&self, bytes: usize) {
+        self.store.cache_limit.fetch_min(bytes, Ordering::Relaxed);
+    }
+
+    fn build_child(&self, child: &mut ChildStore) -> Result<ChildProgress, StorageError> {
+        self.store.open().control.read(|| {
+            let (view, ownership) = self.store.owned_snapshot()?;
+            child.step(&view, &ownership)
+        })?
+    }
+
+    fn scan_leaving(&self, after: Option<&StreamName>) -> Result<LeavingPage, StorageError> {
+        match &self.store.ownership().split {
+            Some(split) => self.with_view(|view| tier::split::leaving_objects(view, split, after)),
+            None => Ok(LeavingPage::default()),
+        }
     }
 
     fn begin_checkpoint(&self, applied: Bytes) -> Result<PendingCheckpoint, StorageError> {
@@ -149,14 +182,25 @@ impl ReplicaStore for RedbStorage {
     }
 
     fn copy_bytes(&self) -> Result<u64, StorageError> {
-        let mut bytes = 0;
+        Ok(self.size_of(&SlotSet::default().complement())?.file_bytes)
+    }
+
+    fn size_of(&self, slots: &SlotSet) -> Result<Size, StorageError> {
+        let (mut payload_bytes, mut other_bytes) = (0, 0);
         self.with_view(|view| {
             view.streams("", None, &mut |name, record| {
-                bytes += RECORD_BYTES + name.as_str().len() as u64 + ranges::size(&record.local());
+                if slots.contains(weir_protocol::slot::of_name(name.as_str())) {
+                    payload_bytes += ranges::size(&record.local());
+                    other_bytes += RECORD_BYTES + name.as_str().len() as u64;
+                }
                 ControlFlow::Continue(())
             })
         })?;
-        Ok(shrink::copy_bytes(bytes))
+        let file_bytes = shrink::copy_bytes(payload_bytes + other_bytes);
+        Ok(Size {
+            payload_bytes,
+            file_bytes,
+        })
     }
 
     fn export_rows(&self, range: &RowRange) -> Result<Option<Bytes>, StorageError> {

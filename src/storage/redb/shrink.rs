@@ -6,6 +6,7 @@
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use ::redb::{Database, ReadableDatabase as _};
@@ -94,7 +95,9 @@ impl Store {
     ) -> Result<(), StorageError> {
         let (old, control) = (self.open(), backend::Control::of(files, copy)?);
         let mut builder = Database::builder();
-        builder.set_cache_size(options.cache_bytes);
+        let cache_bytes = options.cache_bytes.min(self.cache_limit.load(Ordering::Relaxed));
+        builder.set_cache_size(cache_bytes);
+        control.cache_bytes.store(cache_bytes, Ordering::Relaxed);
         let database = backend::open(&builder, files.open(copy)?, &control)?;
         if options.waits_for_space {
             control.wait_for_space();

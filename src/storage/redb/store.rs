@@ -6,7 +6,7 @@
 //! Lock order: `writer`, `file`, `layers`. Readers wait only for `layers`, which is never held for longer than it takes to
 //! merge a batch or to take a view.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockWriteGuard, Weak};
 
 use ::redb::{Database, ReadTransaction, ReadableDatabase as _};
@@ -26,6 +26,7 @@ use crate::error::StorageError;
 use crate::limits::{MAX_MEMTABLE_BYTES, MAX_REMOVED_FORKS};
 use crate::memtable_budget::{BudgetShare, MemtableBudget};
 use crate::rows::Mutations;
+use crate::split::Ownership;
 use crate::version::RulesVersion;
 
 /// Upper bound of what a small batch adds to the memtable: two thousand renewals, or as many short appends of producers,
@@ -66,12 +67,16 @@ pub(super) struct Store {
     file: RwLock<File>,
     cached_reads: CachedReads,
     layers: Mutex<Layers>,
+    /// Replaced before the memtable shows the batch that has changed it.
+    ownership: RwLock<Arc<Ownership>>,
     /// Size of both memtables, readable without the lock.
     memtable_bytes: AtomicU64,
     /// Bytes removed from the file since it was opened, less those written.
     reusable_bytes: AtomicU64,
     /// Bytes that were ever removed from it.
     freed_bytes: AtomicU64,
+    /// The largest cache for a file that replaces the open one.
+    pub(super) cache_limit: AtomicUsize,
     /// Set by the first write that failed, unless the disk was full.
     failure: OnceLock<StorageError>,
 }
@@ -154,9 +159,11 @@ impl Store {
             file: RwLock::default(),
             cached_reads: CachedReads::default(),
             layers: Mutex::default(),
+            ownership: RwLock::default(),
             memtable_bytes: AtomicU64::new(0),
             reusable_bytes: AtomicU64::new(0),
             freed_bytes: AtomicU64::new(0),
+            cache_limit: AtomicUsize::new(usize::MAX),
             failure: OnceLock::new(),
         }
     }
@@ -172,6 +179,21 @@ impl Store {
         let _layers = self.layers();
         *self.open.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(copy);
         self.forget_reusable();
+    }
+
+    /// See [`crate::replica::ReplicaStore::ownership`].
+    pub(super) fn ownership(&self) -> Arc<Ownership> {
+        Arc::clone(&self.ownership.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(super) fn set_ownership(&self, ownership: Arc<Ownership>) {
+        *self.ownership.write().unwrap_or_else(PoisonError::into_inner) = ownership;
+    }
+
+    /// A view of everything applied, and the slots that the store owns in it.
+    pub(super) fn owned_snapshot(&self) -> Result<(Snapshot, Arc<Ownership>), StorageError> {
+        let _no_batch = self.writer.lock().map_err(|_| StorageError::panicked())?;
+        Ok((self.snapshot()?, self.ownership()))
     }
 
     /// Records that the removed bytes no longer have disk space.
@@ -300,6 +322,9 @@ impl Store {
         }
         writer.is_dirty = true;
         writer.rules = mutations.rules.unwrap_or(writer.rules);
+        if let Some(ownership) = &mutations.ownership {
+            self.set_ownership(Arc::clone(ownership));
+        }
         let must_flush = {
             let mut layers = self.layers();
             let before = layers.active.payload_bytes();

@@ -11,7 +11,7 @@
 //! | `entries` | text, see `entry` | checksum, what is kept for subscriptions, retention and the cold tier |
 //! | `garbage` | id of a removed stream whose rows and producers are still there | |
 //! | `freed` | stream id, end of a trimmed or tiered range whose rows are still there | start of the range |
-//! | `meta` | `format`, `next_id`, `applied` | |
+//! | `meta` | `format`, `next_id`, `ownership`, `applied` | |
 //!
 //! A row's value is
 //!
@@ -50,6 +50,7 @@ pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("
 const FORMAT: &str = "weir-storage ";
 pub(super) const FORMAT_KEY: &str = "format";
 pub(super) const NEXT_ID_KEY: &str = "next_id";
+pub(super) const OWNERSHIP_KEY: &str = "ownership";
 pub(super) const APPLIED_KEY: &str = "applied";
 
 /// Creates the tables that do not exist yet, except `meta`: it has the store's format, which is written first.

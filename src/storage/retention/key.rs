@@ -54,6 +54,10 @@ impl Key<'_> {
     pub(super) fn pins(source: u64) -> KeyRange {
         starting_with(format!("F{source:016x}"))
     }
+
+    pub(super) fn pin_starts(source: u64) -> KeyRange {
+        starting_with(format!("G{source:016x}"))
+    }
 }
 
 /// All keys with a prefix that ends in a letter or digit.

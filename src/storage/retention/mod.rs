@@ -9,6 +9,7 @@
 //! | `policy` | policies by prefix, and installing them |
 //! | `quota` | running totals of the prefixes that have a quota |
 //! | `sweep` | the queue of streams that are due, and trimming them by their limits |
+//! | `split` | what the child of a split gets |
 //! | `usage` | adds up streams, for operators |
 //!
 //! Invariants:
@@ -23,6 +24,7 @@ pub(crate) mod pins;
 pub(crate) mod policy;
 pub(crate) mod quota;
 pub(crate) mod ranges;
+pub(crate) mod split;
 pub(crate) mod sweep;
 pub(crate) mod usage;
 

@@ -82,6 +82,27 @@ pub(crate) fn unpin(
     Ok(())
 }
 
+/// Gives a fork's pin, if it has one, to the same fork under another id.
+pub(crate) fn hand_over(
+    overlay: &mut Overlay<'_, impl Rows>,
+    source: u64,
+    old: ForkId,
+    new: ForkId,
+) -> Result<(), StorageError> {
+    let start = |fork| Key::PinStart { source, fork }.encode();
+    let from: u64 = overlay.entry(&start(old))?.unwrap_or(0);
+    let key = |fork| Key::Pin { source, from, fork }.encode();
+    if let Some(pin) = overlay.entry::<Pin>(&key(old))? {
+        overlay.put_entry(key(old), None);
+        overlay.put_entry(key(new), entry::encode(&pin));
+    }
+    if from > 0 {
+        overlay.put_entry(start(old), None);
+        overlay.put_entry(start(new), entry::encode(&from));
+    }
+    Ok(())
+}
+
 /// The positions of a source that one of its forks has inherited. `None` for a fork of an earlier version, which has no pin.
 pub(crate) fn inherited(view: &impl Rows, source: u64, fork: &ForkKey) -> Result<Option<Range<u64>>, StorageError> {
     let fork = match fork {

@@ -175,7 +175,7 @@ pub(super) fn scan(overlay: &mut Overlay<'_, impl Rows>, limit: usize, now: u64)
     let has_more = streams.len() == limit;
     for (name, mut record) in streams {
         after = Some(name.to_string());
-        if prefixes(name.as_str()).any(|covering| covering == prefix) {
+        if prefixes(name.as_str()).any(|covering| covering == prefix) && overlay.ownership().owns(name.as_str()) {
             refresh(overlay, &name, &mut record, now)?;
             sweep::schedule(overlay, &name, &mut record, now);
             overlay.put_stream(&name, record);

@@ -14,7 +14,7 @@ use crate::record::StreamRecord;
 use crate::rows::Rows;
 
 impl PolicyState {
-    fn counts(&self, record: &StreamRecord) -> bool {
+    pub(super) fn counts(&self, record: &StreamRecord) -> bool {
         self.policy.has_quota() && self.quota_since <= record.history.revision
     }
 
@@ -42,12 +42,7 @@ pub(super) fn update(
     record: &StreamRecord,
     change: impl Fn(&mut Totals),
 ) -> Result<(), StorageError> {
-    for prefix in record
-        .history
-        .quotas
-        .iter()
-        .filter_map(|length| name.as_str().get(..*length as usize))
-    {
+    for prefix in prefixes(name, record) {
         let state: Option<PolicyState> = overlay.entry(&Key::Policy(prefix).encode())?;
         if let Some(mut state) = state.filter(|state| state.counts(record)) {
             change(&mut state.used);
@@ -55,4 +50,9 @@ pub(super) fn update(
         }
     }
     Ok(())
+}
+
+/// The prefixes of the quotas that a stream was last enrolled in.
+pub(super) fn prefixes<'a>(name: &'a StreamName, record: &'a StreamRecord) -> impl Iterator<Item = &'a str> {
+    (record.history.quotas.iter()).filter_map(|length| name.as_str().get(..*length as usize))
 }

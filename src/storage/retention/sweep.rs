@@ -50,8 +50,11 @@ pub(super) fn sweep(overlay: &mut Overlay<'_, impl Rows>, sweep: &Sweep, now: u6
     let Some(mut record) = overlay.load(&name)? else {
         return Ok(());
     };
-    policy::refresh(overlay, &name, &mut record, now)?;
     dequeue(overlay, &name, &mut record);
+    if !overlay.ownership().owns(name.as_str()) {
+        return Ok(());
+    }
+    policy::refresh(overlay, &name, &mut record, now)?;
     let limits = record.history.limits();
     let size_target = limits.size_target(record.tail);
     let is_valid = sweep.stream_id == record.id && sweep.boundary <= size_target;
@@ -122,7 +125,7 @@ pub(super) fn enqueue(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, r
     }
 }
 
-pub(super) fn dequeue(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, record: &mut StreamRecord) {
+pub(crate) fn dequeue(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, record: &mut StreamRecord) {
     if let Some(at) = record.history.sweep_at.take() {
         overlay.put_entry(
             Key::Due {

@@ -147,14 +147,19 @@ impl Usage {
 }
 
 /// See [`crate::Storage::usage`].
-pub(crate) fn usage(view: &impl Rows, query: &UsageQuery, now: Moment) -> Result<Usage, StorageError> {
+pub(crate) fn usage(
+    view: &impl Rows,
+    ownership: &crate::split::Ownership,
+    query: &UsageQuery,
+    now: Moment,
+) -> Result<Usage, StorageError> {
     let previewed = query.preview.iter().flat_map(|set| &set.policies);
     let previewed: BTreeMap<&str, Limits> = previewed
         .filter_map(|policy| Some((&*policy.prefix, policy.retention?)))
         .collect();
     let (mut page, mut visited, now) = (Usage::default(), 0, now.steady.as_millis());
     view.streams(&query.prefix, query.after.as_deref(), &mut |name, record| {
-        if prefixes(name.as_str()).any(|prefix| prefix == query.prefix) {
+        if prefixes(name.as_str()).any(|prefix| prefix == query.prefix) && ownership.owns(name.as_str()) {
             page.add(&query.prefix, &name, &record, now);
             let limits = prefixes(name.as_str()).find_map(|prefix| previewed.get(prefix));
             page.drops += limits

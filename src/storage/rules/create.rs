@@ -94,6 +94,7 @@ pub(crate) fn create<R: Rows>(
     if let Some(fork) = record.fork.as_ref().filter(|fork| fork.remote.is_none()) {
         overlay.set_fork(fork.source_id, ForkKey::Local(name.clone()), true);
     }
+    crate::split::created(overlay, name, &mut record, at)?;
     overlay.append(record.id, record.base.position(), create.payload);
     overlay.notify(
         name,

@@ -25,9 +25,11 @@ pub(crate) fn expire<R: Rows>(
         more: limit > 0 && due.len() == limit,
     };
     for (indexed, name) in due {
+        // A stream that has left in a split expires in its new group.
+        let is_owned = overlay.ownership().owns(name.as_str());
         let record = overlay
             .load(&name)?
-            .filter(|record| record.indexed_deadline == Some(indexed));
+            .filter(|record| is_owned && record.indexed_deadline == Some(indexed));
         let Some(mut record) = record else {
             overlay.set_deadline(&name, Some(indexed), None);
             continue;

@@ -36,6 +36,9 @@ pub(crate) fn resolve<R: Rows>(
     at: Moment,
 ) -> Result<Origin, Stop<CreateError>> {
     let refused = |error| Err(Stop::Refused(error));
+    if !overlay.ownership().owns(request.source.as_str()) {
+        return refused(crate::split::SOURCE_MOVED.into());
+    }
     let Some(source) = overlay.load(&request.source)?.filter(|source| !source.is_expired(at)) else {
         return refused(CreateError::SourceNotFound);
     };

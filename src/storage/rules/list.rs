@@ -11,11 +11,17 @@ use crate::record::State;
 use crate::reference::ForkKey;
 use crate::rows::Rows;
 use crate::rules::head::describe;
+use crate::split::Ownership;
 
-pub(crate) fn list<R: Rows>(rows: &R, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
+pub(crate) fn list<R: Rows>(
+    rows: &R,
+    ownership: &Ownership,
+    request: &ListRequest,
+    now: Moment,
+) -> Result<ListPage, ListError> {
     let mut page = ListPage::default();
     rows.streams(&request.prefix, request.after.as_deref(), &mut |name, record| {
-        if record.state != State::Live || record.is_expired(now) {
+        if record.state != State::Live || record.is_expired(now) || !ownership.owns(name.as_str()) {
             return ControlFlow::Continue(());
         }
         if page.streams.len() == request.limit {

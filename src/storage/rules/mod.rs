@@ -37,6 +37,7 @@ use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::retention;
 use crate::rows::{Mutations, Rows};
+use crate::split::{self, Ownership};
 use crate::subscriptions::key::is_work;
 use crate::subscriptions::{self, watch};
 use crate::tier;
@@ -70,12 +71,14 @@ impl<E> From<StorageError> for Stop<E> {
 pub(crate) fn run<R: Rows>(
     view: &R,
     rules: RulesVersion,
+    ownership: &Ownership,
     batch: ExtendedBatch,
 ) -> Result<(Applied, Mutations), StorageError> {
-    let mut overlay = Overlay::new(view, rules);
+    let mut overlay = Overlay::new(view, rules, ownership);
     let mut outcomes = Vec::with_capacity(batch.commands.len());
     for (at, op) in batch.commands {
         outcomes.push(match op {
+            op if !overlay.ownership().admits(&op) => split::REFUSED,
             ExtendedOp::Basic(op) => step(&mut overlay, Command { at, op })?,
             ExtendedOp::Retain(retain, fork_time) => {
                 overlay.begin_command();
@@ -90,7 +93,11 @@ pub(crate) fn run<R: Rows>(
                 tier::update(&mut overlay, *update, at)?;
                 Outcome::Tier
             }
-            ExtendedOp::Bucket(_) => Outcome::If(Err(Unmet::Unsupported)),
+            ExtendedOp::Split(command) if overlay.rules().has_splits() => {
+                split::apply(&mut overlay, *command, at)?;
+                Outcome::Acknowledge
+            }
+            ExtendedOp::Bucket(_) | ExtendedOp::Split(_) => Outcome::If(Err(Unmet::Unsupported)),
         });
     }
     let (mut mutations, changes): (Mutations, Vec<Change>) = overlay.finish();

@@ -8,6 +8,7 @@
 //! | `watch` | watches, patterns and change notifications, in a stream's group |
 //! | `secrets` | the cluster's keys |
 //! | `repair` | recovers the links that earlier versions lost |
+//! | `split` | where entries go when a group is split |
 //! | `read` | reads for requests and for a group's leader |
 
 mod apply;
@@ -15,6 +16,7 @@ pub(crate) mod key;
 mod read;
 mod repair;
 mod secrets;
+pub(crate) mod split;
 mod stored;
 pub(crate) mod watch;
 
@@ -25,4 +27,4 @@ pub use read::{
     secrets, watches, without_quiet_links,
 };
 pub use repair::REPAIR_ID;
-pub(crate) use repair::upgrade;
+pub(crate) use repair::{is_repairing, upgrade};

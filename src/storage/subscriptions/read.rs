@@ -10,6 +10,7 @@ use crate::contract::Storage;
 use crate::entry::{self, Entry, KeyRange};
 use crate::error::StorageError;
 use crate::limits::WATCHERS_PER_READ;
+use crate::split::ownership;
 
 /// Which links of a subscription to read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,7 +103,7 @@ pub fn list_linked(
         None => EntryKey::Subscription { id: prefix }.encode(),
     };
     let mut page = Page::default();
-    let mut links = 0;
+    let (mut links, ownership) = (0, ownership(storage));
     // Seek from one subscription to the next, to skip the links in between.
     while let Some((key, _)) = storage.entries(&from, &Kind::Subscription.range().1, 1)?.pop() {
         let id = match EntryKey::decode(&key)? {
@@ -110,6 +111,9 @@ pub fn list_linked(
             _ => break,
         };
         from = Kind::Subscription.range_of(id).1;
+        if !ownership.owns_subscription(id) {
+            continue;
+        }
         if let Some(stream) = stream
             && !is_linked(storage, id, stream)?
         {
@@ -165,11 +169,13 @@ pub fn queued(
     wanted: impl Fn(&QueueEntry) -> bool,
 ) -> Result<Vec<QueueEntry>, StorageError> {
     let (mut from, until) = Kind::from(queue).range();
-    let mut entries = Vec::new();
+    let (mut entries, ownership) = (Vec::new(), ownership(storage));
     loop {
         let page = storage.entries(&from, &until, limit)?;
         for (key, _) in &page {
-            if let EntryKey::Queued { at, id, .. } = EntryKey::decode(key)? {
+            if let EntryKey::Queued { at, id, .. } = EntryKey::decode(key)?
+                && (id == super::REPAIR_ID || ownership.owns_subscription(id))
+            {
                 entries.extend(Some((at, id.to_owned())).filter(&wanted));
             }
             if entries.len() == limit {
@@ -186,14 +192,14 @@ pub fn queued(
 /// Notifications that a subscription has not received yet.
 pub fn notes_for(storage: &dyn Storage, id: &str) -> Result<Option<Notifications>, StorageError> {
     let (from, until) = Kind::Notification.range();
-    let mut notes = Vec::new();
+    let (mut notes, ownership) = (Vec::new(), ownership(storage));
     for (key, value) in storage.entries(&from, &until, usize::MAX)? {
         let EntryKey::Notification { stream } = EntryKey::decode(&key)? else {
             continue;
         };
         let number = None;
         let watchers = scan(storage, &EntryKey::Watch { stream, id, number }.range(), usize::MAX)?;
-        if watchers.is_empty() {
+        if watchers.is_empty() || !ownership.owns(stream) {
             continue;
         }
         notes.push(Notification {
@@ -235,13 +241,16 @@ pub fn notes(
     may_notify: impl Fn(&str) -> bool,
 ) -> Result<Vec<Notification>, StorageError> {
     let (mut from, until) = Kind::Notification.range();
-    let mut notes = Vec::new();
+    let (mut notes, ownership) = (Vec::new(), ownership(storage));
     loop {
         let page = storage.entries(&from, &until, limit)?;
         for (key, value) in &page {
             let EntryKey::Notification { stream } = EntryKey::decode(key)? else {
                 continue;
             };
+            if !ownership.owns(stream) {
+                continue;
+            }
             let notification = notification(storage, stream, entry::decode(value)?, watchers, &may_notify)?;
             if notification.is_whole || !notification.watchers.is_empty() {
                 notes.push(notification);

@@ -51,6 +51,11 @@ pub(crate) fn upgrade<R: Rows>(overlay: &mut Overlay<'_, R>, rules: RulesVersion
     Ok(())
 }
 
+/// Whether a repair is queued.
+pub(crate) fn is_repairing<R: Rows>(overlay: &Overlay<'_, R>) -> Result<bool, StorageError> {
+    Ok(value::<Cursor>(overlay, QUEUED)?.is_some())
+}
+
 /// Repairs the next page, if any is left.
 pub(super) fn step<R: Rows>(overlay: &mut Overlay<'_, R>, at: Moment) -> Result<Response, StorageError> {
     let Some(mut cursor) = value::<Cursor>(overlay, QUEUED)? else {

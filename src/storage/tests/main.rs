@@ -46,6 +46,7 @@ mod producers;
 mod reads;
 mod recovery;
 mod released;
+mod splits;
 mod subscription_rules;
 mod subscriptions;
 mod support;

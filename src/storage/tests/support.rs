@@ -86,8 +86,12 @@ impl Store {
         if self.kind.is_persistent() {
             self.storage().checkpoint().unwrap();
             self.storage = None;
-            self.storage = Some(self.kind.open(self.dir.path()).unwrap());
+            self.open();
         }
+    }
+
+    pub(crate) fn open(&mut self) {
+        self.storage = Some(self.kind.open(self.dir.path()).unwrap());
     }
 
     pub(crate) fn close(&mut self) {

@@ -56,6 +56,10 @@ impl Key {
         all("Tv")
     }
 
+    pub(super) fn dead_ranges_of(stream_id: u64) -> KeyRange {
+        all(&format!("Tv{stream_id:016x}"))
+    }
+
     pub(super) fn repacks() -> KeyRange {
         all("Tw")
     }

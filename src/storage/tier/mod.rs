@@ -15,6 +15,7 @@
 //! | `recall` | turns extents into rows again |
 //! | `lost` | extents that the bucket has lost, and the streams that they belong to |
 //! | `salvage` | rebuilds lost blocks from other objects and from backups |
+//! | `split` | the index of a split's child |
 //! | `read` | reads through blocks that the caller has fetched |
 //! | `boundary` | finds message boundaries without the bucket |
 //!
@@ -40,6 +41,7 @@ pub(crate) mod read;
 pub(crate) mod recall;
 mod salvage;
 pub(crate) mod scan;
+pub(crate) mod split;
 
 pub use self::block::Block;
 pub use self::boundary::{BoundaryQuery, LocalBoundary};
@@ -62,6 +64,7 @@ pub use self::read::{Blocks, Missing, TIERED};
 pub use self::recall::{Recall, last_extents};
 pub use self::salvage::Salvage;
 pub use self::scan::{Candidate, ScanPage};
+pub use self::split::LeavingPage;
 use crate::entry;
 use crate::error::StorageError;
 use crate::moment::Moment;

@@ -11,7 +11,7 @@
 use std::io;
 use std::ops::{Bound, Range};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -40,6 +40,8 @@ const BYTES_PER_SYNC: u64 = 2 << 20;
 /// The state that a store shares with its file.
 #[derive(Debug, Default)]
 pub(in crate::redb) struct Control {
+    /// The size of redb's cache.
+    pub(in crate::redb) cache_bytes: AtomicUsize,
     is_abandoned: AtomicBool,
     waits_for_space: AtomicBool,
     file_bytes: AtomicU64,

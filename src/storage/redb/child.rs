@@ -1,0 +1,228 @@
+//! Builds the store of a split's child from a replica of its parent, in bounded steps that each take a new view.
+//!
+//! The bytes at a position of a stream never change, so rows are copied in rounds while the parent still takes writes. After
+//! the fence, one more round adds the last rows and everything else.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use ::redb::Database;
+use bytes::Bytes;
+
+use super::commit::{self, End};
+use super::internals::backend;
+use super::memtable::Memtable;
+use super::{RedbOptions, StoreFiles, fault, files, tables};
+use crate::damage::continue_if;
+use crate::error::StorageError;
+use crate::record::StreamRecord;
+use crate::retention::ranges;
+use crate::row::Row;
+use crate::rows::{Mutations, Rows};
+use crate::split::gather::Gathered;
+use crate::split::{Built, Ownership, Phase, Split};
+
+/// About how much payload one step copies, and how many records it reads.
+const STEP_BYTES: u64 = 8 << 20;
+const STEP_STREAMS: usize = 8192;
+
+/// A key counts as this much payload.
+const KEY_BYTES: u64 = 256;
+
+/// The result of [`crate::replica::ReplicaStore::build_child`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ChildProgress {
+    /// A round is under way.
+    Copying,
+    /// A round before the fence has ended, and has copied this many bytes.
+    Round(u64),
+    /// The store has everything, and waits for [`ChildStore::finish`].
+    Complete(Built),
+    /// The parent has left the phases in which this child can be built.
+    Obsolete,
+}
+
+/// The store of a split's child. It is unusable before [`ChildStore::finish`], and after an error.
+pub struct ChildStore {
+    database: Database,
+    path: PathBuf,
+    files: Arc<dyn StoreFiles>,
+    split_id: u64,
+    /// The positions that the file has, by stream id, of the streams that the last round has not reached.
+    staged: HashMap<u64, Vec<Range<u64>>>,
+    /// The last stream of the current round.
+    after: Option<String>,
+    round_bytes: u64,
+    copied_bytes: u64,
+    /// Set in the last round.
+    gathered: Option<Gathered>,
+    has_all_streams: bool,
+}
+
+/// What one step writes.
+#[derive(Default)]
+struct Step {
+    rows: Vec<(u64, Vec<Row>)>,
+    mutations: Mutations,
+    bytes: u64,
+}
+
+impl ChildStore {
+    /// Begins the child of the split with this id. An existing file at the path is removed.
+    pub fn begin(options: &RedbOptions, files: Arc<dyn StoreFiles>, split_id: u64) -> Result<Self, StorageError> {
+        files::remove_any(&*files, &options.path)?;
+        let mut builder = Database::builder();
+        builder.set_cache_size(options.cache_bytes);
+        Ok(Self {
+            database: backend::open(&builder, files.open(&options.path)?, &Arc::default())?,
+            path: options.path.clone(),
+            files,
+            split_id,
+            staged: HashMap::new(),
+            after: None,
+            round_bytes: 0,
+            copied_bytes: 0,
+            gathered: None,
+            has_all_streams: false,
+        })
+    }
+
+    /// The payload that it has copied.
+    #[must_use]
+    pub fn copied_bytes(&self) -> u64 {
+        self.copied_bytes
+    }
+
+    /// Makes a complete store durable, with `applied` as its [`crate::Batch::applied`].
+    pub fn finish(self, applied: Bytes) -> Result<(), StorageError> {
+        let mut step = Step::default();
+        step.mutations.applied = Some(applied);
+        self.write(step, End::Checkpoint)?;
+        drop(self.database);
+        Ok(self.files.sync(&self.path)?)
+    }
+
+    /// `ownership` must be that of the `view`. The outer error is the parent's, and the inner one the child's.
+    pub(super) fn step(
+        &mut self,
+        view: &impl Rows,
+        ownership: &Ownership,
+    ) -> Result<Result<ChildProgress, StorageError>, StorageError> {
+        let split = ownership
+            .split
+            .as_ref()
+            .filter(|_| ownership.last_split == self.split_id);
+        let Some(split) = split.filter(|split| split.phase() <= Phase::Fenced) else {
+            return Ok(Ok(ChildProgress::Obsolete));
+        };
+        if split.phase() == Phase::Fenced && self.gathered.is_none() {
+            (self.gathered, self.after) = (Some(Gathered::begin(view, self.split_id)?), None);
+        }
+        let mut step = Step::default();
+        let progress = match &mut self.gathered {
+            // A snapshot or a repair has put an earlier store in the parent's place.
+            Some(_) if split.phase() != Phase::Fenced => return Ok(Ok(ChildProgress::Round(0))),
+            Some(gathered) if self.has_all_streams => {
+                if gathered.add_entries(view, split, &mut step.mutations)? {
+                    ChildProgress::Copying
+                } else {
+                    // These streams were removed after their rows had been copied.
+                    step.mutations.discarded = self.staged.drain().map(|(id, _)| id).collect();
+                    ChildProgress::Complete(gathered.finish(view, (self.split_id, split), &mut step.mutations)?)
+                }
+            }
+            _ => self.copy_streams(view, split, &mut step)?,
+        };
+        // What is synced before the fence does not lengthen the pause.
+        let end = match self.gathered {
+            None if step.rows.is_empty() => return Ok(Ok(progress)),
+            None => End::Durable,
+            Some(_) => End::Lazy,
+        };
+        Ok(self.write(step, end).map(|()| progress))
+    }
+
+    fn copy_streams(
+        &mut self,
+        view: &impl Rows,
+        split: &Split,
+        step: &mut Step,
+    ) -> Result<ChildProgress, StorageError> {
+        let mut streams = Vec::new();
+        view.streams("", self.after.as_deref(), &mut |name, record| {
+            streams.push((name, record));
+            continue_if(streams.len() < STEP_STREAMS)
+        })?;
+        let is_last_page = streams.len() < STEP_STREAMS;
+        for (name, record) in streams {
+            let text = name.to_string();
+            if split.takes(&name) {
+                if !self.copy_rows(view, &record, step)? {
+                    return Ok(ChildProgress::Copying);
+                }
+                if let Some(gathered) = &mut self.gathered {
+                    let (wanted, staged) = (record.local(), self.staged.remove(&record.id).unwrap_or_default());
+                    let unwanted = staged.into_iter().flat_map(|range| ranges::without(range, &wanted));
+                    step.mutations.freed.extend(unwanted.map(|range| (record.id, range)));
+                    step.bytes += KEY_BYTES * gathered.add_stream(view, name, record, &mut step.mutations)? as u64;
+                }
+            }
+            self.after = Some(text);
+        }
+        if !is_last_page {
+            return Ok(ChildProgress::Copying);
+        }
+        (self.after, self.has_all_streams) = (None, self.gathered.is_some());
+        Ok(if self.has_all_streams {
+            ChildProgress::Copying
+        } else {
+            ChildProgress::Round(std::mem::take(&mut self.round_bytes))
+        })
+    }
+
+    /// Copies the rows that the file lacks. Returns `false` if the step was full before the last.
+    fn copy_rows(&mut self, view: &impl Rows, record: &StreamRecord, step: &mut Step) -> Result<bool, StorageError> {
+        let mut staged = self.staged.remove(&record.id).unwrap_or_default();
+        let missing = (record.local().into_iter()).flat_map(|wanted| ranges::without(wanted, &staged));
+        let (mut rows, mut is_whole) = (Vec::new(), step.bytes < STEP_BYTES);
+        for Range { start, end } in Vec::from_iter(missing) {
+            let mut at = start;
+            if is_whole {
+                view.rows(record.id, start, &mut |row| {
+                    let continues = row.start <= at;
+                    if continues {
+                        rows.push(row.slice(at..row.end().min(end)));
+                        at = row.end().min(end);
+                    }
+                    continue_if(continues && at < end && step.bytes + (at - start) < STEP_BYTES)
+                })?;
+            }
+            step.bytes += at - start;
+            if is_whole && at < end && step.bytes < STEP_BYTES {
+                return Err(StorageError::Damaged(format!("a stream has no bytes at position {at}")));
+            }
+            is_whole &= at == end;
+            (self.round_bytes, self.copied_bytes) = (self.round_bytes + at - start, self.copied_bytes + at - start);
+            staged.push(start..at);
+        }
+        let staged = ranges::normalized(staged);
+        self.staged.extend((!staged.is_empty()).then_some((record.id, staged)));
+        step.rows.extend((!rows.is_empty()).then_some((record.id, rows)));
+        Ok(is_whole)
+    }
+
+    fn write(&self, step: Step, end: End) -> Result<(), StorageError> {
+        let transaction = commit::begin(&self.database, end)?;
+        tables::create_all(&transaction)?;
+        for (id, rows) in &step.rows {
+            commit::write_rows(&transaction, *id, rows)?;
+        }
+        let mut memtable = Memtable::default();
+        memtable.merge(step.mutations);
+        commit::write(&transaction, &memtable)?;
+        transaction.commit().map_err(fault)
+    }
+}

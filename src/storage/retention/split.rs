@@ -1,0 +1,75 @@
+//! Where policies, quotas, pins and the queue of sweeps go when a group is split.
+
+use std::collections::BTreeMap;
+
+use weir_protocol::StreamName;
+
+use super::key::Key;
+use super::{PolicyState, Totals, quota};
+use crate::entry::{self, ChangedEntries, KeyRange};
+use crate::error::StorageError;
+use crate::overlay::Overlay;
+use crate::record::StreamRecord;
+use crate::rows::Rows;
+
+/// The keys of a source's pins.
+pub(crate) fn pins(source: u64) -> [KeyRange; 2] {
+    [Key::pins(source), Key::pin_starts(source)]
+}
+
+/// Subtracts the child's streams from the parent's quotas.
+pub(crate) fn uncount(
+    overlay: &mut Overlay<'_, impl Rows>,
+    quotas: &BTreeMap<String, Totals>,
+) -> Result<(), StorageError> {
+    for (prefix, left) in quotas {
+        if let Some(mut state) = overlay.entry::<PolicyState>(&Key::Policy(prefix).encode())? {
+            state.used.bytes = state.used.bytes.saturating_sub(left.bytes);
+            state.used.streams = state.used.streams.saturating_sub(left.streams);
+            state.save(overlay);
+        }
+    }
+    Ok(())
+}
+
+/// The parent's policies by prefix, with the totals of the child's streams.
+pub(crate) struct ChildPolicies(BTreeMap<String, PolicyState>);
+
+impl ChildPolicies {
+    pub(crate) fn begin(view: &impl Rows) -> Result<Self, StorageError> {
+        let ((from, until), mut states) = (Key::policies(), BTreeMap::new());
+        for state in entry::decode_all::<PolicyState>(&view.entries(&from, &until, usize::MAX)?)? {
+            let used = Totals::default();
+            states.insert(state.policy.prefix.clone(), PolicyState { used, ..state });
+        }
+        Ok(Self(states))
+    }
+
+    pub(crate) fn add(&mut self, name: &StreamName, record: &StreamRecord, child: &mut ChangedEntries) {
+        for prefix in quota::prefixes(name, record) {
+            if let Some(state) = self.0.get_mut(prefix).filter(|state| state.counts(record)) {
+                state.used += Totals::of_stream(record.stored_bytes());
+            }
+        }
+        if let Some(at) = record.history.sweep_at {
+            let stream = name.as_str();
+            child.insert(Key::Due { at, stream }.encode(), entry::encode(&name.to_string()));
+        }
+    }
+
+    /// Returns the totals of the quotas.
+    pub(crate) fn finish(
+        &self,
+        view: &impl Rows,
+        child: &mut ChangedEntries,
+    ) -> Result<BTreeMap<String, Totals>, StorageError> {
+        entry::copy(view, &entry::only(Key::Revision.encode()), child)?;
+        entry::copy(view, &Key::scans(), child)?;
+        let mut quotas = BTreeMap::new();
+        for (prefix, state) in &self.0 {
+            child.insert(Key::Policy(prefix).encode(), entry::encode(state));
+            quotas.extend(state.policy.has_quota().then(|| (prefix.clone(), state.used)));
+        }
+        Ok(quotas)
+    }
+}

@@ -1,0 +1,74 @@
+//! The commands that take a split from phase to phase.
+
+use super::{Command, Ownership, Phase, Split, Step, convert, drop};
+use crate::error::StorageError;
+use crate::moment::Moment;
+use crate::overlay::Overlay;
+use crate::rows::Rows;
+use crate::{retention, subscriptions, tier};
+
+pub(crate) fn apply(overlay: &mut Overlay<'_, impl Rows>, command: Command, at: Moment) -> Result<(), StorageError> {
+    let mut ownership = Ownership::clone(overlay.ownership());
+    let Some(step) = command.step else { return Ok(()) };
+    match (ownership.split.take(), step) {
+        (Some(split), step) if command.id == ownership.last_split => {
+            ownership.split = advance(overlay, &mut ownership, split, step, at)?;
+        }
+        (None, Step::Prepare(plan)) if command.id > ownership.last_split && !subscriptions::is_repairing(overlay)? => {
+            ownership.last_split = command.id;
+            ownership.foreign = plan.owned.complement();
+            ownership.split = Some(Split {
+                parent: plan.parent,
+                child: plan.child,
+                leaving: plan.leaving,
+                ..Split::default()
+            });
+        }
+        // Its `Prepare` may still be on the way.
+        (None, Step::Abort(())) => ownership.last_split = ownership.last_split.max(command.id),
+        (None, Step::Own(slots)) => {
+            (ownership.foreign, ownership.last_split, ownership.table_version) = (slots.complement(), 0, 0)
+        }
+        _ => return Ok(()),
+    }
+    overlay.set_ownership(ownership);
+    Ok(())
+}
+
+/// Returns the split, unless the step has ended it.
+fn advance(
+    overlay: &mut Overlay<'_, impl Rows>,
+    ownership: &mut Ownership,
+    mut split: Split,
+    step: Step,
+    at: Moment,
+) -> Result<Option<Split>, StorageError> {
+    match (split.phase(), step) {
+        (Phase::Converting, Step::Continue(limit)) => convert::step(overlay, &mut split, limit as usize, at)?,
+        (Phase::Copying, Step::Seal(())) if tier::split::is_intact(overlay)? => split.set_phase(Phase::Sealed),
+        (Phase::Copying | Phase::Sealed, Step::Fence(())) => {
+            split.set_phase(Phase::Fenced);
+            (split.fenced_at, split.next_id) = (at.steady.as_millis(), overlay.next_id()?);
+            split.rules = overlay.rules().number();
+            ownership.foreign = ownership.foreign.with(&split.leaving);
+        }
+        (Phase::Fenced, Step::Built(built)) => split.built = Some(built),
+        (Phase::Fenced, Step::Drop(table_version)) => {
+            split.set_phase(Phase::Dropping);
+            split.next_entry = Some(subscriptions::split::all().0);
+            ownership.table_version = table_version;
+            retention::split::uncount(overlay, &split.built.take().unwrap_or_default().quotas)?;
+        }
+        (Phase::Dropping, Step::Continue(limit)) => {
+            let has_more = drop::step(overlay, &mut split, limit as usize)?;
+            return Ok(has_more.then_some(split));
+        }
+        (Phase::Converting | Phase::Copying | Phase::Sealed | Phase::Fenced, Step::Abort(())) => {
+            split.set_phase(Phase::Aborted);
+            ownership.foreign = ownership.foreign.without(&split.leaving);
+        }
+        (Phase::Aborted, Step::Forget(())) => return Ok(None),
+        _ => {}
+    }
+    Ok(Some(split))
+}

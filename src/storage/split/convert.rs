@@ -1,0 +1,76 @@
+//! Turns the forks that cross the cut into references, as if they had been created between two groups.
+
+use weir_mutant::Mutant;
+use weir_protocol::StreamName;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{Phase, Split};
+use crate::error::StorageError;
+use crate::moment::Moment;
+use crate::overlay::Overlay;
+use crate::record::{RemoteFork, StreamRecord};
+use crate::reference::ForkKey;
+use crate::retention::pins::{self, ForkId};
+use crate::rows::Rows;
+
+/// Converts the forks among the next `limit` streams.
+pub(super) fn step(
+    overlay: &mut Overlay<'_, impl Rows>,
+    split: &mut Split,
+    limit: usize,
+    at: Moment,
+) -> Result<(), StorageError> {
+    let limit = limit.max(1);
+    let streams = overlay.streams("", split.after.as_deref(), limit)?;
+    split.after = streams.get(limit - 1).map(|(name, _)| name.to_string());
+    for (name, mut record) in streams {
+        if crosses(split, &name, &record) && !weir_mutant::is(Mutant::KeepLocalForks) {
+            convert(overlay, &name, &mut record, at)?;
+            overlay.put_stream(&name, record);
+        }
+    }
+    if split.after.is_none() {
+        split.set_phase(Phase::Copying);
+    }
+    Ok(())
+}
+
+/// Converts a new fork, if it crosses the cut of a split in progress. The caller stores the record.
+pub(crate) fn created(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+    at: Moment,
+) -> Result<(), StorageError> {
+    if (overlay.ownership().split.as_ref()).is_some_and(|split| crosses(split, name, record)) {
+        convert(overlay, name, record, at)?;
+    }
+    Ok(())
+}
+
+fn crosses(split: &Split, name: &StreamName, record: &StreamRecord) -> bool {
+    (record.fork.as_ref()).is_some_and(|fork| fork.remote.is_none() && split.takes(&fork.source) != split.takes(name))
+}
+
+fn convert(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+    at: Moment,
+) -> Result<(), StorageError> {
+    // An incarnation is converted at most once.
+    let (fork_id, retained_at) = (
+        xxh3_64_with_seed(name.as_str().as_bytes(), record.id),
+        at.steady.as_millis(),
+    );
+    if let Some(fork) = &mut record.fork {
+        fork.remote = Some(RemoteFork { fork_id, retained_at });
+    }
+    let Some(reference) = record.reference(name) else {
+        return Ok(());
+    };
+    let source = reference.source_id;
+    overlay.set_fork(source, ForkKey::Local(name.clone()), false);
+    overlay.set_fork(source, ForkKey::Remote(reference), true);
+    pins::hand_over(overlay, source, ForkId::Local(record.id), ForkId::Remote(fork_id))
+}

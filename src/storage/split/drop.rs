@@ -1,0 +1,68 @@
+//! Removes the entries and the streams of the slots that have left, in bounded steps.
+
+use weir_protocol::StreamName;
+
+use super::Split;
+use crate::error::StorageError;
+use crate::overlay::Overlay;
+use crate::record::StreamRecord;
+use crate::rows::Rows;
+use crate::{entry, retention, subscriptions, tier};
+
+/// Examines about `limit` entries or streams. Returns whether any are left.
+pub(super) fn step(
+    overlay: &mut Overlay<'_, impl Rows>,
+    split: &mut Split,
+    limit: usize,
+) -> Result<bool, StorageError> {
+    let limit = limit.max(1);
+    if let Some(from) = &split.next_entry {
+        let entries = overlay.entries(from, &subscriptions::split::all().1, limit)?;
+        split.next_entry = entries.get(limit - 1).map(|(key, _)| entry::successor(key));
+        for (key, _) in entries {
+            if subscriptions::split::slot_of(&key)?.is_some_and(|slot| split.leaving.contains(slot)) {
+                overlay.put_entry(key, None);
+            }
+        }
+        if split.next_entry.is_none() {
+            subscriptions::split::forget_count(overlay);
+        }
+        return Ok(true);
+    }
+    let streams = overlay.streams("", split.after.as_deref(), limit)?;
+    let (has_more, mut budget) = (streams.len() == limit, limit);
+    for (name, record) in streams {
+        if split.takes(&name) && !remove(overlay, &name, record, &mut budget)? {
+            return Ok(true);
+        }
+        split.after = Some(name.to_string());
+    }
+    Ok(has_more)
+}
+
+/// Removes a stream, unless it has more forks and pins than the `budget`. Its local forks and its local source leave too.
+fn remove(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    mut record: StreamRecord,
+    budget: &mut usize,
+) -> Result<bool, StorageError> {
+    let mut pins = Vec::new();
+    if overlay.has_forks(record.id)? {
+        for (from, until) in retention::split::pins(record.id) {
+            pins.extend(overlay.entries(&from, &until, *budget - pins.len())?);
+        }
+        *budget -= pins.len();
+        let forks = overlay.forks(record.id, *budget)?;
+        *budget -= forks.len();
+        pins.into_iter().for_each(|(key, _)| overlay.put_entry(key, None));
+        (forks.into_iter()).for_each(|fork| overlay.set_fork(record.id, fork, false));
+        if *budget == 0 {
+            return Ok(false);
+        }
+    }
+    retention::sweep::dequeue(overlay, name, &mut record);
+    tier::removed(overlay, &record);
+    overlay.remove_stream(name, &record);
+    Ok(true)
+}

@@ -1,0 +1,310 @@
+//! The steps of a split in a parent's store, and the child that is built from it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use weir_protocol::slot;
+use weir_protocol::{CreateError, Lifetime, ListRequest, ReadFrom, Timestamp};
+use weir_storage::retention::{self, Policy, PolicySet, Totals};
+use weir_storage::split::{Built, Command, Phase, Plan, REFUSED, SOURCE_MOVED, SlotSet, Step, WRONG_GROUP};
+use weir_storage::{
+    ChildProgress, ChildStore, ExportVerifier, ExtendedOp, Moment, Op, Outcome, RealFiles, RedbOptions, RulesVersion,
+    tier,
+};
+
+use crate::support::{
+    ALL, AppendWords, CreateWords, Kind, Store, assert_healthy, fork, message, name, offset, text, text_stream, texts,
+};
+use crate::tier::Tiered;
+
+const ID: u64 = 7;
+
+fn leaving() -> SlotSet {
+    SlotSet::of(|slot| slot % 2 == 1)
+}
+
+/// The name of a stream that leaves or stays.
+fn named(prefix: &str, leaves: bool) -> String {
+    let mut names = (0..).map(|number| format!("q/{prefix}{number}"));
+    names
+        .find(|name| leaving().contains(slot::of_name(name)) == leaves)
+        .unwrap()
+}
+
+fn step(parent: &mut Tiered, step: Step) -> Option<Phase> {
+    parent.apply(ExtendedOp::Split(Box::new(Command::new(ID, step))));
+    parent.store.replica().ownership().phase()
+}
+
+/// In the smallest steps, so that every cursor is used.
+fn finish_phase(parent: &mut Tiered, phase: Phase) {
+    while step(parent, Step::Continue(1)) == Some(phase) {}
+}
+
+fn prepare(parent: &mut Tiered) {
+    let plan = Plan::new((1, 2), SlotSet::default().complement(), leaving());
+    assert_eq!(step(parent, Step::Prepare(plan)), Some(Phase::Converting));
+}
+
+fn fence(parent: &mut Tiered) {
+    assert_eq!(step(parent, Step::Seal(())), Some(Phase::Sealed));
+    assert_eq!(step(parent, Step::Fence(())), Some(Phase::Fenced));
+}
+
+fn create(parent: &mut Tiered, stream: &str, first: &str) {
+    let created = parent.apply(Op::Create(name(stream), text_stream().with(message(first))));
+    assert!(matches!(created, Outcome::Create(Ok(_))), "{created:?}");
+}
+
+/// A child that is being built.
+struct Child(Store, ChildStore);
+
+impl Child {
+    fn begin() -> Self {
+        let mut store = Store::new(Kind::Redb);
+        store.close();
+        let options = RedbOptions {
+            path: store.dir.path().join("store.redb"),
+            cache_bytes: 1 << 20,
+            waits_for_space: false,
+        };
+        Self(store, ChildStore::begin(&options, Arc::new(RealFiles), ID).unwrap())
+    }
+
+    fn round(&mut self, parent: &Tiered) -> ChildProgress {
+        let steps = std::iter::repeat_with(|| parent.store.replica().build_child(&mut self.1).unwrap());
+        steps
+            .into_iter()
+            .find(|progress| *progress != ChildProgress::Copying)
+            .unwrap()
+    }
+
+    fn finish(mut self, parent: &Tiered) -> (Tiered, Built) {
+        let ChildProgress::Complete(built) = self.round(parent) else {
+            panic!("the child is not complete");
+        };
+        self.1.finish(Bytes::from_static(b"first")).unwrap();
+        self.0.open();
+        let mut child = Tiered::new(RulesVersion::NEWEST);
+        let needed = parent.store.replica().scan_leaving(None).unwrap().objects;
+        child.bucket = (needed.iter().map(|id| (id.in_child(ID, 0), parent.bucket[id].clone()))).collect();
+        child.store = self.0;
+        verify(&child.store);
+        (child, built)
+    }
+}
+
+/// Verifies a store as a scrub and a snapshot do, and returns its hash.
+fn verify(store: &Store) -> u128 {
+    assert_healthy(&**store.storage());
+    let (export, mut verifier) = (store.replica().export().unwrap(), ExportVerifier::default());
+    verifier
+        .put(export.piece(&Bytes::new(), usize::MAX).unwrap().0)
+        .unwrap();
+    verifier.finish().unwrap();
+    export.digest().unwrap()
+}
+
+fn read(group: &Tiered, stream: &str) -> String {
+    texts(&group.read(&name(stream), ReadFrom::Start, ALL).unwrap()).concat()
+}
+
+fn listed(group: &Tiered) -> Vec<String> {
+    let request = ListRequest {
+        prefix: String::new(),
+        after: None,
+        limit: 100,
+        with_expired: false,
+    };
+    let page = group.store.storage().list_streams(&request, group.store.at()).unwrap();
+    page.streams.iter().map(|stream| stream.name.to_string()).collect()
+}
+
+fn used(group: &Tiered) -> Totals {
+    retention::policies(&**group.store.storage()).unwrap().states[0].used
+}
+
+#[test]
+fn every_replica_builds_the_same_child_whenever_it_copies() {
+    let mut parent = Tiered::new(RulesVersion::NEWEST);
+    let [grows, trimmed, deleted, tiered, large] = ["g", "t", "d", "c", "l"].map(|prefix| named(prefix, true));
+    let (stays, chunk) = (named("s", false), "x".repeat(1 << 20));
+    for stream in [&grows, &trimmed, &deleted, &tiered, &large, &stays] {
+        create(&mut parent, stream, "one");
+    }
+    (0..20).for_each(|_| drop(parent.apply(Op::Append(name(&large), text(&chunk)))));
+    prepare(&mut parent);
+    finish_phase(&mut parent, Phase::Converting);
+    let mut early = Child::begin();
+    assert_eq!(early.round(&parent), ChildProgress::Round((20 << 20) + 15));
+
+    parent.apply(Op::Trim(name(&large), offset(3 + (19 << 20))));
+    parent.apply(Op::Delete(name(&deleted)));
+    parent.offload();
+    for stream in [&grows, &trimmed] {
+        parent.apply(Op::Append(name(stream), text("two").by("p", 0, 0)));
+    }
+    assert_eq!(early.round(&parent), ChildProgress::Round(6));
+    parent.apply(Op::Trim(name(&trimmed), offset(3)));
+    parent.apply(Op::Append(name(&grows), text("three")));
+    fence(&mut parent);
+    let (mut child, _) = early.finish(&parent);
+
+    // The parent goes on with what stays.
+    parent.apply(Op::Delete(name(&stays)));
+    create(&mut parent, &stays, "again");
+    let (late, _) = Child::begin().finish(&parent);
+    assert_eq!(verify(&child.store), verify(&late.store));
+    child.store.maintain();
+    assert_eq!(verify(&child.store), verify(&late.store));
+    assert_eq!(
+        [&grows, &trimmed, &tiered].map(|stream| read(&child, stream)),
+        ["onetwothree", "two", "one"]
+    );
+    assert_eq!(read(&child, &large), chunk);
+    let Outcome::Append(Ok(again)) = child.apply(Op::Append(name(&grows), text("two").by("p", 0, 0))) else {
+        panic!("the append failed");
+    };
+    assert!(again.producer.unwrap().duplicate);
+    create(&mut child, &deleted, "new");
+    assert_eq!(child.store.head(&deleted).unwrap().incarnation.id, 7);
+
+    // Each group frees its own objects.
+    step(&mut parent, Step::Drop(1));
+    finish_phase(&mut parent, Phase::Dropping);
+    parent.collect(100);
+    assert_eq!((listed(&parent), parent.state().objects), (vec![stays], 0));
+    verify(&parent.store);
+    for stream in listed(&child) {
+        child.apply(Op::Delete(name(&stream)));
+    }
+    child.collect(100);
+    assert_eq!(
+        (child.state().objects, child.state().payload_bytes, child.bucket.len()),
+        (0, 0, 0)
+    );
+}
+
+#[test]
+fn a_fence_refuses_the_leaving_slots_until_the_split_is_aborted() {
+    let mut parent = Tiered::new(RulesVersion::NEWEST);
+    let (leaves, stays) = (named("a", true), named("a", false));
+    create(&mut parent, &leaves, "one");
+    prepare(&mut parent);
+    finish_phase(&mut parent, Phase::Converting);
+    fence(&mut parent);
+    let expire = Op::Expire {
+        cutoff: parent.store.at(),
+        limit: 1,
+    };
+    for op in [
+        Op::Create(name(&leaves), text_stream()),
+        Op::Append(name(&leaves), text("two")),
+        Op::Delete(name(&leaves)),
+        Op::Retention(retention::Command::default()),
+        Op::Tier(Box::default()),
+        expire,
+    ] {
+        assert_eq!(parent.apply(op), REFUSED);
+    }
+    assert_eq!(parent.store.head(&leaves), Err(WRONG_GROUP.into()));
+    assert!(
+        parent
+            .store
+            .replica()
+            .try_head(&name(&leaves), parent.store.at())
+            .is_none()
+    );
+    let refused = Outcome::Create(Err(CreateError::Fault(SOURCE_MOVED)));
+    assert_eq!(parent.apply(Op::Create(name(&stays), fork(&leaves, None, 0))), refused);
+    create(&mut parent, &stays, "one");
+    parent.store.reopen();
+    assert_eq!(
+        parent.store.read(&leaves, ReadFrom::Start, ALL),
+        Err(WRONG_GROUP.into())
+    );
+
+    assert_eq!(step(&mut parent, Step::Abort(())), Some(Phase::Aborted));
+    assert_eq!(Child::begin().round(&parent), ChildProgress::Obsolete);
+    assert_eq!(step(&mut parent, Step::Drop(1)), Some(Phase::Aborted));
+    assert_eq!(step(&mut parent, Step::Forget(())), None);
+    // Commands of a leader that was deposed meanwhile.
+    let plan = Plan::new((1, 2), SlotSet::default().complement(), leaving());
+    assert_eq!(step(&mut parent, Step::Prepare(plan)), None);
+    assert_eq!(step(&mut parent, Step::Fence(())), None);
+    assert_eq!(read(&parent, &leaves), "one");
+}
+
+#[test]
+fn forks_across_the_cut_keep_their_sources_and_dropping_releases_none() {
+    let mut parent = Tiered::new(RulesVersion::NEWEST);
+    let (source, across, back, new) = (named("s", false), named("a", true), named("b", false), named("n", true));
+    create(&mut parent, &source, "one");
+    let expiring = fork(&source, None, 0).lasting(Lifetime::Ttl(5)).with(message("two"));
+    parent.apply(Op::Create(name(&across), expiring));
+    parent.apply(Op::Create(
+        name(&back),
+        fork(&across, None, 0).lasting(Lifetime::Ttl(500)),
+    ));
+    prepare(&mut parent);
+    finish_phase(&mut parent, Phase::Converting);
+    parent.apply(Op::Create(name(&new), fork(&source, None, 0).lasting(Lifetime::Ttl(5))));
+    parent.apply(Op::Trim(name(&source), offset(3)));
+    fence(&mut parent);
+    let (mut child, _) = Child::begin().finish(&parent);
+    let references = |group: &Tiered| group.store.replica().references(None, 10).unwrap().references;
+    let held = references(&parent)
+        .into_iter()
+        .find(|reference| reference.fork == name(&new))
+        .unwrap();
+    assert_eq!(parent.apply(Op::Probe(held.clone())), REFUSED);
+    assert!(matches!(child.apply(Op::Probe(held.clone())), Outcome::Probe(probed) if probed.exists));
+
+    step(&mut parent, Step::Drop(1));
+    let cutoff = Moment::from(Timestamp::from_millis(parent.store.now.as_millis() + 10_000));
+    parent.apply(Op::Expire { cutoff, limit: 10 });
+    finish_phase(&mut parent, Phase::Dropping);
+    assert_eq!(parent.store.replica().outbox(10).unwrap(), []);
+    assert_eq!((references(&parent).len(), references(&child).len()), (2, 1));
+    let place = child
+        .store
+        .replica()
+        .inherited(&name(&new), child.store.at())
+        .unwrap()
+        .value
+        .place;
+    let fetched = (parent.store.replica()).fetch(&place, offset(0), ALL, &tier::Blocks::default());
+    assert!(matches!(fetched, Ok(weir_storage::Fetched::Messages { next_offset, .. }) if next_offset == offset(3)));
+
+    child.apply(Op::Expire { cutoff, limit: 10 });
+    assert_eq!(child.store.replica().outbox(10).unwrap(), [held]);
+    verify(&parent.store);
+}
+
+#[test]
+fn a_quota_counts_each_stream_in_one_group_from_the_drop_on() {
+    let mut parent = Tiered::new(RulesVersion::NEWEST);
+    let policies = vec![Policy {
+        prefix: "q".to_owned(),
+        max_streams: Some(10),
+        ..Policy::default()
+    }];
+    parent.apply(Op::Retention(retention::Command {
+        install: Some(PolicySet { revision: 1, policies }),
+        scan: 10,
+        sweeps: Vec::new(),
+    }));
+    create(&mut parent, &named("a", true), "1");
+    create(&mut parent, &named("b", true), "22");
+    create(&mut parent, &named("a", false), "4444");
+    prepare(&mut parent);
+    finish_phase(&mut parent, Phase::Converting);
+    fence(&mut parent);
+    let (child, built) = Child::begin().finish(&parent);
+    step(&mut parent, Step::Built(built));
+    step(&mut parent, Step::Drop(1));
+    let totals = [Totals { bytes: 4, streams: 1 }, Totals { bytes: 3, streams: 2 }];
+    assert_eq!(([used(&parent), used(&child)], listed(&parent).len()), (totals, 1));
+    finish_phase(&mut parent, Phase::Dropping);
+    assert_eq!([used(&parent), used(&child)], totals);
+}
