@@ -9,6 +9,7 @@
 //! | 9 | `admin` | what operators see and do; a node's metrics |
 //! | 8 | `backup` | backups of a running cluster, and restoring them |
 //! | 8 | `repair` | scrubs, erasure, and rebuilding replicas that are damaged or out of space |
+//! | 7 | `split` | splitting a group in two |
 //! | 7 | `retention` | policies, sweeps and usage |
 //! | 7 | `subscription` | subscriptions: notifications of appends, wakes, deliveries |
 //! | 6 | `streams` | the trait `Streams` across groups |
@@ -48,15 +49,16 @@ mod node;
 mod repair;
 mod replicas;
 mod retention;
+mod split;
 mod streams;
 mod subscription;
 mod tier;
 mod time;
 
 pub use admin::{
-    Admin, AdminError, ClusterStatus, ErasureProgress, GroupStatus, Health, LostPage, NodeErasure, NodeScrub,
-    NodeStatus, NotReady, RepairReport, ReplicaHash, ReplicaLine, ReplicaProblem, ReplicaReport, Report, SurveyedNode,
-    TierCheck, TierStatus,
+    Admin, AdminError, ClusterStatus, CurrentSplit, ErasureProgress, GroupStatus, Health, LostPage, NodeErasure,
+    NodeScrub, NodeStatus, NotReady, RepairReport, ReplicaHash, ReplicaLine, ReplicaProblem, ReplicaReport, Report,
+    SplitStatus, SurveyedNode, TierCheck, TierStatus,
 };
 pub use background::Supervisor;
 pub use backup::{
@@ -64,7 +66,7 @@ pub use backup::{
     Restore, Restored, Series, Target as BackupTarget, Token as BackupToken, group_file, is_unfinished_part, restore,
     verify_group,
 };
-pub use control::{BootstrapError, CommandError, DiskError, IdentityError, UpgradeError};
+pub use control::{BootstrapError, CommandError, DiskError, IdentityError, SplitOptions, UpgradeError};
 pub use node::{
     CloseError, Done, MemoryBudget, Node, NodeOptions, NodeSetup, OpenError, Platform, Probe, Replay, StepJournal,
     SubscriptionWork, Threads,

@@ -253,3 +253,8 @@ pub(crate) const SWEEP_LOOK_BACK_BYTES: u64 = 4096;
 
 /// How long a sweep looks for one stream's boundary. A fork's may be in a group that is unavailable.
 pub(crate) const SWEEP_READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a request waits for the new owner of a slot that a split has taken, and how often it tries the old one meanwhile.
+pub(crate) const REROUTE_TIMEOUT: Duration = Duration::from_secs(10);
+/// See [`REROUTE_TIMEOUT`].
+pub(crate) const REROUTE_PAUSE: Duration = Duration::from_millis(100);

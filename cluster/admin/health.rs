@@ -123,7 +123,8 @@ impl Admin {
         });
         let warnings = dead
             .chain(zone_warnings(&state))
-            .chain(size_warning(&state))
+            .chain(size_warning(&state).filter(|_| !self.is_splitting(&state)))
+            .chain(self.split_warning(&state))
             .chain(self.erasure_warnings());
         let tier_warnings = self.tier_warnings();
         Health {
@@ -217,6 +218,6 @@ fn zone_warnings(state: &MetaState) -> impl Iterator<Item = String> {
 fn size_warning(state: &MetaState) -> Option<String> {
     let (nodes, groups) = (in_use(state).count(), state.groups().len());
     (nodes > groups).then(|| {
-        format!("the cluster has more nodes ({nodes}) than groups ({groups}): some nodes lead no group, and groups cannot be added")
+        format!("the cluster has more nodes ({nodes}) than groups ({groups}): some nodes lead no group; see `weir cluster split`")
     })
 }

@@ -6,6 +6,7 @@
 //! | `health` | unhealthy replicas, warnings, scrubs |
 //! | `report` | this node's measurements, for its metrics |
 //! | `erase` | erasing deleted data now |
+//! | `split` | splitting groups |
 //! | `retention` | policies and usage |
 //! | `tier` | the cold tier's status; recalling its payload |
 //! | `tier_repair` | data that the bucket has lost, and objects that the cluster does not know |
@@ -20,6 +21,7 @@ mod readiness;
 mod report;
 mod retention;
 mod shutdown;
+mod split;
 mod status;
 mod tier;
 mod tier_repair;
@@ -49,6 +51,7 @@ pub use erase::{ErasureProgress, NodeErasure};
 pub use health::{Health, NodeScrub, RepairReport, ReplicaProblem};
 pub use readiness::NotReady;
 pub use report::{ReplicaReport, Report};
+pub use split::{CurrentSplit, SplitStatus};
 pub use status::{ClusterStatus, GroupStatus, NodeStatus, ReplicaLine, SurveyedNode};
 pub use tier::TierStatus;
 pub use tier_repair::{LostPage, TierCheck};
@@ -67,6 +70,8 @@ pub struct Admin {
     subscriptions: Arc<Service>,
     pub(crate) repairs: Arc<Repairs>,
     pub(crate) tier: Arc<Tier>,
+    reconciler: crate::control::Reconciler,
+    pub(crate) splitter: Arc<crate::split::Splitter>,
     node: NodeId,
     /// Held while a state is hashed. One hash at a time is enough load.
     hashing: Arc<tokio::sync::Mutex<()>>,
@@ -112,14 +117,19 @@ const BACKUP_PREPARE_TIMEOUT: Duration = Duration::from_secs(20);
 impl Admin {
     /// Must be called within a tokio runtime.
     pub(crate) fn new(
-        commands: Arc<Commands>,
-        machine: Arc<MetaGroupState>,
+        reconciler: crate::control::Reconciler,
+        splitter: Arc<crate::split::Splitter>,
         manager: Arc<ReplicaManager>,
-        peers: Arc<Peers>,
         upgrader: Arc<Upgrader>,
         subscriptions: Arc<Service>,
         repairs: Arc<Repairs>,
     ) -> Self {
+        let crate::control::Reconciler {
+            commands,
+            machine,
+            peers,
+            ..
+        } = reconciler.clone();
         let (node, tier) = (NodeId(manager.context().node), Arc::clone(&repairs.tier));
         let failure_detector = FailureDetector {
             commands: Arc::downgrade(&commands),
@@ -140,6 +150,8 @@ impl Admin {
             subscriptions,
             repairs,
             tier,
+            reconciler,
+            splitter,
             node,
             hashing: Arc::default(),
             asking: Arc::default(),

@@ -85,24 +85,27 @@ impl Admin {
     async fn add_up(&self, prefix: &str, ranked: u32, preview: Option<PolicySet>) -> Result<Usage, AdminError> {
         let router = self.subscriptions.router();
         router.require_retention()?;
-        let mut query = UsageQuery {
+        let query = &UsageQuery {
             prefix: prefix.to_owned(),
             after: None,
             ranked,
             preview,
         };
-        let mut usage = Usage::default();
-        // One page at a time, so that clients' reads keep their threads.
-        for group in router.groups() {
-            loop {
-                let mut page = retention::usage(&group, &query).await?;
-                query.after = page.next.take();
-                usage.merge(page, ranked);
-                if query.after.is_none() {
-                    break;
+        let add_up = |groups: Vec<std::sync::Arc<crate::group::Group>>| async move {
+            let (mut usage, mut query) = (Usage::default(), query.clone());
+            // One page at a time, so that clients' reads keep their threads.
+            for group in groups {
+                loop {
+                    let mut page = retention::usage(&group, &query).await?;
+                    query.after = page.next.take();
+                    usage.merge(page, ranked);
+                    if query.after.is_none() {
+                        break;
+                    }
                 }
             }
-        }
-        Ok(usage)
+            Ok::<_, weir_protocol::Fault>(usage)
+        };
+        Ok(router.on_all(weir_protocol::Consistency::Linearizable, add_up).await?)
     }
 }

@@ -169,6 +169,7 @@ impl Admin {
             settled: is_planned(&self.repairs.without_dead_nodes(&state))
                 && self.health().problems.is_empty()
                 && has_all_voters
+                && !self.is_splitting(&state)
                 && groups.iter().all(|group| group.leader.is_some())
                 && silent_nodes.is_empty()
                 && unfit_leaders.is_empty(),

@@ -10,6 +10,7 @@
 //! | `series` | a folder of backups: their order and states, and removing old ones |
 //! | `latest` | the backup that a command takes, and its age |
 //! | `verify` | verifying a backup without restoring it |
+//! | `slots` | which of its groups has each slot |
 //! | `restore` | the data directory of a new cluster's first node |
 //! | `tier_copy` | a restore's objects in the new cluster's tier |
 //! | `salvage` | finding the blocks that a cold tier has lost |
@@ -33,6 +34,7 @@ mod objects;
 mod restore;
 mod salvage;
 mod series;
+mod slots;
 mod stream;
 mod subscriptions;
 mod target;

@@ -13,11 +13,12 @@ use weir_bucket::Folder;
 use weir_consensus::raft::SnapshotMark;
 use weir_journal::{Disk as _, RealDisk};
 use weir_meta::{
-    Address, AddressError, Addresses, Bootstrap, ClusterId, EPOCH_VERSION, GroupId, MetaCommand, MetaState, NewNode,
-    NodeId, NodeUuid, ReplicaId, Zone,
+    Address, AddressError, Addresses, Bootstrap, ClusterId, EPOCH_VERSION, ExtendedCommand, GroupId, MetaCommand,
+    MetaState, NewNode, NodeId, NodeUuid, ReplicaId, Slot, SplitCommand, Zone,
 };
 use weir_proto::raft as pb;
 use weir_protocol::{StreamName, Timestamp};
+use weir_storage::split::{self, Ownership, SlotSet, Step};
 use weir_storage::tier::Update;
 use weir_storage::{
     Batch, Command, ExtendedBatch, ExtendedOp, Moment, Op, RedbOptions, RedbStorage, Storage as _, StorageError,
@@ -30,7 +31,7 @@ use super::subscriptions::Stores;
 use super::tier_copy::{self, TierCopy};
 use super::verify::verify_objects;
 use crate::control::{Identity, Member};
-use crate::replicas::{GROUPS_DIR, replica_dir, store_file};
+use crate::replicas::{GROUPS_DIR, first_position, replica_dir, store_file};
 
 /// For each store, while it is written.
 const CACHE_BYTES: usize = 16 << 20;
@@ -190,8 +191,26 @@ fn fill(
             return Err(file.damaged("it belongs to another backup".to_owned()));
         }
         bootstrap.version = bootstrap.version.max(store.run(RedbStorage::rules)?.number());
-        store.run(|streams| forks.add(group, streams))?;
         stores.push((group, replica.id, store));
+    }
+    let ownerships = (stores.iter()).map(|(_, _, store)| Ownership::clone(&split::ownership(&store.streams)));
+    let slots =
+        super::slots::table(&Vec::from_iter(ownerships)).ok_or_else(|| impossible(super::slots::TORN.to_owned()))?;
+    let mut commands = vec![crate::streams::new_epoch().encode()];
+    if state.cluster().is_some_and(|cluster| cluster.slots != slots) {
+        let command = ExtendedCommand::from(SplitCommand::SetSlots(slots.clone()));
+        commands.push(command.encode());
+        let upgraded = state.apply(MetaCommand::Upgrade { to: bootstrap.version });
+        (upgraded.and_then(|_| state.apply_extended(command))).map_err(|error| impossible(error.to_string()))?;
+    }
+    for (group, _, store) in &stores {
+        store.run(|streams| {
+            end_split(
+                streams,
+                SlotSet::of(|slot| Slot::new(slot).is_some_and(|slot| slots.group(slot).0 == *group)),
+            )?;
+            forks.add(*group, streams)
+        })?;
     }
     let torn = forks.torn();
     for (group, replica, store) in &stores {
@@ -212,13 +231,17 @@ fn fill(
     }
 
     let tokens = manifest.tokens.iter().cloned();
-    identity.restored = tokens.map(|token| token.command().encode()).collect();
-    identity.restored.insert(0, crate::streams::new_epoch().encode());
+    commands.extend(tokens.map(|token| token.command().encode()));
+    identity.restored = commands;
     identity.member = Some(Member {
         cluster: bootstrap.cluster,
         node: NODE,
         meta_replica: ReplicaId(NODE.0),
-        bootstrap: MetaCommand::Bootstrap(bootstrap.clone()).encode(),
+        bootstrap: if bootstrap.version >= weir_meta::SPLIT_VERSION {
+            ExtendedCommand::BootstrapAutomatic(bootstrap.clone()).encode()
+        } else {
+            MetaCommand::Bootstrap(bootstrap.clone()).encode()
+        },
         started: false,
         peers: [].into(),
     });
@@ -281,7 +304,11 @@ impl Store {
             };
             streams.apply(Batch {
                 commands: left_out.map(delete).collect(),
-                applied: Some(begun(replica, at.steady.as_millis()).encode_to_vec().into()),
+                applied: Some(
+                    first_position(&[(replica.0, NODE.0)].into(), at.steady.as_millis())
+                        .encode_to_vec()
+                        .into(),
+                ),
                 durable: false,
             })?;
             // The objects are copies in a folder of the new cluster's own, which its leader then finds and records.
@@ -292,6 +319,26 @@ impl Store {
             streams.apply_extended(batch)?;
             streams.checkpoint()
         })
+    }
+}
+
+/// Ends the split that a store was copied in, and makes it forget the old cluster's splits.
+fn end_split(streams: &RedbStorage, owned: SlotSet) -> Result<(), StorageError> {
+    let at = latest(streams)?;
+    let apply = |id, step| {
+        let mut batch = ExtendedBatch::default();
+        batch
+            .commands
+            .push((at, ExtendedOp::Split(Box::new(split::Command::new(id, step)))));
+        streams.apply_extended(batch).map(drop)
+    };
+    loop {
+        let ownership = split::ownership(streams);
+        match ownership.ending_step(crate::split::PER_COMMAND) {
+            Some(step) => apply(ownership.last_split, step)?,
+            None if *ownership == Ownership::default() => return Ok(()),
+            None => return apply(0, Step::Own(owned)),
+        }
     }
 }
 
@@ -309,29 +356,5 @@ fn store_error(path: &Path, source: StorageError) -> BackupError {
     BackupError::Store {
         path: path.to_owned(),
         source,
-    }
-}
-
-/// How far the state of a new group has come: one entry beyond the first, which says that `replica` is its only member.
-fn begun(replica: ReplicaId, last_at: u64) -> pb::Applied {
-    let replica = replica.0;
-    let log_id = |index| pb::LogId {
-        leader: Some(pb::LeaderId { term: 0, replica }),
-        index,
-    };
-    let membership = pb::Membership {
-        configs: vec![pb::Voters {
-            replicas: vec![replica],
-        }],
-        members: vec![pb::Member { replica, node: NODE.0 }],
-    };
-    pb::Applied {
-        log_id: Some(log_id(1)),
-        membership: Some(pb::StoredMembership {
-            log_id: Some(log_id(0)),
-            membership: Some(membership),
-        }),
-        last_at,
-        sessions: Vec::new(),
     }
 }

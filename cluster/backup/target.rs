@@ -21,6 +21,8 @@ pub struct Target {
     claim: Claim,
     /// The groups whose files this backup has stored, and so may replace.
     stored: Mutex<BTreeSet<u64>>,
+    /// The slots of those that are verified.
+    ownerships: Mutex<std::collections::BTreeMap<u64, weir_storage::split::Ownership>>,
 }
 
 enum Claim {
@@ -38,8 +40,12 @@ impl Target {
     /// [`BackupError`], also if anything else is in it.
     pub fn begin(folder: Folder) -> Result<Self, BackupError> {
         let claim = claim(&folder).map_err(|source| failed(folder.path(), source))?;
-        let stored = Mutex::default();
-        Ok(Self { folder, claim, stored })
+        Ok(Self {
+            folder,
+            claim,
+            stored: Mutex::default(),
+            ownerships: Mutex::default(),
+        })
     }
 
     /// Where the backup is written.
@@ -76,7 +82,31 @@ impl Target {
             .and_then(|()| file.finish())
             .map_err(|source| self.failed(source))?;
         self.stored.lock().insert(group);
-        verify(&self.folder, cluster, group, |_| {})
+        let (file, ownership) = verify(&self.folder, cluster, group, |_| {})?;
+        self.ownerships.lock().insert(group, ownership);
+        Ok(file)
+    }
+
+    /// Whether the groups that are stored have every slot exactly once. If not, one was split meanwhile.
+    #[must_use]
+    pub fn is_whole(&self) -> bool {
+        super::slots::table(&Vec::from_iter(self.ownerships.lock().values().cloned())).is_some()
+    }
+
+    /// Whether a group's file is of no use now that the group has this many slots, or is missing.
+    #[must_use]
+    pub fn is_outdated(&self, group: u64, slots: usize, has_children: bool) -> bool {
+        self.ownerships.lock().get(&group).is_none_or(|stored| {
+            let count = (0..weir_protocol::slot::SLOTS)
+                .filter(|slot| !stored.foreign.contains(*slot))
+                .count();
+            let has_changed = if stored.foreign.is_empty() {
+                has_children
+            } else {
+                count != slots
+            };
+            has_changed || stored.phase() == Some(weir_storage::split::Phase::Fenced)
+        })
     }
 
     /// Completes the backup.
@@ -84,6 +114,10 @@ impl Target {
     /// # Errors
     /// [`BackupError`].
     pub fn finish(&self, manifest: &Manifest) -> Result<(), BackupError> {
+        // A caller may have written the files by other means.
+        if self.ownerships.lock().len() == manifest.groups.len() && !self.is_whole() {
+            return Err(self.failed(io::Error::other(super::slots::TORN)));
+        }
         self.check_files(manifest).map_err(|source| self.failed(source))?;
         if self.folder.is_bucket() {
             return self.put_manifest(manifest).map_err(|source| self.failed(source));

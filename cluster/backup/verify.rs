@@ -6,6 +6,7 @@ use std::path::Path;
 use bytes::Bytes;
 use weir_bucket::Folder;
 use weir_storage::ExportVerifier;
+use weir_storage::split::Ownership;
 use weir_storage::tier::{Object, ObjectId};
 
 use super::manifest::{GroupFile, GroupReader, Manifest};
@@ -22,7 +23,7 @@ pub fn verify_group(
     group: u64,
     progress: impl FnMut(u64),
 ) -> Result<GroupFile, BackupError> {
-    verify(&Folder::directory(backup), cluster, group, progress)
+    verify(&Folder::directory(backup), cluster, group, progress).map(|(file, _)| file)
 }
 
 pub(super) fn verify(
@@ -30,7 +31,7 @@ pub(super) fn verify(
     cluster: &str,
     group: u64,
     mut progress: impl FnMut(u64),
-) -> Result<GroupFile, BackupError> {
+) -> Result<(GroupFile, Ownership), BackupError> {
     let mut file = GroupReader::open(backup, cluster, group)?;
     let path = file.path.clone();
     let failed = |error| BackupError::of_import(error, &path, &path);
@@ -40,11 +41,12 @@ pub(super) fn verify(
         verifier.put(chunk).map_err(failed)?;
     }
     verifier.finish().map_err(failed)?;
+    let ownership = verifier.ownership().clone();
     verify_objects(&mut file, verifier.into_objects(), |_, data| {
         progress(data.len() as u64);
         Ok(())
     })?;
-    Ok(file.extent())
+    Ok((file.extent(), ownership))
 }
 
 /// Reads the rest of a file, which must have exactly the `needed` objects.
@@ -79,7 +81,7 @@ impl Manifest {
     /// # Errors
     /// [`BackupError`].
     pub fn verify_group_in(&self, backup: &Folder, group: u64, progress: impl FnMut(u64)) -> Result<(), BackupError> {
-        let found = verify(backup, &self.cluster, group, progress)?;
+        let (found, _) = verify(backup, &self.cluster, group, progress)?;
         if (1..).zip(&self.groups).any(|listed| listed == (group, &found)) {
             return Ok(());
         }

@@ -21,6 +21,7 @@ pub(crate) fn op_to_pb(op: &ExtendedOp) -> Option<PbOp> {
     match op {
         ExtendedOp::Basic(op) => Some(basic_to_pb(op)),
         ExtendedOp::Bucket(update) => Some(PbOp::Bucket(update.encode_to_vec().into())),
+        ExtendedOp::Split(command) => Some(PbOp::Split(command.encode_to_vec().into())),
         ExtendedOp::Retain(retain, fork_time) => Some(PbOp::Retain(pb::Retain {
             fork_time: Some(fork_time.as_millis()),
             ..retain_to_pb(retain)
@@ -106,6 +107,11 @@ fn create_to_pb(name: &StreamName, create: &Create, given: Option<&ResolvedOrigi
 pub(crate) fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
     Ok(ExtendedOp::Basic(match op {
         PbOp::Bucket(update) => return Ok(ExtendedOp::Bucket(Box::new(tier::Update::decode(update)?))),
+        PbOp::Split(command) => {
+            return Ok(ExtendedOp::Split(Box::new(weir_storage::split::Command::decode(
+                command,
+            )?)));
+        }
         PbOp::Create(create) => {
             let given = create.fork.as_ref().map(resolved_origin_from_pb).transpose()?.flatten();
             let name = name(&create.name)?;

@@ -42,10 +42,12 @@ fn with_numbers(code: u32, a: u64, b: u64) -> pb::Failure {
 ///
 /// Outcomes of proposals are replicated state. A decoded outcome must be encoded as before, or a replica that was restarted
 /// or got a snapshot would differ from the others.
-const UNAVAILABLE: [&str; 3] = [
+const UNAVAILABLE: [&str; 5] = [
     "the node that serves this stream cannot take requests now",
     weir_storage::LATE_FORK,
     weir_storage::UNSETTLED_END,
+    weir_storage::split::TEXTS[0],
+    weir_storage::split::TEXTS[1],
 ];
 
 fn unavailable(why: &str) -> &'static str {

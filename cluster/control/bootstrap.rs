@@ -33,6 +33,8 @@ pub(crate) struct Introduced {
     pub(crate) join: Vec<String>,
     /// Number of groups in a new cluster.
     pub(crate) groups: u64,
+    /// Whether it begins with one per node instead, if its version can split them later.
+    pub(crate) chooses_groups: bool,
     /// Intended number of replicas per group.
     pub(crate) replication_factor: u32,
     /// The newest cluster version that this node supports.
@@ -210,9 +212,14 @@ fn first_member(introduced: &Introduced, nodes: Vec<NewNode>, version: u32) -> M
         .zip(&nodes)
         .map(|(id, node)| (id, node.addresses.peer.to_string()));
     let peers = peers.collect();
+    let is_automatic = introduced.chooses_groups && version >= weir_meta::SPLIT_VERSION;
     let bootstrap = Bootstrap {
         cluster: ClusterId(uuid::Uuid::new_v4().as_u128()),
-        groups: introduced.groups,
+        groups: if is_automatic {
+            nodes.len() as u64
+        } else {
+            introduced.groups
+        },
         replication_factor: introduced.replication_factor,
         version,
         nodes,
@@ -223,7 +230,11 @@ fn first_member(introduced: &Introduced, nodes: Vec<NewNode>, version: u32) -> M
         cluster: bootstrap.cluster,
         node,
         meta_replica,
-        bootstrap: MetaCommand::Bootstrap(bootstrap).encode(),
+        bootstrap: if is_automatic {
+            weir_meta::ExtendedCommand::BootstrapAutomatic(bootstrap).encode()
+        } else {
+            MetaCommand::Bootstrap(bootstrap).encode()
+        },
         started: false,
         peers,
     }

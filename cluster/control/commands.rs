@@ -9,7 +9,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 use weir_consensus::peer::{Address, CallError, Method, Peers, Status, TrafficClass};
 use weir_consensus::raft::{LeaderHint, Replica, WriteError};
-use weir_meta::{MetaCommand, MetaError, MetaOutcome};
+use weir_meta::{ExtendedCommand, MetaCommand, MetaError, MetaOutcome, SplitCommand};
 use weir_proto::{control as pb, raft};
 
 use crate::limits::{COMMAND_ATTEMPT_TIMEOUT, LEADER_PAUSE};
@@ -47,6 +47,16 @@ impl Commands {
 
     /// Runs a command. If a leader is lost meanwhile, the command may be applied twice, which all commands allow.
     pub(crate) async fn run(&self, command: &MetaCommand) -> Result<MetaOutcome, CommandError> {
+        self.run_extended(&command.clone().into()).await
+    }
+
+    /// As [`Self::run`], for a command about splits.
+    pub(crate) async fn run_split(&self, command: SplitCommand) -> Result<(), CommandError> {
+        self.run_extended(&command.into()).await.map(drop)
+    }
+
+    /// As [`Self::run`], for a command of any version.
+    pub(crate) async fn run_extended(&self, command: &ExtendedCommand) -> Result<MetaOutcome, CommandError> {
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         let mut named = None;
         while Instant::now() < deadline {
@@ -89,13 +99,13 @@ impl Commands {
 
     /// Runs a command if this node's replica of the meta group leads. Does not retry.
     pub(crate) async fn run_here(&self, command: &MetaCommand) -> Result<MetaOutcome, CommandError> {
-        match self.here(command).await {
+        match self.here(&command.clone().into()).await {
             Ok(reply) => decode(&reply),
             Err(_) => Err(CommandError::NoLeader),
         }
     }
 
-    async fn here(&self, command: &MetaCommand) -> Result<Bytes, WriteError> {
+    async fn here(&self, command: &ExtendedCommand) -> Result<Bytes, WriteError> {
         let entry = pb::MetaEntry {
             command: command.encode().into(),
         };
@@ -108,7 +118,7 @@ impl Commands {
         }
     }
 
-    async fn there(&self, command: &MetaCommand, replica: u64, node: u64) -> Result<Bytes, CallError> {
+    async fn there(&self, command: &ExtendedCommand, replica: u64, node: u64) -> Result<Bytes, CallError> {
         let address = Address {
             node,
             group: 0,
@@ -129,7 +139,7 @@ impl Commands {
 
     /// Runs another node's command, if this node's replica leads.
     pub(crate) async fn serve(&self, body: Bytes) -> (Status, Bytes) {
-        let Ok(command) = MetaCommand::decode(&body) else {
+        let Ok(command) = ExtendedCommand::decode(&body) else {
             return (Status::Malformed, Bytes::new());
         };
         match self.here(&command).await {

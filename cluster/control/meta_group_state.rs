@@ -14,7 +14,7 @@ use weir_consensus::raft::{
 };
 use weir_consensus::version::Versions;
 use weir_journal::Disk;
-use weir_meta::{Bootstrap, MetaCommand, MetaState, StateError};
+use weir_meta::{Bootstrap, ExtendedCommand, MetaCommand, MetaState, StateError};
 use weir_proto::{control as pb, raft};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -196,11 +196,15 @@ impl ReplicatedState for MetaGroupState {
                 continue;
             };
             let entry = pb::MetaEntry::decode(command).map_err(invalid)?;
-            let command = MetaCommand::decode(&entry.command).map_err(invalid)?;
-            if let MetaCommand::Upgrade { to: version } | MetaCommand::Bootstrap(Bootstrap { version, .. }) = &command {
+            let command = ExtendedCommand::decode(&entry.command).map_err(invalid)?;
+            if let ExtendedCommand::Basic(
+                MetaCommand::Upgrade { to: version } | MetaCommand::Bootstrap(Bootstrap { version, .. }),
+            )
+            | ExtendedCommand::BootstrapAutomatic(Bootstrap { version, .. }) = &command
+            {
                 check_version(*version, self.newest_version)?;
             }
-            let reply = match current.state.apply(command) {
+            let reply = match current.state.apply_extended(command) {
                 Ok(outcome) => pb::meta_reply::Reply::Outcome(outcome.encode().into()),
                 Err(error) => pb::meta_reply::Reply::Error(error.encode().into()),
             };

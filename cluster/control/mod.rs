@@ -12,6 +12,7 @@
 //! | `meta_group_state` | the meta group's state machine |
 //! | `commands` | commands to the meta group, from any node |
 //! | `reconcile`, `moves` | what the meta group's leader does about groups that are not as they should be |
+//! | `splits` | when it starts a split |
 //! | `failure_detector` | which nodes respond, and which groups have a leader |
 //! | `survey` | asks all nodes for their versions, clocks and fitness |
 //! | `fitness` | whether this node should lead groups |
@@ -34,6 +35,7 @@ mod meta_group_state;
 mod moves;
 mod reconcile;
 mod reminder;
+mod splits;
 mod succession;
 mod survey;
 mod upgrade;
@@ -53,6 +55,7 @@ pub(crate) use majority::{Needed, REJOIN_VERSION, check_majorities};
 pub(crate) use meta_group_state::{MetaGroupState, StateFile};
 pub(crate) use reconcile::{NodeHealth, Reconciler, run as reconcile};
 pub(crate) use reminder::Reminder;
+pub use splits::SplitOptions;
 pub(crate) use survey::{Survey, in_use, run as survey};
 pub use upgrade::UpgradeError;
 pub(crate) use upgrade::Upgrader;

@@ -18,6 +18,7 @@ use super::commands::Commands;
 use super::fitness::Fitness;
 use super::majority::REJOIN_VERSION;
 use super::meta_group_state::MetaGroupState;
+use super::splits::Retries;
 use super::survey::{Survey, in_use};
 use crate::replicas::calls::transfer_leadership;
 
@@ -53,11 +54,13 @@ pub(crate) struct Reconciler {
     pub(crate) survey: Arc<Survey>,
     pub(crate) fitness: Arc<Fitness>,
     pub(crate) health: Arc<dyn NodeHealth>,
+    pub(crate) versions: Arc<weir_consensus::version::Compatibility>,
+    pub(crate) splits: super::SplitOptions,
 }
 
 /// Runs rounds forever. On nodes that do not lead the meta group, they do nothing.
 pub(crate) async fn run(reconciler: Reconciler) {
-    let mut round = 0_u64;
+    let (mut round, mut retries) = (0_u64, Retries::default());
     loop {
         tokio::time::sleep(ROUND_PAUSE).await;
         if !reconciler.commands.replica().is_leader() {
@@ -78,7 +81,9 @@ pub(crate) async fn run(reconciler: Reconciler) {
         }
         let living = reconciler.health.without_dead_nodes(&state);
         let leaders = reconciler.groups(&living, is_balanced).await;
-        reconciler.plan(&living, is_balanced.then_some(&leaders)).await;
+        reconciler
+            .plan(&living, is_balanced.then_some(&leaders), &mut retries)
+            .await;
         reconciler.remove_replaced(&state).await;
         // The groups must not wait for a slow change of the meta group's members. The next round tries again.
         let members = reconciler.meta_members(&state, &living);
@@ -192,11 +197,12 @@ impl Reconciler {
         }
     }
 
-    /// Starts moves. If there are none, and `leaders` has the leaders of all groups, also balances the leaders over the
+    /// Starts moves and splits. If there are none, and `leaders` has the leaders of all groups, also balances the leaders over the
     /// nodes.
-    async fn plan(&self, state: &MetaState, leaders: Option<&BTreeMap<GroupId, NodeId>>) {
+    async fn plan(&self, state: &MetaState, leaders: Option<&BTreeMap<GroupId, NodeId>>, retries: &mut Retries) {
         let mut commands = feasible_moves(state, MAX_MOVES);
-        if commands.is_empty() && state.moves() == 0 {
+        // Splitting first leaves less to move.
+        if commands.is_empty() && !self.plan_split(state, retries).await && state.moves() == 0 {
             commands = rebalance_moves(state, MAX_MOVES);
             // A dead node is the emptiest one, and this node may not have watched it for long enough to know.
             let reach = self.peers.reachability();

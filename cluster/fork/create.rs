@@ -22,6 +22,25 @@ impl Forks {
         window: Window,
         request: &ForkRequest,
     ) -> Result<Written<Created>, CreateError> {
+        let mut patience = crate::replicas::Patience::default();
+        loop {
+            match self.create_once(name, create.clone(), window, request).await {
+                // A split has parted the two since this node's routing table.
+                Err(CreateError::Fault(weir_storage::split::SOURCE_MOVED)) => {
+                    self.router.await_table(&mut patience).await?
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn create_once(
+        &self,
+        name: &StreamName,
+        create: Create,
+        window: Window,
+        request: &ForkRequest,
+    ) -> Result<Written<Created>, CreateError> {
         if self.router.group(name)?.id() == self.router.group(&request.source)?.id() {
             return self.create_beside(name, create, window, request).await;
         }
@@ -87,7 +106,13 @@ impl Forks {
     }
 
     async fn is_taken(&self, name: &StreamName) -> Result<bool, Fault> {
-        match self.router.group(name)?.head(name, Consistency::Linearizable).await {
+        match self
+            .router
+            .on(name, |group| async move {
+                group.head(name, Consistency::Linearizable).await
+            })
+            .await
+        {
             Ok(_) | Err(HeadError::Gone) => Ok(true),
             Err(HeadError::NotFound) => Ok(false),
             Err(HeadError::Fault(fault)) => Err(fault),
@@ -124,14 +149,14 @@ impl Forks {
     }
 
     async fn retain_given(&self, retain: Retain) -> Result<(Retained, Offset), CreateError> {
-        let group = self.router.group(&retain.request.source)?;
+        let source = retain.request.source.clone();
         let version = RulesVersion::new(self.router.context().versions.running());
         let retained = if version.is_ok_and(RulesVersion::has_clock_per_group) {
             // The fork's group checks the time limit, by its own clock.
             let at = self.router.group(&retain.fork)?.ask_steady().await?;
-            group.propose(ExtendedOp::Retain(retain, at)).await
+            self.router.propose(&source, ExtendedOp::Retain(retain, at)).await
         } else {
-            group.propose(Op::Retain(retain)).await
+            self.router.propose(&source, Op::Retain(retain).into()).await
         };
         match retained {
             Ok(Outcome::Retain(result)) => Ok((result?, Offset::ZERO)),
@@ -164,8 +189,11 @@ impl Forks {
 
     /// Last step, if no fork was created or the fork is gone: releases the source.
     pub(super) async fn release(&self, reference: Reference) -> Result<(), Fault> {
-        let group = self.router.group(&reference.source)?;
-        match group.propose(Op::Release(reference)).await? {
+        match self
+            .router
+            .propose(&reference.source.clone(), Op::Release(reference).into())
+            .await?
+        {
             Outcome::Release => Ok(()),
             other => Err(unexpected_outcome(&other)),
         }

@@ -141,8 +141,11 @@ impl Forks {
 
     /// Asks the fork's group whether the fork exists.
     pub(super) async fn probe(&self, reference: Reference) -> Result<Probed, Fault> {
-        let group = self.router.group(&reference.fork)?;
-        match group.propose(Op::Probe(reference)).await? {
+        match self
+            .router
+            .propose(&reference.fork.clone(), Op::Probe(reference).into())
+            .await?
+        {
             Outcome::Probe(probed) => Ok(probed),
             other => Err(unexpected_outcome(&other)),
         }

@@ -37,11 +37,14 @@ impl Gathered {
 impl Forks {
     /// Reads the source of a fork, including data that the source inherited itself.
     pub(super) async fn read(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
-        let (group, mut permit) = (self.router.group(name)?, MemoryPermit::default());
-        match group.read(name, read, &mut permit).await {
-            Err(ReadError::Elsewhere) => self.read_inherited(&group, name, read, &mut permit).await,
-            response => response,
-        }
+        let attempt = |group: std::sync::Arc<Group>| async move {
+            let mut permit = MemoryPermit::default();
+            match group.read(name, read, &mut permit).await {
+                Err(ReadError::Elsewhere) => self.read_inherited(&group, name, read, &mut permit).await,
+                response => response,
+            }
+        };
+        self.router.on(name, attempt).await
     }
 
     /// Reads a stream of `group`, whose local replica has just responded that the read begins in another group.
@@ -124,8 +127,10 @@ impl Forks {
         }
         loop {
             let place = chain.last().ok_or(CHANGED)?;
-            let group = self.router.group(&place.source)?;
-            match ops::fetch(&group, place, from, max_bytes, &mut MemoryPermit::default()).await? {
+            let fetched = self.router.on(&place.source, |group| async move {
+                ops::fetch(&group, place, from, max_bytes, &mut MemoryPermit::default()).await
+            });
+            match fetched.await? {
                 Fetched::Messages { runs, next_offset } => return Ok((runs, next_offset)),
                 Fetched::RemoteRange(next) => chain.push(next),
                 Fetched::Behind => {

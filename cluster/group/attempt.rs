@@ -19,6 +19,7 @@ use weir_consensus::peer::{Address, CallError, Method, Status, TrafficClass};
 use weir_consensus::raft::{ApplyResult, LeaderHint, Replica, WriteError};
 use weir_proto::entry as pb;
 use weir_protocol::Fault;
+use weir_storage::split;
 
 use super::batch::{Batch, NO_LEADER, RequestIds, batch_needs_room};
 use super::trace::{Commit, Spans};
@@ -127,6 +128,12 @@ impl Group {
             match failure {
                 AttemptError::StorageFull if !is_unknown => break Err(Fault::StorageFull),
                 AttemptError::NotLeader(hint) => self.note_leader(hint),
+                AttemptError::Unknown
+                    if weir_mutant::is(weir_mutant::Mutant::RerouteUnknown)
+                        && self.peek(|store| Ok(split::ownership(store).split.is_some())) == Some(true) =>
+                {
+                    break Err(split::WRONG_GROUP);
+                }
                 AttemptError::Unknown => is_unknown = true,
                 AttemptError::NotDone | AttemptError::StorageFull => {}
             }

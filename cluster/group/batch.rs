@@ -182,7 +182,7 @@ fn proposal_needs_room(proposal: &pb::Proposal) -> bool {
         Some(Op::Tier(command)) => {
             tier::Command::decode(command.clone()).is_ok_and(|command| !command.recalls.is_empty())
         }
-        Some(Op::Trim(_) | Op::Retention(_) | Op::Upgrade(_) | Op::Bucket(_)) | None => false,
+        Some(Op::Trim(_) | Op::Retention(_) | Op::Upgrade(_) | Op::Bucket(_) | Op::Split(_)) | None => false,
     }
 }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_consensus::peer::Status;
 use weir_protocol::{AsFault, Consistency, Fault};
+use weir_storage::split::WRONG_GROUP;
 
 use super::Group;
 use crate::codec::fault_to_pb;
@@ -48,6 +49,7 @@ pub(crate) fn read_reply<T, E: AsFault, M: prost::Message>(
 ) -> (Status, Bytes) {
     match fault_of(&result) {
         Some(&NOT_SERVING) => (Status::WrongReplica, Bytes::new()),
+        Some(&WRONG_GROUP) => (Status::WrongGroup, Bytes::new()),
         Some(fault @ Fault::Damaged { .. }) => (Status::Damaged, fault_to_pb(fault).encode_to_vec().into()),
         _ => (Status::Done, encode(result).encode_to_vec().into()),
     }
@@ -56,7 +58,9 @@ pub(crate) fn read_reply<T, E: AsFault, M: prost::Message>(
 /// As [`read_reply`], for a message that has no field for a fault.
 pub(crate) fn plain_reply<M: prost::Message + Default>(result: Result<M, Fault>) -> (Status, Bytes) {
     match result {
-        Err(fault) if !matches!(fault, NOT_SERVING | Fault::Damaged { .. }) => (Status::Unavailable, Bytes::new()),
+        Err(fault) if !matches!(fault, NOT_SERVING | WRONG_GROUP | Fault::Damaged { .. }) => {
+            (Status::Unavailable, Bytes::new())
+        }
         result => read_reply(result, Result::unwrap_or_default),
     }
 }

@@ -62,8 +62,10 @@ impl Group {
             .acquire(LISTED_BYTES.saturating_mul(request.limit as u64))
             .await?;
         let now = local.now(&self.context.time);
-        self.with_storage(&local, move |storage| level(storage, request, bytes, now))
-            .await?
+        self.with_storage(&local, move |storage| {
+            super::Scope::Whole.guard(storage, || level(storage, request, bytes, now))
+        })
+        .await?
     }
 
     pub(super) async fn serve_list_level(
@@ -118,9 +120,9 @@ impl Group {
         permit
             .acquire(LISTED_BYTES.saturating_mul(request.limit as u64))
             .await?;
-        Ok(self
-            .with_storage(&local, move |storage| storage.fork_names(&source, &request))
-            .await??)
+        let scope = super::Scope::Slot(weir_protocol::slot::of_name(source.as_str()));
+        let names = move |storage: &dyn Storage| scope.guard(storage, || Ok(storage.fork_names(&source, &request)?));
+        self.with_storage(&local, names).await?
     }
 
     pub(super) async fn serve_fork_names(

@@ -5,7 +5,7 @@
 //! | to | call |
 //! |---|---|
 //! | write | [`Group::propose`] |
-//! | read the local store | [`Group::read_after_barrier`], [`Group::read_now`]; as it is: [`Group::read_store`], [`Group::read_replica_store`], [`Group::peek`] |
+//! | read the local store | [`Group::read_after_barrier`], [`Group::read_in`]; as it is: [`Group::read_store`], [`Group::read_replica_store`], [`Group::peek`] |
 //! | read payload | [`Group::read`], [`Group::read_tiered`] |
 //! | read on another node | [`Group::with_failover`] and [`Group::ask`] here; [`read_reply`] or [`plain_reply`] there |
 //! | know its state | [`Group::leads`], [`Group::now`], [`Group::rules`] |
@@ -25,6 +25,7 @@
 //! | `copy` | copies of the store for replicas that are being repaired |
 //! | `serve` | requests from other nodes |
 //! | `cold_read` | reads that need blocks from the cold tier |
+//! | `ownership` | the slots that the group owns |
 //! | `routing` | the routing table: slots, groups and replicas |
 //! | `streams_state`, `dedup_table` | the replicated state machine: the streams, and recent results for retries |
 //! | `snapshot`, `staging` | sending and receiving snapshots; the files of those being received |
@@ -48,6 +49,7 @@ mod leader_hint;
 mod list;
 #[cfg(feature = "mutants")]
 mod mutant;
+mod ownership;
 mod propose;
 mod read;
 mod read_barrier;
@@ -96,6 +98,7 @@ pub(crate) use cold_read::ColdTier;
 pub(crate) use copy::MAX_COPIED_ROWS_BYTES;
 pub(crate) use failover::{NOT_SERVING, plain_reply, read_reply};
 pub(crate) use health::{HealthIssue, Offline};
+pub(crate) use ownership::Scope;
 pub(crate) use propose::unexpected_outcome;
 pub(crate) use read::ONE_GROUP;
 pub(crate) use remote::UNREACHABLE;
@@ -249,6 +252,7 @@ impl Group {
             upgrading: tokio::sync::Mutex::default(),
             remote_offset_ms: Mutex::default(),
         });
+        group.context.routing.register(&group);
         let (supervisor, this) = (&group.context.supervisor, || Arc::downgrade(&group));
         supervisor.spawn_critical("propose", propose::run(this(), proposals));
         supervisor.spawn_critical("read-barrier", read_barrier::run(this(), reads));

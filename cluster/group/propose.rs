@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot, watch as signal};
 use tokio::time::Instant;
 use weir_consensus::limits::LEADER_CHECK_INTERVAL;
 use weir_protocol::{Fault, Timestamp};
-use weir_storage::{ExtendedOp, Op, Outcome};
+use weir_storage::{ExtendedOp, Op, Outcome, split};
 
 use super::Group;
 use super::batch::{Batches, Limits, Proposal, RequestIds, encoded_bytes, gather};
@@ -119,7 +119,12 @@ impl Proposer {
         })?;
         drop(queue);
         // The task ended while it had this write.
-        answered.await.unwrap_or(Err(Fault::OutcomeUnknown))
+        let outcome = answered.await.unwrap_or(Err(Fault::OutcomeUnknown))?;
+        if outcome == split::REFUSED {
+            Err(split::WRONG_GROUP)
+        } else {
+            Ok(outcome)
+        }
     }
 
     /// Refuses further writes, and waits until all queued ones have their response.

@@ -137,8 +137,10 @@ impl Group {
         } else {
             local.now(&self.context.time)
         };
-        self.with_storage(&local, move |storage| storage.list_streams(&request, now))
-            .await?
+        self.with_storage(&local, move |storage| {
+            super::Scope::Whole.guard(storage, || storage.list_streams(&request, now))
+        })
+        .await?
     }
 
     /// All that the replica here holds, with whatever was acknowledged before; none of a backend that has no such form.
@@ -176,16 +178,6 @@ impl Group {
     ) -> Result<T, Fault> {
         let local = self.readable(Consistency::Linearizable).await?.ok_or(NOT_SERVING)?;
         Ok(self.with_storage(&local, read).await??)
-    }
-
-    /// Like [`Group::read_after_barrier`], for a read that needs the group's time.
-    pub(crate) async fn read_now<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(&dyn Storage, Moment) -> Result<T, StorageError> + Send + 'static,
-    ) -> Result<T, Fault> {
-        let local = self.readable(Consistency::Linearizable).await?.ok_or(NOT_SERVING)?;
-        let now = local.now(&self.context.time);
-        Ok(self.with_storage(&local, move |storage| read(storage, now)).await??)
     }
 
     /// Reads the local store as it is.

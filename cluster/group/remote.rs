@@ -101,6 +101,10 @@ impl Group {
                         damaged.push(node);
                         continue;
                     }
+                    Err(CallError::Refused {
+                        status: Status::WrongGroup,
+                        ..
+                    }) => return Err(weir_storage::split::WRONG_GROUP),
                     Err(error) if error.is_away() => self.forget_leader(replica),
                     // The replica may only be overloaded. It still leads, so writes still go to it.
                     Err(_) => {}

@@ -118,9 +118,12 @@ pub(super) async fn flush(group: &Group) {
     let propose = async |(name, renewal): &(StreamName, Renewal)| {
         let proposed = renewal.propose(group, name).await;
         if proposed.is_err() {
-            group.renewals.collect(name, *renewal);
+            // A split may have taken the stream. The clock of its new group continues this one's.
+            let owner = group.context.routing.owner(weir_protocol::slot::of_name(name.as_str()));
+            owner.as_deref().unwrap_or(group).renewals.collect(name, *renewal);
         }
-        proposed.is_ok()
+        // Others need not wait for those that have left.
+        proposed == Err(weir_storage::split::WRONG_GROUP) || proposed.is_ok()
     };
     let mut pieces = waiting.chunks(MAX_BATCH_COMMANDS);
     for piece in &mut pieces {

@@ -1,10 +1,12 @@
 //! The routing table: this node's view of slots, groups and replicas.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
+use parking_lot::RwLock;
 use tokio::sync::watch;
-use weir_protocol::StreamName;
+
+use super::Group;
 
 /// Which slots belong to which group, and which nodes have its replicas.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -17,22 +19,44 @@ pub(crate) struct RoutingTable {
     pub(crate) groups: BTreeMap<u64, Vec<(u64, u64)>>,
 }
 
-/// The current routing table.
-#[derive(Debug, Clone)]
-pub(crate) struct Routing(watch::Sender<Arc<RoutingTable>>);
+/// The current routing table, and the groups that it names.
+#[derive(Clone)]
+pub(crate) struct Routing {
+    table: watch::Sender<Arc<RoutingTable>>,
+    groups: Arc<RwLock<BTreeMap<u64, Weak<Group>>>>,
+}
 
 impl Routing {
     pub(crate) fn new(view: RoutingTable) -> Self {
-        Self(watch::Sender::new(Arc::new(view)))
+        Self {
+            table: watch::Sender::new(Arc::new(view)),
+            groups: Arc::default(),
+        }
     }
 
     pub(crate) fn now(&self) -> Arc<RoutingTable> {
-        Arc::clone(&self.0.borrow())
+        Arc::clone(&self.table.borrow())
+    }
+
+    /// Waits for the next table.
+    pub(crate) async fn changed(&self) {
+        // This holds the sender.
+        let _ = self.table.subscribe().changed().await;
+    }
+
+    pub(super) fn register(&self, group: &Arc<Group>) {
+        self.groups.write().insert(group.id, Arc::downgrade(group));
+    }
+
+    /// The group of a slot. `None` until the cluster has groups.
+    pub(crate) fn owner(&self, slot: u16) -> Option<Arc<Group>> {
+        let id = *self.table.borrow().slots.get(usize::from(slot))?;
+        self.groups.read().get(&id)?.upgrade()
     }
 
     /// Installs a newer table. Ignores an older one.
     pub(crate) fn replace(&self, view: RoutingTable) {
-        self.0.send_if_modified(|now| {
+        self.table.send_if_modified(|now| {
             let is_newer = view.version > now.version;
             if is_newer {
                 *now = Arc::new(view);
@@ -43,20 +67,11 @@ impl Routing {
 }
 
 impl RoutingTable {
-    /// The group of a stream. `None` until the cluster has groups.
-    pub(crate) fn group_of(&self, name: &StreamName) -> Option<u64> {
-        self.group_of_text(name.as_str())
-    }
-
-    /// The group of anything else that is spread as streams are.
-    pub(crate) fn group_of_text(&self, text: &str) -> Option<u64> {
-        let slot = weir_meta::slot_of(text);
-        self.slots.get(usize::from(slot.number())).copied()
-    }
-
     /// The group that has a subscription, or whatever else is named by a control path.
     pub(crate) fn control_group(&self, path: &str) -> Option<u64> {
-        self.group_of_text(&format!("__ds/{path}"))
+        self.slots
+            .get(usize::from(weir_protocol::slot::of_control_path(path)))
+            .copied()
     }
 
     /// The replicas of a group, as replica and node ids.

@@ -45,6 +45,7 @@ impl Group {
             Method::Snapshot => Ok(self.serve_snapshot(local, body).await),
             Method::Copy => serve_copy(local, body).await,
             Method::Head => self.serve_head(body).await,
+            Method::Ownership => Ok(self.serve_ownership().await),
             Method::Wait => self.serve_wait(body).await,
             Method::List => self.serve_list(body, permit).await,
             Method::ListLevel => self.serve_list_level(body, permit).await,
@@ -116,7 +117,10 @@ impl Group {
                 reply.next_offset = metadata.next_offset.position();
                 reply.closed = metadata.closed;
             }
-            Err(HeadError::NotFound | HeadError::Gone) => reply.gone = true,
+            // After a split, the subscriber looks at the stream again, and finds its new group.
+            Err(HeadError::NotFound | HeadError::Gone | HeadError::Fault(weir_storage::split::WRONG_GROUP)) => {
+                reply.gone = true
+            }
             Err(HeadError::Fault(_)) => return Ok((Status::Unavailable, Bytes::new())),
         }
         reply.changed = reply.next_offset > request.after || reply.closed != request.was_closed;

@@ -320,12 +320,21 @@ impl StreamsState {
         let mut batch = ExtendedBatch::default();
         batch.commands = std::mem::take(&mut chunk.commands);
         batch.applied = Some(encode(position, replicated.dedup_table.last_at(), dedup_table));
+        let store = self.store();
+        let splits = batch.commands.iter().any(|(_, op)| matches!(op, ExtendedOp::Split(_)));
+        let owned = splits.then(|| weir_storage::split::ownership(&*store));
         let Applied {
             outcomes,
             changes,
             has_work,
-        } = self.store().apply_extended(batch).map_err(io_error)?;
+        } = store.apply_extended(batch).map_err(io_error)?;
         self.watchers.notify(changes);
+        if let Some(before) = owned {
+            let now = weir_storage::split::ownership(&*store);
+            if now.foreign != before.foreign {
+                self.watchers.end_unless(&|name| now.owns(name.as_str()));
+            }
+        }
         if let Some(triggers) = self.triggers.get() {
             if outcomes.iter().any(may_release) {
                 triggers.releases.raise(triggers.group);
@@ -604,7 +613,11 @@ impl ReplicatedState for StreamsState {
         }
         self.mark.as_ref().map_or(Ok(()), |mark| mark.set())?;
         files.replace(staged.path(), &options.path)?;
-        let store = RedbStorage::open_in(options, Arc::clone(files)).map_err(io_error)?;
+        let options = RedbOptions {
+            cache_bytes: self.with_replica_store(|store| store.cache_bytes()),
+            ..options.clone()
+        };
+        let store = RedbStorage::open_in(&options, Arc::clone(files)).map_err(io_error)?;
         if let Some(budget) = &self.memtables {
             ReplicaStore::share_budget(&store, Arc::clone(budget));
         }

@@ -54,9 +54,13 @@ impl Watchers {
 
     /// Ends all subscriptions, so that subscribers look at the streams again.
     pub(crate) fn end_all(&self) {
+        self.end_unless(&|_| false);
+    }
+
+    /// The same for the streams that do not `stay`.
+    pub(crate) fn end_unless(&self, stays: &dyn Fn(&StreamName) -> bool) {
         for shard in &self.shards {
-            let waiting = std::mem::take(&mut *shard.0.lock());
-            for sender in waiting.into_values() {
+            for (_, sender) in shard.0.lock().extract_if(|name, _| !stays(name)) {
                 sender.send_replace(Some(TailEvent::Gone));
             }
         }

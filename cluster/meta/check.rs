@@ -7,7 +7,8 @@ use thiserror::Error;
 use crate::hashing::HASH_VERSION;
 use crate::ids::{GroupId, NodeId, ReplicaId};
 use crate::limits::{MAX_GROUPS, MAX_REPLICATION_FACTOR};
-use crate::state::{Cluster, GroupInfo, MetaState, NEWEST_VERSION, NodeState, TOKENS_VERSION};
+use crate::split::{SPLIT_VERSION, Split, SplitStage, Splits};
+use crate::state::{Cluster, GroupInfo, MetaState, NEWEST_VERSION, NodeState, Replica, TOKENS_VERSION};
 use crate::tokens::{self, TokenInfo};
 
 /// The invariant that a state violates.
@@ -28,7 +29,7 @@ pub enum StateError {
     /// The state was written with another hash function.
     #[error("it needs hash version {0}, but this binary supports {HASH_VERSION}")]
     Hash(u32),
-    /// A slot belongs to a group that does not exist, or the groups are not numbered from 1 on.
+    /// A slot belongs to a group that does not exist, the groups are not numbered from 1 on, or a split is invalid.
     #[error("its slot table and its groups do not match")]
     Slots,
     /// Two nodes have the same UUID or peer address, or a node has an id that was never assigned.
@@ -68,6 +69,7 @@ impl MetaState {
             self.check_group(cluster, group, &mut replicas)
                 .map_err(|error| error.unwrap_or(StateError::Group(*id)))?;
         }
+        self.check_splits(cluster, &mut replicas)?;
         let is_possible = |(name, token): (&String, &TokenInfo)| tokens::is_possible(name, token);
         let may_have_tokens = cluster.version >= TOKENS_VERSION || self.tokens.is_empty();
         if !may_have_tokens || !self.tokens.iter().all(is_possible) {
@@ -107,6 +109,32 @@ impl MetaState {
             return Err(StateError::Slots);
         }
         Ok(())
+    }
+
+    fn check_splits(&self, cluster: &Cluster, replicas: &mut BTreeSet<ReplicaId>) -> Result<(), StateError> {
+        let splits = &self.splits;
+        let is_valid = |split: &Split| {
+            let Some(parent) = self.group(split.parent) else {
+                return false;
+            };
+            let is_next = split.child.0 == self.groups.len() as u64 + 1 && split.child.0 <= MAX_GROUPS;
+            let node = |replica: &Replica| replica.node;
+            match &split.stage {
+                SplitStage::Planned(reserved) => {
+                    is_next && parent.change.is_none() && reserved.iter().map(node).eq(parent.replicas.iter().map(node))
+                }
+                SplitStage::Active(_) => splits.parents.get(&split.child) == Some(&split.parent),
+                SplitStage::Aborted => is_next,
+            }
+        };
+        let is_possible = (cluster.version >= SPLIT_VERSION || *splits == Splits::default())
+            && (splits.parents.iter()).all(|(child, parent)| (1..child.0).contains(&parent.0))
+            && splits.requested.iter().all(|group| self.groups.contains_key(group))
+            && splits.current.as_ref().is_none_or(is_valid);
+        if !is_possible {
+            return Err(StateError::Slots);
+        }
+        (self.reserved()).try_for_each(|(_, replica)| self.check_replica(replica.id, replicas))
     }
 
     fn check_nodes(&self, replicas: &mut BTreeSet<ReplicaId>) -> Result<(), StateError> {

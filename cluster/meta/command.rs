@@ -95,7 +95,7 @@ pub enum MetaCommand {
 pub struct Bootstrap {
     /// A random id, not 0.
     pub cluster: ClusterId,
-    /// Number of groups, from 1 to [`MAX_GROUPS`]. Never changes.
+    /// First number of groups, from 1 to [`MAX_GROUPS`].
     pub groups: u64,
     /// Intended number of replicas per group, from 1 to [`MAX_REPLICATION_FACTOR`]. May exceed the number of nodes.
     pub replication_factor: u32,

@@ -14,14 +14,8 @@ use crate::slots::Slot;
 /// refuses the state.
 pub const HASH_VERSION: u32 = 1;
 
-const NAME_SEED: u64 = 0x5745_4952_6e61_6d65;
 const RING_SEED: u64 = 0x5745_4952_7269_6e67;
 const SCORE_SEED: u64 = 0x5745_4952_7363_6f72;
-
-/// Hash of a stream name.
-pub(crate) fn of_name(name: &str) -> u64 {
-    xxh3_64_with_seed(name.as_bytes(), NAME_SEED)
-}
 
 /// Rendezvous score of a group on a node. Never changes, and does not depend on other nodes.
 pub(crate) fn score(group: GroupId, node: NodeId) -> u64 {

@@ -5,8 +5,9 @@
 //! |---|---|
 //! | `command` | commands, outcomes and errors |
 //! | `state` | the replicated state |
+//! | `split` | splits in that state, and their commands |
 //! | `apply/` | the effect of each command |
-//! | `plan/` | planners, which decide what to do next: moves, voters, leaders |
+//! | `plan/` | planners, which decide what to do next: moves, splits, voters, leaders |
 //! | `placement/` | assigns slots to groups, and replicas to nodes |
 //! | `slots`, `hashing` | slots of stream names; the hash function, which never changes |
 //! | `tokens` | tokens of clients and operators |
@@ -34,6 +35,7 @@ pub mod limits;
 pub mod placement;
 pub mod plan;
 pub mod slots;
+mod split;
 pub mod state;
 mod tokens;
 
@@ -44,6 +46,7 @@ pub use encode::DecodeError;
 pub use hashing::HASH_VERSION;
 pub use ids::{ClusterId, GroupId, IdError, NodeId, NodeUuid, ReplicaId};
 pub use slots::{Slot, SlotTable, slot_of};
+pub use split::{ExtendedCommand, POLICIES_PATH, SPLIT_VERSION, Split, SplitCommand, SplitStage, Splits, Unsplittable};
 pub use state::{
     Cluster, EPOCH_VERSION, GroupInfo, MetaState, Move, NEWEST_VERSION, NodeInfo, NodeState, Replica, TOKENS_VERSION,
 };

@@ -1,9 +1,9 @@
 //! Fixed limits of the control plane.
 
 /// Number of slots that stream names hash to. Never changes.
-pub const SLOTS: u16 = 4096;
+pub const SLOTS: u16 = weir_protocol::slot::SLOTS;
 
-/// Most groups in a cluster, without the meta group. Each group has at least four slots.
+/// Most groups in a cluster, without the meta group.
 pub const MAX_GROUPS: u64 = 1024;
 
 /// Most replicas of a group.

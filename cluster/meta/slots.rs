@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::hashing;
 use crate::ids::GroupId;
 use crate::limits::{MAX_GROUPS, SLOTS};
 
@@ -36,8 +35,7 @@ impl fmt::Display for Slot {
 
 /// The slot of a stream name, which is given percent-decoded and without a leading slash. Never changes.
 pub fn slot_of(name: &str) -> Slot {
-    // The remainder is below SLOTS, which is a u16.
-    Slot((hashing::of_name(name) % u64::from(SLOTS)) as u16)
+    Slot(weir_protocol::slot::of_name(name))
 }
 
 /// The group of each slot. Cheap to clone.
@@ -57,6 +55,13 @@ impl SlotTable {
     /// The group of a slot.
     pub fn group(&self, slot: Slot) -> GroupId {
         self.0[usize::from(slot.0)]
+    }
+
+    /// This table, with `slots` given to `group`.
+    pub(crate) fn with(&self, slots: &[Slot], group: GroupId) -> Self {
+        let mut groups = self.0.to_vec();
+        slots.iter().for_each(|slot| groups[usize::from(slot.0)] = group);
+        Self(groups.into())
     }
 
     /// The group of each slot, in the order of the slots.

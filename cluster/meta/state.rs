@@ -34,9 +34,10 @@ pub struct MetaState {
     pub(crate) tokens: BTreeMap<String, TokenInfo>,
     pub(crate) epoch: u64,
     pub(crate) backed_up_at: u64,
+    pub(crate) splits: crate::split::Splits,
 }
 
-/// Settings that are fixed when the cluster is bootstrapped, except for the cluster version.
+/// Settings that are fixed when the cluster is bootstrapped, except for the cluster version and the slots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cluster {
     /// Id of the cluster.
@@ -282,7 +283,10 @@ impl MetaState {
     pub fn last_initial_replica(&self) -> Option<u64> {
         let cluster = self.cluster.as_ref()?;
         let factor = u64::from(cluster.replication_factor).min(cluster.first_nodes);
-        Some(cluster.first_nodes + self.groups.len() as u64 * factor)
+        let groups = weir_mutant::instead(weir_mutant::Mutant::FoundChild, self.first_groups(), || {
+            self.groups.len() as u64
+        });
+        Some(cluster.first_nodes + groups * factor)
     }
 
     /// The tokens of clients and operators, by name.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::watch as signal;
-use weir_meta::{MetaCommand, MetaState, NewNode, NodeId, Zone};
+use weir_meta::{ExtendedCommand, MetaCommand, MetaState, NewNode, NodeId, Zone};
 
 use super::data_directory::DataDirectory;
 use super::options::{NodeOptions, OpenError};
@@ -12,7 +12,11 @@ use crate::limits::LEADER_PAUSE;
 use crate::replicas::StorageKind;
 
 /// What this node says about itself when it bootstraps or joins a cluster.
-pub(super) fn introduce(options: &NodeOptions, identity: &Identity) -> Result<Introduced, OpenError> {
+pub(super) fn introduce(
+    options: &NodeOptions,
+    chooses_groups: bool,
+    identity: &Identity,
+) -> Result<Introduced, OpenError> {
     let address = |text: &str| {
         let parsed = text.parse::<weir_meta::Address>();
         parsed.map_err(|error| OpenError::Address(text.to_owned(), error))
@@ -36,6 +40,7 @@ pub(super) fn introduce(options: &NodeOptions, identity: &Identity) -> Result<In
         } else {
             1
         },
+        chooses_groups: chooses_groups && options.storage == StorageKind::Redb,
         replication_factor: options.replication_factor,
         newest_version: options.versions.newest,
     })
@@ -53,8 +58,10 @@ pub(super) async fn bootstrap_cluster(
         return Ok(());
     }
     let failed = |error: String| OpenError::Replica(format!("the cluster cannot be bootstrapped: {error}"));
-    let mut command = MetaCommand::decode(&member.bootstrap).map_err(|error| failed(error.to_string()))?;
-    if let MetaCommand::Bootstrap(bootstrap) = &mut command {
+    let mut command = ExtendedCommand::decode(&member.bootstrap).map_err(|error| failed(error.to_string()))?;
+    if let ExtendedCommand::Basic(MetaCommand::Bootstrap(bootstrap)) | ExtendedCommand::BootstrapAutomatic(bootstrap) =
+        &mut command
+    {
         // It may be elsewhere since it was to bootstrap the cluster, and one that was restored has been nowhere yet.
         let known = bootstrap.nodes.iter_mut().find(|node| node.uuid == own.uuid);
         known.into_iter().for_each(|known| known.clone_from(own));
@@ -72,7 +79,7 @@ pub(super) async fn complete_restored(data_dir: &mut DataDirectory, commands: &A
     }
     let failed = |error: String| OpenError::Replica(format!("the restored cluster cannot be completed: {error}"));
     for command in &data_dir.identity.restored {
-        let command = MetaCommand::decode(command).map_err(|error| failed(error.to_string()))?;
+        let command = ExtendedCommand::decode(command).map_err(|error| failed(error.to_string()))?;
         insist(commands, &command)
             .await
             .map_err(|error| failed(error.to_string()))?;
@@ -84,9 +91,9 @@ pub(super) async fn complete_restored(data_dir: &mut DataDirectory, commands: &A
 }
 
 /// Repeats a command until a leader has run it.
-async fn insist(commands: &Arc<Commands>, command: &MetaCommand) -> Result<(), CommandError> {
+async fn insist(commands: &Arc<Commands>, command: &ExtendedCommand) -> Result<(), CommandError> {
     loop {
-        match commands.run(command).await {
+        match commands.run_extended(command).await {
             Err(CommandError::NoLeader) => tokio::time::sleep(LEADER_PAUSE).await,
             result => return result.map(drop),
         }

@@ -61,6 +61,7 @@ pub(super) struct MemberParts {
     pub(super) manager: Arc<ReplicaManager>,
     pub(super) repairs: Arc<Repairs>,
     pub(super) tier: Arc<Tier>,
+    pub(super) splitter: Arc<crate::split::Splitter>,
     pub(super) streams: Arc<ClusterStreams>,
     /// Held while a damaged node's request to return is decided.
     pub(super) rejoining: tokio::sync::Mutex<()>,
@@ -221,6 +222,13 @@ impl Dispatcher {
                 (None, _) => (Status::Unavailable, NOTHING),
                 (_, Err(_)) => (Status::Malformed, NOTHING),
             },
+            Method::Split => match (self.member.get(), pb::SplitRequest::decode(frame.body)) {
+                (Some(parts), Ok(request)) => {
+                    (Status::Done, parts.splitter.serve(request).await.encode_to_vec().into())
+                }
+                (None, _) => (Status::Unavailable, NOTHING),
+                (_, Err(_)) => (Status::Malformed, NOTHING),
+            },
             Method::Copy => self.group_request(method, frame, permit).await,
             Method::Snapshot if frame.group != 0 => self.group_request(method, frame, permit).await,
             Method::Vote | Method::PreVote | Method::CurrentVote | Method::TransferLeader | Method::Snapshot => {
@@ -252,6 +260,7 @@ impl Dispatcher {
             | Method::LocalBoundary
             | Method::Policies
             | Method::Usage
+            | Method::Ownership
             | Method::ListLevel
             | Method::ForkNames
             | Method::Subscription => self.bounded_request(method, frame, permit).await,

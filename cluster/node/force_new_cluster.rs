@@ -125,7 +125,7 @@ pub(super) async fn take_over(
     machine: &MetaGroupState,
     node: NodeId,
     own: &NewNode,
-    version: u32,
+    stores: &crate::replicas::StoreOptions,
 ) -> Result<(), OpenError> {
     let run = async |command: MetaCommand| {
         let done = commands.run(&command).await;
@@ -134,8 +134,14 @@ pub(super) async fn take_over(
     // The state may have this node as lost.
     run(MetaCommand::RegisterNode(own.clone())).await?;
     // The epoch and the lineage of tier objects need recent versions, and no node is left that has to agree.
-    run(MetaCommand::Upgrade { to: version }).await?;
+    run(MetaCommand::Upgrade {
+        to: stores.versions.newest,
+    })
+    .await?;
     run(crate::streams::new_epoch()).await?;
+    let state = Arc::clone(&machine.states().borrow());
+    let kept = crate::split::keep_built_child(commands, &state, stores, node).await;
+    kept.map_err(|error| OpenError::Replica(format!("forcing a new cluster failed: {error}")))?;
     // After a crash, the node serves clients from its stored state, which must have the new epoch.
     let stored = commands.replica().checkpoint(true).await;
     stored.map_err(|error| OpenError::Replica(error.to_string()))?;

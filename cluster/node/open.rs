@@ -35,6 +35,7 @@ use crate::repair::{NodeFiles, RepairOptions, Repairs};
 use crate::replicas::{
     GROUPS_DIR, HostError, ReplicaManager, Router, StorageKind, StoreOptions, addresses, routing_table,
 };
+use crate::split::{BuildError, Splitter};
 use crate::streams::ClusterStreams;
 use crate::subscription::Service;
 use crate::tier::{Tier, TierOptions};
@@ -119,6 +120,7 @@ struct Opening {
     threads: Threads,
     peer_address: String,
     upgrade_after: Duration,
+    splits: crate::SplitOptions,
     /// Whether the node was a member before this start.
     comes_back: bool,
     forces_new_cluster: bool,
@@ -142,6 +144,7 @@ struct Services {
     streams: Arc<ClusterStreams>,
     survey: Arc<Survey>,
     repairs: Arc<Repairs>,
+    splitter: Arc<Splitter>,
 }
 
 impl Opening {
@@ -152,6 +155,7 @@ impl Opening {
             memory,
             tier,
             restore,
+            splits,
         } = setup;
         if options.storage != StorageKind::Redb && !(options.nodes.is_empty() && options.join.is_empty()) {
             return Err(OpenError::NotReplicated);
@@ -161,7 +165,7 @@ impl Opening {
             stay_on_this_thread();
         }
         let mut data_dir = DataDirectory::open(&options)?;
-        let introduced = introduce(&options, &data_dir.identity)?;
+        let introduced = introduce(&options, splits.chooses_groups, &data_dir.identity)?;
         let order = force_new_cluster::order(&data_dir, is_ordered_to_force)?;
         let forces_new_cluster = order == force_new_cluster::Order::Due;
         let comes_back = data_dir.identity.member.is_some();
@@ -203,6 +207,7 @@ impl Opening {
             threads,
             peer_address: options.peer_address,
             upgrade_after: options.upgrade_after,
+            splits,
             comes_back,
             forces_new_cluster,
             has_ignored_order: order == force_new_cluster::Order::Ignored,
@@ -258,8 +263,14 @@ impl Opening {
         }
         let meta = Meta::open(&self.stores, &data_dir.dir, member, machine, &journal, &peers.peers).await?;
         if self.forces_new_cluster {
-            let (own, version) = (&self.introduced.node, self.stores.versions.newest);
-            force_new_cluster::take_over(&meta.commands, &meta.machine, member.node, own, version).await?;
+            force_new_cluster::take_over(
+                &meta.commands,
+                &meta.machine,
+                member.node,
+                &self.introduced.node,
+                &self.stores,
+            )
+            .await?;
         }
         self.known
             .versions
@@ -319,6 +330,14 @@ impl Opening {
         if self.has_ignored_order {
             force_new_cluster::suspend_tier(&self.data_dir, &tier);
         }
+        let splitter = Splitter::new(
+            Arc::clone(&manager),
+            Arc::clone(&meta.commands),
+            meta.machine.states(),
+            Arc::clone(&tier),
+            self.splits,
+        );
+        let splitter = Arc::new(splitter);
         // From here on, other nodes can reach this node's replicas.
         self.endpoint.let_in(MemberParts {
             cluster: member.cluster.to_string(),
@@ -329,6 +348,7 @@ impl Opening {
             manager: Arc::clone(&manager),
             streams: Arc::clone(&streams),
             tier,
+            splitter: Arc::clone(&splitter),
             rejoining: tokio::sync::Mutex::default(),
         });
         Services {
@@ -336,6 +356,7 @@ impl Opening {
             streams,
             survey,
             repairs,
+            splitter,
         }
     }
 
@@ -368,11 +389,16 @@ impl Opening {
         // Sets the clocks before anything depends on them.
         services.survey.round(in_use(&state)).await;
         let followed = if self.forces_new_cluster {
-            manager.follow_as_only_node(&state).await
+            Box::pin(services.splitter.open_forced(&state)).await
         } else {
-            manager.follow(&state).await
+            manager.follow(&state).await.map_err(BuildError::Host)
         };
-        followed.map_err(|error| Failure::new(error.to_string(), matches!(error, HostError::LogLost { .. })))?;
+        followed.map_err(|error| {
+            Failure::new(
+                error.to_string(),
+                matches!(error, BuildError::Host(HostError::LogLost { .. })),
+            )
+        })?;
         if self.forces_new_cluster {
             force_new_cluster::leave_objects(manager, &state).await?;
             force_new_cluster::note_end(&self.data_dir)?;
@@ -428,6 +454,7 @@ impl Opening {
             routing: manager.context().routing.clone(),
             survey: services.survey,
             repairs: services.repairs,
+            splitter: services.splitter,
             streams: Arc::clone(&streams),
             subscriptions: Arc::clone(&subscriptions),
             upgrade_after: self.upgrade_after,

@@ -70,6 +70,7 @@ impl NodeOptions {
             memory,
             tier: None,
             restore: None,
+            splits: crate::SplitOptions::default(),
         }
     }
 }
@@ -80,6 +81,7 @@ pub struct NodeSetup {
     pub(super) memory: MemoryBudget,
     pub(super) tier: Option<TierOptions>,
     pub(super) restore: Option<RestoreHook>,
+    pub(super) splits: crate::SplitOptions,
 }
 
 /// Fills the data directory for the node with this UUID. It blocks.
@@ -90,6 +92,12 @@ impl NodeSetup {
     #[must_use]
     pub fn with_tier(self, tier: Option<TierOptions>) -> Self {
         Self { tier, ..self }
+    }
+
+    /// Replaces the default [`crate::SplitOptions`].
+    #[must_use]
+    pub fn with_splits(self, splits: crate::SplitOptions) -> Self {
+        Self { splits, ..self }
     }
 
     /// Runs `restore` where the node would create an empty cluster. It must call [`crate::Restore::run`] with the UUID that it

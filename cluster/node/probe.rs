@@ -1,6 +1,6 @@
 //! Inspection of a node by simulations. It changes nothing, and production code does not call it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,7 +11,10 @@ use weir_consensus::raft::{ApplyResult, Position, Replica, ReplicaView, Replicat
 use weir_journal::{Leader, LogId};
 use weir_proto::entry as pb;
 use weir_protocol::Timestamp;
-use weir_storage::{Op, Outcome, ProducerTable, RedbOptions, RedbStorage, StoreFiles, subscriptions, tier};
+use weir_storage::split::{self, Phase};
+use weir_storage::{
+    ChildProgress, ChildStore, Op, Outcome, ProducerTable, RedbOptions, RedbStorage, StoreFiles, subscriptions, tier,
+};
 use weir_subscription::{Note, Subscription};
 
 use crate::codec::op_from_pb;
@@ -102,6 +105,18 @@ impl Probe {
     #[must_use]
     pub fn slots(&self) -> Vec<u64> {
         crate::replicas::routing_table(&self.meta_machine.states().borrow()).slots
+    }
+
+    /// The meta group's state on this node.
+    #[must_use]
+    pub fn meta_state(&self) -> Arc<weir_meta::MetaState> {
+        Arc::clone(&self.meta_machine.states().borrow())
+    }
+
+    /// The phase of the split that a replica on this node is in.
+    #[must_use]
+    pub fn split_phase(&self, group: u64) -> Option<Phase> {
+        split::ownership(&*self.manager.group(group)?.local()?.machine.store()).phase()
     }
 
     /// The cluster version according to this node, followed by the version of the rules of each replica that it hosts.
@@ -251,9 +266,53 @@ impl Replay {
         let machine = Arc::new(StreamsState::open(Arc::new(store), kind, Arc::default())?);
         Ok(Self {
             machine: Arc::clone(&machine) as Arc<dyn ReplicatedState>,
+            position: machine.position()?,
             streams: Some(machine),
-            position: Position::default(),
         })
+    }
+
+    /// The id of the split whose fence is in force, and its child.
+    #[must_use]
+    pub fn fenced(&self) -> Option<(u64, u64)> {
+        let ownership = split::ownership(&*self.streams.as_ref()?.store());
+        let split = ownership
+            .split
+            .as_ref()
+            .filter(|split| split.phase() == Phase::Fenced)?;
+        Some((ownership.last_split, split.child))
+    }
+
+    /// Builds the child of a fenced group at `path`, for [`Self::streams`]. `members` has its nodes by replica id.
+    ///
+    /// # Errors
+    /// When a store fails, or the group is not fenced.
+    pub fn build_child(
+        &self,
+        files: Arc<dyn StoreFiles>,
+        path: PathBuf,
+        members: &BTreeMap<u64, u64>,
+    ) -> io::Result<()> {
+        let store = self.streams.as_ref().ok_or(io::ErrorKind::Unsupported)?.store();
+        let (ownership, parent) = (
+            split::ownership(&*store),
+            store.replica().ok_or(io::ErrorKind::Unsupported)?,
+        );
+        let fenced_at = ownership.split.as_ref().map_or(0, |split| split.fenced_at);
+        let options = RedbOptions {
+            path,
+            cache_bytes: 0,
+            waits_for_space: false,
+        };
+        let mut child = ChildStore::begin(&options, files, ownership.last_split).map_err(io::Error::other)?;
+        loop {
+            match parent.build_child(&mut child).map_err(io::Error::other)? {
+                ChildProgress::Copying => {}
+                ChildProgress::Complete(_) => break,
+                _ => return Err(io::Error::other("the group is not fenced")),
+            }
+        }
+        let position = crate::replicas::first_position(members, fenced_at);
+        child.finish(position.encode_to_vec().into()).map_err(io::Error::other)
     }
 
     /// Applies the next entry of the log. Returns the proposals of a group of streams, with their outcomes.

@@ -156,7 +156,7 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
     let known = NodeState::of(&options);
     let versions = Arc::clone(&known.versions);
     let client = Client {
-        successor: introduce(&options, &data_dir.identity)?.node,
+        successor: introduce(&options, false, &data_dir.identity)?.node,
         peers: Peers::new(
             intent.cluster.to_string(),
             0,

@@ -52,6 +52,7 @@ pub(super) struct Tasks {
     pub(super) routing: Routing,
     pub(super) survey: Arc<Survey>,
     pub(super) repairs: Arc<Repairs>,
+    pub(super) splitter: Arc<crate::split::Splitter>,
     pub(super) streams: Arc<ClusterStreams>,
     pub(super) subscriptions: Arc<Service>,
     pub(super) upgrade_after: Duration,
@@ -75,6 +76,8 @@ impl Tasks {
             peers: Arc::clone(&self.peers),
             survey: Arc::clone(&self.survey),
             fitness: Arc::clone(&self.known.fitness),
+            versions: Arc::clone(&self.known.versions),
+            splits: self.splitter.options,
         };
         let upgrader = Arc::new(Upgrader {
             commands: Arc::clone(&self.commands),
@@ -103,7 +106,7 @@ impl Tasks {
         // The first opens and closes replicas, and the second ends the process when storage fails.
         supervisor.spawn_critical("placement", follower.run());
         supervisor.spawn_critical("storage-watch", failures);
-        supervisor.spawn("reconcile", reconciler, reconcile);
+        supervisor.spawn("reconcile", reconciler.clone(), reconcile);
         supervisor.spawn("upgrade", Arc::clone(&upgrader), Upgrader::run);
         supervisor.spawn("announce", announcer, Announcer::run);
         supervisor.spawn("fitness", fitness, |(fitness, time, manager, meta, survey)| {
@@ -124,15 +127,15 @@ impl Tasks {
             manager: Arc::downgrade(&self.manager),
         };
         tier::spawn(&self.repairs.tier, router, &self.manager, cluster, supervisor);
+        self.splitter.spawn(router, supervisor);
         fork::spawn(&self.streams.forks, supervisor);
         subscription::spawn(&self.subscriptions, supervisor);
         retention::spawn_sweeps(&self.streams, supervisor);
         supervisor.spawn("policies", Arc::clone(&self.streams), retention::follow_policies);
         let admin = Admin::new(
-            self.commands,
-            self.machine,
+            reconciler,
+            self.splitter,
             self.manager,
-            self.peers,
             upgrader,
             self.subscriptions,
             self.repairs,
@@ -156,16 +159,25 @@ pub(super) struct Follower {
 
 impl Follower {
     pub(super) async fn run(mut self) {
-        while self.states.changed().await.is_ok() {
+        loop {
+            tokio::select! {
+                biased;
+                changed = self.states.changed() => if changed.is_err() { return },
+                () = self.manager.build_ended() => {}
+            }
             let state = Arc::clone(&self.states.borrow_and_update());
             self.versions.note_running(state.cluster_version());
             self.addresses.update(addresses(&state));
-            self.routing.replace(routing_table(&state));
+            // Requests for a new group wait until its replica here is open. It may be the only one.
+            if state.groups().len() == self.routing.now().groups.len() {
+                self.routing.replace(routing_table(&state));
+            }
             if let Err(error) = self.manager.follow(&state).await {
                 tracing::error!(%error, "a replica cannot be hosted");
                 self.failed.send_replace(Some(error.to_string()));
                 return;
             }
+            self.routing.replace(routing_table(&state));
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Erases what was dropped from one store, from the journal, or from one group's objects.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,6 +103,32 @@ impl Repairs {
             }
             let at_rate = Duration::from_micros(bytes * 1_000_000 / BYTES_PER_SECOND);
             sleep(began.elapsed().max(at_rate).max(MIN_PAUSE)).await;
+        }
+    }
+
+    /// Copies the stores that still have the cache from before a split. Only a new file can get a smaller one.
+    pub(super) async fn fit_caches(&self) {
+        let state = self.state();
+        for id in BTreeSet::from_iter(state.splits().parents.values()) {
+            let Some(group) = self.manager.group(id.0) else {
+                continue;
+            };
+            let share = self.manager.cache_share(&state, id.0);
+            let is_due = |store: &dyn weir_storage::replica::ReplicaStore| {
+                store.limit_cache(share);
+                store.cache_bytes() > share + share / 2 && store.ownership().split.is_none()
+            };
+            if group
+                .local()
+                .is_some_and(|local| local.machine.with_replica_store(is_due))
+            {
+                // No store has dropped this much, so it is copied even if no stream has left.
+                let mut never = Dropped::default();
+                never.streams = u64::MAX;
+                if let Err(error) = self.erase_store(&group, never).await {
+                    tracing::debug!(group = id.0, %error, "a store keeps its cache from before a split for now");
+                }
+            }
         }
     }
 

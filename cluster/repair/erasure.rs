@@ -26,6 +26,12 @@ use crate::disk::META_DIR;
 use crate::fork::await_releases;
 use crate::group::Group;
 
+/// How often a node looks for stores whose cache is too large since a split.
+const FIT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long an erasure waits for a split to end.
+const SPLIT_PATIENCE: Duration = Duration::from_secs(60);
+
 /// Beside the meta state. Without it, a node only erases sooner.
 const FILE: &str = "erased.json";
 
@@ -131,6 +137,7 @@ impl Repairs {
 
     pub(super) async fn run_erasures(&self) {
         let (mut stamps, mut checked_at, mut pause) = (None, Instant::now(), Duration::ZERO);
+        let mut fitted_at = Instant::now();
         loop {
             let requested = self
                 .erasures
@@ -143,6 +150,11 @@ impl Repairs {
             let has_version =
                 || RulesVersion::new(self.state().cluster_version()).is_ok_and(RulesVersion::has_bucket_state);
             if requested.is_none() && !(is_time && has_version()) {
+                if fitted_at.elapsed() >= FIT_INTERVAL {
+                    let began = Instant::now();
+                    self.fit_caches().await;
+                    fitted_at = Instant::now() + began.elapsed();
+                }
                 let _ = timeout(POLL_INTERVAL, self.erasures.requested.notified()).await;
                 continue;
             }
@@ -176,6 +188,12 @@ impl Repairs {
     async fn erase_older(&self, stamps: &mut Stamps, age: Duration) -> pb::EraseReply {
         let (mut reply, now) = (pb::EraseReply::default(), self.wall_ms());
         if is_older(stamps.journal_at, now, age) {
+            if !self.await_builds().await {
+                reply
+                    .errors
+                    .push("a split is copying a store: `weir cluster split --cancel` ends it".to_owned());
+                return reply;
+            }
             await_releases(self.manager.groups()).await;
         }
         let mut due = self.led_buckets().await;
@@ -221,6 +239,22 @@ impl Repairs {
             }
         }
         reply
+    }
+
+    /// Waits until this node has no unopened store of a split's child, which no erasure would cover. One that is begun later
+    /// has nothing that was dropped before. Returns `false` if that takes too long.
+    async fn await_builds(&self) -> bool {
+        let (began, first) = (
+            Instant::now(),
+            self.state().splits().current.as_ref().map(|split| split.id),
+        );
+        while first.is_some() && self.state().splits().current.as_ref().map(|split| split.id) == first {
+            if began.elapsed() >= SPLIT_PATIENCE {
+                return false;
+            }
+            sleep(POLL_INTERVAL / 10).await;
+        }
+        true
     }
 
     async fn erase_logs(&self, groups: &[(Arc<Group>, u64)]) -> Result<(), String> {

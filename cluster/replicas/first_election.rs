@@ -1,4 +1,4 @@
-//! The first election of a group that was created with the cluster.
+//! The first election of a group that was created with the cluster, or by a split.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,20 +12,34 @@ use super::calls::group_status;
 /// Pause before the other members are called again.
 const PAUSE: Duration = Duration::from_millis(200);
 
+/// The same for a split's child, whose clients wait.
+const URGENT_PAUSE: Duration = Duration::from_millis(10);
+
 /// Starts the first election of a new group as soon as a second member responds. Without it, the group would have no leader
 /// until the election timeout, and then a random one. Groups take turns, which spreads the first leaders over the nodes.
-/// `initial_members` has the members' nodes by replica id.
-pub(super) fn first_election(replica: &Arc<Replica>, initial_members: BTreeMap<u64, u64>, peers: Arc<Peers>) {
+/// `initial_members` has the members' nodes by replica id. If it `is_urgent`, the others step in one after the other.
+pub(super) fn first_election(
+    replica: &Arc<Replica>,
+    initial_members: BTreeMap<u64, u64>,
+    is_urgent: bool,
+    peers: Arc<Peers>,
+) {
+    let steps = if is_urgent { initial_members.len() as u32 } else { 1 };
+    let is_own = |step: &u32| turn(replica.group() + u64::from(*step), &initial_members) == Some(replica.id());
     // A single member leads already.
-    if initial_members.len() == 1 || turn(replica.group(), &initial_members) != Some(replica.id()) {
+    let Some(step) = (0..steps).find(is_own).filter(|_| initial_members.len() > 1) else {
         return;
-    }
-    let replica = Arc::downgrade(replica);
+    };
+    let (replica, began) = (Arc::downgrade(replica), tokio::time::Instant::now());
     tokio::spawn(async move {
+        if step > 0 {
+            tokio::time::sleep(PAUSE * step).await;
+        }
         while let Some(held) = replica.upgrade() {
             let (group, own) = (held.group(), held.id());
             drop(held);
             let others = initial_members.iter().filter(|(id, _)| **id != own);
+            let others = others.filter(|(_, node)| !is_urgent || !peers.reachability().is_silent(**node));
             let asked = others.map(|(id, node)| group_status(&peers, group, *id, *node));
             let mut others = futures_util::future::join_all(asked)
                 .await
@@ -46,7 +60,8 @@ pub(super) fn first_election(replica: &Arc<Replica>, initial_members: BTreeMap<u
                 return;
             }
             drop(replica);
-            tokio::time::sleep(PAUSE).await;
+            let is_recent = is_urgent && began.elapsed() < PAUSE * 5;
+            tokio::time::sleep(if is_recent { URGENT_PAUSE } else { PAUSE }).await;
         }
     });
 }

@@ -121,6 +121,24 @@ pub(crate) struct ReplicaManager {
     is_ended: tokio::sync::Mutex<bool>,
     /// Whether each replica becomes the only member of its group when it is opened.
     leaves_others: AtomicBool,
+    builds: Arc<Builds>,
+}
+
+/// The replicas whose first stores are being built.
+#[derive(Default)]
+struct Builds {
+    replicas: parking_lot::Mutex<BTreeSet<u64>>,
+    ended: tokio::sync::Notify,
+}
+
+/// Keeps a replica from being opened while its store is being built.
+pub(crate) struct Building(Arc<Builds>, u64);
+
+impl Drop for Building {
+    fn drop(&mut self) {
+        self.0.replicas.lock().remove(&self.1);
+        self.0.ended.notify_one();
+    }
 }
 
 /// The routing table for a state of the meta group.
@@ -154,6 +172,7 @@ impl ReplicaManager {
             groups: RwLock::default(),
             is_ended: tokio::sync::Mutex::default(),
             leaves_others: AtomicBool::new(false),
+            builds: Arc::default(),
         }
     }
 
@@ -195,12 +214,28 @@ impl ReplicaManager {
                     .offline()
                     .filter(|offline| own.is_some_and(|own| own.id.0 == offline.replica)),
             );
+            let own = own.filter(|own| !self.builds.replicas.lock().contains(&own.id.0));
             if let Some(own) = own.filter(|_| group.local().is_none() && group.offline().is_none()) {
                 self.host_or_await_rebuild(&group, own.id.0, state).await?;
             }
         }
         self.sweep(state).await;
         Ok(())
+    }
+
+    /// `None` if the replica has been opened, now or by an earlier process.
+    pub(crate) async fn begin_build(&self, group: u64, replica: u64) -> Option<Building> {
+        let _lock = self.lock().await?;
+        let store = store_file(&self.replica_dir(group, replica));
+        self.options.files.exists(&store).is_ok_and(|exists| !exists).then(|| {
+            self.builds.replicas.lock().insert(replica);
+            Building(Arc::clone(&self.builds), replica)
+        })
+    }
+
+    /// Waits until a build has ended. Its replica may be opened then.
+    pub(crate) async fn build_ended(&self) {
+        self.builds.ended.notified().await;
     }
 
     /// Like [`Self::follow`], for a forced new cluster: each replica becomes the only member of its group.
@@ -262,9 +297,14 @@ impl ReplicaManager {
         Ok(())
     }
 
+    /// A group's part of the cache follows its slots, so that a parent and its child add up to what the parent had.
+    pub(crate) fn cache_share(&self, state: &MetaState, group: u64) -> usize {
+        self.options.cache_bytes / usize::from(weir_meta::limits::SLOTS) * state.slots_of(GroupId(group)).len()
+    }
+
     async fn host(&self, group: &Arc<Group>, replica: u64, state: &MetaState) -> Result<(), HostError> {
         let dir = self.replica_dir(group.id(), replica);
-        let share = self.options.cache_bytes / state.groups().len().max(1);
+        let share = self.cache_share(state, group.id());
         let (options, path) = (self.options.clone(), dir.clone());
         let watchers = Arc::clone(group.watchers());
         // Opening a store after a crash may take long. It must not occupy a thread of the pool that serves reads.
@@ -315,7 +355,16 @@ impl ReplicaManager {
         tracing::info!(group = group.id(), replica = replica.id(), "hosting a replica");
         group.set_local(Some(Arc::new(LocalReplica::new(Arc::clone(&replica), machine))));
         if let Some(initial_members) = initial_members {
-            first_election(&replica, initial_members, Arc::clone(&self.context.peers));
+            first_election(&replica, initial_members, false, Arc::clone(&self.context.peers));
+        } else if let Some(split) = state
+            .splits()
+            .current
+            .as_ref()
+            .filter(|split| split.child.0 == group.id())
+        {
+            let replicas = state.group(split.child).into_iter().flat_map(|info| &info.replicas);
+            let members = replicas.map(|replica| (replica.id.0, replica.node.0)).collect();
+            first_election(&replica, members, true, Arc::clone(&self.context.peers));
         }
         Ok(())
     }
@@ -372,6 +421,7 @@ impl ReplicaManager {
                 let replicas = info.replicas.iter().copied().chain(info.incoming());
                 replicas.map(|replica| (id.0, replica.id.0))
             })
+            .chain(state.reserved().map(|(group, replica)| (group.0, replica.id.0)))
             .collect();
         for name in names {
             let ids = name.split_once('-');
@@ -437,6 +487,7 @@ fn open_machine(
                 waits_for_space: has_threads(),
             };
             let files = Arc::clone(&options.files);
+            super::child::adopt(dir, &*files).map_err(|error| store_error(error.into()))?;
             let store = RedbStorage::open_in(&redb, Arc::clone(&files)).map_err(store_error)?;
             (Arc::new(store), StoreKind::Redb(redb, files))
         }

@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `manager` | opens and removes this node's replicas, as the meta group's state says |
+//! | `child` | the files of a replica that a split has built |
 //! | `first_election` | the first election of a group that was bootstrapped with the cluster |
 //! | `router` | finds the group of a stream |
 //! | `write` | proposes a client's write with its precondition, and unpacks the outcome |
@@ -11,13 +12,15 @@
 //! A replica's files are deleted only if the state is new enough to know the replica's id, and has no such replica.
 
 pub(crate) mod calls;
+mod child;
 mod first_election;
 mod manager;
 mod router;
 pub(crate) mod write;
 
+pub(crate) use child::{building_file, built_file, first_position};
 pub use manager::StorageKind;
 pub(crate) use manager::{
     GROUPS_DIR, HostError, ReplicaManager, StoreOptions, addresses, replica_dir, routing_table, store_file,
 };
-pub(crate) use router::{NO_GROUP, Router};
+pub(crate) use router::{NO_GROUP, Patience, Router};

@@ -1,13 +1,18 @@
-//! Finds the group of a stream.
+//! Finds the group of a stream, and finds it again when a split has taken the stream's slot.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use weir_protocol::{Fault, StreamName};
+use futures_util::future::try_join_all;
+use tokio::time::Instant;
+use weir_protocol::{AsFault, Consistency, Fault, StreamName, slot};
+use weir_storage::split::WRONG_GROUP;
+use weir_storage::{ExtendedOp, Outcome};
 
 use super::ReplicaManager;
 use crate::background::{Duty, Supervisor};
 use crate::group::{Group, NodeContext, Routing};
+use crate::limits::{REROUTE_PAUSE, REROUTE_TIMEOUT};
 
 /// Finds groups by the routing table.
 pub(crate) struct Router {
@@ -18,12 +23,20 @@ pub(crate) struct Router {
 /// This node has not received the cluster's state yet.
 pub(crate) const NO_GROUP: Fault = Fault::Unavailable("this node has not received the cluster's state yet");
 
+/// When a request that a split holds up is given up. It is set at the first refusal.
+#[derive(Default)]
+pub(crate) struct Patience(Option<Instant>);
+
+fn is_wrong_group<T, E: AsFault>(result: &Result<T, E>) -> bool {
+    (result.as_ref().err()).is_some_and(|error| error.as_fault() == Some(&WRONG_GROUP))
+}
+
 impl Router {
     pub(crate) fn new(routing: Routing, manager: Arc<ReplicaManager>) -> Self {
         Self { routing, manager }
     }
 
-    /// All groups that this node knows.
+    /// All groups that this node knows. A request that must cover every slot uses [`Self::on_all`].
     pub(crate) fn groups(&self) -> Vec<Arc<Group>> {
         self.manager.groups()
     }
@@ -39,20 +52,117 @@ impl Router {
         supervisor.spawn_for_leaders(duty, move || manager.groups(), round);
     }
 
-    /// The group of a stream.
+    /// The group of a stream, as far as this node knows.
     pub(crate) fn group(&self, name: &StreamName) -> Result<Arc<Group>, Fault> {
-        let group = self.routing.now().group_of(name);
-        group.and_then(|group| self.manager.group(group)).ok_or(NO_GROUP)
+        self.owner(slot::of_name(name.as_str()))
     }
 
-    /// The group that has a subscription, or whatever else is named by a control path.
+    /// The same for a subscription, or whatever else is named by a control path.
     pub(crate) fn control_group(&self, path: &str) -> Result<Arc<Group>, Fault> {
-        let group = self.routing.now().control_group(path);
-        group.and_then(|group| self.manager.group(group)).ok_or(NO_GROUP)
+        self.owner(slot::of_control_path(path))
+    }
+
+    fn owner(&self, slot: u16) -> Result<Arc<Group>, Fault> {
+        self.routing.owner(slot).ok_or(NO_GROUP)
+    }
+
+    /// Runs `attempt` on the group of a stream: see [`Self::on_slot`].
+    pub(crate) fn on<T, E: AsFault, F: Future<Output = Result<T, E>>>(
+        &self,
+        name: &StreamName,
+        attempt: impl Fn(Arc<Group>) -> F,
+    ) -> impl Future<Output = Result<T, E>> {
+        self.on_slot(slot::of_name(name.as_str()), attempt)
+    }
+
+    /// Proposes a command to the group of a stream.
+    pub(crate) async fn propose(&self, name: &StreamName, op: ExtendedOp) -> Result<Outcome, Fault> {
+        self.propose_to(slot::of_name(name.as_str()), op).await
+    }
+
+    /// The same for any slot.
+    pub(crate) async fn propose_to(&self, slot: u16, op: ExtendedOp) -> Result<Outcome, Fault> {
+        let op = &op;
+        self.on_slot(slot, |group| async move { group.propose(op.clone()).await })
+            .await
+    }
+
+    /// Runs `attempt` on the slot's group, and again on its next owner if it is refused with [`WRONG_GROUP`]. A write gets that
+    /// refusal from the group's log, so it was not applied there, and never will be.
+    pub(crate) async fn on_slot<T, E: AsFault, F: Future<Output = Result<T, E>>>(
+        &self,
+        slot: u16,
+        attempt: impl Fn(Arc<Group>) -> F,
+    ) -> Result<T, E> {
+        let mut patience = Patience::default();
+        loop {
+            let group = self.owner(slot)?;
+            let id = group.id();
+            let result = attempt(group).await;
+            if !is_wrong_group(&result) {
+                return result;
+            }
+            drop(result);
+            Box::pin(self.await_owner(slot, id, &mut patience)).await?;
+        }
+    }
+
+    /// Waits for a new routing table, or for a moment: an aborted split gives its slots back without one.
+    pub(crate) async fn await_table(&self, patience: &mut Patience) -> Result<(), Fault> {
+        if Instant::now() >= *patience.0.get_or_insert_with(|| Instant::now() + REROUTE_TIMEOUT) {
+            return Err(WRONG_GROUP);
+        }
+        let _ = tokio::time::timeout(REROUTE_PAUSE, self.routing.changed()).await;
+        Ok(())
+    }
+
+    /// Waits until another attempt for a slot may succeed, after this group has refused one.
+    async fn await_owner(&self, slot: u16, refusing: u64, patience: &mut Patience) -> Result<(), Fault> {
+        while self.owner(slot)?.id() == refusing {
+            self.await_table(patience).await?;
+            // A write that is certain to be refused would only fill the log.
+            if !self.owner(slot)?.has_lost(slot) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs `attempt` on all groups, and again until they turn out to have had every slot between them.
+    pub(crate) async fn on_all<T, E: AsFault, F: Future<Output = Result<T, E>>>(
+        &self,
+        consistency: Consistency,
+        attempt: impl Fn(Vec<Arc<Group>>) -> F,
+    ) -> Result<T, E> {
+        let mut patience = Patience::default();
+        loop {
+            let table = self.routing.now();
+            let groups: Option<Vec<_>> = table.groups.keys().map(|id| self.manager.group(*id)).collect();
+            let groups = groups.filter(|groups| !groups.is_empty()).ok_or(NO_GROUP)?;
+            let result = match attempt(groups.clone()).await {
+                Ok(value) => (confirm(&groups, table.version, consistency).await)
+                    .map_or_else(|fault| Err(fault.into()), |()| Ok(value)),
+                failed => failed,
+            };
+            if !is_wrong_group(&result) {
+                return result;
+            }
+            drop(result);
+            self.await_table(&mut patience).await?;
+        }
     }
 
     /// What all groups of this node use.
     pub(crate) fn context(&self) -> &NodeContext {
         self.manager.context()
     }
+}
+
+async fn confirm(groups: &[Arc<Group>], table_version: u64, consistency: Consistency) -> Result<(), Fault> {
+    let confirmed = Vec::from_iter(
+        groups
+            .iter()
+            .map(|group| group.confirm_slots(table_version, consistency)),
+    );
+    try_join_all(confirmed).await.map(drop)
 }

@@ -39,8 +39,7 @@ impl Router {
             precondition.require_none().map_err(WriteError::Unmet)?;
             op
         };
-        let group = self.group(name).map_err(E::from)?;
-        match group.propose(op).await.map_err(E::from)? {
+        match self.propose(name, op.into()).await.map_err(E::from)? {
             Outcome::If(Ok(written)) => Ok(Written {
                 result: unpack(*written.result)?,
                 incarnation: written.incarnation,

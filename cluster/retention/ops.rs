@@ -8,7 +8,7 @@ use weir_storage::retention::{self, Command, GroupPolicies, Sweep, Usage, UsageQ
 use weir_storage::{Op, Outcome, Storage};
 
 use crate::codec::Malformed;
-use crate::group::{Group, plain_reply, unexpected_outcome};
+use crate::group::{Group, Scope, plain_reply, unexpected_outcome};
 use crate::limits::{READ_TIMEOUT, SWEPT_PER_COMMAND};
 use crate::replicas::write::SWITCHING;
 
@@ -45,13 +45,19 @@ pub(crate) async fn free_unpinned(group: &Group) -> Result<(), Fault> {
 }
 
 pub(super) async fn policies(group: &Group) -> Result<GroupPolicies, Fault> {
-    let result = group.read_after_barrier(retention::policies).await;
+    let result = group
+        .read_in(Scope::Whole, |storage, _| retention::policies(storage))
+        .await;
     let remote = |_| group.ask(Method::Policies, &(), READ_TIMEOUT);
     group.with_failover(result, Consistency::Linearizable, remote).await
 }
 
 pub(crate) async fn serve_policies(group: &Group) -> (Status, Bytes) {
-    plain_reply(group.read_after_barrier(retention::policies).await)
+    plain_reply(
+        group
+            .read_in(Scope::Whole, |storage, _| retention::policies(storage))
+            .await,
+    )
 }
 
 /// One page of usage.
@@ -62,7 +68,9 @@ pub(crate) async fn usage(group: &Group, query: &UsageQuery) -> Result<Usage, Fa
 }
 
 async fn usage_local(group: &Group, query: UsageQuery) -> Result<Usage, Fault> {
-    group.read_now(move |storage, now| storage.usage(&query, now)).await
+    group
+        .read_in(Scope::Whole, move |storage, now| storage.usage(&query, now))
+        .await
 }
 
 pub(crate) async fn serve_usage(group: &Group, body: Bytes) -> Result<(Status, Bytes), Malformed> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
 use tokio::time::{MissedTickBehavior, interval, timeout};
-use weir_protocol::Fault;
+use weir_protocol::{Consistency, Fault};
 use weir_storage::retention::{Command, GroupPolicies, PolicySet, PolicyState, Totals};
 
 use super::ops;
@@ -14,24 +14,24 @@ use crate::limits::{HOUSEKEEPING_INTERVAL, QUOTA_READ_TIMEOUT, SWEPT_PER_COMMAND
 use crate::replicas::Router;
 use crate::streams::ClusterStreams;
 
-/// The control path that selects the home group.
-const HOME: &str = "policies";
-
-/// Each group's copy of the policies.
+/// Each group's copy of the policies, and how many slots it had at most when that was read.
 #[derive(Default)]
-pub(crate) struct Copies(BTreeMap<u64, GroupPolicies>);
+pub(crate) struct Copies(BTreeMap<u64, GroupPolicies>, BTreeMap<u64, usize>);
 
 impl Copies {
     /// Reads all of them.
     pub(crate) async fn read(router: &Router) -> Result<Self, Fault> {
         router.require_retention()?;
-        let groups = router.groups();
-        let copies = try_join_all(groups.iter().map(|group| ops::policies(group))).await?;
-        Ok(Self(groups.iter().map(|group| group.id()).zip(copies).collect()))
+        let read = |group: Arc<Group>| async move { Ok::<_, Fault>((group.id(), ops::policies(&group).await?)) };
+        let copies = router.on_all(Consistency::Linearizable, |groups| {
+            try_join_all(groups.into_iter().map(read))
+        });
+        Ok(Self(copies.await?.into_iter().collect(), BTreeMap::new()))
     }
 
     /// Reads those that respond in time, and keeps what it had of the others.
-    async fn refresh(&mut self, groups: &[Arc<Group>]) {
+    async fn refresh(&mut self, router: &Router, groups: &[Arc<Group>]) {
+        let table = router.context().routing.now();
         let copies = join_all(
             groups
                 .iter()
@@ -42,7 +42,16 @@ impl Copies {
             .iter()
             .zip(copies)
             .filter_map(|(group, copy)| Some((group.id(), copy.ok()?.ok()?)));
-        self.0.extend(copies);
+        for (group, copy) in copies {
+            self.1
+                .insert(group, table.slots.iter().filter(|owner| **owner == group).count());
+            self.0.insert(group, copy);
+        }
+    }
+
+    /// Whether it has a child's totals, and its parent's from before the split. They would count some streams twice.
+    fn overlap(&self) -> bool {
+        self.1.values().sum::<usize>() > usize::from(weir_protocol::slot::SLOTS)
     }
 
     fn newest(&self) -> Option<&GroupPolicies> {
@@ -77,19 +86,24 @@ impl Copies {
 
     /// Installs a revision in all groups. Returns false if a concurrent change has taken its number.
     pub(crate) async fn install(router: &Router, set: &PolicySet) -> Result<bool, Fault> {
-        let home = router.control_group(HOME)?;
-        if !install(&home, set.clone()).await? {
+        let home = router.control_group(weir_meta::POLICIES_PATH)?;
+        let slot = weir_protocol::slot::of_control_path(weir_meta::POLICIES_PATH);
+        if !router
+            .on_slot(slot, |home| async move { install(&home, set.clone()).await })
+            .await?
+        {
             return Ok(false);
         }
-        let groups = router.groups();
-        let others = groups.iter().filter(|group| group.id() != home.id());
-        try_join_all(others.map(|group| install(group, set.clone())))
-            .await
-            .map_err(|_| {
-                Fault::Unavailable(
-                    "the change is stored, but an unavailable group keeps the old policies until it recovers",
-                )
-            })?;
+        let home = home.id();
+        let others = |groups: Vec<Arc<Group>>| {
+            let others = groups.into_iter().filter(|group| group.id() != home);
+            try_join_all(others.map(|group| async move { install(&group, set.clone()).await }))
+        };
+        router.on_all(Consistency::Linearizable, others).await.map_err(|_| {
+            Fault::Unavailable(
+                "the change is stored, but an unavailable group keeps the old policies until it recovers",
+            )
+        })?;
         Ok(true)
     }
 }
@@ -113,13 +127,16 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         rounds.tick().await;
-        let Ok(home) = router.require_retention().and_then(|()| router.control_group(HOME)) else {
+        let Ok(home) = router
+            .require_retention()
+            .and_then(|()| router.control_group(weir_meta::POLICIES_PATH))
+        else {
             continue;
         };
         let groups = router.groups();
         let local = groups.iter().filter_map(|group| ops::policy_revision(group)).max();
         if local.is_none() {
-            copies.refresh(&[home]).await;
+            copies.refresh(router, &[home]).await;
         }
         let revision = copies.revision().max(local.unwrap_or(0));
         let is_behind =
@@ -129,9 +146,11 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
             .newest()
             .is_some_and(|copy| copy.states.iter().any(|state| state.policy.has_quota()));
         if has_quotas || groups.iter().any(|group| is_behind(&copies, group)) {
-            copies.refresh(&groups).await;
+            copies.refresh(router, &groups).await;
         }
-        streams.quotas.update(copies.states());
+        if !has_quotas || !copies.overlap() {
+            streams.quotas.update(copies.states());
+        }
         let behind = groups
             .iter()
             .filter(|group| copies.revision() >= revision && is_behind(&copies, group));

@@ -1,5 +1,7 @@
 //! Lists streams across groups, ordered by name.
 
+use std::sync::Arc;
+
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, stream};
 use weir_consensus::peer::MemoryPermit;
@@ -7,7 +9,8 @@ use weir_protocol::{
     Consistency, Fault, HeadError, ListError, ListFilter, ListPage, ListRequest, StreamName, StreamSummary,
 };
 
-use crate::replicas::{NO_GROUP, Router};
+use crate::group::Group;
+use crate::replicas::Router;
 
 /// The cluster version that brought filters.
 const FILTERED_FROM: u32 = 5;
@@ -22,35 +25,38 @@ pub(crate) async fn page(
     filter: &ListFilter,
     consistency: Consistency,
 ) -> Result<ListPage, ListError> {
-    let groups = router.groups();
-    if groups.is_empty() {
-        return Err(NO_GROUP.into());
-    }
     if *filter != ListFilter::All && router.context().versions.running() < FILTERED_FROM {
         return Err(Fault::Unsupported("delimiter and forked_from need cluster version 5: finish the upgrade").into());
     }
     if let ListFilter::ForksOf(source) = filter {
         return forks(router, source, request, consistency).await;
     }
-    let pages = groups.iter().map(async |group| match filter {
-        ListFilter::Level(bytes) => group.list_level(&request, *bytes, consistency).await,
-        _ => {
-            group
-                .list(request.clone(), consistency, &mut MemoryPermit::default())
-                .await
+    let request = &request;
+    let page = |group: Arc<Group>| async move {
+        match filter {
+            ListFilter::Level(bytes) => group.list_level(request, *bytes, consistency).await,
+            _ => {
+                group
+                    .list(request.clone(), consistency, &mut MemoryPermit::default())
+                    .await
+            }
         }
-    });
+    };
     let mut all = ListPage::default();
-    for page in try_join_all(pages).await? {
+    for page in router
+        .on_all(consistency, |groups| try_join_all(groups.into_iter().map(page)))
+        .await?
+    {
         all.more |= page.more;
         all.streams.extend(page.streams);
     }
     all.streams.sort_by(|left, right| left.name.cmp(&right.name));
-    // A folder's streams are spread over the groups.
+    // A folder's streams are spread over the groups. An eventual list may find a stream in a parent that lags, and in its child.
     all.streams.dedup_by(|next, first| {
-        filter
-            .folder(first.name.as_str())
-            .is_some_and(|folder| next.name.as_str().starts_with(folder))
+        next.name == first.name
+            || filter
+                .folder(first.name.as_str())
+                .is_some_and(|folder| next.name.as_str().starts_with(folder))
     });
     all.more |= all.streams.len() > request.limit;
     all.streams.truncate(request.limit);
@@ -67,7 +73,12 @@ async fn forks(
     let (mut page, limit) = (ListPage::default(), request.limit);
     request.limit = limit.saturating_add(CONCURRENT_LOOKUPS);
     loop {
-        let names = router.group(source)?.fork_names(source, &request, consistency).await?;
+        let asked = &request;
+        let names = router
+            .on(source, |group| async move {
+                group.fork_names(source, asked, consistency).await
+            })
+            .await?;
         request.after = names.get(request.limit - 1).map(ToString::to_string);
         let lookups = stream::iter(names).map(|name| fork(router, source, name, consistency));
         let mut lookups = lookups.buffered(CONCURRENT_LOOKUPS);
@@ -91,7 +102,11 @@ async fn fork(
     name: StreamName,
     consistency: Consistency,
 ) -> Result<Option<StreamSummary>, Fault> {
-    let metadata = match router.group(&name)?.head(&name, consistency).await {
+    let asked = &name;
+    let metadata = match router
+        .on(asked, |group| async move { group.head(asked, consistency).await })
+        .await
+    {
         Ok(found) => found.value,
         Err(HeadError::NotFound | HeadError::Gone) => return Ok(None),
         Err(HeadError::Fault(fault)) => return Err(fault),

@@ -155,20 +155,25 @@ impl StreamService for ClusterStreams {
     }
 
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Windowed<StreamMetadata>, HeadError> {
-        self.router.group(name)?.head(name, consistency).await
+        self.router
+            .on(name, |group| async move { group.head(name, consistency).await })
+            .await
     }
 
     async fn read(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
-        let group = self.router.group(name)?;
-        match self.read_from(&group, name, read, &mut MemoryPermit::default()).await {
+        let routed = |read| {
+            self.router.on(name, move |group| async move {
+                self.read_from(&group, name, read, &mut MemoryPermit::default()).await
+            })
+        };
+        match routed(read).await {
             // A replica that lags may not know an offset that another replica returned, or even its stream. Only an
             // up-to-date one can tell that the offset does not exist.
             Err(ReadError::OffsetBeyondTail | ReadError::NotFound)
                 if read.consistency == Consistency::Eventual && matches!(read.from, ReadFrom::At(_)) =>
             {
                 let consistency = Consistency::Linearizable;
-                let read = Read { consistency, ..read };
-                self.read_from(&group, name, read, &mut MemoryPermit::default()).await
+                Box::pin(routed(Read { consistency, ..read })).await
             }
             response => response,
         }
@@ -190,7 +195,13 @@ impl StreamService for ClusterStreams {
     }
 
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
-        Ok(self.router.group(name)?.watch(name))
+        let slot = weir_protocol::slot::of_name(name.as_str());
+        let watch = |group: Arc<Group>| {
+            // A fence ends only the watches that it finds.
+            let watch = Some(group.watch(name)).filter(|_| !group.has_lost(slot));
+            std::future::ready(watch.ok_or(weir_storage::split::WRONG_GROUP))
+        };
+        Ok(self.router.on_slot(slot, watch).await?)
     }
 
     async fn list(

@@ -32,7 +32,6 @@ impl Service {
             Some(_) => StreamPositions::default(),
             None => self.positions(config.streams.clone(), None, Policy::Required).await?,
         };
-        let random = uuid::Uuid::new_v4().as_u64_pair();
         let create = Create {
             config,
             base_url_is_node: self.node_at(&base_url).is_some(),
@@ -42,9 +41,10 @@ impl Service {
             takes_over,
             spellings,
         };
-        let group = self.router().control_group(id)?;
-        let mut subscription = subscription_of(self.propose_with(&group, id, Action::Create(create), random).await?)?;
-        let is_new = subscription.number == random.0;
+        let command = super::ops::command(id, Action::Create(create));
+        let (number, slot) = (command.draw, weir_protocol::slot::of_control_path(id));
+        let mut subscription = subscription_of(self.propose_to(slot, command).await?)?;
+        let is_new = subscription.number == number;
         // This also finishes an interrupted create, so that no stream created after the response is missed.
         if subscription.match_at.is_some() {
             self.register_pattern(&subscription).await?;

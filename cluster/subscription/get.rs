@@ -38,11 +38,16 @@ impl Service {
             eventual: options.consistency == Consistency::Eventual,
             with_expired: false,
         };
-        let groups = self.router().groups();
-        let pages = groups
-            .iter()
-            .map(|group| ops::list_subscriptions(group, request.clone(), options.linked_to.as_ref()));
-        let mut all = Page::merged(try_join_all(pages).await?, limit);
+        let request = &request;
+        let page = |group: std::sync::Arc<crate::group::Group>| async move {
+            ops::list_subscriptions(&group, request.clone(), options.linked_to.as_ref()).await
+        };
+        let pages = self
+            .router()
+            .on_all(options.consistency, |groups| try_join_all(groups.into_iter().map(page)));
+        let mut all = Page::merged(pages.await?, limit);
+        // An eventual list may find one in a parent that lags, and in its child.
+        all.subscriptions.dedup_by(|next, first| next.id == first.id);
         self.describe(&mut all.subscriptions, options.consistency).await;
         Ok(all)
     }

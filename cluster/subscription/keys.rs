@@ -73,13 +73,17 @@ impl Service {
 
     /// Reads the secrets, and generates them on first use.
     async fn read_secrets(&self) -> Result<Arc<Secrets>, Refusal> {
-        let group = self.router().control_group("")?;
-        let mut found = ops::secrets(&group).await?;
+        let slot = weir_protocol::slot::of_control_path("");
+        let read = || {
+            self.router()
+                .on_slot(slot, |group| async move { ops::secrets(&group).await })
+        };
+        let mut found = read().await?;
         if found.is_none() {
             let generated = Secrets::new(random_key()?, random_key()?);
-            self.propose(&group, "", Action::KeepSecrets(generated)).await?;
+            self.command("", Action::KeepSecrets(generated)).await?;
             // Another node may have stored its secrets first.
-            found = ops::secrets(&group).await?;
+            found = read().await?;
         }
         let missing = || Refusal::new(Code::Unavailable, "the cluster's keys have not been generated yet");
         let secrets = Arc::new(found.ok_or_else(missing)?);
@@ -92,14 +96,12 @@ impl Service {
     pub(crate) async fn rotate_key(&self) -> Result<NextKey, Refusal> {
         self.require_version(ROTATED_FROM, "signing key rotations")?;
         self.read_secrets().await?;
-        let group = self.router().control_group("")?;
-        self.propose(&group, "", Action::RotateKey(Seed::new(random_key()?)))
-            .await?;
+        self.command("", Action::RotateKey(Seed::new(random_key()?))).await?;
         let secrets = self.read_secrets().await?;
         let (key, signs_at) = secrets
             .next_key()
             .ok_or_else(|| Refusal::new(Code::Internal, "the new signing key was not stored"))?;
-        let now = group.reported_now().steady.as_millis();
+        let now = self.router().control_group("")?.reported_now().steady.as_millis();
         Ok(NextKey {
             id: key.id().to_owned(),
             signs_in_ms: signs_at.saturating_sub(now),

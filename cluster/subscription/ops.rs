@@ -1,9 +1,10 @@
 //! Commands and reads of subscriptions in one group.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use prost::Message as _;
 use weir_consensus::peer::{Method, Status};
 use weir_proto::entry as pb;
@@ -14,41 +15,78 @@ use weir_subscription::{Action, Command, Notification, Notifications, Page, Refu
 
 use super::Service;
 use crate::codec::Malformed;
-use crate::group::{Group, UNREACHABLE, plain_reply, unexpected_outcome};
+use crate::group::{Group, Scope, UNREACHABLE, plain_reply, unexpected_outcome};
 use crate::limits::READ_TIMEOUT;
 
 /// Holds commands back, in simulations.
 pub(super) type CommandDelay = OnceLock<fn(&Command) -> Option<Duration>>;
 
+/// A command with fresh random numbers, for the subscription or stream `key`.
+pub(super) fn command(key: &str, action: Action) -> Command {
+    let (draw, second_draw) = uuid::Uuid::new_v4().as_u64_pair();
+    Command {
+        key: key.to_owned(),
+        draw,
+        second_draw,
+        action: Some(action),
+    }
+}
+
+fn response(outcome: Outcome) -> Result<Response, Refusal> {
+    match outcome {
+        Outcome::Subscription(reply) => reply.into_result(),
+        other => Err(unexpected_outcome(&other).into()),
+    }
+}
+
 impl Service {
-    /// Proposes a command to `group`, for the subscription or stream `key`.
+    /// Proposes a command to a group whose leader has found work in it. That fails if a split has taken the work.
     pub(super) async fn propose(&self, group: &Group, key: &str, action: Action) -> Result<Response, Refusal> {
-        self.propose_with(group, key, action, uuid::Uuid::new_v4().as_u64_pair())
-            .await
+        response(group.propose(self.delayed(command(key, action)).await).await?)
     }
 
-    /// Like [`Service::propose`], with the command's random numbers given.
-    pub(super) async fn propose_with(
-        &self,
-        group: &Group,
-        key: &str,
-        action: Action,
-        (draw, second_draw): (u64, u64),
-    ) -> Result<Response, Refusal> {
-        let command = Command {
-            key: key.to_owned(),
-            draw,
-            second_draw,
-            action: Some(action),
-        };
+    /// Proposes a command to the owner of a slot.
+    pub(super) async fn propose_to(&self, slot: u16, command: Command) -> Result<Response, Refusal> {
+        response(
+            self.router()
+                .propose_to(slot, self.delayed(command).await.into())
+                .await?,
+        )
+    }
+
+    /// Proposes a command to every group.
+    pub(super) async fn propose_to_all(&self, action: &Action) -> Result<(), Refusal> {
+        let propose =
+            |group: Arc<Group>| async move { group.propose(self.delayed(command("", action.clone())).await).await };
+        let all = |groups: Vec<Arc<Group>>| try_join_all(groups.into_iter().map(propose));
+        let outcomes = self.router().on_all(Consistency::Linearizable, all).await?;
+        outcomes.into_iter().try_for_each(|outcome| response(outcome).map(drop))
+    }
+
+    async fn delayed(&self, command: Command) -> Op {
         if let Some(delay) = self.command_delay.get().and_then(|delay| delay(&command)) {
             tokio::time::sleep(delay).await;
         }
-        match group.propose(Op::Subscription(command)).await? {
-            Outcome::Subscription(reply) => reply.into_result(),
-            other => Err(unexpected_outcome(&other).into()),
-        }
+        Op::Subscription(command)
     }
+}
+
+fn scope(request: &pb::SubscriptionRequest) -> Scope {
+    if request.list.is_some() || request.notes {
+        Scope::Whole
+    } else {
+        Scope::Slot(weir_protocol::slot::of_control_path(&request.id))
+    }
+}
+
+async fn read_eventually<T: Send + 'static>(
+    group: &Group,
+    scope: Scope,
+    read: impl FnOnce(&dyn Storage) -> Result<T, StorageError> + Send + 'static,
+) -> Result<T, Fault> {
+    group
+        .read_store(move |storage| Ok(scope.guard(storage, || Ok(read(storage)?))))
+        .await?
 }
 
 fn list(
@@ -96,7 +134,7 @@ pub(super) async fn subscription(
     let read = move |storage: &dyn Storage| subscriptions::load(storage, &id, &links);
     match consistency {
         Consistency::Linearizable => read_linearizable(group, request, read).await,
-        Consistency::Eventual => group.read_store(read).await,
+        Consistency::Eventual => read_eventually(group, scope(&request), read).await,
     }
 }
 
@@ -138,7 +176,7 @@ pub(super) async fn list_subscriptions(
     let is_local = request.eventual && group.serving().is_some();
     let read = move |storage: &dyn Storage| list(storage, &request, linked_to.as_deref());
     let page = if is_local {
-        group.read_store(read).await
+        read_eventually(group, Scope::Whole, read).await
     } else {
         read_linearizable(group, asked, read).await
     };
@@ -156,14 +194,14 @@ async fn read_linearizable<T: prost::Message + Default + 'static>(
         let malformed = |_| UNREACHABLE;
         reply.found.map(|found| T::decode(found).map_err(malformed)).transpose()
     };
-    let result = group.read_after_barrier(read).await;
+    let result = group.read_in(scope(&request), move |storage, _| read(storage)).await;
     group.with_failover(result, Consistency::Linearizable, remote).await
 }
 
 pub(crate) async fn serve_subscription(group: &Group, body: Bytes) -> Result<(Status, Bytes), Malformed> {
     let request = pb::SubscriptionRequest::decode(body)?;
     let found = group
-        .read_after_barrier(move |storage| read_for_peer(storage, request))
+        .read_in(scope(&request), move |storage, _| read_for_peer(storage, request))
         .await;
     let steady = group.now().steady.as_millis();
     Ok(plain_reply(found.map(|found| pb::SubscriptionReply { found, steady })))

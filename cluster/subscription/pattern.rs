@@ -1,6 +1,5 @@
 //! Registers a pattern in every group, and links the existing streams that match it.
 
-use futures_util::future::try_join_all;
 use weir_protocol::{Consistency, ListError, ListRequest, Streams as _};
 use weir_subscription::{Action, Code, Match, Pattern, Refusal, StreamPositions, Subscription};
 
@@ -23,11 +22,7 @@ impl Service {
         let Some((pattern, glob)) = pattern_of(subscription).zip(subscription.config.glob()) else {
             return Ok(());
         };
-        let groups = self.router().groups();
-        let commands = groups
-            .iter()
-            .map(|group| self.propose(group, "", Action::SetPattern(pattern.clone())));
-        try_join_all(commands).await?;
+        self.propose_to_all(&Action::SetPattern(pattern.clone())).await?;
         let mut request = ListRequest {
             prefix: glob.prefix(),
             after: None,
@@ -62,14 +57,10 @@ impl Service {
     /// Removes a deleted subscription's pattern from every group. A group that misses this removes it when its next
     /// notification finds the subscription gone.
     pub(super) async fn unregister_pattern(&self, subscription: &Subscription) {
-        if let Some(pattern) = pattern_of(subscription) {
-            let groups = self.router().groups();
-            let commands = groups
-                .iter()
-                .map(|group| self.propose(group, "", Action::DropPattern(pattern.clone())));
-            if let Err(refusal) = try_join_all(commands).await {
-                tracing::debug!(%refusal, "removing a pattern failed; its next match will remove it");
-            }
+        if let Some(pattern) = pattern_of(subscription)
+            && let Err(refusal) = self.propose_to_all(&Action::DropPattern(pattern)).await
+        {
+            tracing::debug!(%refusal, "removing a pattern failed; its next match will remove it");
         }
     }
 }

@@ -41,16 +41,21 @@ impl Service {
     /// Delivers one subscription's outstanding notifications from all groups, so that a claim sees every acknowledged
     /// append.
     pub(super) async fn catch_up(&self, id: &str) -> Result<(), Refusal> {
-        let groups = self.router().groups();
-        let results = groups.iter().map(async |group| {
-            for notification in ops::notifications_for(group, id).await?.unwrap_or_default().notes {
+        let read = |group: Arc<Group>| async move {
+            Ok::<_, weir_protocol::Fault>((ops::notifications_for(&group, id).await?, group))
+        };
+        let found = (self.router()).on_all(weir_protocol::Consistency::Linearizable, |groups| {
+            try_join_all(groups.into_iter().map(read))
+        });
+        let results = found.await?.into_iter().map(|(found, group)| async move {
+            for notification in found.unwrap_or_default().notes {
                 for watcher in &notification.watchers {
-                    self.notify(group, &notification, watcher).await?;
+                    self.notify(&group, &notification, watcher).await?;
                 }
             }
             Ok::<(), Refusal>(())
         });
-        try_join_all(results).await.map(drop)
+        try_join_all(Vec::from_iter(results)).await.map(drop)
     }
 
     /// Notifies the watchers, and removes the watches of those that were reached. Returns whether all were.

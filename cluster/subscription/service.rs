@@ -149,14 +149,21 @@ impl Service {
 
     /// Proposes a command to the subscription's group, and returns its result.
     pub(super) async fn command(&self, id: &str, action: Action) -> Result<Response, Refusal> {
-        self.propose(&*self.router().control_group(id)?, id, action).await
+        self.propose_to(weir_protocol::slot::of_control_path(id), ops::command(id, action))
+            .await
     }
 
     /// Reads a subscription linearizably.
     pub(super) async fn find(&self, id: &str, links: Links) -> Result<Option<Subscription>, Refusal> {
         self.check(id)?;
-        let group = self.router().control_group(id)?;
-        Ok(ops::subscription(&group, id, links, Consistency::Linearizable).await?)
+        let links = &links;
+        let read = |group: Arc<crate::group::Group>| async move {
+            ops::subscription(&group, id, links.clone(), Consistency::Linearizable).await
+        };
+        Ok(self
+            .router()
+            .on_slot(weir_protocol::slot::of_control_path(id), read)
+            .await?)
     }
 
     /// As [`Service::find`], for a subscription that must exist.

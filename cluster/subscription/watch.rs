@@ -99,7 +99,7 @@ impl Service {
     }
 
     async fn stream_command(&self, stream: &str, action: Action) -> Result<Response, Refusal> {
-        let group = self.router().group(&name_of(stream)?)?;
-        self.propose(&group, stream, action).await
+        let slot = weir_protocol::slot::of_name(name_of(stream)?.as_str());
+        self.propose_to(slot, super::ops::command(stream, action)).await
     }
 }

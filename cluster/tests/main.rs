@@ -44,6 +44,8 @@ mod signing_keys;
 #[cfg(test)]
 mod snapshots;
 #[cfg(test)]
+mod splits;
+#[cfg(test)]
 mod streams_during_wakes;
 #[cfg(test)]
 mod subscriptions;

@@ -115,6 +115,14 @@ impl Place {
         Node::open(self.options(wish).await).await
     }
 
+    /// Opens a node that chooses its groups itself, and splits those whose stores exceed this size.
+    pub(crate) async fn open_automatic(&mut self, max_group_bytes: u64, wish: impl FnOnce(&mut NodeOptions)) -> Node {
+        let mut splits = weir_cluster::SplitOptions::default();
+        (splits.chooses_groups, splits.max_group_bytes) = (true, max_group_bytes);
+        let setup = weir_cluster::NodeSetup::from(self.options(wish).await);
+        Node::open(setup.with_splits(splits)).await.unwrap()
+    }
+
     /// Opens the node as a new cluster of its own.
     pub(crate) async fn open_as_new_cluster(
         &mut self,

@@ -54,6 +54,16 @@ impl GroupTier {
         }
         drop(self.tier.memory.acquire_many(CONCURRENT_OBJECTS as u32).await);
         rest?;
+        // A split copies whole objects. Its child inherits the last erasure's time, and an aborted one deletes its copies.
+        if self
+            .group
+            .ownership(weir_protocol::Consistency::Linearizable)
+            .await?
+            .split
+            .is_some()
+        {
+            return Err(Fault::Unavailable("the group is being split").into());
+        }
         // They may have erased bytes, and no scrub may have counted them yet.
         let unknown = self.sweep().await?;
         Ok(self

@@ -15,6 +15,7 @@
 //! | `upload` | packs old payload into objects, and repacks them |
 //! | `delete` | deletes dead objects and orphans; a forced new cluster's, when an operator says so |
 //! | `erase` | rewrites the objects that have dropped payload |
+//! | `split` | copies objects for the child of a split |
 //! | `recall` | brings payload back |
 //! | `scrub` | compares the bucket with the index, and verifies its objects |
 //! | `examine` | decides whether an object that cannot be read is lost, and records that |
@@ -46,6 +47,7 @@ mod recall;
 mod salvage;
 mod scrub;
 mod server;
+mod split;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};

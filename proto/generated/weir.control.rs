@@ -536,3 +536,37 @@ pub struct EraseReply {
     #[prost(uint64, repeated, tag = "5")]
     pub buckets: ::prost::alloc::vec::Vec<u64>,
 }
+/// Asks a node about its part in a split. From cluster version 6 on.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SplitRequest {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// If set, asks only whether the node could build a child of this group.
+    #[prost(uint64, tag = "2")]
+    pub check_group: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SplitReply {
+    /// The split that the node works on.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Why it cannot build the child.
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub copied_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub total_bytes: u64,
+    /// Whether it has nearly all rows.
+    #[prost(bool, tag = "5")]
+    pub is_ready: bool,
+    /// Whether the child's store is durable.
+    #[prost(bool, tag = "6")]
+    pub is_built: bool,
+    /// The storage crate's `Built`, unless an earlier process has built the store.
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    pub built: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Whether the node hosts its replica of the child.
+    #[prost(bool, tag = "8")]
+    pub is_open: bool,
+}

@@ -42,7 +42,7 @@ pub struct Proposal {
     pub at: ::core::option::Option<u64>,
     #[prost(
         oneof = "proposal::Op",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 22, 23, 24"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 22, 23, 24, 25"
     )]
     pub op: ::core::option::Option<proposal::Op>,
 }
@@ -87,6 +87,9 @@ pub mod proposal {
         /// From cluster version 6 on: an update of what a group knows about its bucket.
         #[prost(bytes, tag = "24")]
         Bucket(::prost::bytes::Bytes),
+        /// From cluster version 6 on: a step of a split.
+        #[prost(bytes, tag = "25")]
+        Split(::prost::bytes::Bytes),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

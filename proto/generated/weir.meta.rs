@@ -23,6 +23,41 @@ pub struct State {
     /// Seconds since 1970.
     #[prost(uint64, tag = "21")]
     pub backed_up_at: u64,
+    /// From cluster version 6 on.
+    #[prost(message, optional, tag = "22")]
+    pub splits: ::core::option::Option<Splits>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Splits {
+    /// The parent of each group that a split has made, in the order of their ids.
+    #[prost(uint64, repeated, tag = "1")]
+    pub parents: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, optional, tag = "2")]
+    pub current: ::core::option::Option<Split>,
+    #[prost(uint64, repeated, tag = "3")]
+    pub requested: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "4")]
+    pub goal: u64,
+    #[prost(bool, tag = "5")]
+    pub is_automatic: bool,
+    #[prost(string, tag = "6")]
+    pub failure: ::prost::alloc::string::String,
+}
+/// It is aborted if it has neither replicas nor a version.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Split {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(uint64, tag = "2")]
+    pub parent: u64,
+    #[prost(uint64, tag = "3")]
+    pub child: u64,
+    /// While it is planned.
+    #[prost(message, repeated, tag = "4")]
+    pub replicas: ::prost::alloc::vec::Vec<Replica>,
+    /// Once it is active.
+    #[prost(uint64, tag = "5")]
+    pub active_since: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Cluster {
@@ -108,7 +143,7 @@ pub struct Token {
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21, 22"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -148,7 +183,57 @@ pub mod command {
         SetEpoch(u64),
         #[prost(uint64, tag = "21")]
         RecordBackup(u64),
+        #[prost(message, tag = "22")]
+        Split(super::SplitCommand),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SplitCommand {
+    #[prost(oneof = "split_command::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    pub kind: ::core::option::Option<split_command::Kind>,
+}
+/// Nested message and enum types in `SplitCommand`.
+pub mod split_command {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "1")]
+        Request(super::SplitGroup),
+        #[prost(uint64, tag = "2")]
+        SetGoal(u64),
+        #[prost(message, tag = "3")]
+        Cancel(super::Done),
+        #[prost(message, tag = "4")]
+        Start(super::SplitGroup),
+        #[prost(uint64, tag = "5")]
+        Activate(u64),
+        #[prost(message, tag = "6")]
+        Abort(super::AbortSplit),
+        #[prost(uint64, tag = "7")]
+        Finish(u64),
+        #[prost(message, tag = "8")]
+        SetSlots(super::Slots),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SplitGroup {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// The group's number of slots in a request, and the state's version in a start.
+    #[prost(uint64, tag = "2")]
+    pub expected: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AbortSplit {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Slots {
+    /// The group of each slot.
+    #[prost(uint64, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Bootstrap {
@@ -163,6 +248,9 @@ pub struct Bootstrap {
     /// Absent for version 1, because programs that support only version 1 do not write it.
     #[prost(uint32, optional, tag = "5")]
     pub version: ::core::option::Option<u32>,
+    /// From cluster version 6 on: the cluster has chosen the number of groups itself, and splits them as it grows.
+    #[prost(bool, tag = "6")]
+    pub is_automatic: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NewNode {

@@ -61,6 +61,10 @@ pub enum Method {
     CompareBucket = 36,
     /// Start an erasure, or get its progress. Needs cluster version 6.
     Erase = 37,
+    /// Get the slots that a group owns. This and the next method need cluster version 6.
+    Ownership = 38,
+    /// Get a node's progress in a split.
+    Split = 39,
     /// List one level of a group's streams. This and the next method need cluster version 5.
     ListLevel = 26,
     /// Get the names of a stream's forks.
@@ -99,6 +103,8 @@ impl Method {
             35 => Self::LocalBoundary,
             36 => Self::CompareBucket,
             37 => Self::Erase,
+            38 => Self::Ownership,
+            39 => Self::Split,
             26 => Self::ListLevel,
             27 => Self::ForkNames,
             30 => Self::Rejoin,
@@ -120,6 +126,7 @@ impl Method {
                 | Self::Subscription
                 | Self::Policies
                 | Self::Usage
+                | Self::Ownership
         )
     }
 
@@ -203,6 +210,8 @@ pub enum Status {
     StorageFull = 7,
     /// The replica's copy of the data is damaged. The body is the encoded fault.
     Damaged = 8,
+    /// Nothing was done: a split has taken what the request is about.
+    WrongGroup = 9,
 }
 
 impl Status {
@@ -216,6 +225,7 @@ impl Status {
             6 => Self::Unknown,
             7 => Self::StorageFull,
             8 => Self::Damaged,
+            9 => Self::WrongGroup,
             _ => Self::Failed,
         }
     }

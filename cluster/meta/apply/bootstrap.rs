@@ -63,7 +63,7 @@ impl MetaState {
     fn was_bootstrapped_by(&self, cluster: &Cluster, bootstrap: &Bootstrap) -> bool {
         cluster.id == bootstrap.cluster
             && cluster.replication_factor == bootstrap.replication_factor
-            && self.groups.len() as u64 == bootstrap.groups
+            && self.first_groups() == bootstrap.groups
             && cluster.first_nodes == bootstrap.nodes.len() as u64
             && bootstrap
                 .members()

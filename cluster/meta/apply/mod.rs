@@ -4,10 +4,12 @@ mod bootstrap;
 mod moves;
 mod nodes;
 mod replace;
+mod splits;
 mod tokens;
 
 use crate::command::{Detail, MetaCommand, MetaError, MetaOutcome};
 use crate::ids::{GroupId, NodeId, ReplicaId};
+use crate::split::ExtendedCommand;
 use crate::state::{EPOCH_VERSION, GroupInfo, MetaState, NEWEST_VERSION, NodeInfo, NodeState};
 
 impl MetaState {
@@ -17,9 +19,21 @@ impl MetaState {
     /// # Errors
     /// Why the command failed. The state is then unchanged.
     pub fn apply(&mut self, command: MetaCommand) -> Result<MetaOutcome, MetaError> {
+        self.apply_extended(command.into())
+    }
+
+    /// As [`Self::apply`], for a command of any version.
+    pub fn apply_extended(&mut self, command: ExtendedCommand) -> Result<MetaOutcome, MetaError> {
         // Works on a copy, so that an error never leaves a partial change. Commands are rare, and states are small.
         let mut next = self.clone();
-        let detail = next.step(command)?;
+        let detail = match command {
+            ExtendedCommand::Basic(command) => next.step(command)?,
+            ExtendedCommand::BootstrapAutomatic(bootstrap) => {
+                next.splits.is_automatic |= next.cluster.is_none() && bootstrap.version >= crate::SPLIT_VERSION;
+                next.bootstrap(bootstrap)?
+            }
+            ExtendedCommand::Split(command) => next.split(command)?,
+        };
         if next != *self {
             next.version = self.next_version();
             *self = next;

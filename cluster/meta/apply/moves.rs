@@ -48,6 +48,8 @@ impl MetaState {
             started_version: self.next_version(),
         };
         self.group_mut(group)?.change = Some(change);
+        // The child's replicas are built from the parent's present ones.
+        self.abort_split(Some(group), "a replica of the group had to move");
         Ok(Detail::MoveStarted { group, change })
     }
 

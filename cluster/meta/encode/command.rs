@@ -18,6 +18,7 @@ impl From<&MetaCommand> for pb::Command {
                 replication_factor: bootstrap.replication_factor,
                 nodes: bootstrap.nodes.iter().map(pb::NewNode::from).collect(),
                 version: (bootstrap.version != 1).then_some(bootstrap.version),
+                is_automatic: false,
             }),
             MetaCommand::RegisterNode(node) => Kind::RegisterNode(node.into()),
             MetaCommand::UpdateNode {
@@ -112,6 +113,7 @@ impl TryFrom<pb::Command> for MetaCommand {
             Kind::RevokeToken(name) => Self::RevokeToken(name),
             Kind::SetEpoch(epoch) => Self::SetEpoch(epoch),
             Kind::RecordBackup(at) => Self::RecordBackup(at),
+            Kind::Split(_) => return Err(DecodeError::Impossible("command")),
         })
     }
 }

@@ -5,12 +5,14 @@
 //! |---|---|
 //! | `state` | The state, for snapshots |
 //! | `command` | Commands, for log entries |
+//! | `split` | Splits and their commands |
 //! | `outcome` | Results of commands |
 //! | `error` | Refusals of commands |
 
 mod command;
 mod error;
 mod outcome;
+mod split;
 mod state;
 
 use std::collections::BTreeSet;
@@ -60,6 +62,7 @@ macro_rules! coded {
 
 coded!(MetaState, pb::State);
 coded!(MetaCommand, pb::Command);
+coded!(crate::ExtendedCommand, pb::Command);
 coded!(MetaOutcome, pb::Outcome);
 coded!(MetaError, pb::Error);
 

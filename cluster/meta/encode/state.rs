@@ -29,6 +29,7 @@ impl From<&MetaState> for pb::State {
             last_replica_id: state.last_replica_id,
             epoch: state.epoch,
             backed_up_at: state.backed_up_at,
+            splits: super::split::splits_message(&state.splits),
             tokens: state
                 .tokens
                 .iter()
@@ -66,6 +67,7 @@ impl TryFrom<pb::State> for MetaState {
             last_replica_id: message.last_replica_id,
             epoch: message.epoch,
             backed_up_at: message.backed_up_at,
+            splits: super::split::splits(message.splits.unwrap_or_default(), groups)?,
             tokens: message
                 .tokens
                 .into_iter()

@@ -14,7 +14,7 @@ pub struct Candidate<'a> {
     pub node: NodeId,
     /// Its zone.
     pub zone: &'a Zone,
-    /// Number of replicas that it has or is about to get.
+    /// The replicas that it has or is about to get, each weighted by the size of its group.
     pub load: usize,
 }
 

@@ -24,7 +24,7 @@ pub fn choose_target(state: &MetaState, group: GroupId, leaving: Option<ReplicaI
         return Some(node);
     }
 
-    let loads = state.loads();
+    let loads = state.weighted_loads();
     let candidates: Vec<_> = state
         .nodes()
         .iter()

@@ -7,7 +7,7 @@ use crate::ids::{GroupId, NodeId};
 use crate::state::{MetaState, NodeState};
 
 /// Leadership transfers, each with the group, its leader's node, and the target node. Afterwards, no leader is on a node
-/// that is being emptied, and no node has two leaders more than another one that could take one of them. There is at most
+/// that is being emptied, and no transfer would spread the led slots more evenly. There is at most
 /// one transfer per group.
 ///
 /// `leaders` has the node of each group's leader, if it is known. A target must be a member both before and after the
@@ -18,8 +18,9 @@ pub fn leader_balance(state: &MetaState, leaders: &BTreeMap<GroupId, NodeId>) ->
         .filter(|(group, _)| state.group(**group).is_some())
         .map(|(group, node)| (*group, *node))
         .collect();
-    // Ends, as each round reduces the number of leaders on leaving nodes, or the sum of squares of the leaders per node.
-    while let Some((group, to)) = best(state, &placed) {
+    let weights = state.weights();
+    // Ends, as each round reduces the number of leaders on leaving nodes, or the sum of squares of the led slots per node.
+    while let Some((group, to)) = best(state, &placed, &weights) {
         placed.insert(group, to);
     }
     placed
@@ -31,10 +32,15 @@ pub fn leader_balance(state: &MetaState, leaders: &BTreeMap<GroupId, NodeId>) ->
         .collect()
 }
 
-fn best(state: &MetaState, placed: &BTreeMap<GroupId, NodeId>) -> Option<(GroupId, NodeId)> {
+fn best(
+    state: &MetaState,
+    placed: &BTreeMap<GroupId, NodeId>,
+    weights: &BTreeMap<GroupId, usize>,
+) -> Option<(GroupId, NodeId)> {
+    let weight = |group: &GroupId| weights.get(group).copied().unwrap_or(1);
     let mut counts: BTreeMap<NodeId, usize> = BTreeMap::new();
-    for node in placed.values() {
-        *counts.entry(*node).or_default() += 1;
+    for (group, node) in placed {
+        *counts.entry(*node).or_default() += weight(group);
     }
     let count = |node: NodeId| counts.get(&node).copied().unwrap_or_default();
     let options = placed.iter().flat_map(|(group, from)| {
@@ -45,7 +51,7 @@ fn best(state: &MetaState, placed: &BTreeMap<GroupId, NodeId>) -> Option<(GroupI
             .flat_map(|info| info.replicas.iter().map(|replica| replica.node))
             .filter(move |to| to != from && can_lead(state, *group, *to))
             .filter_map(move |to| {
-                let gain = count(*from).saturating_sub(count(to) + 1);
+                let gain = super::rebalance::load_gain(weight(group), count(*from), count(to));
                 (must_go || gain > 0).then_some((must_go, gain, Reverse(count(to)), Reverse(*group), to))
             })
     });

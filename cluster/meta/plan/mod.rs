@@ -7,6 +7,7 @@ mod leaders;
 mod moves;
 mod rebalance;
 mod remove;
+mod splits;
 mod voters;
 
 pub use alone::leave_others;
@@ -15,4 +16,5 @@ pub use leaders::leader_balance;
 pub use moves::{is_stranded, next_moves};
 pub use rebalance::rebalance_moves;
 pub use remove::may_remove;
+pub use splits::next_split;
 pub use voters::meta_voters;

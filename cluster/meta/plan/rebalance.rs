@@ -8,8 +8,8 @@ use crate::command::MetaCommand;
 use crate::ids::{GroupId, NodeId, ReplicaId};
 use crate::state::{GroupInfo, MetaState, NodeState};
 
-/// Commands that replace replicas to spread groups over more zones and, once that is done, to even out the number of
-/// replicas per node. At most `max_parallel` moves are in progress at a time. The commands succeed when applied in order.
+/// Commands that replace replicas to spread groups over more zones and, once that is done, to even out the
+/// slots per node. At most `max_parallel` moves are in progress at a time. The commands succeed when applied in order.
 /// Empty if nothing can be improved.
 ///
 /// Each move makes the zones more even over all groups, or leaves the zones as they are and makes the load more even. So
@@ -32,17 +32,23 @@ pub fn rebalance_moves(state: &MetaState, max_parallel: usize) -> Vec<MetaComman
 type Gain = (usize, usize);
 
 fn best(state: &MetaState) -> Option<MetaCommand> {
-    let loads = state.loads();
+    let (loads, weights) = (state.weighted_loads(), state.weights());
     let mut best: Option<(Gain, Reverse<GroupId>, ReplicaId, NodeId)> = None;
     for (group, info) in &state.groups {
         let Some(zones) = zones_of(state, info) else { continue };
+        let weight = weights.get(group).copied().unwrap_or(1);
         for replica in &info.replicas {
             for (node, target) in state.active_nodes().filter(|(node, _)| !info.touches(*node)) {
                 let Some(from_zone) = state.node(replica.node).map(|node| &node.zone) else {
                     continue;
                 };
                 let at = |node| loads.get(&node).copied().unwrap_or_default();
-                let gain = gain(&zones, from_zone, &target.zone, at(replica.node), at(node));
+                let gain = gain(
+                    &zones,
+                    from_zone,
+                    &target.zone,
+                    load_gain(weight, at(replica.node), at(node)),
+                );
                 let option = gain.map(|gain| (gain, Reverse(*group), replica.id, node));
                 best = best.max(option);
             }
@@ -55,8 +61,14 @@ fn best(state: &MetaState) -> Option<MetaCommand> {
     })
 }
 
-/// The gain of a move. `None` if there is none. Moving a replica between loads that differ by one would only swap them.
-fn gain(zones: &BTreeMap<&Zone, usize>, from: &Zone, to: &Zone, load_from: usize, load_to: usize) -> Option<Gain> {
+/// Half of what moving `weight` takes off the sum of the squares of the loads. Between loads that differ by no more than the
+/// weight, it would at best swap them.
+pub(super) fn load_gain(weight: usize, from: usize, to: usize) -> usize {
+    weight * from.saturating_sub(to + weight)
+}
+
+/// The gain of a move. `None` if there is none.
+fn gain(zones: &BTreeMap<&Zone, usize>, from: &Zone, to: &Zone, by_load: usize) -> Option<Gain> {
     let in_zone = |zone| zones.get(zone).copied().unwrap_or_default();
     let by_zone = if from == to {
         0
@@ -64,7 +76,6 @@ fn gain(zones: &BTreeMap<&Zone, usize>, from: &Zone, to: &Zone, load_from: usize
         // 0 if the zones would be as even as before. A move that makes them less even is ruled out.
         in_zone(from).checked_sub(in_zone(to) + 1)?
     };
-    let by_load = load_from.saturating_sub(load_to + 1);
     (by_zone > 0 || by_load > 0).then_some((by_zone, by_load))
 }
 

@@ -10,4 +10,5 @@ mod ids;
 mod placement;
 mod plan;
 mod slots;
+mod splits;
 mod support;

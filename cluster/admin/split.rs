@@ -1,0 +1,178 @@
+//! Splits, for operators.
+
+use serde::Serialize;
+use weir_meta::limits::MAX_GROUPS;
+use weir_meta::plan::next_split;
+use weir_meta::{GroupId, MetaState, SplitCommand, SplitStage, Unsplittable};
+use weir_proto::control as pb;
+
+use super::{Admin, AdminError};
+use crate::split::failure;
+
+/// What a cluster does about splits.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct SplitStatus {
+    /// The version of the control plane's state that this is from.
+    pub version: u64,
+    /// How many groups the cluster has.
+    pub groups: usize,
+    /// Whether they are split without a command.
+    pub automatic: bool,
+    /// The split in progress.
+    pub current: Option<CurrentSplit>,
+    /// The group whose turn it is after that.
+    pub next: Option<u64>,
+    /// Why no split can begin now, although one is wanted.
+    pub waiting_for: Option<String>,
+    /// Why the last split was aborted. It is tried again.
+    pub failure: Option<String>,
+}
+
+/// A split in progress.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct CurrentSplit {
+    /// The group that is split.
+    pub group: u64,
+    /// The new group.
+    pub child: u64,
+    /// `copying`, `cleaning` (the new group serves, and the old one removes its data) or `aborting`.
+    pub stage: &'static str,
+    /// The payload that the slowest replica has copied.
+    pub copied_bytes: u64,
+    /// About how much it has to copy.
+    pub total_bytes: u64,
+}
+
+fn refused(cause: Unsplittable) -> AdminError {
+    match cause {
+        Unsplittable::Unknown(_) => AdminError::Unknown(cause.to_string()),
+        _ => AdminError::Impossible(cause.to_string()),
+    }
+}
+
+impl Admin {
+    /// Asks for a split of a group, and returns the version of the state that has the request.
+    ///
+    /// # Errors
+    /// If the split could not begin now. Nothing has changed then.
+    pub async fn split(&self, group: u64) -> Result<u64, AdminError> {
+        let (state, group) = (self.state(), GroupId(group));
+        self.check_split(&state, group).await?;
+        let slots = state.slots_of(group).len() as u64;
+        self.run_split(SplitCommand::Request(group, slots)).await
+    }
+
+    /// As [`Self::split`], for the largest groups until there are this many.
+    ///
+    /// # Errors
+    /// The same, and if the cluster has more already.
+    pub async fn split_to(&self, groups: u64) -> Result<u64, AdminError> {
+        let (state, command) = (self.state(), SplitCommand::SetGoal(groups));
+        let present = state.groups().len() as u64;
+        if groups > MAX_GROUPS {
+            return Err(refused(Unsplittable::TooMany));
+        } else if groups < present {
+            return Err(AdminError::Impossible(format!(
+                "the cluster has {present} groups, and groups cannot be merged"
+            )));
+        }
+        let mut planned = MetaState::clone(&state);
+        (planned.apply_extended(command.clone().into())).map_err(|_| refused(Unsplittable::Version))?;
+        if let Some(group) = next_split(&planned, false) {
+            self.check_split(&state, group).await?;
+        }
+        self.run_split(command).await
+    }
+
+    /// Withdraws what was asked for, and aborts the split in progress unless its new group serves already.
+    ///
+    /// # Errors
+    /// Before cluster version 6, and without a leader of the meta group.
+    pub async fn cancel_splits(&self) -> Result<u64, AdminError> {
+        if self.state().cluster_version() < weir_meta::SPLIT_VERSION {
+            return Err(refused(Unsplittable::Version));
+        }
+        self.run_split(SplitCommand::Cancel).await
+    }
+
+    async fn run_split(&self, command: SplitCommand) -> Result<u64, AdminError> {
+        Ok(self.commands.run_extended(&command.into()).await?.version)
+    }
+
+    async fn check_split(&self, state: &MetaState, group: GroupId) -> Result<(), AdminError> {
+        state.check_splittable(group).map_err(refused)?;
+        if self.manager.options().kind != crate::StorageKind::Redb {
+            return Err(AdminError::Impossible(
+                "only groups with the storage redb can be split".to_owned(),
+            ));
+        }
+        let cannot = |cause| {
+            Err(AdminError::Impossible(format!(
+                "group {group} cannot be split now: {cause}"
+            )))
+        };
+        if let Some(obstacle) = self.reconciler.obstacle(state, group).await {
+            return cannot(obstacle);
+        }
+        let request = pb::SplitRequest {
+            id: 0,
+            check_group: group.0,
+        };
+        failure(&self.splitter.ask(group, request).await).map_or(Ok(()), cannot)
+    }
+
+    /// Whether a split is in progress or wanted.
+    #[must_use]
+    pub fn is_splitting(&self, state: &MetaState) -> bool {
+        state.splits().current.is_some() || next_split(state, self.splitter.options.is_automatic(state)).is_some()
+    }
+
+    /// Why the last split was aborted, while it is still wanted.
+    pub(super) fn split_warning(&self, state: &MetaState) -> Option<String> {
+        let failure = &state.splits().failure;
+        (!failure.is_empty() && self.is_splitting(state))
+            .then(|| format!("a split was aborted, and is tried again: {failure}"))
+    }
+
+    /// The split in progress, and what comes next.
+    pub async fn splits(&self) -> SplitStatus {
+        let state = self.state();
+        let (splits, automatic) = (state.splits(), self.splitter.options.is_automatic(&state));
+        let (next, mut current) = (next_split(&state, automatic), None);
+        if let Some(split) = &splits.current {
+            let request = pb::SplitRequest {
+                id: split.id,
+                check_group: 0,
+            };
+            let replies = self.splitter.ask(split.parent, request).await.into_values();
+            let slowest = replies.min_by_key(|reply| reply.copied_bytes).unwrap_or_default();
+            current = Some(CurrentSplit {
+                group: split.parent.0,
+                child: split.child.0,
+                stage: match split.stage {
+                    SplitStage::Planned(_) => "copying",
+                    SplitStage::Active(_) => "cleaning",
+                    _ => "aborting",
+                },
+                copied_bytes: slowest.copied_bytes,
+                total_bytes: slowest.total_bytes.max(slowest.copied_bytes),
+            });
+        }
+        let waiting_for = match next.filter(|_| current.is_none()) {
+            Some(_) if state.moves() > 0 => Some("replicas are moving".to_owned()),
+            Some(group) => self.reconciler.obstacle(&state, group).await,
+            None => None,
+        };
+        SplitStatus {
+            version: state.version(),
+            groups: state.groups().len(),
+            automatic,
+            current,
+            next: next.map(|group| group.0),
+            waiting_for,
+            failure: Some(splits.failure.clone()).filter(|failure| !failure.is_empty()),
+        }
+    }
+}

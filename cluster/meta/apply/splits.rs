@@ -1,0 +1,108 @@
+//! Splits of groups. The meta group decides whether a child comes to exist, and its parent does the work.
+
+use crate::command::{Detail, MetaError};
+use crate::ids::GroupId;
+use crate::limits::MAX_GROUPS;
+use crate::slots::SlotTable;
+use crate::split::{SPLIT_VERSION, Split, SplitCommand, SplitStage};
+use crate::state::{GroupInfo, MetaState, Replica};
+
+/// The longest reason for an abort, in characters.
+const MAX_FAILURE_CHARS: usize = 500;
+
+impl MetaState {
+    /// A command that comes too late, or finds its work done, changes nothing and succeeds. Callers read the state.
+    pub(super) fn split(&mut self, command: SplitCommand) -> Result<Detail, MetaError> {
+        if self.cluster_version() < SPLIT_VERSION {
+            return Err(MetaError::NeedsVersion(SPLIT_VERSION));
+        }
+        let current = self.splits.current.clone();
+        let of = |id| current.clone().filter(|split| split.id == id);
+        match command {
+            SplitCommand::Request(group, slots) => {
+                if self.check_splittable(group).is_ok() && self.slots_of(group).len() as u64 == slots {
+                    self.splits.requested.insert(group);
+                }
+            }
+            SplitCommand::SetGoal(goal) => self.splits.goal = goal.min(MAX_GROUPS),
+            SplitCommand::Cancel => {
+                self.abort_split(None, "");
+                self.splits.requested.clear();
+                (self.splits.goal, self.splits.failure) = (0, String::new());
+            }
+            SplitCommand::Start(group, version) if version == self.version && current.is_none() => {
+                self.start_split(group)?;
+            }
+            SplitCommand::Start(..) => {}
+            SplitCommand::Activate(id) => of(id).into_iter().for_each(|split| self.activate(split)),
+            SplitCommand::Abort(id, reason) if of(id).is_some() => self.abort_split(None, &reason),
+            SplitCommand::Abort(..) => {}
+            SplitCommand::Finish(id) => {
+                (self.splits.current).take_if(|split| split.id == id && !matches!(split.stage, SplitStage::Planned(_)));
+            }
+            SplitCommand::SetSlots(slots) => self.set_slots(slots)?,
+        }
+        Ok(Detail::Done)
+    }
+
+    fn start_split(&mut self, parent: GroupId) -> Result<(), MetaError> {
+        let info = self.group(parent).ok_or(MetaError::UnknownGroup(parent))?.clone();
+        self.check_splittable(parent).map_err(|_| MetaError::Full(parent))?;
+        if info.change.is_some() {
+            return Err(MetaError::MoveUnderWay(parent));
+        }
+        let mut replicas = Vec::new();
+        for Replica { node, .. } in info.replicas {
+            self.require_active(node)?;
+            let id = self.new_replica_id()?;
+            replicas.push(Replica { id, node });
+        }
+        self.splits.current = Some(Split {
+            id: self.next_version(),
+            parent,
+            child: GroupId(self.groups.len() as u64 + 1),
+            stage: SplitStage::Planned(replicas),
+        });
+        Ok(())
+    }
+
+    fn activate(&mut self, split: Split) {
+        let (leaving, version) = (self.half_of(split.parent), self.next_version());
+        let (SplitStage::Planned(replicas), Some(cluster)) = (&split.stage, &mut self.cluster) else {
+            return;
+        };
+        let halved = cluster.slots.with(&leaving, split.child);
+        cluster.slots = weir_mutant::instead_of(weir_mutant::Mutant::ReassignSlots, halved, |halved| {
+            crate::placement::assign_slots(split.child.0).unwrap_or(halved)
+        });
+        let replicas = replicas.clone();
+        self.groups.insert(split.child, GroupInfo { replicas, change: None });
+        self.splits.parents.insert(split.child, split.parent);
+        self.splits.requested.remove(&split.parent);
+        self.splits.failure.clear();
+        let stage = SplitStage::Active(version);
+        self.splits.current = Some(Split { stage, ..split });
+    }
+
+    /// Aborts the planned split, if there is one, and if it is that of `parent`.
+    pub(super) fn abort_split(&mut self, parent: Option<GroupId>, reason: &str) {
+        if let Some(split) = &mut self.splits.current
+            && matches!(split.stage, SplitStage::Planned(_))
+            && parent.is_none_or(|parent| parent == split.parent)
+        {
+            split.stage = SplitStage::Aborted;
+            self.splits.failure = reason.chars().take(MAX_FAILURE_CHARS).collect();
+        }
+    }
+
+    fn set_slots(&mut self, slots: SlotTable) -> Result<(), MetaError> {
+        if let Some(unknown) = slots.groups().find(|group| self.group(*group).is_none()) {
+            return Err(MetaError::UnknownGroup(unknown));
+        }
+        let has_split = self.splits.current.is_some() || !self.splits.parents.is_empty();
+        if let Some(cluster) = self.cluster.as_mut().filter(|_| !has_split) {
+            cluster.slots = slots;
+        }
+        Ok(())
+    }
+}

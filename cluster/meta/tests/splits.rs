@@ -1,0 +1,133 @@
+//! Splits in the meta group's state, and the plan of a cluster that grows.
+
+use weir_meta::plan::{next_moves, next_split, rebalance_moves};
+use weir_meta::{
+    Bootstrap, ExtendedCommand, GroupId, MetaCommand, MetaError, MetaState, SPLIT_VERSION, SplitCommand, SplitStage,
+};
+
+use crate::support::{apply_all, bootstrap, bootstrapped, finish_all, node, register};
+
+fn first(nodes: usize) -> Bootstrap {
+    Bootstrap {
+        version: SPLIT_VERSION,
+        ..bootstrap(nodes as u64, 3, &vec![""; nodes])
+    }
+}
+
+/// Applies a command twice, as after a lost response. It and the state must survive their encodings.
+fn run(state: &mut MetaState, command: impl Into<ExtendedCommand>) {
+    let command = command.into();
+    assert_eq!(ExtendedCommand::decode(&command.encode()).unwrap(), command);
+    state.apply_extended(command.clone()).unwrap();
+    let once = state.clone();
+    state.apply_extended(command).unwrap();
+    assert_eq!(*state, once);
+    assert_eq!(MetaState::decode(&state.encode()).unwrap(), once);
+}
+
+fn automatic(nodes: usize) -> MetaState {
+    let mut state = MetaState::new();
+    run(&mut state, ExtendedCommand::BootstrapAutomatic(first(nodes)));
+    state
+}
+
+fn start(state: &mut MetaState, group: GroupId) -> u64 {
+    let version = state.version();
+    run(state, SplitCommand::Start(group, version));
+    state.splits().current.as_ref().unwrap().id
+}
+
+fn split(state: &mut MetaState, group: GroupId) {
+    let id = start(state, group);
+    run(state, SplitCommand::Activate(id));
+    run(state, SplitCommand::Finish(id));
+}
+
+#[test]
+fn a_child_takes_half_of_its_parents_slots_and_founds_nothing() {
+    let mut state = automatic(3);
+    let (before, parent) = (state.clone(), GroupId(2));
+    run(
+        &mut state,
+        SplitCommand::Request(parent, before.slots_of(parent).len() as u64),
+    );
+    assert_eq!(next_split(&state, false), Some(parent));
+    split(&mut state, parent);
+    assert_eq!(state.slots_of(GroupId(4)), before.half_of(parent));
+    assert_eq!(state.slots_of(GroupId(1)), before.slots_of(GroupId(1)));
+    assert!(state.slots_of(parent).len().abs_diff(state.slots_of(GroupId(4)).len()) <= 1);
+    assert_eq!(state.last_initial_replica(), before.last_initial_replica());
+    // A late repetition of the request, and of the bootstrap.
+    run(
+        &mut state,
+        SplitCommand::Request(parent, before.slots_of(parent).len() as u64),
+    );
+    run(&mut state, ExtendedCommand::BootstrapAutomatic(first(3)));
+    assert_eq!(next_split(&state, false), None);
+}
+
+#[test]
+fn an_aborted_split_is_never_activated_and_leaves_no_gap() {
+    let mut state = automatic(3);
+    let id = start(&mut state, GroupId(1));
+    let reserved = Vec::from_iter(state.reserved());
+    register(&mut state, node(4, ""));
+    let moves = rebalance_moves(&state, 3);
+    assert!((moves.iter()).any(|command| matches!(command, MetaCommand::StartMove { group: GroupId(1), .. })));
+    apply_all(&mut state, &moves);
+    run(&mut state, SplitCommand::Activate(id));
+    assert_eq!(state.splits().current.as_ref().unwrap().stage, SplitStage::Aborted);
+    run(&mut state, SplitCommand::Finish(id));
+    finish_all(&mut state);
+    split(&mut state, GroupId(1));
+    let child = state.group(GroupId(4)).unwrap();
+    assert!(
+        reserved
+            .iter()
+            .all(|(_, old)| child.replicas.iter().all(|new| new.id != old.id))
+    );
+}
+
+#[test]
+fn an_older_cluster_refuses_splits() {
+    let refused = bootstrapped(2, 3, &[""]).apply_extended(SplitCommand::SetGoal(3).into());
+    assert_eq!(refused.unwrap_err(), MetaError::NeedsVersion(SPLIT_VERSION));
+}
+
+#[test]
+fn a_cluster_that_grows_spreads_its_slots_with_few_groups() {
+    for (first_nodes, steps) in [(1, &[3, 6][..]), (3, &[3, 4, 5, 9, 12]), (3, &[9]), (5, &[20])] {
+        let mut state = automatic(first_nodes);
+        for &nodes in steps {
+            for number in state.nodes().len()..nodes {
+                register(&mut state, node(number as u64 + 1, ""));
+            }
+            loop {
+                let mut moves = next_moves(&state, 4);
+                if moves.is_empty() {
+                    if let Some(group) = next_split(&state, true) {
+                        split(&mut state, group);
+                        continue;
+                    }
+                    moves = rebalance_moves(&state, 4);
+                }
+                apply_all(&mut state, &moves);
+                if finish_all(&mut state) == 0 {
+                    break;
+                }
+            }
+            let (slots, groups) = (state.slot_counts(), state.groups());
+            let load = |node| -> usize {
+                let hosted = groups.iter().filter(|(_, group)| group.touches(node));
+                hosted.map(|(id, _)| slots[id]).sum()
+            };
+            let most = state.nodes().keys().copied().map(load).max().unwrap();
+            assert!(
+                most * nodes * 100 <= 3 * 4096 * 125,
+                "{most} slots on one of {nodes} nodes"
+            );
+            assert!((nodes..=3 * nodes).contains(&groups.len()));
+            assert!(nodes > first_nodes || groups.len() == nodes);
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! Builds the store of a split's child on this node, from the local replica of its parent.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use thiserror::Error;
+use tokio::time::{Instant, sleep};
+use weir_consensus::blocking::blocking;
+use weir_consensus::peer::{Address, Method, TrafficClass};
+use weir_meta::{GroupId, Replica, Split, SplitStage};
+use weir_proto::control as pb;
+use weir_protocol::Fault;
+use weir_storage::split::{self, Built, Phase};
+use weir_storage::{ChildProgress, ChildStore, RedbOptions, StorageError};
+
+use super::{Splitter, slot_set};
+use crate::group::Group;
+use crate::limits::{MAINTENANCE_PAUSE, SURVEY_TIMEOUT};
+use crate::replicas::{building_file, built_file, first_position};
+
+pub(super) const CACHE_BYTES: usize = 8 << 20;
+
+/// A replica is ready for the fence after a round that has copied no more than this.
+const READY_BYTES: u64 = 16 << 20;
+
+/// Under writes that keep every round larger, it is ready after this many.
+const MAX_ROUNDS: u32 = 8;
+
+/// The shortest pause between two rounds of a replica that is ready.
+const ROUND_PAUSE: Duration = Duration::from_millis(200);
+
+/// How often a waiting build looks at its parent's phase.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Why a node does not have the child's store.
+#[derive(Debug, Error)]
+pub(crate) enum BuildError {
+    #[error("its disk has no room for a copy of {0} bytes")]
+    NoRoom(u64),
+    #[error("its replica of the group is not available")]
+    NoParent,
+    #[error("the group has gone on without it")]
+    Obsolete,
+    #[error(transparent)]
+    Store(#[from] StorageError),
+    #[error(transparent)]
+    Group(#[from] Fault),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Host(#[from] crate::replicas::HostError),
+    #[error(transparent)]
+    Meta(#[from] crate::control::CommandError),
+}
+
+/// The members of a child, as replica and node ids.
+pub(super) type Members = BTreeMap<u64, u64>;
+
+impl Splitter {
+    /// Builds the child of each split that is planned on this node.
+    pub(super) async fn build_children(self: Arc<Self>) {
+        let (mut states, node) = (self.states.clone(), self.manager.context().node);
+        let mut last = 0;
+        loop {
+            let state = Arc::clone(&states.borrow_and_update());
+            let own = state.reserved().find(|(_, replica)| replica.node.0 == node);
+            if let (Some(split), Some((_, own))) =
+                (state.splits().current.as_ref().filter(|split| split.id != last), own)
+            {
+                last = split.id;
+                let members = (state.reserved().map(|(_, replica)| (replica.id.0, replica.node.0))).collect();
+                self.build_reported(split, own, &members).await;
+            }
+            if states.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn build_reported(&self, split: &Split, own: Replica, members: &Members) {
+        // Meanwhile, the replica is not opened. It would start empty, and need a snapshot.
+        let Some(building) = self.manager.begin_build(split.child.0, own.id.0).await else {
+            return;
+        };
+        *self.progress.lock() = pb::SplitReply {
+            id: split.id,
+            ..pb::SplitReply::default()
+        };
+        let built = self.build(split, own.id.0, members).await;
+        drop(building);
+        match built {
+            Ok(built) => self.report(|progress| {
+                (progress.is_built, progress.built) = (true, built.map(|built| built.encode_to_vec().into()));
+            }),
+            Err(error) => {
+                tracing::debug!(group = %split.parent, %error, "this node has not built the child of a split");
+                self.report(|progress| progress.error = error.to_string());
+            }
+        }
+    }
+
+    fn report(&self, change: impl FnOnce(&mut pb::SplitReply)) {
+        change(&mut self.progress.lock());
+    }
+
+    /// Returns `None` if an earlier process has built the store.
+    pub(super) async fn build(
+        &self,
+        split: &Split,
+        replica: u64,
+        members: &Members,
+    ) -> Result<Option<Built>, BuildError> {
+        let (dir, options) = (self.manager.replica_dir(split.child.0, replica), self.manager.options());
+        let (files, disk) = (Arc::clone(&options.files), Arc::clone(&options.disk));
+        let (building, built) = (building_file(&dir), built_file(&dir));
+        if files.exists(&built)? {
+            return Ok(None);
+        }
+        let parent = self.manager.group(split.parent.0).ok_or(BuildError::NoParent)?;
+        self.await_phase(&parent, split.id, Phase::Converting, Duration::MAX)
+            .await?;
+        let total_bytes = self.check_room(split.parent).await?;
+        self.report(|progress| progress.total_bytes = total_bytes);
+        let options = RedbOptions {
+            path: building.clone(),
+            cache_bytes: CACHE_BYTES,
+            waits_for_space: false,
+        };
+        let (id, shared) = (split.id, Arc::clone(&files));
+        let child = blocking(move || {
+            disk.create_dir(&dir)?;
+            ChildStore::begin(&options, shared, id)
+        });
+        let filled = self.fill(&parent, split.id, child.await??).await;
+        let members = members.clone();
+        let finished = blocking(move || {
+            let finished = filled.and_then(|(child, totals, fenced_at)| {
+                child.finish(first_position(&members, fenced_at).encode_to_vec().into())?;
+                files.replace(&building, &built)?;
+                Ok(Some(totals))
+            });
+            // The space may be needed at once. The directory goes when the split has ended.
+            finished.inspect_err(|_| drop(files.remove(&building)))
+        });
+        finished.await?
+    }
+
+    /// Copies until the child is complete. Also returns the time of the fence.
+    async fn fill(
+        &self,
+        parent: &Group,
+        id: u64,
+        mut child: ChildStore,
+    ) -> Result<(ChildStore, Built, u64), BuildError> {
+        let (mut rounds, mut began) = (0, Instant::now());
+        loop {
+            let phase = self.await_phase(parent, id, Phase::Converting, Duration::ZERO).await?;
+            if phase < Phase::Fenced && !self.manager.context().disk.has_plenty() {
+                return Err(BuildError::NoRoom(self.progress.lock().total_bytes));
+            }
+            let store = parent.local().ok_or(BuildError::NoParent)?.machine.store();
+            let step = blocking(move || {
+                let progress = store.require_replica()?.build_child(&mut child)?;
+                let fenced_at = (split::ownership(&*store).split.as_ref()).map_or(0, |split| split.fenced_at);
+                Ok::<_, StorageError>((child, progress, fenced_at))
+            });
+            let (returned, progress, fenced_at) = step.await??;
+            child = returned;
+            self.report(|reported| reported.copied_bytes = child.copied_bytes());
+            match progress {
+                ChildProgress::Complete(built) if fenced_at > 0 => return Ok((child, built, fenced_at)),
+                ChildProgress::Copying if phase == Phase::Fenced => {}
+                ChildProgress::Copying => sleep(MAINTENANCE_PAUSE).await,
+                ChildProgress::Round(bytes) => {
+                    rounds += 1;
+                    if bytes <= READY_BYTES || rounds >= MAX_ROUNDS {
+                        self.report(|reported| reported.is_ready = true);
+                        (self.await_phase(parent, id, Phase::Fenced, ROUND_PAUSE.max(began.elapsed()))).await?;
+                    }
+                    began = Instant::now();
+                }
+                _ => return Err(BuildError::Obsolete),
+            }
+        }
+    }
+
+    /// Waits until the local replica has reached a phase, at most for `timeout`. Returns the phase that it has then.
+    async fn await_phase(
+        &self,
+        parent: &Group,
+        id: u64,
+        wanted: Phase,
+        timeout: Duration,
+    ) -> Result<Phase, BuildError> {
+        let began = Instant::now();
+        loop {
+            let current = self.state().splits().current.clone();
+            if current.is_none_or(|split| split.id != id || split.stage == SplitStage::Aborted) {
+                return Err(BuildError::Obsolete);
+            }
+            let ownership = split::ownership(&*parent.local().ok_or(BuildError::NoParent)?.machine.store());
+            match ownership.phase().filter(|_| ownership.last_split == id) {
+                Some(phase) if phase >= wanted || began.elapsed() >= timeout => return Ok(phase),
+                None if ownership.last_split >= id || began.elapsed() >= timeout => return Err(BuildError::Obsolete),
+                _ => sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Fails unless the disk has room for the child of a group. Returns the payload that would leave.
+    async fn check_room(&self, parent: GroupId) -> Result<u64, BuildError> {
+        let leaving = slot_set(&self.state().half_of(parent));
+        let group = self.manager.group(parent.0).ok_or(BuildError::NoParent)?;
+        let size = group.read_replica_store(move |store| store.size_of(&leaving)).await?;
+        if !self.manager.context().disk.has_room_for(size.file_bytes) {
+            return Err(BuildError::NoRoom(size.file_bytes));
+        }
+        Ok(size.payload_bytes)
+    }
+
+    /// What this node says about a split.
+    pub(crate) async fn serve(&self, request: pb::SplitRequest) -> pb::SplitReply {
+        if request.check_group != 0 {
+            let checked = self.check_room(GroupId(request.check_group)).await;
+            return pb::SplitReply {
+                error: checked.err().map(|error| error.to_string()).unwrap_or_default(),
+                ..pb::SplitReply::default()
+            };
+        }
+        let current = self.state().splits().current.clone();
+        let child = current.and_then(|split| self.manager.group(split.child.0).filter(|_| split.id == request.id));
+        let progress = Some(self.progress.lock().clone()).filter(|progress| progress.id == request.id);
+        pb::SplitReply {
+            is_open: child.is_some_and(|child| child.local().is_some()),
+            ..progress.unwrap_or_default()
+        }
+    }
+
+    /// The replies of those nodes with a replica of `group` that respond.
+    pub(crate) async fn ask(&self, group: GroupId, request: pb::SplitRequest) -> BTreeMap<u64, pb::SplitReply> {
+        let (state, context) = (self.state(), self.manager.context());
+        let nodes = state.group(group).into_iter().flat_map(|info| &info.replicas);
+        let asked = nodes.map(|replica| replica.node.0).map(|node| async move {
+            if node == context.node {
+                return Some((node, self.serve(request).await));
+            }
+            // Waiting for it would lengthen the pause.
+            if context.peers.reachability().is_silent(node) {
+                return None;
+            }
+            let address = Address::of_node(node);
+            let timeout = if request.check_group == 0 {
+                SURVEY_TIMEOUT / 4
+            } else {
+                crate::limits::READ_TIMEOUT
+            };
+            let body = Bytes::from(request.encode_to_vec());
+            let reply = context
+                .peers
+                .call(address, TrafficClass::Control, Method::Split, body, timeout);
+            Some((node, pb::SplitReply::decode(reply.await.ok()?).ok()?))
+        });
+        let replies = futures_util::future::join_all(Vec::from_iter(asked)).await;
+        replies.into_iter().flatten().collect()
+    }
+}

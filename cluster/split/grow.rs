@@ -1,0 +1,69 @@
+//! A leader asks for a split when its group's store has grown too large to move quickly.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use weir_meta::{GroupId, MetaState, SplitCommand};
+use weir_protocol::Fault;
+
+use super::{Splitter, slot_set};
+use crate::group::Group;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Adding up a store's streams takes at most this part of the time.
+const SCAN_SHARE: u32 = 1000;
+
+/// Each side must get at least this part of the store. No split helps a group that is mostly one stream.
+const MIN_PART: u64 = 4;
+
+impl Splitter {
+    pub(super) async fn watch_sizes(self: Arc<Self>) {
+        let mut next_scans: BTreeMap<u64, Instant> = BTreeMap::new();
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            let state = self.state();
+            if !self.options.is_automatic(&state) || state.splits().current.is_some() {
+                continue;
+            }
+            for group in self.manager.groups() {
+                let began = Instant::now();
+                if self.is_large(&state, &group) && next_scans.get(&group.id()).is_none_or(|at| *at <= began) {
+                    // What fails is repeated after the next scan.
+                    let _ = self.request_if_even(&state, &group).await;
+                    next_scans.insert(group.id(), Instant::now() + began.elapsed() * SCAN_SHARE);
+                }
+            }
+        }
+    }
+
+    /// By the size of the file, which may count much that is free.
+    fn is_large(&self, state: &MetaState, group: &Group) -> bool {
+        let id = GroupId(group.id());
+        let usage = (group.local()).and_then(|local| local.machine.with_replica_store(|store| store.disk_usage()));
+        group.leads()
+            && usage.is_some_and(|usage| usage.live_bytes > self.options.max_group_bytes)
+            && !state.splits().requested.contains(&id)
+            && state.check_splittable(id).is_ok()
+    }
+
+    async fn request_if_even(&self, state: &MetaState, group: &Group) -> Result<(), Fault> {
+        let id = GroupId(group.id());
+        let size = |slots: &[weir_meta::Slot]| {
+            let slots = slot_set(slots);
+            group.read_replica_store(move |store| store.size_of(&slots))
+        };
+        let owned = state.slots_of(id);
+        let (all, half) = (
+            size(&owned).await?.file_bytes,
+            size(&state.half_of(id)).await?.file_bytes,
+        );
+        if all > self.options.max_group_bytes && half.min(all.saturating_sub(half)) >= all / MIN_PART {
+            tracing::info!(group = group.id(), bytes = all, "asking for a split of a large group");
+            let _ = (self.commands.run_split(SplitCommand::Request(id, owned.len() as u64))).await;
+        }
+        Ok(())
+    }
+}

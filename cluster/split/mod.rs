@@ -1,0 +1,117 @@
+//! Splits a group in two while it serves. The rules are in `src/storage/split` and `meta/apply/splits`, and `../README.md`
+//! explains why the steps are safe.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `build` | every node with a replica of the parent builds the child's store |
+//! | `drive` | the parent's leader takes the split through its phases |
+//! | `grow` | a leader asks for a split when its store is too large |
+//! | `force` | a forced new cluster ends a split, whatever its survivor knows of it |
+//!
+//! Invariants:
+//! - The meta group decides between activating a child and aborting it. The parent drops or keeps its slots only afterwards.
+//! - A child is activated only once a majority has a durable store, and the parent drops its data only once the child has
+//!   committed an entry.
+//! - A build never replaces the store of a replica that has been opened.
+//! - Every step is decided from the replicated states, so any leader can take the next one.
+
+mod build;
+mod drive;
+mod force;
+mod grow;
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use weir_meta::MetaState;
+use weir_proto::control as pb;
+use weir_protocol::Fault;
+use weir_storage::split::{Command, SlotSet, Step};
+use weir_storage::{ExtendedOp, Outcome};
+
+pub(crate) use self::build::BuildError;
+pub(crate) use self::drive::{PER_COMMAND, failure};
+pub(crate) use self::force::keep_built_child;
+use crate::background::{Duty, Supervisor, Trigger};
+use crate::control::{Commands, SplitOptions};
+use crate::group::{Group, unexpected_outcome};
+use crate::limits::HOUSEKEEPING_INTERVAL;
+use crate::replicas::write::SWITCHING;
+use crate::replicas::{ReplicaManager, Router};
+use crate::tier::Tier;
+
+/// A node's part in splits.
+pub(crate) struct Splitter {
+    manager: Arc<ReplicaManager>,
+    commands: Arc<Commands>,
+    states: watch::Receiver<Arc<MetaState>>,
+    tier: Arc<Tier>,
+    pub(crate) options: SplitOptions,
+    /// This node's last build.
+    progress: Mutex<pb::SplitReply>,
+    /// Raised for a parent when the meta group's state changes.
+    due: Trigger,
+}
+
+impl Splitter {
+    pub(crate) fn new(
+        manager: Arc<ReplicaManager>,
+        commands: Arc<Commands>,
+        states: watch::Receiver<Arc<MetaState>>,
+        tier: Arc<Tier>,
+        options: SplitOptions,
+    ) -> Self {
+        Self {
+            manager,
+            commands,
+            states,
+            tier,
+            options,
+            progress: Mutex::default(),
+            due: Trigger::default(),
+        }
+    }
+
+    fn state(&self) -> Arc<MetaState> {
+        Arc::clone(&self.states.borrow())
+    }
+
+    /// Starts the background work.
+    pub(crate) fn spawn(self: &Arc<Self>, router: &Router, supervisor: &Supervisor) {
+        supervisor.spawn("split-build", Arc::clone(self), Self::build_children);
+        supervisor.spawn("split-watch", Arc::clone(self), |splitter| async move {
+            let mut states = splitter.states.clone();
+            while states.changed().await.is_ok() {
+                let current = splitter.state().splits().current.clone();
+                current.inspect(|split| splitter.due.raise(split.parent.0));
+            }
+        });
+        let (duty, shared) = (
+            Duty::every(HOUSEKEEPING_INTERVAL, "split").and_on(&self.due),
+            Arc::clone(self),
+        );
+        router.spawn_for_leaders(supervisor, duty, move |group| {
+            let is_parent =
+                (shared.state().splits().current.as_ref()).is_some_and(|split| split.parent.0 == group.id());
+            is_parent.then(|| Arc::clone(&shared).drive(group))
+        });
+        supervisor.spawn("split-size", Arc::clone(self), Self::watch_sizes);
+    }
+}
+
+/// Proposes a step of the split `id`.
+async fn propose(group: &Group, id: u64, step: Step) -> Result<(), Fault> {
+    match group
+        .propose(ExtendedOp::Split(Box::new(Command::new(id, step))))
+        .await?
+    {
+        Outcome::Acknowledge => Ok(()),
+        Outcome::If(Err(_)) => Err(SWITCHING),
+        other => Err(unexpected_outcome(&other)),
+    }
+}
+
+fn slot_set(slots: &[weir_meta::Slot]) -> SlotSet {
+    SlotSet::of(|slot| slots.binary_search_by_key(&slot, |slot| slot.number()).is_ok())
+}

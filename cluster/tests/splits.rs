@@ -1,0 +1,261 @@
+//! Groups that are split while clients use them. Whatever node is asked, no request fails, and nothing changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use weir_cluster::{AdminError, Node, Versions};
+use weir_protocol::{Consistency, Create, ForkRequest, HeadError, ListRequest, Offset, StreamMetadata, TailEvent};
+
+use crate::subscriptions::{BASE_URL, create_json, finish, pull, write};
+use crate::support::{
+    Place, append, append_by, create_text, name, read_all, replicas_are_equal, scattered, three, until, until_led,
+};
+
+const STREAMS: usize = 24;
+
+/// Splits until the cluster has this many groups, and every node knows that.
+async fn split_to(nodes: &[Node], groups: usize) {
+    until("the split is accepted", || async {
+        nodes[0].admin().split_to(groups as u64).await.is_ok()
+    })
+    .await;
+    for node in nodes {
+        until("the splits have ended", || async {
+            let status = node.admin().splits().await;
+            status.groups == groups && status.current.is_none()
+        })
+        .await;
+    }
+}
+
+async fn head(node: &Node, stream: &str) -> Result<StreamMetadata, HeadError> {
+    node.streams().head(&name(stream), Consistency::Linearizable).await
+}
+
+async fn listed(node: &Node, prefix: &str) -> Vec<String> {
+    let request = ListRequest {
+        prefix: prefix.to_owned(),
+        after: None,
+        limit: 1000,
+        with_expired: false,
+    };
+    let page = node.streams().list(request, Consistency::Linearizable).await.unwrap();
+    page.streams.iter().map(|stream| stream.name.to_string()).collect()
+}
+
+async fn fork(node: &Node, stream: &str, source: &str) {
+    let fork = Some(ForkRequest {
+        source: name(source),
+        offset: None,
+        sub_offset: 0,
+    });
+    let create = Create { fork, ..create_text() };
+    node.streams().create(&name(stream), create).await.unwrap();
+}
+
+/// Producers, live readers, forks and lists on all nodes, while the groups become `groups`.
+async fn split_under_load(nodes: &[Node], groups: usize) {
+    let node = |number: usize| &nodes[number % nodes.len()];
+    let names = Vec::from_iter((0..STREAMS).map(|number| format!("s/{number:02}")));
+    let mut incarnations = BTreeMap::new();
+    for stream in &names {
+        node(0).streams().create(&name(stream), create_text()).await.unwrap();
+        incarnations.insert(stream, head(node(0), stream).await.unwrap().incarnation);
+    }
+    let is_over = &AtomicBool::new(false);
+    let writers = names.iter().enumerate().map(|(number, stream)| async move {
+        let (mut text, mut forks) = (String::new(), Vec::new());
+        let mut watch = node(number).streams().watch(&name(stream)).await.unwrap();
+        for seq in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+            let (node, message) = (node(number + seq as usize), format!("{seq},"));
+            let appended = node
+                .streams()
+                .append(&name(stream), append_by("p", seq, &message))
+                .await;
+            assert!(!appended.unwrap().producer.unwrap().duplicate);
+            text.push_str(&message);
+            assert_eq!(read_all(node, stream, Consistency::Linearizable).await, text);
+            // A reader hears of every append, or is told to look again.
+            loop {
+                match watch.changed().await {
+                    TailEvent::Tail { next_offset, .. } if next_offset < Offset::new(text.len() as u64).unwrap() => {}
+                    TailEvent::Tail { .. } => break,
+                    TailEvent::Gone => break watch = node.streams().watch(&name(stream)).await.unwrap(),
+                }
+            }
+            if seq % 4 == 0 {
+                forks.push((format!("f/{number}/{seq}"), text.clone()));
+                fork(node, &format!("f/{number}/{seq}"), stream).await;
+            }
+            tokio::time::sleep(Duration::from_millis(150)).await;
+        }
+        (text, forks)
+    });
+    let lists = async {
+        for number in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+            assert_eq!(listed(node(number), "s/").await, names);
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let splits = async {
+        split_to(nodes, groups).await;
+        is_over.store(true, Ordering::Relaxed);
+    };
+    let (written, (), ()) = tokio::join!(join_all(writers), lists, splits);
+
+    for (number, (stream, (text, forks))) in names.iter().zip(written).enumerate() {
+        assert_eq!(read_all(node(number), stream, Consistency::Linearizable).await, text);
+        assert_eq!(
+            head(node(number), stream).await.unwrap().incarnation,
+            incarnations[stream]
+        );
+        let repeated = node(number)
+            .streams()
+            .append(&name(stream), append_by("p", 0, "0,"))
+            .await;
+        assert!(repeated.unwrap().producer.unwrap().duplicate);
+        node(number).streams().delete(&name(stream)).await.unwrap();
+        for (fork, text) in forks {
+            assert_eq!(head(node(number), stream).await, Err(HeadError::Gone));
+            assert_eq!(read_all(node(number), &fork, Consistency::Linearizable).await, text);
+            node(number).streams().delete(&name(&fork)).await.unwrap();
+        }
+    }
+    for stream in &names {
+        until("the source is released", || async {
+            head(node(0), stream).await == Err(HeadError::NotFound)
+        })
+        .await;
+    }
+    assert_eq!(node(0).admin().splits().await.failure, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_of_three_nodes_notice_nothing() {
+    let (_places, nodes) = three().await;
+    split_under_load(&nodes, 7).await;
+    replicas_are_equal(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_of_nodes_without_a_replica_notice_nothing() {
+    let (_places, nodes) = scattered().await;
+    split_under_load(&nodes, 10).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sole_node_splits_and_starts_again() {
+    let mut place = Place::new().await;
+    let mut nodes = vec![place.open(|options| options.groups = 1).await.unwrap()];
+    split_under_load(&nodes, 4).await;
+    for number in 0..STREAMS {
+        write(&nodes[0], &format!("kept/{number}")).await;
+    }
+    nodes.remove(0).close().await.unwrap();
+    let node = place.open(|_| {}).await.unwrap();
+    assert_eq!(listed(&node, "kept/").await.len(), STREAMS);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn subscriptions_and_their_patterns_follow() {
+    let (_places, nodes) = three().await;
+    until_led(&nodes[0]).await;
+    nodes[0].streams().create(&name("wakes"), create_json()).await.unwrap();
+    let ids = Vec::from_iter((0..8).map(|number| format!("s{number}")));
+    for id in &ids {
+        let created = nodes[0].subscriptions().create(id, pull("in/*"), BASE_URL).await;
+        assert!(created.unwrap().is_new);
+    }
+    let all = Vec::from_iter((0..STREAMS).map(|number| format!("in/{number}")));
+    let (old, new) = all.split_at(STREAMS / 2);
+    let work_off = async |streams: &[String]| {
+        for (id, node) in ids.iter().zip(nodes.iter().cycle()) {
+            let claimed = node.subscriptions().claim(id, "w".to_owned()).await.unwrap();
+            let links = &claimed.subscription.links;
+            assert!(streams.iter().all(|stream| links[stream].is_pending()), "{links:?}");
+            assert_eq!(finish(node, &claimed).await, Ok(false));
+        }
+    };
+    for stream in old {
+        write(&nodes[1], stream).await;
+    }
+    work_off(old).await;
+    let keys = nodes[0].subscriptions().keys().await.unwrap();
+
+    split_to(&nodes, 9).await;
+    for (old, new) in old.iter().zip(new) {
+        append(&nodes[2], old, "more").await;
+        write(&nodes[1], new).await;
+    }
+    work_off(&all).await;
+    let page = nodes[1].subscriptions().list("", None, 100).await.unwrap();
+    assert!(page.subscriptions.iter().map(|subscription| &subscription.id).eq(&ids));
+    assert_eq!(nodes[2].subscriptions().keys().await.unwrap(), keys);
+    replicas_are_equal(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_split_that_cannot_begin_says_why_and_changes_nothing() {
+    let (_places, mut nodes) = three().await;
+    let admin = nodes[0].admin().clone();
+    let refusal = |result: Result<u64, AdminError>| result.unwrap_err().to_string();
+    assert!(refusal(admin.split(4).await).contains("no group 4"));
+    assert!(refusal(admin.split_to(2).await).contains("cannot be merged"));
+    assert!(refusal(admin.split_to(5000).await).contains("at most 1024"));
+    nodes.pop().unwrap().close().await.unwrap();
+    until("the node is missed", || async {
+        refusal(admin.split(1).await).contains("does not respond")
+    })
+    .await;
+    assert_eq!(admin.splits().await.next, None);
+
+    let mut place = Place::new().await;
+    let versions = Versions { oldest: 1, newest: 5 };
+    let old = place.open(|options| options.versions = versions).await.unwrap();
+    assert!(refusal(old.admin().split(1).await).contains("cluster version 6"));
+    assert!(refusal(old.admin().split_to(5).await).contains("cluster version 6"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sole_node_grows_to_three_and_six_without_a_warning() {
+    let mut places = vec![Place::new().await];
+    let mut nodes = vec![places[0].open_automatic(u64::MAX, |_| {}).await];
+    assert_eq!(nodes[0].admin().splits().await.groups, 1);
+    for number in 0..STREAMS {
+        write(&nodes[0], &format!("kept/{number}")).await;
+    }
+    for size in [3, 6] {
+        while nodes.len() < size {
+            let (mut place, join) = (Place::new().await, vec![places[0].address.clone()]);
+            nodes.push(place.open_automatic(u64::MAX, |options| options.join = join).await);
+            places.push(place);
+        }
+        until("the cluster is balanced", || async {
+            let admin = nodes[0].admin();
+            let leaders = admin.groups().await.into_iter().map(|group| group.leader_node);
+            BTreeSet::from_iter(leaders.flatten()).len() == size && admin.status().await.settled
+        })
+        .await;
+        assert_eq!(nodes[0].admin().health().warnings, [""; 0]);
+        assert_eq!(listed(&nodes[size - 1], "kept/").await.len(), STREAMS);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_that_grows_too_large_is_split() {
+    let mut place = Place::new().await;
+    let node = place.open_automatic(4 << 20, |_| {}).await;
+    let text = "x".repeat(100_000);
+    for number in 0..60 {
+        let stream = format!("large/{number}");
+        node.streams().create(&name(&stream), create_text()).await.unwrap();
+        append(&node, &stream, &text).await;
+    }
+    until("the group is split", || async {
+        node.admin().splits().await.groups > 1
+    })
+    .await;
+    assert_eq!(listed(&node, "large/").await.len(), 60);
+}

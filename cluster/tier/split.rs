@@ -1,0 +1,140 @@
+//! Copies a parent's objects into the folder of its child, and deletes the copies if the split is aborted.
+
+use std::collections::BTreeSet;
+
+use futures_util::stream::{self, StreamExt as _};
+use weir_protocol::{Consistency, Fault};
+use weir_storage::split::Phase;
+use weir_storage::tier::{self, Object, ObjectId};
+
+use super::{CONCURRENT_OBJECTS, GroupTier, TierError};
+
+const ENDED: Fault = Fault::Unavailable("the split or this node's leadership has ended");
+
+impl GroupTier {
+    /// Copies the objects with leaving extents that are not among those `copied`, for as long as the split `is_planned`.
+    pub(crate) async fn copy_to_child(
+        &self,
+        split_id: u64,
+        child: u64,
+        copied: &mut BTreeSet<ObjectId>,
+        is_planned: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(), TierError> {
+        self.require_location().await?;
+        self.tier.confirm_server(self.group.context()).await?;
+        let bucket = self.states().await?.1;
+        if bucket.lost_bytes > 0 || !bucket.suspects.is_empty() {
+            return Err(TierError::Damaged(
+                "some are lost or unreadable: see `weir cluster status`".to_owned(),
+            ));
+        }
+        self.copy_objects(split_id, child, copied, is_planned).await
+    }
+
+    /// The same without checking the bucket first.
+    pub(crate) async fn copy_objects(
+        &self,
+        split_id: u64,
+        child: u64,
+        copied: &mut BTreeSet<ObjectId>,
+        is_planned: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(), TierError> {
+        let state = self.states().await?.0;
+        let mut wanted = self.leaving_objects().await?;
+        let copy_of = |id: ObjectId| id.in_child(split_id, state.lineage());
+        wanted.retain(|id| !copied.contains(&copy_of(*id)));
+        // An earlier leader may have stored some.
+        let listed = &if wanted.is_empty() {
+            BTreeSet::new()
+        } else {
+            self.list_folder(child).await?
+        };
+        let copies = wanted.into_iter().map(|id| async move {
+            if !is_planned() || !self.group.leads() {
+                return Err(ENDED.into());
+            }
+            self.copy_object(id, (child, copy_of(id)), listed.contains(&copy_of(id)))
+                .await
+        });
+        let mut copies = stream::iter(Vec::from_iter(copies)).buffer_unordered(CONCURRENT_OBJECTS);
+        while let Some(copy) = copies.next().await {
+            copied.extend(copy?);
+        }
+        Ok(())
+    }
+
+    async fn leaving_objects(&self) -> Result<BTreeSet<ObjectId>, Fault> {
+        let (mut objects, mut after) = (BTreeSet::new(), None);
+        loop {
+            let page = self
+                .group
+                .read_replica_store(move |store| store.scan_leaving(after.as_ref()));
+            let page = page.await?;
+            objects.extend(page.objects);
+            after = page.next;
+            if after.is_none() {
+                return Ok(objects);
+            }
+        }
+    }
+
+    /// Returns the copy's id, unless the object has died meanwhile.
+    async fn copy_object(
+        &self,
+        id: ObjectId,
+        (child, copy): (u64, ObjectId),
+        is_listed: bool,
+    ) -> Result<Option<ObjectId>, TierError> {
+        let live = move |store: &dyn weir_storage::Storage| {
+            Ok(tier::object(store, id)?.filter(|object| object.dead_at.is_none()))
+        };
+        let (_memory, client) = (self.tier.memory.acquire().await, &self.tier.client);
+        let Some(object) = self.group.read_store(live).await? else {
+            return Ok(None);
+        };
+        let copy = Object { id: copy, ..object };
+        if is_listed && client.get(child, copy).await?.is_some() {
+            return Ok(Some(copy.id));
+        }
+        let Some(data) = client.get(self.id(), object).await? else {
+            return match self.group.read_after_barrier(live).await? {
+                Some(_) => Err(TierError::Damaged(format!(
+                    "{} is missing or damaged",
+                    client.key(self.id(), id)
+                ))),
+                None => Ok(None),
+            };
+        };
+        client.put(child, copy.id, data).await?;
+        client.get(child, copy).await?.ok_or_else(|| client.note_wrong_copy())?;
+        Ok(Some(copy.id))
+    }
+
+    async fn list_folder(&self, group: u64) -> Result<BTreeSet<ObjectId>, TierError> {
+        let (mut listing, mut ids) = (self.tier.client.list(group)?, BTreeSet::new());
+        while let Some(id) = listing.next().await? {
+            ids.insert(id);
+        }
+        Ok(ids)
+    }
+
+    /// Deletes the copies of an aborted split. A later one may have the same child, but begins only after this phase, and
+    /// gives its copies other ids.
+    pub(crate) async fn delete_copies(&self, split_id: u64, child: u64) -> Result<(), TierError> {
+        let state = self.states().await?.0;
+        if state.epoch == 0 && state.objects == 0 && self.tier.client.is_down() {
+            return Ok(());
+        }
+        self.tier.require_lineage()?;
+        let listed = self.list_folder(child).await?;
+        let ownership = self.group.ownership(Consistency::Linearizable).await?;
+        if (ownership.last_split, ownership.phase()) != (split_id, Some(Phase::Aborted)) {
+            return Ok(());
+        }
+        // The cluster that this one was forced from may have such a group.
+        for id in listed.into_iter().filter(|id| id.lineage() == state.lineage()) {
+            self.tier.client.delete(child, id).await?;
+        }
+        Ok(())
+    }
+}
