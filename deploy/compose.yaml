@@ -6,8 +6,6 @@ x-settings: &settings
   WEIR_NODES: weir-1:4436,weir-2:4436,weir-3:4436
   WEIR_PEER_LISTEN: 0.0.0.0:4436
   WEIR_DRAIN_TIMEOUT: 10s
-  # Enough for one machine. Fixed when the cluster first starts.
-  WEIR_GROUPS: 2
 
 x-node: &node
   # Built by weir-1, and in no registry.

@@ -152,6 +152,14 @@ groups:
           summary: "{{ $labels.instance }} has not erased deleted data within erase_within"
           action: "weir cluster status gives the cause, such as a disk without room for a copy of a store."
 
+      - alert: WeirSplitFails
+        expr: max by (job) (weir_split_failed) == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "a split of a group keeps failing"
+          action: "weir cluster split gives the cause, such as a disk without room for half of the group."
+
       - alert: WeirColdTierLostData
         expr: sum by (job) (weir_tier_lost_bytes) > 0
         labels: { severity: critical }

@@ -345,9 +345,8 @@ impl<'a> Process<'a> {
         let (network, peer_listener) = peer_tls::open(config, peer_listener)?;
         let mut options = node_options(config, mode, peer_listener, advertised);
         options.platform.network = network;
-        let options = self
-            .object_storage
-            .set_up(options.with_memory(config.announce_memory()), config);
+        let options = options.with_memory(config.announce_memory());
+        let options = self.object_storage.set_up(options.with_splits(config.splits()), config);
         Ok(match config.force_new_cluster {
             Wanted::Yes => Node::open_as_new_cluster(options).await?,
             Wanted::No => Node::open(options).await?,
@@ -358,7 +357,7 @@ impl<'a> Process<'a> {
     fn attach(&self, node: &Node) {
         let config = self.config;
         node.configure_repairs(config.repairs());
-        config.warn_of_ignored_groups(node.admin().states().borrow().groups().len());
+        config.warn_of_ignored_groups(node.admin().states().borrow().first_groups());
         self.readiness.opened(node.admin(), config.nodes.len());
         if let Some(logins) = &self.logins {
             logins.follow(node.admin(), config.key_set());

@@ -17,6 +17,7 @@
 //! | `bad_network` | Backups and restores through proxies that fail, and backups that race |
 //! | `tier_loss`, `tier_location` | Objects that are lost, damaged or stalled; a wrong `tier_url`, and a forced new cluster |
 //! | `erasure` | Deleted data leaves all files, objects and new backups |
+//! | `splits` | Splits with a tier, backups, kills and a forced new cluster |
 //! | `operator` | Commands and requests that those share |
 //! | `full_disk` | A disk that fills up under a node |
 //! | `quorum` | The loss of two of three nodes |
@@ -45,6 +46,7 @@ mod quorum;
 mod rejoin;
 mod repair;
 mod retention;
+mod splits;
 mod tier;
 mod tier_location;
 mod tier_loss;

@@ -1,12 +1,13 @@
 //! Runs the protocol's official test suite (npm `@durable-streams/server-conformance-tests`) on each backend, over HTTPS with
-//! a login, on each node of a cluster, and through a proxy that sends consecutive requests to different nodes.
+//! a login, on each node of a cluster, and through a proxy that sends consecutive requests to different nodes while
+//! groups are split.
 
 use serde_json::Value;
 
 use crate::harness::certificates::Authority;
 use crate::harness::cluster::DevCluster;
 use crate::harness::nginx::Nginx;
-use crate::harness::process::command;
+use crate::harness::process::{command, eventually, program};
 use crate::harness::{Storage, Weir, announce, packages, scratch};
 
 /// How many tests the pinned version of the suite has, those for subscriptions among them.
@@ -67,10 +68,23 @@ fn each_node_of_a_cluster_passes_the_official_suite() {
 }
 
 #[test]
-fn a_cluster_behind_a_round_robin_proxy_passes_the_official_suite() {
+fn a_cluster_that_splits_behind_a_round_robin_proxy_passes_the_official_suite() {
     let cluster = DevCluster::start(&FLAGS);
     let proxy = Nginx::start(&cluster.urls());
+    let split = |args: &[&str]| {
+        let mut command = program();
+        command.args(["cluster", "split", "--admin-url", &cluster.admin_urls()[0]]);
+        let output = command.args(args).output().unwrap();
+        String::from_utf8(output.stdout)
+            .ok()
+            .filter(|_| output.status.success())
+    };
+    // The suite ends long before these splits do.
+    eventually("the splits are accepted", || split(&["--to", "1024"]).is_some());
     passes_at("nginx-over-3", &proxy.url());
+    let groups = split(&["--cancel", "--wait"]).unwrap();
+    announce(groups.trim());
+    assert_ne!(groups, "the cluster has 3 groups\n");
     let requests = proxy.requests();
     let (least, most) = (requests.values().min().copied(), requests.values().max().copied());
     announce(&format!("requests by node: {requests:?}"));

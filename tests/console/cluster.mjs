@@ -137,3 +137,12 @@ test("the console works through a killed leader, a lost quorum and a restart of 
   await open("")
   await shows("The cluster is healthy: all 3 nodes respond")
 })
+
+test("the cluster page splits a group", async () => {
+  await eventually(async () => assert.ok((await admin("cluster")).settled))
+  await open("cluster")
+  await page.getByTitle("Split group 2").click()
+  await confirm("Split")
+  await eventually(async () => assert.equal((await groups())[3]?.parent, 2))
+  await shows(/Available.* 68[23] Split/, row("Group 4"))
+})

@@ -41,6 +41,7 @@ pub(super) struct Status {
     pub(super) tier: Option<Tier>,
     /// When the last backup was completed, in seconds since 1970.
     pub(super) backed_up_at: Option<u64>,
+    pub(super) splits: Option<super::split::Splits>,
 }
 
 impl Status {
@@ -133,6 +134,10 @@ pub(super) struct Group {
     pub(super) applied: u64,
     pub(super) replicas: Vec<Replica>,
     pub(super) change: Option<String>,
+    /// 0 from a release without splits.
+    #[serde(default)]
+    pub(super) slots: usize,
+    pub(super) parent: Option<u64>,
 }
 
 /// One replica.

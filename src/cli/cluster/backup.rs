@@ -21,6 +21,10 @@ use super::sources::Sources;
 use crate::format::{count, size};
 use crate::progress::Progress;
 
+/// How often the groups that were split meanwhile are copied again, and the pause before that.
+const MAX_PASSES: u32 = 20;
+const SPLIT_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
+
 /// Back up the running cluster to a directory or a bucket.
 #[derive(Debug, Args)]
 pub(super) struct BackupArgs {
@@ -42,7 +46,7 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
     let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
     let older = || ClientError::OlderServer(client.url().to_owned());
     let factor = status.replication_factor.ok_or_else(older)?;
-    let (_, groups) = api::groups(client).await?;
+    let (_, mut groups) = api::groups(client).await?;
     create_files_private();
     let series = Series(given);
     let (name, target) = match args.keep {
@@ -58,22 +62,41 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
     };
     let mut sources = Sources::new(client, status.answered_by, &status.nodes).patient();
     let written = async {
-        for group in &groups {
-            let hosts = |node| group.replicas.iter().any(|replica| replica.node == node);
-            let copy = async |client: &Client, progress: &mut Progress| {
-                let before: u64 = manifest.groups.iter().map(|file| file.bytes).sum();
-                let show = |bytes| {
-                    progress.show(format!(
-                        "copying group {} of {}, {} so far",
-                        group.id,
-                        groups.len(),
-                        size(before + bytes)
-                    ))
+        for pass in 1.. {
+            for group in groups.iter().filter(|group| {
+                target.is_outdated(
+                    group.id,
+                    group.slots,
+                    groups.iter().any(|child| child.parent == Some(group.id)),
+                )
+            }) {
+                let hosts = |node| group.replicas.iter().any(|replica| replica.node == node);
+                let copy = async |client: &Client, progress: &mut Progress| {
+                    let before: u64 = manifest.groups.iter().map(|file| file.bytes).sum();
+                    let show = |bytes| {
+                        progress.show(format!(
+                            "copying group {} of {}, {} so far",
+                            group.id,
+                            groups.len(),
+                            size(before + bytes)
+                        ))
+                    };
+                    copy_group(client, &target, &manifest.cluster, group.id, show).await
                 };
-                copy_group(client, &target, &manifest.cluster, group.id, show).await
-            };
-            let file = sources.ask(hosts, copy).await?;
-            manifest.groups.push(file);
+                let file = sources.ask(hosts, copy).await?;
+                match manifest.groups.get_mut(group.id as usize - 1) {
+                    Some(outdated) => *outdated = file,
+                    None => manifest.groups.push(file),
+                }
+            }
+            if target.is_whole() || pass == MAX_PASSES {
+                break;
+            }
+            tokio::time::sleep(SPLIT_PAUSE).await;
+            groups = sources
+                .ask(|_| true, async |client, _| api::groups(client).await)
+                .await?
+                .1;
         }
         manifest.tokens = sources.ask(|_| true, async |client, _| tokens(client).await).await?;
         Ok(target.finish(&manifest)?)

@@ -12,6 +12,7 @@
 //! | `tier_repair` | `tier lost`, `repair`, `prune` and `relocate` |
 //! | `sources` | trying one node after the other |
 //! | `hash` | `groups --hash`: comparing replicas |
+//! | `split` | splitting groups |
 //! | `erase` | erasing deleted data now |
 //! | `scrub`, `verify` | verifying the cluster's stores, and a backup |
 //! | `wait` | `--wait` |
@@ -28,6 +29,7 @@ mod restore;
 mod scrub;
 mod show;
 mod sources;
+mod split;
 mod tier;
 mod tier_repair;
 mod verify;
@@ -86,6 +88,8 @@ enum Operation {
     Replace(ReplaceArgs),
     /// Verify all stored data now, and wait until damaged replicas are repaired
     Scrub,
+    /// Split a group in two, or groups until there are enough
+    Split(split::SplitArgs),
     /// Erase deleted, trimmed and expired data from all files and objects now
     Erase(EraseArgs),
     /// Back up the running cluster to a directory or a bucket
@@ -121,6 +125,7 @@ impl ClusterArgs {
             Operation::Backup(args) => backup::backup(client, args, json).await,
             Operation::Backups(args) => backups::backups(args, json),
             Operation::Scrub => scrub::scrub(client, json).await,
+            Operation::Split(args) => split::split(client, args, json).await,
             Operation::Erase(args) => erase::erase(client, args, json).await,
             Operation::Tier(args) => tier::tier(client, args, json).await,
             Operation::Verify(args) => verify::verify(args, json),

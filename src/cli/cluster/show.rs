@@ -9,6 +9,7 @@ use serde_json::json;
 use crate::client::{Client, ClientError, report};
 
 use super::api::{self, Group, Node, Status};
+use super::split::Splits;
 use super::tier::Tier;
 use super::wait;
 use crate::format::{count, table};
@@ -49,7 +50,12 @@ pub(super) async fn status(client: &Client, args: &StatusArgs, json: bool) -> Re
         let at = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at));
         format!("last backup   {at}\n")
     });
-    let storage = status.tier.iter().map(Tier::lines).chain(backup);
+    let split = status.splits.as_ref().and_then(Splits::describe);
+    let split = split.map(|split| format!("split         {split}\n"));
+    let storage = split
+        .into_iter()
+        .chain(status.tier.iter().map(Tier::lines))
+        .chain(backup);
     let findings: String = storage.chain(problems).chain(status.warning_lines()).collect();
     let text = format!(
         "cluster       {}\nversion       {}\nanswered by   node {}\nmeta group    led by {leader}\n\
@@ -121,7 +127,7 @@ fn unsettled(status: &Status) -> Option<String> {
             status.missing_nodes
         )),
         ([], []) if status.meta_leader.is_none() => Some("the meta group has no leader".to_owned()),
-        ([], []) => None,
+        ([], []) => status.splits.as_ref().and_then(Splits::describe),
     }
 }
 

@@ -173,7 +173,10 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
         if lost.is_empty() {
             continue;
         }
-        let mut search = BlockSearch::new(&backup, &manifest, group.id, &lost)?;
+        // A backup from before a split has the streams in the group that they came from.
+        let parent = |id: &u64| groups.iter().find(|group| group.id == *id)?.parent;
+        let source = std::iter::successors(Some(group.id), parent).find(|id| *id <= manifest.groups.len() as u64);
+        let mut search = BlockSearch::new(&backup, &manifest, source.unwrap_or(group.id), &lost)?;
         loop {
             let progress = format!(
                 "searching group {} of the backup, {} put back",

@@ -93,7 +93,6 @@ pub(super) fn plan(
             ("nodes", nodes.clone()),
             ("join", String::new()),
             ("data_dir", data_dir.to_string_lossy().into_owned()),
-            ("groups", config.groups(Mode::Dev).to_string()),
             ("webhook_networks", networks.to_owned()),
         ];
         let is_shared = |key: &&str| own.iter().all(|(own, _)| own != key);

@@ -36,6 +36,18 @@ export interface Tier {
   requests_per_gib: number | null
 }
 
+export interface Splits {
+  current: {
+    group: number
+    child: number
+    stage: "copying" | "cleaning" | "aborting"
+    copied_bytes: number
+    total_bytes: number
+  } | null
+  next: number | null
+  waiting_for: string | null
+}
+
 export interface Cluster {
   answered_by: number
   cluster_version: number
@@ -53,6 +65,8 @@ export interface Cluster {
   /** Those of `warnings` that concern the cold tier. */
   tier_warnings: string[]
   missing_nodes: number
+  /** Present while a split is in progress or wanted. */
+  splits?: Splits
   tier?: Tier
   /** In seconds since 1970. */
   backed_up_at?: number
@@ -60,6 +74,8 @@ export interface Cluster {
 
 export interface Group {
   id: number
+  /** Of 4,096. */
+  slots: number
   leader_node: number | null
   term: number
   applied: number
@@ -80,6 +96,8 @@ export async function listGroups(signal: AbortSignal): Promise<Group[]> {
 
 export const transferLeadership = (group: number, node: number): ApiRequest =>
   post(`v1/cluster/groups/${group}/transfer`, { node })
+
+export const splitGroup = (group: number): ApiRequest => post(`v1/cluster/groups/${group}/split`)
 
 export const decommissionNode = (node: number): ApiRequest => post(`v1/cluster/nodes/${node}/decommission`)
 

@@ -6,7 +6,7 @@ import { Badge } from "../ui/Badge"
 import { Loaded } from "../ui/Loaded"
 import { Notice } from "../ui/Notice"
 import { PageHeader } from "../ui/PageHeader"
-import { ActivateDialog, DecommissionDialog, type Transfer, TransferDialog } from "./dialogs"
+import { ActivateDialog, DecommissionDialog, SplitDialog, type Transfer, TransferDialog } from "./dialogs"
 import { GroupMatrix } from "./GroupMatrix"
 import { NodeTable } from "./NodeTable"
 
@@ -20,6 +20,7 @@ async function getLayout(signal: AbortSignal): Promise<{ cluster: Cluster; group
 export function ClusterPage() {
   const query = useQuery(getLayout, [], 2000)
   const [transfer, setTransfer] = useState<Transfer | null>(null)
+  const [split, setSplit] = useState<number | null>(null)
   const [node, setNode] = useState<ClusterNode | null>(null)
   const status = query.error ? undefined : query.data?.cluster
   const badge =
@@ -48,11 +49,12 @@ export function ClusterPage() {
               </Notice>
             ))}
             <NodeTable cluster={cluster} groups={groups} onChange={setNode} />
-            <GroupMatrix cluster={cluster} groups={groups} onTransfer={setTransfer} />
+            <GroupMatrix cluster={cluster} groups={groups} onTransfer={setTransfer} onSplit={setSplit} />
             {node?.state === "active" && (
               <DecommissionDialog cluster={cluster} node={node} onClose={() => setNode(null)} />
             )}
             {node?.state === "draining" && <ActivateDialog node={node} onClose={() => setNode(null)} />}
+            {split !== null && <SplitDialog group={split} onClose={() => setSplit(null)} />}
             {transfer && <TransferDialog {...transfer} onClose={() => setTransfer(null)} />}
           </>
         )}

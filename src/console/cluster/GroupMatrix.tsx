@@ -1,5 +1,5 @@
-import type { Cluster, Group } from "../api/cluster"
-import { formatCount } from "../lib/format"
+import type { Cluster, Group, Splits } from "../api/cluster"
+import { formatBytes, formatCount } from "../lib/format"
 import { Badge } from "../ui/Badge"
 import { Card } from "../ui/Card"
 import type { Transfer } from "./dialogs"
@@ -10,10 +10,11 @@ interface Props {
   cluster: Cluster
   groups: Group[]
   onTransfer: (transfer: Transfer) => void
+  onSplit: (group: number) => void
 }
 
 /** A row for each group, and a column for each node. */
-export function GroupMatrix({ cluster, groups, onTransfer }: Props) {
+export function GroupMatrix({ cluster, groups, onTransfer, onSplit }: Props) {
   const { nodes } = cluster
   const zones = [...new Set(nodes.map(({ zone }) => zone))]
   const problemOf = (group: number, node: number) =>
@@ -31,7 +32,7 @@ export function GroupMatrix({ cluster, groups, onTransfer }: Props) {
                     <span>{zone || "No zone"}</span>
                   </th>
                 ))}
-                <td colspan={3} />
+                <td colspan={5} />
               </tr>
             )}
             <tr>
@@ -48,6 +49,10 @@ export function GroupMatrix({ cluster, groups, onTransfer }: Props) {
               <th scope="col" class="end">
                 Applied
               </th>
+              <th scope="col" class="end">
+                Slots
+              </th>
+              <td />
             </tr>
           </thead>
           <tbody>
@@ -58,7 +63,7 @@ export function GroupMatrix({ cluster, groups, onTransfer }: Props) {
                   <MetaReplica node={node} leads={node.id === cluster.meta_leader} />
                 </td>
               ))}
-              <td colspan={3}>
+              <td colspan={5}>
                 <State leader_node={cluster.meta_leader} />
               </td>
             </tr>
@@ -71,10 +76,16 @@ export function GroupMatrix({ cluster, groups, onTransfer }: Props) {
                   </td>
                 ))}
                 <td>
-                  <State {...group} />
+                  <State {...group} splits={cluster.splits} />
                 </td>
                 <td class="end">{group.leader_node === null ? "–" : group.term}</td>
                 <td class="end">{group.leader_node === null ? "–" : formatCount(group.applied)}</td>
+                <td class="end">{formatCount(group.slots)}</td>
+                <td class="end">
+                  <button class="button small" title={`Split group ${group.id}`} onClick={() => onSplit(group.id)}>
+                    Split
+                  </button>
+                </td>
               </tr>
             ))}
           </tbody>
@@ -84,8 +95,25 @@ export function GroupMatrix({ cluster, groups, onTransfer }: Props) {
   )
 }
 
-function State({ leader_node, move }: Pick<Group, "leader_node" | "move">) {
+/** What a group does about splits, if anything. */
+function describeSplit(id: number | undefined, { current, next, waiting_for }: Splits): string | undefined {
+  if (current && current.group === id) {
+    if (current.stage === "aborting") return "Aborting its split"
+    if (current.stage === "cleaning") return `Removing what group ${current.child} took`
+    return `Splitting: ${formatBytes(current.copied_bytes)} of ${formatBytes(current.total_bytes)}`
+  }
+  return next === id ? `Waiting to be split${waiting_for ? `: ${waiting_for}` : ""}` : undefined
+}
+
+function State({
+  id,
+  leader_node,
+  move,
+  splits,
+}: Pick<Group, "leader_node" | "move"> & { id?: number; splits?: Splits }) {
   if (leader_node === null) return <Badge tone="bad">No leader</Badge>
+  const split = splits && describeSplit(id, splits)
+  if (split && !move) return <Badge tone="info">{split}</Badge>
   if (!move) return <span class="muted">Available</span>
   const { from_node: from, to_node: to } = move
   return (

@@ -1,4 +1,11 @@
-import { activateNode, type Cluster, type ClusterNode, decommissionNode, transferLeadership } from "../api/cluster"
+import {
+  activateNode,
+  type Cluster,
+  type ClusterNode,
+  decommissionNode,
+  splitGroup,
+  transferLeadership,
+} from "../api/cluster"
 import { plural } from "../lib/format"
 import { Notice } from "../ui/Notice"
 import { RequestDialog } from "../ui/RequestDialog"
@@ -25,6 +32,22 @@ export function TransferDialog({ group, node, onClose }: Transfer & { onClose: (
       <p>
         The replica on node {node} becomes the leader. Writes to the group wait for a moment. The cluster may later move
         leaders again to balance them.
+      </p>
+    </RequestDialog>
+  )
+}
+
+export function SplitDialog({ group, onClose }: { group: number; onClose: () => void }) {
+  return (
+    <RequestDialog
+      title={`Split group ${group}?`}
+      action="Split"
+      done="Split requested"
+      onClose={onClose}
+      request={() => splitGroup(group)}
+    >
+      <p>
+        Half of its streams move to a new group, and their requests wait for a moment. Groups cannot be merged again.
       </p>
     </RequestDialog>
   )

@@ -134,7 +134,7 @@ function* layoutFindings(cluster: Cluster, explained: boolean): Iterable<Finding
   } else if (cluster.moves > 0 || (!cluster.settled && !explained)) {
     yield {
       tone: "info",
-      title: "replicas are being rebalanced",
+      title: cluster.splits ? "groups are being split" : "replicas are being rebalanced",
       advice: "Let it finish before you stop a node: `weir cluster status --wait` returns then.",
     }
   }
@@ -178,6 +178,12 @@ const ALARMS: Record<string, Finding> = {
     title: "a quota is used up",
     advice: "Writes below its prefix get 413. Raise the quota, or trim or delete streams.",
     view: "policies",
+  },
+  weir_split_failed: {
+    tone: "warning",
+    title: "a split was aborted",
+    advice: "It is tried again. `weir cluster split` gives the cause.",
+    view: "cluster",
   },
   weir_tls_files_refused: {
     tone: "warning",

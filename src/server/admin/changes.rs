@@ -32,6 +32,9 @@ pub(super) fn routes() -> Router<Admin> {
         .route("/v1/cluster/upgrade", post(upgrade))
         .route("/v1/cluster/scrub", post(scrub))
         .route("/v1/cluster/erase", post(erase))
+        .route("/v1/cluster/split", post(split_to))
+        .route("/v1/cluster/split/cancel", post(cancel_splits))
+        .route("/v1/cluster/groups/{group}/split", post(split))
         .route("/v1/cluster/groups/{group}/transfer", post(transfer))
         .route("/v1/cluster/groups/{group}/move", post(move_replica))
         .route("/v1/cluster/nodes/{node}/decommission", post(decommission))
@@ -148,6 +151,36 @@ struct Erase {
 async fn erase(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
     let Erase { id } = parse(&headers, body).await?;
     Ok(response(StatusCode::ACCEPTED, &json!(node(&admin)?.erase(id).await?)))
+}
+
+async fn split(
+    State(admin): State<Admin>,
+    Path(group): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    let NoArguments {} = parse(&headers, body).await?;
+    let version = node(&admin)?.split(number("group", &group)?).await?;
+    Ok(response(StatusCode::ACCEPTED, &json!({ "version": version })))
+}
+
+/// How many groups the cluster should have.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SplitTo {
+    groups: u64,
+}
+
+async fn split_to(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
+    let SplitTo { groups } = parse(&headers, body).await?;
+    let version = node(&admin)?.split_to(groups).await?;
+    Ok(response(StatusCode::ACCEPTED, &json!({ "version": version })))
+}
+
+async fn cancel_splits(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
+    let NoArguments {} = parse(&headers, body).await?;
+    let version = node(&admin)?.cancel_splits().await?;
+    Ok(response(StatusCode::ACCEPTED, &json!({ "version": version })))
 }
 
 async fn decommission(

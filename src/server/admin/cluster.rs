@@ -17,6 +17,7 @@ use super::problem::{Code, Problem};
 /// Routes for reading.
 pub(super) fn routes() -> Router<Admin> {
     Router::new()
+        .route("/v1/cluster/split", get(splits))
         .route("/v1/cluster", get(status))
         .route("/v1/cluster/nodes", get(nodes))
         .route("/v1/cluster/groups", get(groups))
@@ -38,6 +39,9 @@ struct Status {
     /// When the last backup was completed, in seconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     backed_up_at: Option<u64>,
+    /// Present while a split is in progress or wanted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    splits: Option<weir_cluster::SplitStatus>,
 }
 
 impl Status {
@@ -51,6 +55,7 @@ impl Status {
             missing_nodes,
             tier: None,
             backed_up_at: None,
+            splits: None,
         }
     }
 }
@@ -58,9 +63,15 @@ impl Status {
 async fn status(State(admin): State<Admin>) -> Result<Response, Problem> {
     let node = node(&admin)?;
     let cluster = node.status().await;
+    let state = node.states().borrow().clone();
     let status = Status {
+        splits: if node.is_splitting(&state) {
+            Some(node.splits().await)
+        } else {
+            None
+        },
         tier: node.tier(),
-        backed_up_at: Some(node.states().borrow().backed_up_at()).filter(|at| *at > 0),
+        backed_up_at: Some(state.backed_up_at()).filter(|at| *at > 0),
         ..Status::new(cluster, node.health(), admin.readiness.named())
     };
     Ok(response(StatusCode::OK, &status))
@@ -72,8 +83,11 @@ async fn nodes(State(admin): State<Admin>) -> Result<Response, Problem> {
 
 async fn groups(State(admin): State<Admin>) -> Result<Response, Problem> {
     let state = node(&admin)?.states().borrow().clone();
+    let slots = state.slot_counts();
     let groups = node(&admin)?.groups().await.into_iter().map(|group| {
         let mut fields = json!(group);
+        fields["parent"] = json!(state.splits().parents.get(&GroupId(group.id)).map(|parent| parent.0));
+        fields["slots"] = json!(slots.get(&GroupId(group.id)));
         if let Some(info) = state.groups().get(&GroupId(group.id))
             && let Some(change) = info.change
         {
@@ -87,6 +101,10 @@ async fn groups(State(admin): State<Admin>) -> Result<Response, Problem> {
         StatusCode::OK,
         &json!({ "groups": groups.collect::<Vec<_>>() }),
     ))
+}
+
+async fn splits(State(admin): State<Admin>) -> Result<Response, Problem> {
+    Ok(response(StatusCode::OK, &node(&admin)?.splits().await))
 }
 
 async fn scrub_progress(State(admin): State<Admin>) -> Result<Response, Problem> {

@@ -32,7 +32,9 @@ pub(super) async fn render(State(admin): State<Admin>, administrator: Option<Ext
             repairs.problems.iter_mut().for_each(|problem| problem.stream = None);
         }
         lines.repairs(&repairs);
-        lines.object_storage(node.own_tier().as_ref(), node.states().borrow().backed_up_at());
+        let state = node.states().borrow().clone();
+        lines.object_storage(node.own_tier().as_ref(), state.backed_up_at());
+        lines.splits(&state, node.is_splitting(&state));
     }
     (headers, lines.0).into_response()
 }
@@ -94,6 +96,22 @@ impl Lines {
                 problem.group, problem.kind
             ));
         }
+    }
+
+    fn splits(&mut self, state: &weir_cluster::meta::MetaState, is_splitting: bool) {
+        let splits = state.splits();
+        self.counter(
+            "weir_splits_total",
+            "Groups that splits have made.",
+            splits.parents.len() as u64,
+        );
+        self.gauge(
+            "weir_splitting",
+            "1 while a split is in progress or wanted.",
+            is_splitting,
+        );
+        let help = "1 if the last split was aborted, and is to be tried again.";
+        self.gauge("weir_split_failed", help, is_splitting && !splits.failure.is_empty());
     }
 
     fn object_storage(&mut self, tier: Option<&TierStatus>, backed_up_at: u64) {

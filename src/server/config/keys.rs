@@ -190,7 +190,13 @@ pub(crate) const KEYS: &[Key] = &[
             max: MAX_GROUPS,
         },
         default: "0",
-        help: "How many Raft groups a new cluster has, which cannot be changed later; 0 means 16, or 2 with weir dev",
+        help: "How many Raft groups a new cluster begins with; 0 means one per node",
+    },
+    Key {
+        name: "auto_split",
+        kind: Kind::OneOf(&["auto", "no", "yes"]),
+        default: "auto",
+        help: "Whether groups are split as nodes join and stores grow; auto means yes, unless groups is set or an older Weir created the cluster",
     },
     Key {
         name: "replication_factor",

@@ -80,6 +80,16 @@ pub(crate) enum Wanted {
     Yes,
 }
 
+/// Whether groups are split without a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum AutoSplit {
+    /// If the cluster has chosen its number of groups itself.
+    Auto,
+    No,
+    Yes,
+}
+
 /// Where webhooks may go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -166,6 +176,7 @@ pub struct Config {
     pub(crate) force_new_cluster: Wanted,
     pub(crate) zone: String,
     groups: u64,
+    auto_split: AutoSplit,
     pub(crate) replication_factor: u32,
     #[serde(deserialize_with = "length_of_time")]
     pub(crate) heartbeat_interval: Duration,
@@ -429,18 +440,29 @@ impl Config {
         options
     }
 
-    /// Warns if `groups` asks for another number than the cluster has.
-    pub(crate) fn warn_of_ignored_groups(&self, actual: usize) {
-        if self.groups != 0 && self.groups != actual as u64 {
+    pub(crate) fn splits(&self) -> weir_cluster::SplitOptions {
+        let mut options = weir_cluster::SplitOptions::default();
+        options.chooses_groups = self.groups == 0;
+        options.automatic = match self.auto_split {
+            AutoSplit::Auto if self.groups == 0 => None,
+            AutoSplit::Auto | AutoSplit::No => Some(false),
+            AutoSplit::Yes => Some(true),
+        };
+        options
+    }
+
+    /// Warns if `groups` asks for another number than the cluster began with.
+    pub(crate) fn warn_of_ignored_groups(&self, actual: u64) {
+        if self.groups != 0 && self.groups != actual {
             tracing::warn!(
                 configured = self.groups,
                 actual,
-                "the setting `groups` is ignored: a cluster keeps the number that it was created with"
+                "the setting `groups` is ignored: it counts only for a new cluster; see `weir cluster split`"
             );
         }
     }
 
-    /// How many groups a new cluster has.
+    /// How many groups a new cluster has, unless it chooses the number itself.
     pub fn groups(&self, mode: Mode) -> u64 {
         match (self.groups, mode) {
             (0, Mode::Serve) => SERVE_GROUPS,
@@ -462,6 +484,7 @@ pub enum Mode {
 /// A group must not lose its leader because of one slow heartbeat.
 const ELECTION_HEARTBEATS: u32 = 3;
 
+/// For a cluster that is founded together with nodes that cannot split groups.
 const SERVE_GROUPS: u64 = 16;
 const DEV_GROUPS: u64 = 2;
 

@@ -228,12 +228,15 @@ fn the_admin_port_matches_its_document() {
     api.check_routes(admin_routes().into_iter().collect());
     api.call("post", "/v1/policies/delete", &json!({"prefix": "a", "dry_run": true}));
     api.call("post", "/v1/cluster/groups/{group}/transfer", &json!({"node": 1}));
+    api.call("post", "/v1/cluster/split", &json!({"groups": 3}));
     for path in [
         "/v1/tokens/{name}/revoke",
         "/v1/subscriptions/rotate-key",
         "/v1/cluster/upgrade",
         "/v1/cluster/scrub",
         "/v1/cluster/erase",
+        "/v1/cluster/groups/{group}/split",
+        "/v1/cluster/split/cancel",
         "/v1/cluster/nodes/{node}/decommission",
         "/v1/cluster/nodes/{node}/activate",
     ] {

@@ -1,0 +1,146 @@
+//! `split`: splits groups, and follows the progress.
+
+use std::time::Duration;
+
+use clap::{ArgGroup, Args};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::api;
+use crate::client::{Client, ClientError, report};
+use crate::format::{count, size};
+use crate::progress::Progress;
+
+const PATH: &str = "/v1/cluster/split";
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long `--wait` puts up with a node that does not respond, or with a split that cannot begin or keeps failing.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("what").args(["group", "to", "cancel"])))]
+pub(super) struct SplitArgs {
+    /// The group to split in two. Without it, --to and --cancel, the command shows the split in progress
+    group: Option<u64>,
+    /// Split the largest groups until the cluster has N
+    #[arg(long, value_name = "N")]
+    to: Option<u64>,
+    /// Withdraw the splits that were asked for, and abort the one in progress if that is still possible
+    #[arg(long)]
+    cancel: bool,
+    /// Return when no split is left, and fail if they do not get on
+    #[arg(long)]
+    wait: bool,
+}
+
+/// `/v1/cluster/split`.
+#[derive(Debug, Default, Deserialize)]
+pub(super) struct Splits {
+    version: u64,
+    groups: u64,
+    current: Option<Current>,
+    next: Option<u64>,
+    waiting_for: Option<String>,
+    failure: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Current {
+    group: u64,
+    child: u64,
+    stage: String,
+    copied_bytes: u64,
+    total_bytes: u64,
+}
+
+#[derive(Deserialize)]
+struct Accepted {
+    version: u64,
+}
+
+impl Splits {
+    /// `None` if no split is in progress or wanted.
+    pub(super) fn describe(&self) -> Option<String> {
+        let Some(current) = &self.current else {
+            let cause = self.waiting_for.as_ref().or(self.failure.as_ref());
+            let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+            return Some(format!("group {} waits to be split{cause}", self.next?));
+        };
+        let Current { group, child, .. } = current;
+        Some(match current.stage.as_str() {
+            "copying" => {
+                let (copied, total) = (size(current.copied_bytes), size(current.total_bytes));
+                format!("splitting group {group}: {copied} of {total} copied for group {child}")
+            }
+            "cleaning" => {
+                format!("splitting group {group}: group {child} serves, and its data is removed from the old one")
+            }
+            _ => format!(
+                "aborting the split of group {group}: {}",
+                self.failure.as_deref().unwrap_or("cancelled")
+            ),
+        })
+    }
+
+    fn gets_on(&self) -> bool {
+        match &self.current {
+            Some(current) => current.stage == "cleaning" || (current.stage == "copying" && self.failure.is_none()),
+            None => self.failure.is_none() && self.waiting_for.as_ref().is_none_or(|cause| cause.ends_with("moving")),
+        }
+    }
+}
+
+pub(super) async fn split(client: &Client, args: &SplitArgs, json: bool) -> Result<(), ClientError> {
+    let order = match (args.group, args.to) {
+        (Some(group), _) => Some((format!("/v1/cluster/groups/{group}/split"), json!({}))),
+        (_, Some(groups)) => Some((PATH.to_owned(), json!({ "groups": groups }))),
+        _ => args.cancel.then(|| (format!("{PATH}/cancel"), json!({}))),
+    };
+    let (mut version, mut groups_before) = (0, 0);
+    if let Some((path, body)) = order {
+        groups_before = status(client).await?.1.groups;
+        let accepted = Accepted::deserialize(api::post(client, &path, &body).await?);
+        version = (accepted.map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?).version;
+    }
+    let (value, splits) = follow(client, version, args.wait).await?;
+    let text = (splits.describe()).unwrap_or_else(|| format!("the cluster has {}", count(splits.groups, "group")));
+    report(json, &value, &text)?;
+    let wanted = args.to.or(args.group.map(|_| groups_before + 1)).unwrap_or_default();
+    if args.wait && splits.groups < wanted {
+        return Err(ClientError::Unhealthy("the split was cancelled".to_owned()));
+    }
+    Ok(())
+}
+
+async fn status(client: &Client) -> Result<(Value, Splits), ClientError> {
+    api::get(client, PATH).await
+}
+
+/// The first status from `version` on, or with `waits` the first without a split.
+async fn follow(client: &Client, version: u64, waits: bool) -> Result<(Value, Splits), ClientError> {
+    let (mut progress, mut got_on_at, mut copied) = (Progress::new(), Instant::now(), 0);
+    loop {
+        let cause = match status(client).await {
+            Ok((_, splits)) if splits.version < version => "this node has not learnt of the request".to_owned(),
+            Ok((value, splits)) => {
+                let Some(text) = splits.describe().filter(|_| waits) else {
+                    return Ok((value, splits));
+                };
+                let copied_now = splits.current.as_ref().map_or(0, |current| current.copied_bytes);
+                if splits.gets_on() || copied_now > copied {
+                    (got_on_at, copied) = (Instant::now(), copied_now);
+                }
+                progress.show(text.clone());
+                text
+            }
+            Err(error) if error.is_transient() => error.to_string(),
+            Err(error) => return Err(error),
+        };
+        if got_on_at.elapsed() >= PATIENCE {
+            let advice = "the cluster goes on trying until `weir cluster split --cancel`";
+            return Err(ClientError::Unhealthy(format!("{cause}; {advice}")));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

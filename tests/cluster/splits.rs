@@ -1,0 +1,158 @@
+//! Splits of real processes: with a cold tier, quotas and backups, under kills, and in a forced new cluster.
+
+use std::fs;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use fastrand::Rng;
+use serde_json::{Value, json};
+
+use super::load::Load;
+use super::operator::{admin, assert_holds, client, command, create, delete, metric, status, stream};
+use super::tier::{fork, usage, wait_until_tiered};
+use super::tier_loss::{change_objects, content};
+use crate::harness::alarms::{Injected, declare};
+use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::process::eventually;
+use crate::harness::s3::S3;
+use crate::harness::scratch;
+
+const STREAMS: usize = 16;
+const BYTES: usize = 20_000;
+
+fn name(number: usize) -> String {
+    format!("team/{number}")
+}
+
+/// Streams, each with a fork of its first half.
+fn write(cluster: &Cluster) {
+    for number in 0..STREAMS {
+        create(&stream(cluster, 0, &name(number)), &content(&name(number), BYTES));
+        fork(
+            &stream(cluster, 1, &format!("fork/{number}")),
+            &name(number),
+            0,
+            BYTES / 2,
+        );
+    }
+}
+
+fn assert_written(cluster: &Cluster, node: usize) {
+    for number in 0..STREAMS {
+        let content = content(&name(number), BYTES);
+        assert_holds(&stream(cluster, node, &name(number)), &content);
+        assert_holds(&stream(cluster, node, &format!("fork/{number}")), &content[..BYTES / 2]);
+    }
+}
+
+/// It is refused while a node is starting.
+fn ask_for(cluster: &Cluster, groups: usize) {
+    eventually("the split is accepted", || {
+        command(cluster, 0, &["split", "--to", &groups.to_string()]).is_ok()
+    });
+}
+
+fn restore(cluster: &mut Cluster, backup: &str, tier_url: &str) {
+    cluster.stop_all();
+    (0..NODES).for_each(|node| fs::remove_dir_all(cluster.data_dir(node)).unwrap());
+    cluster.set_flags(&["--tier-url", tier_url, "--restore-from", backup]);
+    cluster.start_all();
+    cluster.wait_until_settled();
+}
+
+#[test]
+fn tiered_streams_quotas_and_backups_follow_their_slots() {
+    let (s3, home) = (S3::start(), scratch());
+    let backup = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
+    let policy = client().post(format!("{}/v1/policies", cluster.admin_urls()[0]));
+    let policy = policy.header("content-type", "application/json");
+    let policy = policy.body(json!({"prefix": "team/", "max_streams": 100}).to_string());
+    assert!(policy.send().unwrap().status().is_success());
+    write(&cluster);
+    wait_until_tiered(&cluster);
+    command(&cluster, 0, &["backup", &backup("before")]).unwrap();
+    let used = usage(&cluster);
+    // With an explicit number of groups, the cluster splits only when it is told to.
+    assert_eq!(status(&cluster, 0)["groups"], 1);
+    assert!(
+        command(&cluster, 0, &["split", "2"])
+            .unwrap_err()
+            .contains("no group 2")
+    );
+
+    let is_over = AtomicBool::new(false);
+    ask_for(&cluster, 5);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            let waited = command(&cluster, 2, &["split", "--wait"]);
+            is_over.store(true, Ordering::Relaxed);
+            assert!(waited.unwrap().starts_with("the cluster has 5 groups\n"));
+        });
+        while !is_over.load(Ordering::Relaxed) {
+            command(&cluster, 1, &["backup", &backup("series"), "--keep", "1"]).unwrap();
+            assert_eq!(usage(&cluster), used);
+            let policies: Value = serde_json::from_str(&admin(&cluster, 1, "/v1/policies").1).unwrap();
+            assert_eq!(policies["policies"][0]["used_streams"], STREAMS);
+        }
+    });
+    assert_eq!(metric(&cluster, 2, "weir_splits_total"), 4);
+    assert_written(&cluster, 2);
+    cluster.assert_replicas_equal();
+
+    // A backup from before the splits has the lost blocks in another group's file.
+    declare(Injected::Damage);
+    change_objects(&s3, "<team/", |_, _| None);
+    command(&cluster, 0, &["tier", "repair", "--from", &backup("before")]).unwrap();
+    assert_written(&cluster, 0);
+
+    for number in 0..STREAMS {
+        delete(&stream(&cluster, 0, &name(number)));
+        delete(&stream(&cluster, 0, &format!("fork/{number}")));
+    }
+    command(&cluster, 0, &["erase", "--wait"]).unwrap();
+    let has_data = |object: &[u8]| object.windows(6).any(|bytes| bytes == b"<team/");
+    assert!(!s3.bucket().objects.values().any(|object| has_data(object)));
+
+    restore(&mut cluster, &backup("series"), &s3.url("restored"));
+    assert_written(&cluster, 1);
+    let groups = cluster.groups().len();
+    ask_for(&cluster, groups + 1);
+    command(&cluster, 0, &["split", "--wait"]).unwrap();
+    assert_written(&cluster, 2);
+}
+
+#[test]
+fn splits_go_on_after_kills_and_end_in_a_forced_new_cluster() {
+    let mut cluster = Cluster::start(&[]);
+    assert_eq!(cluster.groups().len(), NODES);
+    let (urls, mut rng) = (cluster.urls(), Rng::new());
+    let mut load = Load::create(&urls[0]);
+    write(&cluster);
+    ask_for(&cluster, 7);
+    load.during(&urls, &mut rng, |rng| {
+        for node in 0..NODES {
+            thread::sleep(Duration::from_millis(rng.u64(500..2000)));
+            cluster.kill(node);
+            cluster.start_all();
+        }
+        command(&cluster, 0, &["split", "--wait"]).unwrap();
+    });
+    assert_eq!(cluster.groups().len(), 7);
+    load.finish(&urls, &mut rng);
+    cluster.assert_replicas_equal();
+
+    ask_for(&cluster, 8);
+    eventually("a split has begun", || {
+        let status = status(&cluster, 0);
+        status["groups"] == 8 || !status["splits"]["current"].is_null()
+    });
+    thread::sleep(Duration::from_millis(rng.u64(..300)));
+    cluster.kill_all();
+    assert_eq!(cluster.start_with(1, &["--force-new-cluster", "yes"]), None);
+    assert_written(&cluster, 1);
+    command(&cluster, 1, &["split", "--wait"]).unwrap();
+    assert_written(&cluster, 1);
+}
