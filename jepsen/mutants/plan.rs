@@ -38,6 +38,14 @@ impl MutantPlan {
 pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
     let (workload, nemeses, time_s): (_, &[Kind], _) = match mutant {
         Mutant::SwitchLate | Mutant::DropBeforePublishing | Mutant::DeleteWhileReferenced => return None,
+        // Each needs a fault or a request in one particular step of a split.
+        Mutant::WriteAfterFence
+        | Mutant::ProbeOldOwner
+        | Mutant::KeepLocalForks
+        | Mutant::ShareObjects
+        | Mutant::FoundChild
+        | Mutant::RerouteUnknown
+        | Mutant::ReassignSlots => return None,
         // A power loss of all nodes loses writes that were acknowledged but not synced.
         Mutant::AnswerBeforeFsync => (Workload::Queue, &[Kind::PowerAll], 30),
         // An isolated leader continues to acknowledge writes until it notices.
@@ -96,7 +104,18 @@ mod tests {
     fn every_bug_has_a_run_of_at_most_a_minute() {
         for (mutant, name) in MUTANTS {
             let Some(plan) = of(mutant) else {
-                let simulated = ["switch-late", "drop-before-publishing", "delete-while-referenced"];
+                let simulated = [
+                    "switch-late",
+                    "drop-before-publishing",
+                    "delete-while-referenced",
+                    "write-after-fence",
+                    "probe-old-owner",
+                    "keep-local-forks",
+                    "share-objects",
+                    "found-child",
+                    "reroute-unknown",
+                    "reassign-slots",
+                ];
                 assert!(simulated.contains(&name), "only the simulation looks for {name}");
                 continue;
             };

@@ -21,6 +21,8 @@ pub(crate) struct Plan {
     pub(crate) encrypted: bool,
     /// Whether nodes have a cold tier, and scrub all the time.
     pub(crate) tier: bool,
+    /// Whether groups are split all the time.
+    pub(crate) splits: bool,
 }
 
 impl Plan {
@@ -36,6 +38,7 @@ impl Plan {
             seed,
             encrypted: false,
             tier: false,
+            splits: false,
         }
     }
 
@@ -71,6 +74,9 @@ impl Plan {
         if self.tier {
             arguments.push("--tier".to_owned());
         }
+        if self.splits {
+            arguments.push("--splits".to_owned());
+        }
         arguments
     }
 }
@@ -87,7 +93,10 @@ pub(super) fn plans(profile: Profile, seed: u64) -> Box<dyn Iterator<Item = Plan
 fn ci(seed: u64) -> Vec<Plan> {
     use Kind::{BitRot, Clock, Force, Journals, Kill, Object, Packet, Partition, Pause, PowerAll, Rejoin};
     vec![
-        Plan::new(Workload::Queue, &[Kill, Pause, Partition], 32, seed),
+        Plan {
+            splits: true,
+            ..Plan::new(Workload::Queue, &[Kill, Pause, Partition], 32, seed)
+        },
         Plan {
             encrypted: true,
             ..Plan::new(Workload::Producer, &[Packet, Kill], 26, seed + 1)
@@ -105,12 +114,13 @@ fn ci(seed: u64) -> Vec<Plan> {
 fn soak(time_s: u64, seed: u64) -> Plan {
     Plan {
         tier: true,
+        splits: true,
         ..Plan::new(Workload::Retention, &[], time_s, seed)
     }
 }
 
 /// Every workload with every fault alone, and with a second one; every third of these pairs uses five nodes, half of
-/// them with five replicas, another third has encrypted nodes, and the rest a cold tier. In addition, all faults together,
+/// them with five replicas, another third has encrypted nodes, and the rest a cold tier. All pairs split their groups. In addition, all faults together,
 /// with every workload in turn. The seed determines the order, so that the first runs are a sample of all.
 fn night(seed: u64) -> Vec<Plan> {
     let mut plans = Vec::new();
@@ -127,6 +137,7 @@ fn night(seed: u64) -> Vec<Plan> {
             // A certificate is not valid yet on a node whose clock is behind by days.
             pair.encrypted = (round + number) % 3 == 1 && !pair.nemeses.contains(&Kind::OneClock);
             pair.tier = (round + number) % 3 == 2;
+            pair.splits = true;
             plans.push(pair);
         }
         let all: Vec<Kind> = KINDS.iter().map(|(kind, ..)| *kind).collect();

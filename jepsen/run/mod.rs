@@ -6,12 +6,14 @@
 //! | `phases` | The run from start to end |
 //! | `logs` | Records the alarms in the nodes' logs |
 //! | `tier` | What a run with a cold tier adds |
+//! | `splits` | What a run with splits adds |
 //! | `finish` | Waits until all replicas agree, and records their states |
 
 mod finish;
 mod logs;
 mod options;
 mod phases;
+mod splits;
 mod tier;
 
 use std::process::ExitCode;

@@ -32,7 +32,7 @@ pub struct RunOptions {
     /// What everything random is drawn from
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
-    /// How many groups the cluster has
+    /// How many groups the cluster begins with
     #[arg(long, default_value_t = 4)]
     pub(crate) groups: u32,
     /// The program to test; the variable JEPSEN_BINARY does the same; cargo builds one when both are absent
@@ -50,6 +50,9 @@ pub struct RunOptions {
     /// Give the nodes a cold tier, and scrub every two seconds; the nemeses object and force imply it
     #[arg(long)]
     tier: bool,
+    /// Split one group after the other, beside the faults
+    #[arg(long)]
+    pub(crate) splits: bool,
     /// Further settings of all nodes, `KEY=VALUE` by the names that `weir config` has, with commas in between
     #[arg(long = "set", value_delimiter = ',', value_parser = setting)]
     pub(crate) settings: Vec<(String, String)>,
@@ -90,6 +93,9 @@ impl RunOptions {
         }
         if self.tier {
             command.push_str(" --tier");
+        }
+        if self.splits {
+            command.push_str(" --splits");
         }
         if let Some(mutant) = &self.mutant {
             command.push_str(&format!(" --mutant {mutant}"));

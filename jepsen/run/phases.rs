@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::logs::Logs;
 use super::options::RunOptions;
-use super::{finish, tier};
+use super::{finish, splits, tier};
 use crate::check::{self, Verdict};
 use crate::cli;
 use crate::client::Tcp;
@@ -159,6 +159,10 @@ async fn drive(
     if options.has_tier() {
         bulk_load.spawn(tier::bulk_load(Arc::clone(cluster)));
     }
+    let mut splitting = JoinSet::new();
+    if options.splits {
+        splitting.spawn(splits::keep_splitting(Arc::clone(cluster)));
+    }
 
     let deadline = Instant::now() + Duration::from_secs(options.time);
     let seed = options.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -178,6 +182,7 @@ async fn drive(
         return Err(Error::Stopped);
     }
 
+    splitting.shutdown().await;
     cluster.rules.heal();
     for node in cluster.members() {
         cluster.restore(node.id).await?;
@@ -185,6 +190,9 @@ async fn drive(
     nemesis::mend(&mut stage).await?;
     recorder.mark(Mark::Healed);
     finish::settle(cluster).await;
+    if options.splits {
+        splits::finish(&stage, options.groups).await;
+    }
     sleep(AFTERGLOW).await;
     // Sending fails if all clients have already ended.
     let _ = end_load.send(true);

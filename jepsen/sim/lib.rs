@@ -9,6 +9,7 @@
 //! | `upgrade` | Rolling upgrades to a newer program |
 //! | `window` | Kills leaders between two steps of the work for subscriptions |
 //! | `tier`, `bucket` | Faults in each step of the cold tier's work, and its invariants; a bucket that fails |
+//! | `split` | An operator who splits groups, and faults in each step of that |
 //! | `world` | The simulation step by step: faults, restarts, phases |
 //! | `node` | One node: its hardware and its process |
 //! | `admin` | A node's admin API for policies and usage |
@@ -50,6 +51,7 @@ pub mod plan;
 pub mod runner;
 pub mod script;
 pub mod seed;
+pub mod split;
 pub mod tier;
 pub mod trace;
 pub mod upgrade;

@@ -25,7 +25,7 @@ use crate::files::SimFiles;
 use crate::journal::Steps;
 use crate::network::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, SimNetwork, Traced, listen_for_peers, node_name};
 use crate::webhook::Poster;
-use crate::{admin, encryption, trace};
+use crate::{admin, encryption, split, trace};
 
 /// Settings that all nodes of a cluster share.
 #[derive(Debug, Clone)]
@@ -74,6 +74,8 @@ pub struct Machine {
     pub starts_ms: Cell<u64>,
     /// Its cold tier.
     pub tier: Option<TierOptions>,
+    /// How many groups the operator wants.
+    pub goal: split::Goal,
 }
 
 /// A command of an operator.
@@ -85,6 +87,8 @@ pub enum Order {
     Raise,
     /// Recall the cold tier's payload, or upload it again.
     Recall(bool),
+    /// Abort the split in progress. The operator then asks for it again.
+    CancelSplits,
 }
 
 impl Machine {
@@ -193,7 +197,7 @@ async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<d
     Ok(tokio::select! {
         failure = node.failed() => failure,
         _ = join(serve(listener, front_end), admin::serve(admin_listener, &node)) => String::new(),
-        () = obey(machine, &node) => String::new(),
+        _ = join(obey(machine, &node), split::operate(&machine.goal, &node)) => String::new(),
         () = machine.stop.notified() => match node.close().await {
             Ok(()) => "asked to".to_owned(),
             Err(error) => error.to_string(),
@@ -218,6 +222,10 @@ async fn obey(machine: &Machine, node: &Node) {
             Some(Order::Recall(recalls)) => {
                 let told = node.admin().set_recalls(recalls).await;
                 trace::line(&format!("the cold tier is to recall ({recalls}): {told:?}"));
+            }
+            Some(Order::CancelSplits) => {
+                let told = node.admin().cancel_splits().await;
+                trace::line(&format!("splits are cancelled: {told:?}"));
             }
             None => {}
         }

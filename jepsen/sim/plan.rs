@@ -117,6 +117,14 @@ impl Plan {
     #[must_use]
     pub fn with(mut self, variant: Variant) -> Self {
         self.variant = variant;
+        if variant.splits {
+            // Splits begin only once the upgrade has ended.
+            self.upgrade = self
+                .upgrade
+                .filter(|_| self.seed.is_multiple_of(3))
+                .map(Upgrade::since_last);
+            self.look_at_one_of = self.look_at_one_of.max(40);
+        }
         if let Some(workload) = variant.workload {
             let rng = &mut Rng::of(self.seed, workload.name());
             self.workloads = vec![(workload, clients(rng, self.cluster.nodes as u64))];
@@ -159,7 +167,7 @@ impl Plan {
                 clock_error_ms: self.clock_error_ms(),
                 // A node collects the renewals from its reads and sends them later, so it may stop or be isolated before
                 // that.
-                renew_lag_ms: match self.faults.is_empty() {
+                renew_lag_ms: match self.faults.is_empty() && !self.variant.splits {
                     true => Limits::default().renew_lag_ms,
                     false => RENEW_LAG_MS,
                 },

@@ -24,6 +24,7 @@ use crate::node::{Machine, Order};
 use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::script::{Phase, Script};
+use crate::split::Splits;
 use crate::tier::Tier;
 use crate::trace;
 use crate::upgrade::Step;
@@ -105,6 +106,7 @@ pub struct World {
     invariants: Invariants,
     alarms: Alarms,
     tier: Option<Tier>,
+    splits: Option<Splits>,
     rng: Rng,
     now_ms: u64,
     /// When the load began.
@@ -138,6 +140,7 @@ impl World {
             .variant
             .tier
             .then(|| Tier::of(plan.seed, plan.load.as_millis() as u64));
+        let splits = (plan.variant.splits).then(|| Splits::of(plan.seed, plan.cluster.groups));
         let mut alarms = Alarms::default();
         if tier.is_some() {
             // Its bucket fails.
@@ -145,7 +148,7 @@ impl World {
         }
         let mut machines = Vec::new();
         for number in 1..=plan.cluster.nodes {
-            let machine = Rc::new(machine(&plan, number, &invariants, tier.as_ref()));
+            let machine = Rc::new(machine(&plan, number, &invariants, tier.as_ref(), splits.as_ref()));
             let (host, cluster) = (Rc::clone(&machine), plan.cluster.clone());
             sim.host(node_name(number), move || {
                 crate::node::run(Rc::clone(&host), cluster.clone())
@@ -163,6 +166,7 @@ impl World {
             invariants,
             alarms,
             tier,
+            splits,
             rng: Rng::of(plan.seed, "world"),
             now_ms: 0,
             load_ms: None,
@@ -198,6 +202,10 @@ impl World {
         let violation = violation.or(judged.violation);
         if let Some(violation) = &violation {
             trace::line(&format!("VIOLATION {violation}"));
+        }
+        if self.splits.is_some() {
+            let splits = self.groups() - self.plan.cluster.groups;
+            self.begun.insert("splits".to_owned(), splits);
         }
         Outcome {
             violation,
@@ -239,6 +247,9 @@ impl World {
             world.script.phase() == Phase::Glow && world.is_led()
         })?;
         self.end_upgrade()?;
+        self.until("splits end by themselves", END_LIMIT_MS, |world| {
+            (world.splits.as_ref()).is_none_or(|splits| splits.have_ended(&world.machines))
+        })?;
         self.pass(AFTERGLOW_MS)?;
         self.script.set_phase(Phase::Stop);
         self.until("the last operations end", END_LIMIT_MS, |world| {
@@ -451,6 +462,15 @@ impl World {
             *self.begun.entry(name.to_owned()).or_default() += 1;
             self.begin(&fault, 4 * self.plan.cluster.election_timeout.as_millis() as u64);
         }
+        if let Some((fault, name)) =
+            (self.splits.as_mut()).and_then(|splits| splits.look(since, &self.machines, self.plan.latency_ms.1))
+        {
+            trace::line(&format!("fault {fault:?} in {name}"));
+            *self.begun.entry(name.to_owned()).or_default() += 1;
+            if let Some(fault) = fault {
+                self.begin(&fault, 2 * self.plan.cluster.election_timeout.as_millis() as u64);
+            }
+        }
         Ok(())
     }
 
@@ -645,6 +665,13 @@ impl World {
         self.step()
     }
 
+    /// The most groups that any node knows.
+    fn groups(&self) -> u64 {
+        let probes = self.machines.iter().filter_map(|machine| machine.looked_at());
+        let known = probes.map(|(probe, _)| probe.meta_state().groups().len() as u64);
+        known.fold(self.plan.cluster.groups, u64::max)
+    }
+
     /// Whether every node is running and every group has a leader.
     fn is_led(&self) -> bool {
         let mut led = BTreeMap::new();
@@ -656,7 +683,7 @@ impl World {
                 *led.entry(view.group).or_insert(false) |= view.leads;
             }
         }
-        led.len() as u64 == self.plan.cluster.groups + 1 && led.values().all(|led| *led)
+        led.len() as u64 == self.groups() + 1 && led.values().all(|led| *led)
     }
 
     /// Whether every node is running, and all replicas have applied the same entries.
@@ -679,7 +706,7 @@ impl World {
         let is_level = |(group, indices): (&u64, &Vec<u64>)| {
             (*group == 0 || indices.len() == copies) && indices.iter().all(|index| *index == indices[0])
         };
-        applied.len() as u64 == self.plan.cluster.groups + 1
+        applied.len() as u64 == self.groups() + 1
             && applied.iter().all(is_level)
             && leaders.values().all(|leaders| *leaders == 1)
     }
@@ -698,6 +725,9 @@ impl World {
                     if view.leads { " leads" } else { "" }
                 ));
             }
+            if let Some((probe, _)) = machine.looked_at().filter(|_| self.splits.is_some()) {
+                text.push_str(&format!(" {:?}", probe.meta_state().splits()));
+            }
             text.push_str("; ");
         }
         text
@@ -707,7 +737,13 @@ impl World {
 /// The host of the clients.
 pub const CLIENTS: &str = "clients";
 
-fn machine(plan: &Plan, number: usize, invariants: &Invariants, tier: Option<&Tier>) -> Machine {
+fn machine(
+    plan: &Plan,
+    number: usize,
+    invariants: &Invariants,
+    tier: Option<&Tier>,
+    splits: Option<&Splits>,
+) -> Machine {
     let disk =
         SimDisk::new(number as u64, Rng::of(plan.seed, "disk").draw() ^ number as u64).traced(crate::trace::hash);
     disk.set_capacity(CAPACITY);
@@ -732,5 +768,6 @@ fn machine(plan: &Plan, number: usize, invariants: &Invariants, tier: Option<&Ti
         poster: Arc::default(),
         starts_ms: Cell::new(plan.starts_ms[number - 1]),
         tier: tier.map(|tier| tier.options(number)),
+        goal: splits.map(Splits::goal).unwrap_or_default(),
     }
 }

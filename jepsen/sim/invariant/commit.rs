@@ -72,7 +72,7 @@ fn is_held(voters: &[BTreeSet<u64>], has: impl Fn(u64) -> bool) -> bool {
 #[derive(Default)]
 pub(super) struct Committed {
     groups: BTreeMap<u64, Group>,
-    /// For each node and group, the last applied index that was checked.
+    /// For each node and replica, the last applied index that was checked.
     seen: BTreeMap<(usize, u64), u64>,
     /// For each group and node, the last vote under which it was leader.
     leaders: BTreeMap<(u64, usize), Leader>,
@@ -93,10 +93,12 @@ impl Committed {
         let key = replica.key();
         let group = self.groups.entry(key.group).or_default();
         group.members.insert(key.replica, replica.node);
-        let Some(applied) = replica.view.applied else {
+        // The child of a split begins with a state of term 0, which no log has.
+        let Some(applied) = (replica.view.applied).filter(|applied| applied.leader.term > 0 || applied.index == 0)
+        else {
             return Ok((0, Vec::new()));
         };
-        let place = (replica.node, key.group);
+        let place = (replica.node, key.replica);
         let before = self.seen.get(&place).copied();
         if before == Some(applied.index) {
             return Ok((0, Vec::new()));
@@ -106,7 +108,10 @@ impl Committed {
             return Err(violated("applied entries stay applied", seen));
         }
         self.seen.insert(place, applied.index);
-        group.voters = replica.probe.voters(key.group);
+        // A replica that lags may know only voters that have been replaced.
+        if group.upto().is_none_or(|upto| applied.index >= upto) {
+            group.voters = replica.probe.voters(key.group);
+        }
         let mut news = Vec::new();
         for index in before.map_or(0, |before| before + 1)..=applied.index {
             // Entries from a snapshot are not in the log, and neither are purged ones.

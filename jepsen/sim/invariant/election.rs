@@ -14,7 +14,7 @@ type Process = (usize, u64);
 pub(super) struct Elections {
     /// The process that led, by group and vote.
     leaders: BTreeMap<(u64, Leader), Process>,
-    /// By node and group: the last vote, and whether it won the election.
+    /// By node and replica: the last vote, and whether it won the election.
     votes: BTreeMap<(usize, u64), (Leader, bool)>,
     /// By node: the number of processes that have ended.
     processes: BTreeMap<usize, u64>,
@@ -27,11 +27,11 @@ impl Elections {
     }
 
     /// A durable vote never goes back, not even after a restart.
-    pub(super) fn vote(&mut self, node: usize, group: u64, now: (Leader, bool)) -> Checked {
-        match self.votes.insert((node, group), now) {
+    pub(super) fn vote(&mut self, node: usize, replica: u64, now: (Leader, bool)) -> Checked {
+        match self.votes.insert((node, replica), now) {
             Some(before) if before > now => Err(violated(
                 "votes only rise",
-                format!("n{node} group {group} voted {now:?} after {before:?}"),
+                format!("n{node} replica {replica} voted {now:?} after {before:?}"),
             )),
             _ => Ok(()),
         }

@@ -18,7 +18,7 @@ struct Link {
 #[derive(Default)]
 pub(super) struct Logs {
     links: BTreeMap<(u64, u64, Leader), Link>,
-    /// By node and group: the last entry seen.
+    /// By node and replica: the last entry seen.
     seen: BTreeMap<(usize, u64), LogId>,
 }
 
@@ -32,7 +32,7 @@ impl Logs {
     pub(super) fn check(&mut self, replica: &Replica<'_>) -> Result<u64, Violation> {
         let key = replica.key();
         let state = replica.journal.state(key);
-        let place = (replica.node, key.group);
+        let place = (replica.node, key.replica);
         let (Some(last), Some(first)) = (state.last, state.first_index) else {
             return Ok(0);
         };

@@ -195,9 +195,10 @@ impl Invariants {
             each_replica(machine, |replica| {
                 let (node, group, vote) = (replica.node, replica.view.group, replica.view.vote);
                 self.durable.see(node, replica.key());
-                self.elections.vote(node, group, vote)?;
+                self.elections.vote(node, replica.view.replica, vote)?;
                 if group == 0 && self.slots.may_differ(node, replica.view.applied) {
                     self.slots.check(node, replica.probe.slots())?;
+                    self.states.note_members(&replica.probe.meta_state());
                 }
                 self.clocks.check(replica)?;
                 self.counts.entries += self.logs.check(replica)?;

@@ -24,6 +24,14 @@ pub(super) struct Producers {
 }
 
 impl Producers {
+    /// The fold with which the child of a split begins.
+    pub(super) fn inherited(&self) -> Self {
+        Self {
+            table: self.table.clone(),
+            folded: BTreeSet::new(),
+        }
+    }
+
     /// Folds an entry.
     pub(super) fn fold(&mut self, group: u64, done: &[Done]) -> Checked {
         for done in done {

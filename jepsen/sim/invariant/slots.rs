@@ -1,4 +1,4 @@
-//! One group per stream: all nodes always have the same slot table.
+//! One group per stream: nodes that know the same groups have the same slot table, and only a new group gains slots.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,11 @@ use weir_journal::LogId;
 
 use super::{Checked, violated};
 
-/// The table, once any node has it. It never changes after the cluster's bootstrap.
+/// The tables that nodes have had.
 #[derive(Default)]
 pub(super) struct Slots {
-    table: Vec<u64>,
+    /// By their number of groups.
+    tables: BTreeMap<u64, Vec<u64>>,
     /// By node: the last applied entry of its meta group when its table was checked.
     seen: BTreeMap<usize, LogId>,
 }
@@ -27,25 +28,26 @@ impl Slots {
 
     /// Checks a node's table. It is empty until the node knows of a cluster.
     pub(super) fn check(&mut self, node: usize, table: Vec<u64>) -> Checked {
-        if table.is_empty() || table == self.table {
+        let Some(groups) = table.iter().max().copied() else {
             return Ok(());
+        };
+        for (known_groups, known) in &self.tables {
+            let is_new = |group: u64| group > groups.min(*known_groups);
+            let differ = (known.iter().zip(&table))
+                .filter(|(ours, theirs)| ours != theirs && !is_new(**ours) && !is_new(**theirs));
+            let differ = differ.count();
+            if differ > 0 || table.len() != known.len() {
+                let seen = format!("n{node} has {} slots, {differ} of them in other groups", table.len());
+                return Err(violated("one group per stream", seen));
+            }
         }
-        if self.table.is_empty() {
-            self.table = table;
-            return Ok(());
-        }
-        let differ = self.table.iter().zip(&table).filter(|(ours, theirs)| ours != theirs);
-        let seen = format!(
-            "n{node} has {} slots, {} of them in other groups",
-            table.len(),
-            differ.count()
-        );
-        Err(violated("one group per stream", seen))
+        self.tables.insert(groups, table);
+        Ok(())
     }
 
     /// Whether any node has the table.
     pub(super) fn is_known(&self) -> bool {
-        !self.table.is_empty()
+        !self.tables.is_empty()
     }
 }
 
@@ -61,7 +63,11 @@ mod tests {
         slots.check(1, vec![1, 2, 3]).unwrap();
         slots.check(2, vec![1, 2, 3]).unwrap();
         slots.check(2, Vec::new()).unwrap();
-        let found = slots.check(3, vec![1, 2, 2]).unwrap_err();
+        // A split, which another node learns of later.
+        slots.check(1, vec![4, 2, 3]).unwrap();
+        slots.check(2, vec![1, 2, 3]).unwrap();
+        assert!(slots.check(2, vec![1, 4, 3]).is_err());
+        let found = slots.check(3, vec![1, 3, 2]).unwrap_err();
         assert_eq!(found.invariant, "one group per stream");
         assert!(slots.check(3, vec![1, 2]).is_err());
     }

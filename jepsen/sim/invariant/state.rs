@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use weir_cluster::Replay;
+use weir_cluster::meta::MetaState;
 use weir_journal::LogId;
 
 use super::producers::Producers;
@@ -26,16 +27,20 @@ struct Replayed {
     replay: Replay,
     producers: Producers,
     entries: u64,
+    /// The last split whose child was built from it.
+    split: u64,
 }
 
 pub(super) struct States {
     disk: SimDisk,
     groups: BTreeMap<u64, Replayed>,
+    /// By split: the nodes of its child, by replica.
+    members: BTreeMap<u64, BTreeMap<u64, u64>>,
     /// Number of producers compared.
     producers: u64,
     /// By group and index.
     hashes: BTreeMap<(u64, u64), u128>,
-    /// By node and group: the last index checked.
+    /// By node and replica: the last index checked.
     seen: BTreeMap<(usize, u64), u64>,
     changes: u64,
     /// Checks one of this many changes of a replica's state. Hashing reads the whole state, and makes a checkpoint.
@@ -49,6 +54,7 @@ impl States {
         Self {
             disk: SimDisk::new(REPLAY_DISK, seed).traced(crate::trace::hash),
             groups: BTreeMap::new(),
+            members: BTreeMap::new(),
             producers: 0,
             hashes: BTreeMap::new(),
             seen: BTreeMap::new(),
@@ -68,6 +74,46 @@ impl States {
         self.all = true;
     }
 
+    /// Learns the members of a split's child from a node's meta group.
+    pub(super) fn note_members(&mut self, state: &MetaState) {
+        if let Some(split) = state
+            .splits()
+            .current
+            .as_ref()
+            .filter(|_| state.reserved().next().is_some())
+        {
+            let members = state.reserved().map(|(_, replica)| (replica.id.0, replica.node.0));
+            self.members.insert(split.id, members.collect());
+        }
+    }
+
+    /// Builds the child of a group that has just been fenced. Every replica must build the same, whenever it does.
+    fn follow_split(&mut self, group: u64) -> std::io::Result<()> {
+        let Some(parent) = self.groups.get_mut(&group) else {
+            return Ok(());
+        };
+        let Some((id, child)) = parent.replay.fenced().filter(|(id, _)| *id != parent.split) else {
+            return Ok(());
+        };
+        parent.split = id;
+        let (files, path) = (
+            Arc::new(SimFiles(self.disk.clone())),
+            PathBuf::from(format!("/replay/{child}-{id}.redb")),
+        );
+        let members = self.members.get(&id).ok_or(ErrorKind::NotFound)?;
+        parent.replay.build_child(files.clone(), path.clone(), members)?;
+        let replayed = Replayed {
+            replay: Replay::streams(files, path, 1 << 20)?,
+            producers: parent.producers.inherited(),
+            entries: 0,
+            split: 0,
+        };
+        // An aborted split may have had the same child.
+        self.hashes.insert((child, 1), replayed.replay.state_hash()?);
+        self.groups.insert(child, replayed);
+        Ok(())
+    }
+
     /// Applies the next committed entry of a group.
     pub(super) fn apply(&mut self, group: u64, id: LogId, payload: Bytes) -> Checked {
         let failed =
@@ -82,6 +128,7 @@ impl States {
                 replay: replay.map_err(failed)?,
                 producers: Producers::default(),
                 entries: 0,
+                split: 0,
             };
             self.groups.insert(group, replayed);
         }
@@ -96,7 +143,7 @@ impl States {
                 self.producers += replayed.producers.compare(group, &table)?;
             }
         }
-        Ok(())
+        self.follow_split(group).map_err(failed)
     }
 
     /// Checks the producer table of every group.
@@ -120,7 +167,7 @@ impl States {
         let Some(applied) = replica.view.applied.map(|applied| applied.index) else {
             return Ok(false);
         };
-        if self.seen.insert((replica.node, group), applied) == Some(applied) {
+        if self.seen.insert((replica.node, replica.view.replica), applied) == Some(applied) {
             return Ok(false);
         }
         self.changes += 1;

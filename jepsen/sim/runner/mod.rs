@@ -80,6 +80,9 @@ pub struct Variant {
     /// Give the nodes a cold tier, with faults of its own
     #[arg(long)]
     pub tier: bool,
+    /// Split groups all the time, with faults in each step
+    #[arg(long)]
+    pub splits: bool,
 }
 
 impl Variant {
@@ -89,7 +92,8 @@ impl Variant {
         let workload = self.workload.map(|workload| format!("--workload={}", workload.name()));
         let planted = self.lying_disks.then(|| "--lying-disks".to_owned());
         let tier = self.tier.then(|| "--tier".to_owned());
-        workload.into_iter().chain(planted).chain(tier).collect()
+        let splits = self.splits.then(|| "--splits".to_owned());
+        [workload, planted, tier, splits].into_iter().flatten().collect()
     }
 }
 

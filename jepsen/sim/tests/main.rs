@@ -87,6 +87,26 @@ fn the_cold_tier_loses_nothing_and_leaves_nothing() {
     }
 }
 
+/// Nodes die, leaders change and operators cancel in each step of a split.
+#[test]
+fn splits_lose_nothing() {
+    let mut text = String::new();
+    for (variant, count) in [
+        (&[][..], seeds() / 4),
+        (&["--tier"], seeds() / 10),
+        (&["--workload=subscriptions"], seeds() / 15),
+        (&["--workload=retention"], seeds() / 15),
+    ] {
+        let count = count.to_string();
+        let result = must_hold(&[&["many", "--splits", "--from", "1", "--count", &count], variant].concat());
+        assert!(result.contains(&format!("{count} seeds, 0 failed")), "{result}");
+        text += &result;
+    }
+    for step in ["converting", "copying", "sealed", "fenced", "active", "dropping"] {
+        assert!(text.contains(&format!("split-{step} ")), "{step}: {text}");
+    }
+}
+
 #[cfg(feature = "mutants")]
 #[test]
 fn planted_bugs_are_found() {
