@@ -63,7 +63,7 @@ def conditions(options: argparse.Namespace) -> dict[str, object]:
         "quick": options.quick,
         "runs": options.runs,
         "seconds": options.seconds,
-        "default_groups": (options.weir_groups or GROUPS) == options.ursula_groups == GROUPS,
+        "default_groups": options.weir_groups is None and options.ursula_groups == GROUPS,
         "before": options.before and options.before_name,
     }
 

@@ -63,7 +63,7 @@ def measure(options, cluster, args, with_scrub):
 def main():
     options = parse(argparse.ArgumentParser(description=__doc__), LINES, "what to measure; default: all")
     print("| Line | Side | Appends/s | Ratio | p99 | Scrubbed per node and run |\n|---|---|---|---|---|---|")
-    # The groups of `weir serve`. A periodic scrub would fall into the runs without one.
+    # A periodic scrub would fall into the runs without one.
     flags = ("--groups", 16, "--scrub-interval", "0s")
     with Home(options.directory) as home, WeirCluster(options.weir, home, flags) as cluster:
         cluster.start()
