@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::Group;
@@ -24,6 +25,8 @@ pub(crate) struct RoutingTable {
 pub(crate) struct Routing {
     table: watch::Sender<Arc<RoutingTable>>,
     groups: Arc<RwLock<BTreeMap<u64, Weak<Group>>>>,
+    /// The newest table, while a simulation holds it back.
+    held: Arc<Mutex<Option<RoutingTable>>>,
 }
 
 impl Routing {
@@ -31,6 +34,7 @@ impl Routing {
         Self {
             table: watch::Sender::new(Arc::new(view)),
             groups: Arc::default(),
+            held: Arc::default(),
         }
     }
 
@@ -54,8 +58,20 @@ impl Routing {
         self.groups.read().get(&id)?.upgrade()
     }
 
+    /// Keeps the current table for a while, as if this node's copy of the meta group lagged.
+    pub(crate) async fn hold(&self, time: Duration) {
+        self.held.lock().get_or_insert_default();
+        tokio::time::sleep(time).await;
+        let newest = self.held.lock().take();
+        newest.into_iter().for_each(|view| self.replace(view));
+    }
+
     /// Installs a newer table. Ignores an older one.
     pub(crate) fn replace(&self, view: RoutingTable) {
+        if let Some(held) = &mut *self.held.lock() {
+            *held = view;
+            return;
+        }
         self.table.send_if_modified(|now| {
             let is_newer = view.version > now.version;
             if is_newer {

@@ -159,6 +159,12 @@ impl Probe {
         self.manager.group(group)?.local()?.peek_clock(&self.time)
     }
 
+    /// Keeps this node's routing table as it is for a while.
+    pub fn hold_routing(&self, time: std::time::Duration) {
+        let routing = self.manager.context().routing.clone();
+        tokio::spawn(async move { routing.hold(time).await });
+    }
+
     /// Holds back this node's commands for subscriptions, as a busy machine would, so that others overtake them.
     pub fn delay_subscription_commands(&self, delay: fn(&weir_subscription::Command) -> Option<std::time::Duration>) {
         // The first one stays.

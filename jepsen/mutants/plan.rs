@@ -116,7 +116,7 @@ mod tests {
                     "reroute-unknown",
                     "reassign-slots",
                 ];
-                assert!(simulated.contains(&name), "only the simulation looks for {name}");
+                assert!(simulated.contains(&name), "no run looks for {name}");
                 continue;
             };
             assert_eq!(plan.mutant, mutant);

@@ -89,6 +89,8 @@ pub enum Order {
     Recall(bool),
     /// Abort the split in progress. The operator then asks for it again.
     CancelSplits,
+    /// Keep the routing table for this many milliseconds. No operator can order that.
+    HoldRouting(u64),
 }
 
 impl Machine {
@@ -227,6 +229,7 @@ async fn obey(machine: &Machine, node: &Node) {
                 let told = node.admin().cancel_splits().await;
                 trace::line(&format!("splits are cancelled: {told:?}"));
             }
+            Some(Order::HoldRouting(time_ms)) => node.probe().hold_routing(Duration::from_millis(time_ms)),
             None => {}
         }
     }

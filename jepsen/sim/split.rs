@@ -113,7 +113,7 @@ impl Splits {
         Some((self.draw(parent, leader, machines), name))
     }
 
-    /// `None` if the operator cancels the split.
+    /// `None` if a node gets an order instead.
     fn draw(&mut self, parent: u64, leader: usize, machines: &[Rc<Machine>]) -> Option<Fault> {
         let all = Vec::from_iter(1..=machines.len());
         let without = |node: usize| Vec::from_iter(all.iter().copied().filter(|other| *other != node));
@@ -122,7 +122,12 @@ impl Splits {
         } else {
             leader
         };
-        Some(match self.rng.below(10) {
+        Some(match self.rng.below(13) {
+            // The parent may have dropped its data long before this node knows the child.
+            10.. => {
+                machines[self.rng.pick(&all) - 1].ask(Order::HoldRouting(500 + self.rng.below(4000)));
+                return None;
+            }
             0 | 1 => {
                 machines[leader - 1].ask(Order::CancelSplits);
                 return None;

@@ -58,6 +58,9 @@ impl Logs {
     fn link(&mut self, replica: &Replica<'_>, entry: &Entry) -> Checked {
         let key = replica.key();
         let before = entry.id.index.checked_sub(1);
+        if before.is_none() && (replica.probe.meta_state().splits().parents.keys()).any(|child| child.0 == key.group) {
+            return Err(violated("a child is never founded", replica.name()));
+        }
         let link = Link {
             sum: crc32c::crc32c(&entry.payload),
             bytes: entry.payload.len(),

@@ -125,10 +125,24 @@ fn planted_bugs_are_found() {
             "--tier",
             "the bucket has what the index names",
         ),
+        ("write-after-fence", "--splits", "lost: "),
+        (
+            "keep-local-forks",
+            "--splits --workload=fork",
+            "the source of a fork is missing",
+        ),
+        (
+            "share-objects",
+            "--splits --tier",
+            "the bucket has what the index names",
+        ),
+        ("found-child", "--splits", "a child is never founded"),
+        ("reroute-unknown", "--splits --workload=queue", "duplicate"),
+        ("reassign-slots", "--splits", "one group per stream"),
     ] {
         let _turn = TURN.lock();
         let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
-        command.args(["many", variant, "--count", "8"]);
+        command.args(["many", "--count", "8"]).args(variant.split(' '));
         let output = command.env("WEIR_MUTANT", bug).output().expect("cargo has built it");
         let text = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(1), "{bug}: {text}");
