@@ -16,7 +16,7 @@ use crate::budget::{OverBudget, hold};
 use crate::caching::Caching;
 use crate::live::read_cache::{Missing, SharedRead};
 use crate::live::ttl_keep_alive::TtlKeepAlive;
-use crate::live::{Presence, departed};
+use crate::live::{Presence, changed, departed, resume};
 use crate::problem::Problem;
 use crate::read::{First, ReadRequest};
 use crate::{catch_up, response};
@@ -59,7 +59,7 @@ enum Outcome {
 pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -> Result<Response, Problem> {
     let extensions = &parts.extensions;
     let deadline = Instant::now() + app.settings.long_poll_timeout;
-    let mut watch = app.streams.watch(&request.name).await?;
+    let watch = app.streams.watch(&request.name).await?;
     let permit = ResponsePermit::for_read(&app.response_budget, extensions, app.settings.max_read_bytes);
     let (first, counted) = request.first_read(app, permit.bytes()).await?;
     if !first.is_empty() {
@@ -73,7 +73,7 @@ pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -
     let _presence = Presence::new("long-poll");
     let _upkeep = TtlKeepAlive::new(app, &request.name, &first, deadline);
     let outcome = tokio::select! {
-        outcome = timeout_at(deadline, wait(app, &place, &mut *watch)) => outcome.unwrap_or(Outcome::TimedOut),
+        outcome = timeout_at(deadline, wait(app, &place, watch)) => outcome.unwrap_or(Outcome::TimedOut),
         () = app.shutdown.fired() => Outcome::Nothing,
         () = departed(extensions.get()) => Outcome::Nothing,
     };
@@ -106,9 +106,14 @@ async fn gone(app: &App, name: &StreamName) -> Option<HeadError> {
     gone
 }
 
-async fn wait(app: &App, place: &Place<'_>, watch: &mut dyn TailWatch) -> Outcome {
+async fn wait(app: &App, place: &Place<'_>, watch: Box<dyn TailWatch>) -> Outcome {
+    let mut watch = Some(watch);
     loop {
-        match watch.changed().await {
+        let mut event = changed(&mut watch).await;
+        if event == TailEvent::Gone {
+            event = Box::pin(resume(app, (place.name, place.incarnation), &mut watch)).await;
+        }
+        match event {
             TailEvent::Gone => return Outcome::Changed,
             TailEvent::Tail { next_offset, closed } if next_offset <= place.position => {
                 if closed {

@@ -1,7 +1,11 @@
 //! Live reads: long-poll and Server-Sent Events (protocol sections 5.7 and 5.8). [`crate`] lists the files.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use weir_protocol::{Consistency, Incarnation, StreamName, TailEvent, TailWatch};
+
+use crate::app::App;
 use crate::connection::half_close::HalfClose;
 
 pub(crate) mod broadcast;
@@ -11,6 +15,40 @@ pub(crate) mod socket_writer;
 pub(crate) mod sse;
 mod text;
 pub(crate) mod ttl_keep_alive;
+
+/// Keeps a watch that ends again at once from spinning.
+const RESUME_PAUSE: Duration = Duration::from_millis(10);
+
+/// Replaces a watch that has ended, unless its stream has ended too: it may only have moved to another node or group. Returns
+/// the stream's tail, or [`TailEvent::Gone`].
+pub(crate) async fn resume(
+    app: &App,
+    (name, incarnation): (&StreamName, Incarnation),
+    watch: &mut Option<Box<dyn TailWatch>>,
+) -> TailEvent {
+    // The old one counts against the client's limit of live reads.
+    *watch = None;
+    if !app.has_ended() {
+        *watch = app.streams.watch(name).await.ok();
+    }
+    if watch.is_some()
+        && let Ok(head) = app.streams.head(name, Consistency::Eventual).await
+        && head.incarnation == incarnation
+    {
+        tokio::time::sleep(RESUME_PAUSE).await;
+        let (next_offset, closed) = (head.next_offset, head.closed);
+        return TailEvent::Tail { next_offset, closed };
+    }
+    TailEvent::Gone
+}
+
+/// The next event of a watch that [`resume`] may have left empty.
+pub(crate) async fn changed(watch: &mut Option<Box<dyn TailWatch>>) -> TailEvent {
+    match watch {
+        Some(watch) => watch.changed().await,
+        None => TailEvent::Gone,
+    }
+}
 
 /// Returns when the client has closed its sending side. Never returns where the connection does not report that.
 pub(crate) async fn departed(half_close: Option<&Arc<HalfClose>>) {

@@ -27,7 +27,7 @@ use crate::live::broadcast::GroupMembership;
 use crate::live::read_cache::{Missing, SharedRead};
 use crate::live::socket_writer::{Place, SocketWriter};
 use crate::live::ttl_keep_alive::TtlKeepAlive;
-use crate::live::{Presence, departed};
+use crate::live::{Presence, changed, departed, resume};
 use crate::problem::Problem;
 use crate::read::ReadRequest;
 use crate::response;
@@ -93,7 +93,7 @@ struct Subscriber {
     app: Shared,
     name: StreamName,
     incarnation: Incarnation,
-    watch: Box<dyn TailWatch>,
+    watch: Option<Box<dyn TailWatch>>,
     /// Where the client reads on.
     position: Offset,
     /// The last tail that the watch reported, and whether the stream is closed there.
@@ -146,7 +146,7 @@ impl Subscriber {
         let mut subscriber = Self {
             name: request.name,
             incarnation,
-            watch,
+            watch: Some(watch),
             position: first.result.start,
             tail: (Offset::ZERO, false),
             is_live: request.from == ReadFrom::Now,
@@ -318,9 +318,20 @@ impl Subscriber {
         }
         tokio::select! {
             biased;
-            event = self.watch.changed() => self.learn(event),
+            event = changed(&mut self.watch) => match event {
+                TailEvent::Gone => Box::pin(self.resume()).await,
+                event => self.learn(event),
+            },
             () = &mut self.ending => self.next = Next::End,
             () = &mut self.alarm => self.ring(),
+        }
+    }
+
+    async fn resume(&mut self) {
+        tokio::select! {
+            biased;
+            () = &mut self.ending => self.next = Next::End,
+            event = resume(&self.app, (&self.name, self.incarnation), &mut self.watch) => self.learn(event),
         }
     }
 

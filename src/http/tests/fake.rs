@@ -105,8 +105,11 @@ impl Fake {
     pub(crate) fn move_away(&self, name: &str, meanwhile: &'static str) {
         let mut entries = self.entries.lock();
         let entry = entries.get_mut(name).unwrap();
+        let old = entry.tail.clone();
+        entry.tail = watch::Sender::new(TailEvent::Gone);
         entry.push(&Payload::single(meanwhile.into()).unwrap());
-        entry.tail.send_replace(TailEvent::Gone);
+        entry.announce();
+        old.send_replace(TailEvent::Gone);
     }
 
     /// Ends a stream without telling those who watch it.

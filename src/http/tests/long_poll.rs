@@ -204,13 +204,12 @@ async fn a_stream_that_moves_meanwhile_loses_nothing() {
 
     front.create("quiet", "text/plain", "old").await;
     let quiet = poll_while(&front, &poll("quiet", "now"), async {
-        front.fake.move_away("quiet", "")
+        front.fake.move_away("quiet", "");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        front.append("quiet", "text/plain", "later").await;
     })
     .await;
-    assert_eq!(
-        (quiet.status.as_u16(), quiet.header("stream-next-offset")),
-        (204, offset(3).as_str())
-    );
+    assert_eq!((quiet.status.as_u16(), quiet.text()), (200, "later"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -178,7 +178,7 @@ async fn a_reader_far_behind_gets_bounded_events_each_with_its_offset() {
 }
 
 #[tokio::test]
-async fn a_deleted_or_moved_stream_ends_the_answer() {
+async fn a_deleted_stream_ends_the_answer_and_a_moved_one_goes_on() {
     let front = Front::new();
     for name in ["deleted", "moved"] {
         front.create(name, "text/plain", "x").await;
@@ -188,9 +188,12 @@ async fn a_deleted_or_moved_stream_ends_the_answer() {
     deleted.control().await;
     moved.control().await;
     front.send("DELETE", &path("deleted"), &[], "").await;
-    front.fake.move_away("moved", "");
+    front.fake.move_away("moved", "meanwhile");
     assert_eq!(deleted.next().await, None);
-    assert_eq!(moved.next().await, None);
+    assert_eq!(moved.data().await, "meanwhile");
+    moved.control().await;
+    front.append("moved", "text/plain", "later").await;
+    assert_eq!(moved.data().await, "later");
 }
 
 #[tokio::test(start_paused = true)]
