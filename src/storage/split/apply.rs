@@ -1,11 +1,17 @@
 //! The commands that take a split from phase to phase.
 
+use weir_protocol::{Lifetime, Timestamp};
+
 use super::{Command, Ownership, Phase, Split, Step, convert, drop};
 use crate::error::StorageError;
 use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::rows::Rows;
 use crate::{retention, subscriptions, tier};
+
+/// How many streams an abort looks at, and how long their clients get to renew them beyond the length of the pause.
+const MAX_EXTENDED_TTLS: usize = 100_000;
+const RENEWAL_MS: u64 = 1000;
 
 pub(crate) fn apply(overlay: &mut Overlay<'_, impl Rows>, command: Command, at: Moment) -> Result<(), StorageError> {
     let mut ownership = Ownership::clone(overlay.ownership());
@@ -64,6 +70,9 @@ fn advance(
             return Ok(has_more.then_some(split));
         }
         (Phase::Converting | Phase::Copying | Phase::Sealed | Phase::Fenced, Step::Abort(())) => {
+            if split.phase() == Phase::Fenced {
+                extend_ttls(overlay, &split, at)?;
+            }
             split.set_phase(Phase::Aborted);
             ownership.foreign = ownership.foreign.without(&split.leaving);
         }
@@ -71,4 +80,22 @@ fn advance(
         _ => {}
     }
     Ok(Some(split))
+}
+
+/// Takes the pause off the age of the streams that are about to expire, as nobody could renew them behind the fence.
+fn extend_ttls(overlay: &mut Overlay<'_, impl Rows>, split: &Split, at: Moment) -> Result<(), StorageError> {
+    let pause = at.steady.as_millis().saturating_sub(split.fenced_at);
+    let later = |time: Timestamp, by: u64| Timestamp::from_millis(time.as_millis().saturating_add(by));
+    let steady = |steady| Moment { steady, ..at };
+    let fence = steady(Timestamp::from_millis(split.fenced_at));
+    for (_, name) in overlay.due(steady(later(at.steady, pause + RENEWAL_MS)), MAX_EXTENDED_TTLS)? {
+        if let Some(mut record) = overlay.load(&name)?.filter(|_| split.takes(&name))
+            && matches!(record.lifetime, Lifetime::Ttl(_))
+            && !record.is_expired(fence)
+        {
+            record.touched_at = later(record.touched_at, pause);
+            overlay.put_stream(&name, record);
+        }
+    }
+    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use weir_mutant::Mutant;
 use weir_protocol::StreamName;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Phase, Split};
 use crate::error::StorageError;
@@ -58,11 +58,9 @@ fn convert(
     record: &mut StreamRecord,
     at: Moment,
 ) -> Result<(), StorageError> {
-    // An incarnation is converted at most once.
-    let (fork_id, retained_at) = (
-        xxh3_64_with_seed(name.as_str().as_bytes(), record.id),
-        at.steady.as_millis(),
-    );
+    // An incarnation is converted at most once. The id is no seed, as XXH3 only XORs a seed with a short input.
+    let incarnation = format!("{} {} {name}", record.id, record.created_at.as_millis());
+    let (fork_id, retained_at) = (xxh3_64(incarnation.as_bytes()), at.steady.as_millis());
     if let Some(fork) = &mut record.fork {
         fork.remote = Some(RemoteFork { fork_id, retained_at });
     }

@@ -35,7 +35,7 @@ use crate::{Outcome, Storage};
 
 /// The texts of the faults below, which are part of the replicated state.
 pub const TEXTS: [&str; 2] = [
-    "the stream's group is being split",
+    "a group is being split",
     "the group of the fork's source is being split",
 ];
 
@@ -121,7 +121,7 @@ pub enum Phase {
     Fenced = 3,
     /// The child serves them, and their data is removed.
     Dropping = 4,
-    /// The slots stay, and the copies of objects are deleted.
+    /// The slots stay.
     Aborted = 5,
 }
 

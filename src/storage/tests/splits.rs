@@ -308,3 +308,45 @@ fn a_quota_counts_each_stream_in_one_group_from_the_drop_on() {
     finish_phase(&mut parent, Phase::Dropping);
     assert_eq!([used(&parent), used(&child)], totals);
 }
+
+#[test]
+fn forks_with_short_names_and_near_ids_get_different_references() {
+    let mut parent = Tiered::new(RulesVersion::NEWEST);
+    let source = named("s", false);
+    create(&mut parent, &source, "one");
+    let names = (10..1000).map(|number| number.to_string());
+    let forks = Vec::from_iter(names.filter(|name| leaving().contains(slot::of_name(name))));
+    for stream in &forks {
+        parent.apply(Op::Create(name(stream), fork(&source, None, 0)));
+    }
+    prepare(&mut parent);
+    finish_phase(&mut parent, Phase::Converting);
+    let references = parent.store.replica().references(None, 1000).unwrap().references;
+    let ids = std::collections::BTreeSet::from_iter(references.iter().map(|reference| reference.fork_id));
+    assert_eq!(ids.len(), forks.len());
+}
+
+#[test]
+fn the_pause_of_an_aborted_split_does_not_count_against_a_ttl() {
+    let mut parent = Tiered::new(RulesVersion::NEWEST);
+    let pass = |parent: &mut Tiered, seconds: u64| {
+        parent.store.now = Timestamp::from_millis(parent.store.now.as_millis() + seconds * 1000);
+    };
+    let streams = [("a", true, 5), ("b", true, 1), ("c", false, 5)].map(|(prefix, leaves, ttl)| {
+        let stream = named(prefix, leaves);
+        parent.apply(Op::Create(name(&stream), text_stream().lasting(Lifetime::Ttl(ttl))));
+        stream
+    });
+    prepare(&mut parent);
+    finish_phase(&mut parent, Phase::Converting);
+    pass(&mut parent, 2);
+    fence(&mut parent);
+    pass(&mut parent, 10);
+    step(&mut parent, Step::Abort(()));
+    pass(&mut parent, 2);
+    let cutoff = parent.store.at();
+    parent.apply(Op::Expire { cutoff, limit: 10 });
+    assert_eq!(listed(&parent), streams[..1]);
+    pass(&mut parent, 2);
+    assert_eq!(listed(&parent), [""; 0]);
+}

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message as _;
 use weir_mutant::Mutant;
 use weir_protocol::StreamName;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::index::{Condition, Contents};
 use super::{BucketState, Extent, Key, Object, ObjectId, State};
@@ -40,7 +40,7 @@ impl ObjectId {
     pub fn in_child(self, split_id: u64, lineage: u32) -> Self {
         Self {
             epoch: u64::from(lineage) << u32::BITS,
-            random: xxh3_64_with_seed(self.to_string().as_bytes(), split_id),
+            random: xxh3_64(format!("{split_id} {self}").as_bytes()),
         }
     }
 }
