@@ -2,11 +2,13 @@
 
 use serde::Serialize;
 use weir_meta::limits::MAX_GROUPS;
-use weir_meta::plan::next_split;
+use weir_meta::plan::next_splits;
 use weir_meta::{GroupId, MetaState, SplitCommand, SplitStage, Unsplittable};
 use weir_proto::control as pb;
 
 use super::{Admin, AdminError};
+use crate::control::in_use;
+use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::split::failure;
 
 /// What a cluster does about splits.
@@ -19,6 +21,10 @@ pub struct SplitStatus {
     pub groups: usize,
     /// Whether they are split without a command.
     pub automatic: bool,
+    /// The groups that are to be split once.
+    pub requested: Vec<u64>,
+    /// The number of groups that was asked for, until it is reached.
+    pub goal: Option<u64>,
     /// The split in progress.
     pub current: Option<CurrentSplit>,
     /// The group whose turn it is after that.
@@ -80,7 +86,8 @@ impl Admin {
         }
         let mut planned = MetaState::clone(&state);
         (planned.apply_extended(command.clone().into())).map_err(|_| refused(Unsplittable::Version))?;
-        if let Some(group) = next_split(&planned, false) {
+        let next = self.reconciler.next_split(&planned, &self.reconciler.survey.latest());
+        if let Some((group, _)) = next.filter(|_| groups > present) {
             self.check_split(&state, group).await?;
         }
         self.run_split(command).await
@@ -102,6 +109,11 @@ impl Admin {
     }
 
     async fn check_split(&self, state: &MetaState, group: GroupId) -> Result<(), AdminError> {
+        if group.0 == 0 {
+            return Err(AdminError::Impossible(
+                "group 0 is the meta group, which has no streams".to_owned(),
+            ));
+        }
         state.check_splittable(group).map_err(refused)?;
         if self.manager.options().kind != crate::StorageKind::Redb {
             return Err(AdminError::Impossible(
@@ -113,8 +125,17 @@ impl Admin {
                 "group {group} cannot be split now: {cause}"
             )))
         };
-        if let Some(obstacle) = self.reconciler.obstacle(state, group).await {
-            return cannot(obstacle);
+        let obstacle = async || {
+            let responses = self.reconciler.survey.round(in_use(state)).await;
+            let is_silent = in_use(state).any(|(node, _)| node != self.node.0 && !responses.contains_key(&node));
+            (self.reconciler.obstacle(state, group, &responses)).filter(|obstacle| is_silent || !obstacle.is_brief)
+        };
+        if obstacle().await.is_some() {
+            // A report may be from before the command that has removed the obstacle.
+            tokio::time::sleep(HOUSEKEEPING_INTERVAL * 3 / 2).await;
+            if let Some(obstacle) = obstacle().await {
+                return cannot(obstacle.text);
+            }
         }
         let request = pb::SplitRequest {
             id: 0,
@@ -126,7 +147,12 @@ impl Admin {
     /// Whether a split is in progress or wanted.
     #[must_use]
     pub fn is_splitting(&self, state: &MetaState) -> bool {
-        state.splits().current.is_some() || next_split(state, self.splitter.options.is_automatic(state)).is_some()
+        state.splits().current.is_some() || !next_splits(state).is_empty()
+    }
+
+    /// Whether one is in progress or about to begin.
+    pub(super) fn awaits_split(&self, state: &MetaState) -> bool {
+        state.splits().current.is_some() || (state.splits().failure.is_empty() && self.reconciler.is_split_near(state))
     }
 
     /// Why the last split was aborted, while it is still wanted.
@@ -139,8 +165,7 @@ impl Admin {
     /// The split in progress, and what comes next.
     pub async fn splits(&self) -> SplitStatus {
         let state = self.state();
-        let (splits, automatic) = (state.splits(), self.splitter.options.is_automatic(&state));
-        let (next, mut current) = (next_split(&state, automatic), None);
+        let (splits, mut current) = (state.splits(), None);
         if let Some(split) = &splits.current {
             let request = pb::SplitRequest {
                 id: split.id,
@@ -160,15 +185,17 @@ impl Admin {
                 total_bytes: slowest.total_bytes.max(slowest.copied_bytes),
             });
         }
-        let waiting_for = match next.filter(|_| current.is_none()) {
-            Some(_) if state.moves() > 0 => Some("replicas are moving".to_owned()),
-            Some(group) => self.reconciler.obstacle(&state, group).await,
-            None => None,
+        let (next, obstacle) = (self.reconciler.next_split(&state, &self.reconciler.survey.latest())).unzip();
+        let waiting_for = match obstacle.filter(|_| current.is_none()) {
+            Some(None) if state.moves() > 0 => Some("replicas are moving".to_owned()),
+            obstacle => obstacle.flatten().map(|obstacle| obstacle.text),
         };
         SplitStatus {
             version: state.version(),
             groups: state.groups().len(),
-            automatic,
+            automatic: splits.are_automatic(),
+            requested: splits.requested.iter().map(|group| group.0).collect(),
+            goal: Some(splits.goal).filter(|goal| *goal > state.groups().len() as u64),
             current,
             next: next.map(|group| group.0),
             waiting_for,

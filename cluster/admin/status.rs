@@ -169,7 +169,9 @@ impl Admin {
             settled: is_planned(&self.repairs.without_dead_nodes(&state))
                 && self.health().problems.is_empty()
                 && has_all_voters
-                && !self.is_splitting(&state)
+                && !self.awaits_split(&state)
+                // A node that has joined meanwhile may call for moves or a split.
+                && self.state().nodes() == state.nodes()
                 && groups.iter().all(|group| group.leader.is_some())
                 && silent_nodes.is_empty()
                 && unfit_leaders.is_empty(),

@@ -10,9 +10,9 @@ use std::time::Duration;
 use weir_consensus::limits::CAUGHT_UP_ENTRIES;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::{ExpectedMembership, ReplicaStatus};
-use weir_meta::plan::{feasible_moves, leader_balance, may_remove, meta_voters, rebalance_moves};
+use weir_meta::plan::{feasible_moves, leader_balance, leader_exchange, may_remove, meta_voters, rebalance_moves};
 use weir_meta::{GroupId, MetaCommand, MetaState, NodeId, NodeState, ReplicaId};
-use weir_proto::control::ReplicaProblem;
+use weir_proto::control::{ReplicaProblem, TierReport};
 
 use super::commands::Commands;
 use super::fitness::Fitness;
@@ -43,6 +43,9 @@ pub(crate) trait NodeHealth: Send + Sync {
 
     /// This node's replicas that are not healthy.
     fn problems(&self) -> Vec<ReplicaProblem>;
+
+    /// This node's part of the cold tier.
+    fn tier(&self) -> Option<TierReport>;
 }
 
 /// Dependencies of a round.
@@ -202,7 +205,7 @@ impl Reconciler {
     async fn plan(&self, state: &MetaState, leaders: Option<&BTreeMap<GroupId, NodeId>>, retries: &mut Retries) {
         let mut commands = feasible_moves(state, MAX_MOVES);
         // Splitting first leaves less to move.
-        if commands.is_empty() && !self.plan_split(state, retries).await && state.moves() == 0 {
+        if commands.is_empty() && !self.plan_split(retries).await && state.moves() == 0 {
             commands = rebalance_moves(state, MAX_MOVES);
             // A dead node is the emptiest one, and this node may not have watched it for long enough to know.
             let reach = self.peers.reachability();
@@ -216,7 +219,11 @@ impl Reconciler {
             }
         }
         if let Some(leaders) = leaders.filter(|_| commands.is_empty() && state.moves() == 0) {
-            let wanted = leader_balance(state, leaders);
+            let mut wanted = leader_balance(state, leaders);
+            let is_exchange = wanted.is_empty();
+            if is_exchange {
+                wanted = leader_exchange(state, leaders);
+            }
             if wanted.is_empty() {
                 return;
             }
@@ -231,6 +238,10 @@ impl Reconciler {
                         .is_some_and(|node| node.is_fit_to_lead() && node.is_healthy_in(group))
                 }
             };
+            // A part of one would be undone by the next round.
+            if is_exchange && !wanted.iter().all(|(group, _, to)| is_fit(*to, group.0)) {
+                return;
+            }
             for (group, from, to) in wanted {
                 if !is_fit(to, group.0) {
                     continue;

@@ -1,13 +1,16 @@
 //! The reconciler's part in splits: it starts the next one while the cluster is healthy.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use weir_meta::plan::next_split;
-use weir_meta::{GroupId, MetaState, NodeState, SplitCommand};
+use weir_meta::plan::next_splits;
+use weir_meta::{GroupId, MetaState, NodeState, SPLIT_VERSION, SplitCommand};
+use weir_proto::control::TierReport;
 
 use super::reconcile::Reconciler;
-use super::survey::in_use;
+use super::survey::{Surveyed, in_use};
 use crate::background::Backoff;
 
 /// A store of this size takes about two minutes to move.
@@ -40,10 +43,16 @@ impl Default for SplitOptions {
     }
 }
 
-impl SplitOptions {
-    pub(crate) fn is_automatic(&self, state: &MetaState) -> bool {
-        self.automatic.unwrap_or(state.splits().is_automatic)
-    }
+/// Why a split cannot begin now.
+#[derive(Debug, Clone)]
+pub(crate) struct Obstacle {
+    pub(crate) text: String,
+    /// Whether it passes in a moment, without an operator.
+    pub(crate) is_brief: bool,
+}
+
+fn lasting(text: String) -> Option<Obstacle> {
+    Some(Obstacle { text, is_brief: false })
 }
 
 /// When this leader of the meta group may start a split after an aborted one, and the further pauses.
@@ -52,13 +61,21 @@ pub(super) struct Retries(Option<(Option<Instant>, Backoff)>);
 
 impl Reconciler {
     /// Starts a split, if one is wanted and can begin. Returns whether optional moves should wait.
-    pub(super) async fn plan_split(&self, state: &MetaState, retries: &mut Retries) -> bool {
+    pub(super) async fn plan_split(&self, retries: &mut Retries) -> bool {
+        // With its dead nodes, which the other planners leave out.
+        let state = &Arc::clone(&self.machine.states().borrow());
+        if state.cluster_version() >= SPLIT_VERSION && state.splits().setting != self.splits.automatic {
+            // All nodes then agree on whether a split is wanted, whatever each is set to.
+            let _ = (self.commands.run_split(SplitCommand::Configure(self.splits.automatic))).await;
+            return true;
+        }
         if state.splits().current.is_some() {
             return true;
         }
-        let Some(group) = next_split(state, self.splits.is_automatic(state)) else {
+        // The last survey spares the nodes a round of their own twice a second, while a split has to wait.
+        if !self.is_split_near(state) {
             return false;
-        };
+        }
         if state.splits().failure.is_empty() {
             retries.0 = None;
         } else {
@@ -75,51 +92,112 @@ impl Reconciler {
         if state.moves() > 0 {
             return true;
         }
-        if self.obstacle(state, group).await.is_some() {
+        let Some((group, None)) = self.next_split(state, &self.survey.round(in_use(state)).await) else {
             return false;
-        }
+        };
         retries.0.iter_mut().for_each(|(at, _)| *at = None);
-        let started = self
+        match self
             .commands
             .run_split(SplitCommand::Start(group, state.version()))
-            .await;
-        tracing::info!(%group, ?started, "starting a split");
+            .await
+        {
+            Ok(()) => tracing::info!(%group, "starting a split"),
+            Err(error) => tracing::debug!(%group, %error, "a split has not started"),
+        }
         true
     }
 
+    /// Whether a split is wanted, and needs no operator to begin.
+    pub(crate) fn is_split_near(&self, state: &MetaState) -> bool {
+        let next = self.next_split(state, &self.survey.latest());
+        next.is_some_and(|(_, obstacle)| obstacle.is_none_or(|obstacle| obstacle.is_brief))
+    }
+
+    /// The first wanted split that can begin, or else the first one and its obstacle.
+    pub(crate) fn next_split(
+        &self,
+        state: &MetaState,
+        responses: &BTreeMap<u64, Surveyed>,
+    ) -> Option<(GroupId, Option<Obstacle>)> {
+        let mut wanted = (next_splits(state).into_iter()).map(|group| (group, self.obstacle(state, group, responses)));
+        let first = wanted.next()?;
+        Some(
+            first
+                .1
+                .as_ref()
+                .and_then(|_| wanted.find(|(_, obstacle)| obstacle.is_none()))
+                .unwrap_or(first),
+        )
+    }
+
     /// Why a split of a group cannot begin now. It needs all nodes, as its child is balanced among them afterwards.
-    pub(crate) async fn obstacle(&self, state: &MetaState, group: GroupId) -> Option<String> {
+    pub(crate) fn obstacle(
+        &self,
+        state: &MetaState,
+        group: GroupId,
+        responses: &BTreeMap<u64, Surveyed>,
+    ) -> Option<Obstacle> {
         let mut replicas = state.group(group)?.replicas.iter();
         let is_leaving = |node| state.node(node).is_none_or(|info| info.state != NodeState::Active);
-        if let Some(replica) = replicas.find(|replica| is_leaving(replica.node)) {
-            return Some(format!(
-                "node {} is being emptied, and has a replica of group {group}",
-                replica.node
+        if let Some(node) = replicas.find_map(|replica| Some(replica.node).filter(|node| is_leaving(*node))) {
+            return lasting(format!(
+                "node {node} is being emptied, and has a replica of group {group}"
             ));
         }
-        let responses = self.survey.round(in_use(state)).await;
-        let own = self.survey.node();
-        in_use(state).find_map(|(node, _)| {
-            let (is_fit, is_healthy, newest) = match responses.get(&node) {
-                _ if node == own => (
-                    self.fitness.is_fit_to_lead(),
-                    self.health.problems().is_empty(),
-                    self.versions.known().newest,
-                ),
-                Some(other) => (other.is_fit_to_lead(), other.problems.is_empty(), other.versions.newest),
-                None => return Some(format!("node {node} does not respond")),
-            };
-            if newest != state.cluster_version() {
-                Some(format!(
-                    "an upgrade is in progress: node {node} supports cluster version {newest}"
-                ))
-            } else if !is_fit || !is_healthy {
-                Some(format!(
-                    "node {node} is starting or not healthy: see `weir cluster status`"
-                ))
-            } else {
-                None
-            }
-        })
+        let own = self.health.tier();
+        let reports = responses.values().filter_map(|response| response.tier.as_ref());
+        let tier = tier_obstacle(group, &Vec::from_iter(reports.chain(&own))).and_then(lasting);
+        let nodes = in_use(state).filter_map(|(node, _)| self.node_obstacle(state, node, responses.get(&node)));
+        nodes.chain(tier).min_by_key(|obstacle| obstacle.is_brief)
     }
+
+    fn node_obstacle(&self, state: &MetaState, node: u64, response: Option<&Surveyed>) -> Option<Obstacle> {
+        let (is_fit, is_healthy, newest) = match response {
+            _ if node == self.survey.node() => (
+                self.fitness.is_fit_to_lead(),
+                self.fitness.trouble().is_none() && self.health.problems().is_empty(),
+                self.versions.known().newest,
+            ),
+            Some(other) => (
+                other.is_fit_to_lead(),
+                other.trouble.is_empty() && other.problems.is_empty(),
+                other.versions.newest,
+            ),
+            None => {
+                // One that has just joined may not have been asked yet.
+                let is_brief = !self.peers.reachability().is_silent(node);
+                let text = format!("node {node} does not respond");
+                return Some(Obstacle { text, is_brief });
+            }
+        };
+        if newest != state.cluster_version() {
+            lasting(format!(
+                "an upgrade is in progress: node {node} supports cluster version {newest}"
+            ))
+        } else if !is_healthy {
+            lasting(format!("node {node} is not healthy: see `weir cluster status`"))
+        } else {
+            let text = format!("node {node} is starting");
+            (!is_fit).then_some(Obstacle { text, is_brief: true })
+        }
+    }
+}
+
+fn tier_obstacle(group: GroupId, reports: &[&TierReport]) -> Option<String> {
+    let groups = crate::tier::newest(reports.iter().copied());
+    if groups.values().any(|group| group.is_shared) {
+        return Some(
+            "the bucket is shared with the cluster that this one was forced from: see `weir cluster tier prune`"
+                .to_owned(),
+        );
+    }
+    let own = groups.get(&group.0).filter(|own| own.objects > 0)?;
+    if own.losses.is_some() {
+        return Some(format!(
+            "group {group} has lost tiered data: see `weir cluster tier lost`"
+        ));
+    }
+    let leads = |report: &&&TierReport| report.groups.iter().any(|own| own.group == group.0 && own.leads);
+    let problem = &reports.iter().find(leads)?.problem;
+    (!problem.is_empty()).then(|| format!("the objects of group {group} cannot be copied: {problem}"))
 }

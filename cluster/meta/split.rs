@@ -34,8 +34,18 @@ pub struct Splits {
     pub goal: u64,
     /// Whether the cluster chose its first number of groups itself, and so splits them unless a setting forbids it.
     pub is_automatic: bool,
+    /// What the meta group's leader is set to, if that overrides [`Self::is_automatic`].
+    pub setting: Option<bool>,
     /// Why the last split was aborted. Empty once one has succeeded.
     pub failure: String,
+}
+
+impl Splits {
+    /// Whether groups are split without a command.
+    #[must_use]
+    pub fn are_automatic(&self) -> bool {
+        self.setting.unwrap_or(self.is_automatic)
+    }
 }
 
 /// A split in progress.
@@ -72,6 +82,8 @@ pub enum SplitCommand {
     Request(GroupId, u64),
     /// Sets [`Splits::goal`].
     SetGoal(u64),
+    /// Sets [`Splits::setting`].
+    Configure(Option<bool>),
     /// Withdraws all requests and the goal, and aborts a split that is only planned.
     Cancel,
     /// Plans a split of a group, unless the state has changed since this version.
@@ -143,11 +155,14 @@ impl MetaState {
 
     /// How many slots each group has.
     pub fn slot_counts(&self) -> BTreeMap<GroupId, usize> {
-        let mut counts = BTreeMap::new();
+        let mut counts = vec![0; self.groups.len() + 1];
         for group in self.cluster.iter().flat_map(|cluster| cluster.slots.groups()) {
-            *counts.entry(group).or_default() += 1;
+            counts
+                .get_mut(group.0 as usize)
+                .into_iter()
+                .for_each(|count| *count += 1);
         }
-        counts
+        (0..).map(GroupId).zip(counts).filter(|(_, count)| *count > 0).collect()
     }
 
     /// The slots that a split of this group gives to its child: the upper half, or the lower one if the upper has

@@ -155,8 +155,11 @@ impl Opening {
             memory,
             tier,
             restore,
-            splits,
+            mut splits,
         } = setup;
+        if options.storage != StorageKind::Redb {
+            splits.automatic = None;
+        }
         if options.storage != StorageKind::Redb && !(options.nodes.is_empty() && options.join.is_empty()) {
             return Err(OpenError::NotReplicated);
         }

@@ -125,6 +125,7 @@ impl Tasks {
             survey: Arc::clone(&self.survey),
             states: self.machine.states(),
             manager: Arc::downgrade(&self.manager),
+            commands: Arc::downgrade(&self.commands),
         };
         tier::spawn(&self.repairs.tier, router, &self.manager, cluster, supervisor);
         self.splitter.spawn(router, supervisor);

@@ -30,7 +30,7 @@ use crate::group::Group;
 const FIT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long an erasure waits for a split to end.
-const SPLIT_PATIENCE: Duration = Duration::from_secs(60);
+const SPLIT_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Beside the meta state. Without it, a node only erases sooner.
 const FILE: &str = "erased.json";

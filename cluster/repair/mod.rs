@@ -238,6 +238,10 @@ impl NodeHealth for Repairs {
         Self::problems(self)
     }
 
+    fn tier(&self) -> Option<pb::TierReport> {
+        self.tier.report()
+    }
+
     fn without_dead_nodes(&self, state: &Arc<MetaState>) -> Arc<MetaState> {
         match self.dead_nodes(state).as_slice() {
             [] => Arc::clone(state),

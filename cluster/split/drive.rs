@@ -120,12 +120,7 @@ impl Driver<'_> {
                 return Ok(FENCE_POLL_INTERVAL);
             }
             (SplitStage::Active(version), Some(Phase::Fenced)) => self.hand_over(split, *version).await?,
-            (SplitStage::Aborted, Some(Phase::Aborted)) => {
-                if let Some(tier) = self.splitter.tier.of(Arc::clone(&self.group)) {
-                    tier.delete_copies(self.id, split.child.0).await?;
-                }
-                self.propose(Step::Forget(())).await?;
-            }
+            (SplitStage::Aborted, Some(Phase::Aborted)) => self.propose(Step::Forget(())).await?,
             (SplitStage::Active(_) | SplitStage::Aborted, None) if is_begun => {
                 self.run(SplitCommand::Finish(self.id)).await?;
                 return Ok(FENCE_POLL_INTERVAL);

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prost::Message as _;
+use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
+use weir_meta::placement::assign_slots;
 use weir_meta::{GroupId, MetaState, NodeId, SplitCommand};
 use weir_protocol::{Consistency, Fault};
 use weir_storage::split::{self as rules, Ownership, Phase, Plan, SlotSet, Step};
@@ -18,6 +20,7 @@ use super::drive::PER_COMMAND;
 use super::{Splitter, propose, slot_set};
 use crate::control::{CommandError, Commands};
 use crate::group::Group;
+use crate::limits::{MAINTENANCE_PAUSE, READ_TIMEOUT};
 use crate::replicas::{StoreOptions, building_file, built_file, first_position, replica_dir, store_file};
 
 /// Activates a planned child whose store this node has, as its parent may have dropped the slots. Precedes the moves that
@@ -60,6 +63,9 @@ impl Splitter {
     /// Opens the replicas, each as the only member of its group, and makes all groups own exactly their slots.
     pub(crate) async fn open_forced(&self, state: &MetaState) -> Result<(), BuildError> {
         let mut unopened = BTreeMap::new();
+        // Otherwise an empty replica that stands in for a lost one must learn its slots, too.
+        let first_table = assign_slots(state.groups().len() as u64);
+        let is_first_table = state.cluster().map(|cluster| &cluster.slots) == first_table.as_ref();
         for child in state.splits().parents.keys() {
             let replica = replica_of(state, *child)?;
             self.remove_if_empty(*child, replica)?;
@@ -73,10 +79,15 @@ impl Splitter {
             let Some(group) = self.manager.group(id.0).filter(|group| group.local().is_some()) else {
                 continue;
             };
+            // A replica learns that it votes a moment after it was opened.
+            let opened = Instant::now();
+            while group.serving().is_none() && opened.elapsed() < READ_TIMEOUT {
+                sleep(MAINTENANCE_PAUSE).await;
+            }
             let children = state.splits().parents.iter().filter(|(_, parent)| **parent == id);
             let children = Vec::from_iter(children.map(|(child, _)| *child));
             let mut ownership = end_split(&group).await?;
-            if children.is_empty() && ownership == Ownership::default() {
+            if is_first_table && children.is_empty() && ownership == Ownership::default() {
                 continue;
             }
             for child in children {

@@ -25,7 +25,8 @@ impl Splitter {
         loop {
             sleep(CHECK_INTERVAL).await;
             let state = self.state();
-            if !self.options.is_automatic(&state) || state.splits().current.is_some() {
+            let is_on = state.splits().are_automatic() && self.options.automatic != Some(false);
+            if !is_on || state.splits().current.is_some() {
                 continue;
             }
             for group in self.manager.groups() {

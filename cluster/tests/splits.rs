@@ -172,10 +172,15 @@ async fn subscriptions_and_their_patterns_follow() {
     let (old, new) = all.split_at(STREAMS / 2);
     let work_off = async |streams: &[String]| {
         for (id, node) in ids.iter().zip(nodes.iter().cycle()) {
-            let claimed = node.subscriptions().claim(id, "w".to_owned()).await.unwrap();
-            let links = &claimed.subscription.links;
-            assert!(streams.iter().all(|stream| links[stream].is_pending()), "{links:?}");
-            assert_eq!(finish(node, &claimed).await, Ok(false));
+            // A claim that finds work does not wait for the notifications in flight. The next one has them.
+            let mut left = BTreeSet::from_iter(streams);
+            while !left.is_empty() {
+                let claimed = node.subscriptions().claim(id, "w".to_owned()).await.unwrap();
+                let links = &claimed.subscription.links;
+                left.retain(|stream| !links.get(*stream).is_some_and(|link| link.is_pending()));
+                finish(node, &claimed).await.unwrap();
+            }
+            assert!(node.subscriptions().claim(id, "w".to_owned()).await.is_err());
         }
     };
     for stream in old {
@@ -205,10 +210,7 @@ async fn a_split_that_cannot_begin_says_why_and_changes_nothing() {
     assert!(refusal(admin.split_to(2).await).contains("cannot be merged"));
     assert!(refusal(admin.split_to(5000).await).contains("at most 1024"));
     nodes.pop().unwrap().close().await.unwrap();
-    until("the node is missed", || async {
-        refusal(admin.split(1).await).contains("does not respond")
-    })
-    .await;
+    assert!(refusal(admin.split(1).await).contains("does not respond"));
     assert_eq!(admin.splits().await.next, None);
 
     let mut place = Place::new().await;

@@ -283,9 +283,18 @@ impl Client {
 
     /// Begins to list a group's objects.
     pub(super) fn list(&self, group: u64) -> Result<Listing<'_>, BucketError> {
+        self.list_below(&folder(&self.cluster, group))
+    }
+
+    /// Begins to list the objects in all folders.
+    pub(super) fn list_all(&self) -> Result<Listing<'_>, BucketError> {
+        self.list_below(&self.cluster)
+    }
+
+    fn list_below(&self, folder: &str) -> Result<Listing<'_>, BucketError> {
         Ok(Listing {
             client: self,
-            keys: self.bucket()?.list(&folder(&self.cluster, group)),
+            keys: self.bucket()?.list(folder),
             seen: 0,
         })
     }
@@ -360,11 +369,24 @@ pub(super) struct Listing<'a> {
 impl Listing<'_> {
     /// Skips keys that Weir cannot have written.
     pub(super) async fn next(&mut self) -> Result<Option<ObjectId>, BucketError> {
+        self.next_parsed(ObjectId::parse).await
+    }
+
+    /// The same for [`Client::list_all`].
+    pub(super) async fn next_with_folder(&mut self) -> Result<Option<(u64, ObjectId)>, BucketError> {
+        let parse = |key: &str| {
+            let (folder, id) = key.split_once('/')?;
+            folder.parse().ok().zip(ObjectId::parse(id))
+        };
+        self.next_parsed(parse).await
+    }
+
+    async fn next_parsed<T>(&mut self, parse: fn(&str) -> Option<T>) -> Result<Option<T>, BucketError> {
         loop {
             self.client.health.lock().traffic.lists += u64::from(self.seen.is_multiple_of(KEYS_PER_PAGE));
             self.seen += 1;
             let next = async { self.keys.next().await.transpose() };
-            match self.client.request("list", next).await?.as_deref().map(ObjectId::parse) {
+            match self.client.request("list", next).await?.as_deref().map(parse) {
                 Some(None) => {}
                 id => return Ok(id.flatten()),
             }

@@ -19,7 +19,7 @@ use weir_storage::tier::{self, BucketState, Command, ObjectId, Update};
 
 use super::group::{PER_COMMAND, states};
 use super::salvage::Catalog;
-use super::{GroupTier, Tier, TierError, losses, propose_bucket, propose_tier};
+use super::{GroupTier, Tier, TierError, losses, propose_bucket, propose_tier, strays};
 use crate::group::Group;
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::replicas::ReplicaManager;
@@ -120,7 +120,7 @@ impl GroupTier {
             let is_own = |id: &&ObjectId| !bucket.is_shared || id.lineage() == state.lineage();
             let own: Vec<ObjectId> = forget.iter().filter(is_own).copied().collect();
             let kept = (forget.len() - own.len()) as u64;
-            self.delete_all(own).await?;
+            self.delete_all(self.id(), own).await?;
             let command = Command {
                 forget,
                 ..Command::default()
@@ -174,8 +174,8 @@ impl GroupTier {
         Ok(last_copies.await?)
     }
 
-    async fn delete_all(&self, objects: Vec<ObjectId>) -> Result<(), TierError> {
-        let deletes = stream::iter(objects).map(|id| self.tier.client.delete(self.id(), id));
+    pub(super) async fn delete_all(&self, folder: u64, objects: Vec<ObjectId>) -> Result<(), TierError> {
+        let deletes = stream::iter(objects).map(|id| self.tier.client.delete(folder, id));
         Ok(deletes.buffer_unordered(CONCURRENT_DELETES).try_collect().await?)
     }
 
@@ -204,7 +204,7 @@ impl GroupTier {
                 self.tier.client.delete(self.id(), id).await?;
             }
         }
-        Ok(foreign)
+        Ok(foreign + strays::count(&self.adopted_strays().await?))
     }
 
     /// Reads the epoch first, and both from one store: a repair may put an older one in its place.
@@ -229,7 +229,7 @@ impl GroupTier {
         self.tier.require_lineage()?;
         self.tier.confirm_server(self.group.context()).await?;
         // An object that appears after this listing is not deleted, and so cannot have been missed by the check.
-        let listed = self.list().await?;
+        let (listed, strays) = (self.list().await?, self.adopted_strays().await?);
         self.check().await?;
         let lineage = self.states().await?.0.lineage();
         let mut unknown = self.unknown_among(listed).await?;
@@ -242,9 +242,10 @@ impl GroupTier {
                     .to_owned(),
             ));
         }
+        self.prune_strays(&strays).await?;
         self.update(|update| update.unshare = true).await?;
-        let deleted = unknown.len() as u64;
-        self.delete_all(unknown).await?;
+        let deleted = unknown.len() as u64 + strays::count(&strays);
+        self.delete_all(self.id(), unknown).await?;
         self.compare().await?;
         tracing::info!(group = self.id(), deleted, "pruned the objects of other lineages");
         Ok(deleted)

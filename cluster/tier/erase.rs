@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use weir_protocol::Fault;
+use weir_protocol::{Consistency, Fault};
 use weir_storage::tier::{self, Command, Cut, ObjectId};
 use weir_storage::{Storage, StorageError};
 
@@ -54,15 +54,10 @@ impl GroupTier {
         }
         drop(self.tier.memory.acquire_many(CONCURRENT_OBJECTS as u32).await);
         rest?;
-        // A split copies whole objects. Its child inherits the last erasure's time, and an aborted one deletes its copies.
-        if self
-            .group
-            .ownership(weir_protocol::Consistency::Linearizable)
-            .await?
-            .split
-            .is_some()
-        {
-            return Err(Fault::Unavailable("the group is being split").into());
+        // A split copies whole objects. Its child inherits the last erasure's time.
+        let is_splitting = self.group.ownership(Consistency::Linearizable).await?.split.is_some();
+        if is_splitting || !self.sweep_copies().await? {
+            return Err(Fault::Unavailable("a group is being split").into());
         }
         // They may have erased bytes, and no scrub may have counted them yet.
         let unknown = self.sweep().await?;

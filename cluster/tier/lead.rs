@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use weir_proto::control::tier_report::Disk;
+use weir_protocol::Consistency;
 
 use super::{Cluster, GroupTier, Tier, TierError, delete, monitor};
 use crate::background::{Backoff, Duty, Supervisor};
@@ -67,6 +68,8 @@ pub(super) struct Leader {
     aged_at: Instant,
     scanned: Option<Scanned>,
     sweep_at: Instant,
+    /// The group's last split at the last sweep.
+    swept_split: Option<u64>,
     /// The term of the last round.
     term: Option<u64>,
 }
@@ -88,6 +91,7 @@ impl Leader {
             aged_at: now,
             scanned: None,
             term: None,
+            swept_split: None,
             // The previous leader may have left orphans.
             sweep_at: now + tier.options.grace,
             tier,
@@ -140,9 +144,22 @@ impl Leader {
 
     pub(super) async fn delete(&mut self) -> Result<(), TierError> {
         self.tier.delete_dead(self.tier.options.grace).await?;
+        let ownership = self.tier.group.ownership(Consistency::Eventual).await?;
+        if ownership.split.is_some() {
+            self.swept_split.get_or_insert(0);
+        } else if (self.swept_split.replace(ownership.last_split)).is_some_and(|id| id != ownership.last_split) {
+            // It may have been aborted.
+            self.sweep_at = Instant::now();
+        }
         if Instant::now() >= self.sweep_at {
             self.tier.sweep().await?;
-            self.sweep_at = Instant::now() + SWEEP_INTERVAL;
+            let is_clean = self.tier.sweep_copies().await?;
+            self.sweep_at = Instant::now()
+                + if is_clean {
+                    SWEEP_INTERVAL
+                } else {
+                    self.tier.options.grace
+                };
         }
         Ok(())
     }

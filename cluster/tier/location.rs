@@ -16,7 +16,7 @@ use weir_storage::tier::{self, BucketState};
 use super::group::states;
 use super::server::Named;
 use super::{GroupTier, Tier, TierError};
-use crate::control::{Survey, in_use};
+use crate::control::{Commands, Survey, in_use};
 use crate::group::Group;
 use crate::replicas::ReplicaManager;
 
@@ -29,6 +29,14 @@ pub(crate) struct Cluster {
     pub(crate) survey: Arc<Survey>,
     pub(crate) states: watch::Receiver<Arc<MetaState>>,
     pub(crate) manager: Weak<ReplicaManager>,
+    pub(crate) commands: Weak<Commands>,
+}
+
+/// Each group as the replica that is furthest ahead reports it.
+pub(crate) fn newest<'a>(reports: impl Iterator<Item = &'a pb::TierReport>) -> BTreeMap<u64, &'a pb::GroupTier> {
+    let mut groups = Vec::from_iter(reports.flat_map(|report| &report.groups));
+    groups.sort_by_key(|group| group.applied);
+    groups.into_iter().map(|group| (group.group, group)).collect()
 }
 
 /// The right value of `tier_url`, by the nodes' reports.
@@ -44,10 +52,9 @@ pub(crate) enum Location {
 impl Location {
     /// `nodes` is how many there are, with those that have no report.
     pub(crate) fn of(reports: &BTreeMap<u64, pb::TierReport>, nodes: usize) -> Self {
-        let mut groups: Vec<_> = reports.values().flat_map(|report| &report.groups).collect();
-        groups.sort_by_key(|group| (group.group, std::cmp::Reverse(group.applied)));
-        groups.dedup_by_key(|group| group.group);
-        let recorded = groups.iter().map(|group| group.location.clone());
+        let recorded = newest(reports.values())
+            .into_values()
+            .map(|group| group.location.clone());
         let recorded: BTreeSet<String> = recorded.filter(|url| !url.is_empty()).collect();
         if recorded.is_empty() {
             majority(reports, nodes).map_or(Self::Undecided, Self::Majority)

@@ -16,6 +16,7 @@
 //! | `delete` | deletes dead objects and orphans; a forced new cluster's, when an operator says so |
 //! | `erase` | rewrites the objects that have dropped payload |
 //! | `split` | copies objects for the child of a split |
+//! | `strays` | objects in folders that belong to no group |
 //! | `recall` | brings payload back |
 //! | `scrub` | compares the bucket with the index, and verifies its objects |
 //! | `examine` | decides whether an object that cannot be read is lost, and records that |
@@ -48,6 +49,7 @@ mod salvage;
 mod scrub;
 mod server;
 mod split;
+mod strays;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,7 +69,7 @@ pub(crate) use self::delete::begin_lineage;
 use self::examine::Examinations;
 pub(crate) use self::group::GroupTier;
 pub(crate) use self::lead::spawn;
-pub(crate) use self::location::{Cluster, Location};
+pub(crate) use self::location::{Cluster, Location, newest};
 pub(crate) use self::loss::LOSS_ADVICE;
 pub use self::loss::{LostRange, LostStream};
 pub(crate) use self::monitor::{losses, lost_to_pb};

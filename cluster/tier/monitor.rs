@@ -113,6 +113,7 @@ pub(super) async fn watch_node((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)
                     object_bytes: state.object_bytes,
                     location: bucket.location,
                     unknown_objects: bucket.unknown_objects,
+                    is_shared: bucket.is_shared,
                     losses: (is_current && bucket.lost_bytes > 0).then(pb::Losses::default),
                     ..head
                 });

@@ -24,6 +24,8 @@ pub(super) struct Catalog {
     unknown: Option<Indexes>,
     /// The known objects that have blocks to which no extent refers.
     former: Option<Vec<ObjectId>>,
+    /// By folder, the objects of groups that only an old cluster had.
+    strays: Option<Vec<(u64, Indexes)>>,
 }
 
 /// The extents in the indexes of some objects, and the objects without a usable one.
@@ -36,6 +38,7 @@ impl Catalog {
         Self {
             unknown: Some(Indexes::default()),
             former: Some(former),
+            strays: Some(Vec::new()),
         }
     }
 }
@@ -46,13 +49,28 @@ impl GroupTier {
         if wanted.is_empty() {
             return Ok(());
         }
-        let Indexes(known, unindexed) = self.sources(wanted, catalog).await?;
+        let own = self.sources(wanted, catalog).await?;
         let mut salvage = self.search_for(wanted.to_vec()).await?;
+        salvage = self.search(self.id(), &own, salvage).await?;
+        if !salvage.is_complete() {
+            for (folder, indexes) in self.stray_sources(catalog).await? {
+                salvage = self.search(*folder, indexes, salvage).await?;
+            }
+        }
+        self.store_found(&mut salvage, 1).await?;
+        let left = wanted.iter().filter(|extent| salvage.wants(extent));
+        // Other groups use the same stream ids, so only checksums can link their blocks to these.
+        self.salvage_pieces(left.copied().collect(), &own.0).await
+    }
+
+    /// Offers what is wanted of some objects in a folder.
+    async fn search(&self, folder: u64, indexes: &Indexes, mut salvage: Salvage) -> Result<Salvage, TierError> {
+        let Indexes(known, unindexed) = indexes;
         let useful: Vec<Extent> = known.iter().filter(|extent| salvage.wants(extent)).copied().collect();
         for mut span in spans(useful) {
             for _ in 0..=CONFIRMATIONS {
                 span.retain(|extent| salvage.wants(extent));
-                let mut blocks = self.tier.client.get_blocks(self.id(), &span).await?.into_iter();
+                let mut blocks = self.tier.client.get_blocks(folder, &span).await?.into_iter();
                 span.retain(|extent| {
                     let block = blocks.next().flatten();
                     block.map(|block| salvage.offer_block(extent, block)).is_none()
@@ -63,7 +81,7 @@ impl GroupTier {
         for id in unindexed.iter().copied() {
             let memory = self.tier.memory.acquire().await;
             if !salvage.is_complete()
-                && let Some(data) = self.tier.client.get_unknown(self.id(), id).await?
+                && let Some(data) = self.tier.client.get_unknown(folder, id).await?
             {
                 let searched = blocking(move || {
                     salvage.offer_unindexed(&data);
@@ -74,9 +92,7 @@ impl GroupTier {
             drop(memory);
             self.store_found(&mut salvage, OBJECT_BYTES).await?;
         }
-        self.store_found(&mut salvage, 1).await?;
-        let left = wanted.iter().filter(|extent| salvage.wants(extent));
-        self.salvage_pieces(left.copied().collect(), &known).await
+        Ok(salvage)
     }
 
     async fn search_for(&self, wanted: Vec<Extent>) -> Result<Salvage, Fault> {
@@ -171,9 +187,12 @@ impl GroupTier {
         Ok(())
     }
 
-    /// Examines the live objects that have bytes of which these `unknown` ones have a copy.
+    /// Examines the live objects that have bytes of which these `unknown` ones or any strays have a copy.
     pub(super) async fn verify_overlapped(&self, unknown: Vec<ObjectId>) -> Result<(), TierError> {
-        let Indexes(copies, _) = self.read_indexes(unknown).await?;
+        let Indexes(mut copies, _) = self.read_indexes(self.id(), unknown).await?;
+        for (_, indexes) in self.stray_sources(&mut Catalog::default()).await? {
+            copies.extend(&indexes.0);
+        }
         let overlapped = self.group.read_store(move |store| {
             let mut objects = BTreeSet::new();
             for Extent {
@@ -192,7 +211,7 @@ impl GroupTier {
     async fn sources(&self, wanted: &[Extent], catalog: &mut Catalog) -> Result<Indexes, TierError> {
         if catalog.unknown.is_none() {
             let unknown = self.unknown_among(self.list().await?).await?;
-            catalog.unknown = Some(self.read_indexes(unknown).await?);
+            catalog.unknown = Some(self.read_indexes(self.id(), unknown).await?);
         }
         if catalog.former.is_none() {
             catalog.former = Some(self.group.read_store(tier::objects_with_dead_blocks).await?);
@@ -216,7 +235,7 @@ impl GroupTier {
         });
         let mut indexes = catalog.unknown.clone().unwrap_or_default();
         for holder in holders.await? {
-            match self.read_indexes(vec![holder.id]).await {
+            match self.read_indexes(self.id(), vec![holder.id]).await {
                 Ok(Indexes(extents, unindexed)) => {
                     indexes.0.extend(extents);
                     indexes.1.extend(unindexed);
@@ -229,10 +248,21 @@ impl GroupTier {
         Ok(indexes)
     }
 
-    async fn read_indexes(&self, objects: Vec<ObjectId>) -> Result<Indexes, TierError> {
+    async fn stray_sources<'a>(&self, catalog: &'a mut Catalog) -> Result<&'a [(u64, Indexes)], TierError> {
+        if catalog.strays.is_none() {
+            let mut sources = Vec::new();
+            for (folder, objects) in self.foreign_strays().await? {
+                sources.push((folder, self.read_indexes(folder, objects).await?));
+            }
+            catalog.strays = Some(sources);
+        }
+        Ok(catalog.strays.as_deref().unwrap_or_default())
+    }
+
+    async fn read_indexes(&self, folder: u64, objects: Vec<ObjectId>) -> Result<Indexes, TierError> {
         let mut indexes = Indexes::default();
         for id in objects {
-            match self.tier.client.get_index(self.id(), id).await? {
+            match self.tier.client.get_index(folder, id).await? {
                 Some(index) => indexes.0.extend(index),
                 None => indexes.1.push(id),
             }

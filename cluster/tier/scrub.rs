@@ -10,7 +10,7 @@ use weir_storage::tier::{self, ObjectId};
 use weir_storage::{Storage, StorageError};
 
 use super::salvage::Catalog;
-use super::{GroupTier, TierError};
+use super::{GroupTier, TierError, strays};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 
 /// How much a node reads per second for periodic scrubs (675 GiB a day), and for one that an operator waits for.
@@ -65,7 +65,11 @@ fn objects_with_losses(store: &dyn Storage) -> Result<BTreeSet<ObjectId>, Storag
 impl GroupTier {
     /// The objects in the group's folder.
     pub(super) async fn list(&self) -> Result<BTreeSet<ObjectId>, TierError> {
-        let (mut listing, mut listed) = (self.tier.client.list(self.id())?, BTreeSet::new());
+        self.list_folder(self.id()).await
+    }
+
+    pub(super) async fn list_folder(&self, folder: u64) -> Result<BTreeSet<ObjectId>, TierError> {
+        let (mut listing, mut listed) = (self.tier.client.list(folder)?, BTreeSet::new());
         while let Some(id) = listing.next().await? {
             listed.insert(id);
         }
@@ -125,8 +129,9 @@ impl GroupTier {
         }
         let (state, bucket) = self.states().await?;
         let inherited = BTreeSet::from_iter(listed.into_iter().filter(|id| id.lineage() != state.lineage()));
-        let unshare = bucket.is_shared && inherited.is_empty() && state.objects == 0;
-        let unknown = self.unknown_among(inherited).await?.len() as u64;
+        let strays = strays::count(&self.adopted_strays().await?);
+        let unshare = bucket.is_shared && inherited.is_empty() && state.objects == 0 && strays == 0;
+        let unknown = self.unknown_among(inherited).await?.len() as u64 + strays;
         if unshare || unknown != bucket.unknown_objects {
             self.update(|update| (update.unshare, update.unknown_objects) = (unshare, Some(unknown)))
                 .await?;
@@ -241,7 +246,7 @@ impl GroupTier {
             Some(at) => (began >= at && bucket.lost_bytes > 0) || !bucket.suspects.is_empty(),
         };
         if is_due || is_in_doubt {
-            let may_find = bucket.lost_bytes > 0 && bucket.unknown_objects > 0;
+            let may_find = bucket.lost_bytes > 0 && (bucket.unknown_objects > 0 || bucket.is_shared);
             let compared = if may_find {
                 self.check().await
             } else {

@@ -1,10 +1,9 @@
-//! Copies a parent's objects into the folder of its child, and deletes the copies if the split is aborted.
+//! Copies a parent's objects into the folder of its child. If the split is aborted, `strays` deletes them.
 
 use std::collections::BTreeSet;
 
 use futures_util::stream::{self, StreamExt as _};
-use weir_protocol::{Consistency, Fault};
-use weir_storage::split::Phase;
+use weir_protocol::Fault;
 use weir_storage::tier::{self, Object, ObjectId};
 
 use super::{CONCURRENT_OBJECTS, GroupTier, TierError};
@@ -88,7 +87,7 @@ impl GroupTier {
         let live = move |store: &dyn weir_storage::Storage| {
             Ok(tier::object(store, id)?.filter(|object| object.dead_at.is_none()))
         };
-        let (_memory, client) = (self.tier.memory.acquire().await, &self.tier.client);
+        let (memory, client) = (self.tier.memory.acquire().await, &self.tier.client);
         let Some(object) = self.group.read_store(live).await? else {
             return Ok(None);
         };
@@ -97,44 +96,17 @@ impl GroupTier {
             return Ok(Some(copy.id));
         }
         let Some(data) = client.get(self.id(), object).await? else {
-            return match self.group.read_after_barrier(live).await? {
-                Some(_) => Err(TierError::Damaged(format!(
-                    "{} is missing or damaged",
-                    client.key(self.id(), id)
-                ))),
-                None => Ok(None),
-            };
+            drop(memory);
+            if self.group.read_after_barrier(live).await?.is_none() {
+                return Ok(None);
+            }
+            // That records the loss, or repairs it for the next attempt.
+            self.examine(vec![id]).await?;
+            let key = client.key(self.id(), id);
+            return Err(TierError::Damaged(format!("{key} is missing or damaged")));
         };
         client.put(child, copy.id, data).await?;
         client.get(child, copy).await?.ok_or_else(|| client.note_wrong_copy())?;
         Ok(Some(copy.id))
-    }
-
-    async fn list_folder(&self, group: u64) -> Result<BTreeSet<ObjectId>, TierError> {
-        let (mut listing, mut ids) = (self.tier.client.list(group)?, BTreeSet::new());
-        while let Some(id) = listing.next().await? {
-            ids.insert(id);
-        }
-        Ok(ids)
-    }
-
-    /// Deletes the copies of an aborted split. A later one may have the same child, but begins only after this phase, and
-    /// gives its copies other ids.
-    pub(crate) async fn delete_copies(&self, split_id: u64, child: u64) -> Result<(), TierError> {
-        let state = self.states().await?.0;
-        if state.epoch == 0 && state.objects == 0 && self.tier.client.is_down() {
-            return Ok(());
-        }
-        self.tier.require_lineage()?;
-        let listed = self.list_folder(child).await?;
-        let ownership = self.group.ownership(Consistency::Linearizable).await?;
-        if (ownership.last_split, ownership.phase()) != (split_id, Some(Phase::Aborted)) {
-            return Ok(());
-        }
-        // The cluster that this one was forced from may have such a group.
-        for id in listed.into_iter().filter(|id| id.lineage() == state.lineage()) {
-            self.tier.client.delete(child, id).await?;
-        }
-        Ok(())
     }
 }

@@ -198,6 +198,9 @@ pub struct GroupTier {
     pub unknown_objects: u64,
     #[prost(message, optional, tag = "11")]
     pub losses: ::core::option::Option<Losses>,
+    /// Whether the group shares its bucket with the cluster that this one was forced from.
+    #[prost(bool, tag = "12")]
+    pub is_shared: bool,
 }
 /// The tiered data of a group that its bucket has lost.
 #[derive(Clone, PartialEq, ::prost::Message)]

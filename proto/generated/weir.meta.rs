@@ -42,6 +42,8 @@ pub struct Splits {
     pub is_automatic: bool,
     #[prost(string, tag = "6")]
     pub failure: ::prost::alloc::string::String,
+    #[prost(bool, optional, tag = "7")]
+    pub setting: ::core::option::Option<bool>,
 }
 /// It is aborted if it has neither replicas nor a version.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -189,7 +191,7 @@ pub mod command {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SplitCommand {
-    #[prost(oneof = "split_command::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "split_command::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub kind: ::core::option::Option<split_command::Kind>,
 }
 /// Nested message and enum types in `SplitCommand`.
@@ -212,6 +214,10 @@ pub mod split_command {
         Finish(u64),
         #[prost(message, tag = "8")]
         SetSlots(super::Slots),
+        #[prost(bool, tag = "9")]
+        SetSetting(bool),
+        #[prost(message, tag = "10")]
+        ClearSetting(super::Done),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

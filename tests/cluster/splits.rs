@@ -1,6 +1,7 @@
 //! Splits of real processes: with a cold tier, quotas and backups, under kills, and in a forced new cluster.
 
 use std::fs;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::load::Load;
 use super::operator::{admin, assert_holds, client, command, create, delete, metric, status, stream};
-use super::tier::{fork, usage, wait_until_tiered};
+use super::tier::{fork, tier, usage, wait_until_tiered};
 use super::tier_loss::{change_objects, content};
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
@@ -46,11 +47,8 @@ fn assert_written(cluster: &Cluster, node: usize) {
     }
 }
 
-/// It is refused while a node is starting.
 fn ask_for(cluster: &Cluster, groups: usize) {
-    eventually("the split is accepted", || {
-        command(cluster, 0, &["split", "--to", &groups.to_string()]).is_ok()
-    });
+    command(cluster, 0, &["split", "--to", &groups.to_string()]).unwrap();
 }
 
 fn restore(cluster: &mut Cluster, backup: &str, tier_url: &str) {
@@ -105,15 +103,32 @@ fn tiered_streams_quotas_and_backups_follow_their_slots() {
     // A backup from before the splits has the lost blocks in another group's file.
     declare(Injected::Damage);
     change_objects(&s3, "<team/", |_, _| None);
+    command(&cluster, 0, &["scrub"]).unwrap_err();
+    let lost: Value = serde_json::from_str(&command(&cluster, 0, &["tier", "lost", "--json"]).unwrap()).unwrap();
+    eventually("the loss is reported", || tier(&cluster, "lost_bytes") > 0);
+    let refused = command(&cluster, 0, &["split", &lost["streams"][0]["group"].to_string()]);
+    assert!(refused.unwrap_err().contains("has lost tiered data"));
     command(&cluster, 0, &["tier", "repair", "--from", &backup("before")]).unwrap();
     assert_written(&cluster, 0);
 
+    // What an aborted split leaves in the folder of its child.
+    let has_data = |object: &[u8]| object.windows(6).any(|bytes| bytes == b"<team/");
+    let (key, object) = (s3
+        .bucket()
+        .objects
+        .clone()
+        .into_iter()
+        .find(|(_, object)| has_data(object)))
+    .unwrap();
+    let [id, _, folder] = key.rsplitn(3, '/').collect::<Vec<_>>()[..] else {
+        panic!("{key}");
+    };
+    s3.bucket().objects.insert(format!("{folder}/6/{id}"), object);
     for number in 0..STREAMS {
         delete(&stream(&cluster, 0, &name(number)));
         delete(&stream(&cluster, 0, &format!("fork/{number}")));
     }
     command(&cluster, 0, &["erase", "--wait"]).unwrap();
-    let has_data = |object: &[u8]| object.windows(6).any(|bytes| bytes == b"<team/");
     assert!(!s3.bucket().objects.values().any(|object| has_data(object)));
 
     restore(&mut cluster, &backup("series"), &s3.url("restored"));
@@ -155,4 +170,44 @@ fn splits_go_on_after_kills_and_end_in_a_forced_new_cluster() {
     assert_written(&cluster, 1);
     command(&cluster, 1, &["split", "--wait"]).unwrap();
     assert_written(&cluster, 1);
+}
+
+#[test]
+fn a_forced_survivor_that_missed_a_split_finds_its_objects_in_the_childs_folder() {
+    let (s3, home) = (S3::start(), scratch());
+    let flags = ["--groups", "2", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
+    write(&cluster);
+    wait_until_tiered(&cluster);
+    cluster.stop(0);
+    let (dir, kept) = (cluster.data_dir(0).to_owned(), home.path().join("kept"));
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args([dir.as_os_str(), kept.as_os_str()])
+            .status()
+            .unwrap()
+            .success()
+    );
+    cluster.start_all();
+    cluster.wait_until_settled();
+    command(&cluster, 0, &["split", "1", "--wait"]).unwrap();
+    command(&cluster, 0, &["erase", "--wait"]).unwrap();
+    cluster.kill_all();
+    fs::remove_dir_all(&dir).unwrap();
+    fs::rename(kept, dir).unwrap();
+
+    declare(Injected::Damage);
+    assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
+    assert!(
+        command(&cluster, 0, &["split", "2"])
+            .unwrap_err()
+            .contains("tier prune")
+    );
+    let in_childs_folder = || s3.keys("tier").iter().filter(|key| key.contains("/3/")).count();
+    assert!(in_childs_folder() > 0);
+    command(&cluster, 0, &["tier", "prune", "--yes"]).unwrap();
+    assert_eq!(in_childs_folder(), 0);
+    assert_written(&cluster, 0);
+    command(&cluster, 0, &["split", "2", "--wait"]).unwrap();
 }

@@ -25,6 +25,7 @@ impl MetaState {
                 }
             }
             SplitCommand::SetGoal(goal) => self.splits.goal = goal.min(MAX_GROUPS),
+            SplitCommand::Configure(setting) => self.splits.setting = setting,
             SplitCommand::Cancel => {
                 self.abort_split(None, "");
                 self.splits.requested.clear();

@@ -64,6 +64,7 @@ impl From<&SplitCommand> for SplitKind {
                 reason: reason.clone(),
             }),
             SplitCommand::Finish(id) => Self::Finish(*id),
+            SplitCommand::Configure(setting) => setting.map_or(Self::ClearSetting(pb::Done {}), Self::SetSetting),
             SplitCommand::SetSlots(slots) => Self::SetSlots(pb::Slots {
                 groups: slots.groups().map(|group| group.0).collect(),
             }),
@@ -83,6 +84,8 @@ impl TryFrom<SplitKind> for SplitCommand {
             SplitKind::Activate(id) => Self::Activate(id),
             SplitKind::Abort(abort) => Self::Abort(abort.id, abort.reason),
             SplitKind::Finish(id) => Self::Finish(id),
+            SplitKind::SetSetting(setting) => Self::Configure(Some(setting)),
+            SplitKind::ClearSetting(_) => Self::Configure(None),
             SplitKind::SetSlots(slots) => {
                 let table = SlotTable::new(slots.groups.into_iter().map(GroupId).collect());
                 Self::SetSlots(required(table, "slot table")?)
@@ -99,6 +102,7 @@ pub(super) fn splits_message(splits: &Splits) -> Option<pb::Splits> {
         requested: splits.requested.iter().map(|group| group.0).collect(),
         goal: splits.goal,
         is_automatic: splits.is_automatic,
+        setting: splits.setting,
         failure: splits.failure.clone(),
     })
 }
@@ -128,6 +132,7 @@ pub(super) fn splits(message: pb::Splits, groups: usize) -> Result<Splits, Decod
         requested: set(message.requested, group_id)?,
         goal: message.goal,
         is_automatic: message.is_automatic,
+        setting: message.setting,
         failure: message.failure,
     })
 }

@@ -58,7 +58,7 @@ fn best(
     options.max().map(|(_, _, _, Reverse(group), to)| (group, to))
 }
 
-fn can_lead(state: &MetaState, group: GroupId, node: NodeId) -> bool {
+pub(super) fn can_lead(state: &MetaState, group: GroupId, node: NodeId) -> bool {
     let active = state.node(node).is_some_and(|info| info.state == NodeState::Active);
     active && stays(state, group, node)
 }

@@ -3,6 +3,7 @@
 
 mod alone;
 mod dead;
+mod exchange;
 mod leaders;
 mod moves;
 mod rebalance;
@@ -12,9 +13,10 @@ mod voters;
 
 pub use alone::leave_others;
 pub use dead::{assuming_lost, feasible_moves};
+pub use exchange::leader_exchange;
 pub use leaders::leader_balance;
 pub use moves::{is_stranded, next_moves};
 pub use rebalance::rebalance_moves;
 pub use remove::may_remove;
-pub use splits::next_split;
+pub use splits::next_splits;
 pub use voters::meta_voters;

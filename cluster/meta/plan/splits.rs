@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use super::exchange::can_spread;
 use super::rebalance_moves;
 use crate::ids::GroupId;
 use crate::state::MetaState;
@@ -12,30 +13,39 @@ const MAX_LOAD_PERCENT: usize = 125;
 /// Zones of different sizes can keep the load uneven however small the groups are.
 const MAX_GROUPS_PER_NODE: usize = 3;
 
-/// The group to split next: one that was requested, or the largest while the goal is not reached. If splits are `automatic`,
-/// also the largest while the groups are too few or too unequal to spread leaders and data evenly over the nodes.
-pub fn next_split(state: &MetaState, automatic: bool) -> Option<GroupId> {
+/// The groups that may be split next, the best first: those that were requested, and the largest while the goal is not
+/// reached. With automatic splits, also the largest while the groups are too few or too unequal to spread leaders and data
+/// evenly over the nodes.
+pub fn next_splits(state: &MetaState) -> Vec<GroupId> {
     let splits = state.splits();
-    let is_splittable = |group: &GroupId| state.check_splittable(*group).is_ok();
-    if let Some(group) = splits.requested.iter().copied().find(is_splittable) {
-        return Some(group);
-    }
+    let mut next = Vec::from_iter(splits.requested.iter().copied());
     let (groups, nodes) = (state.groups().len(), state.active_nodes().count());
-    let is_uneven = || has_uneven_leaders(state, nodes) || has_uneven_data(state, nodes);
+    // A cluster with too few nodes for its replicas is about to get more, and splits cannot be undone.
+    let is_complete = (state.cluster()).is_some_and(|cluster| nodes >= cluster.replication_factor as usize);
+    let is_uneven = || is_complete && (has_uneven_leaders(state, nodes) || has_uneven_data(state, nodes));
     let needs_more = || groups < nodes || (groups < nodes * MAX_GROUPS_PER_NODE && is_uneven());
-    if groups as u64 >= splits.goal && !(automatic && needs_more()) {
-        return None;
+    if (groups as u64) < splits.goal || (splits.are_automatic() && needs_more()) {
+        let mut sizes = Vec::from_iter(state.slot_counts());
+        sizes.sort_by_key(|(_, slots)| Reverse(*slots));
+        let most = sizes.first().map_or(0, |(_, slots)| *slots);
+        let largest = sizes.iter().take_while(|(_, slots)| slots + 1 >= most);
+        next.extend(
+            largest
+                .map(|(group, _)| *group)
+                .filter(|group| !splits.requested.contains(group)),
+        );
     }
-    let largest = (state.slot_counts().into_iter()).max_by_key(|(group, slots)| (*slots, Reverse(*group)));
-    largest.map(|(group, _)| group).filter(is_splittable)
+    next.retain(|group| state.check_splittable(*group).is_ok());
+    next
 }
 
-fn is_uneven(loads: &[usize], nodes: usize) -> bool {
+pub(super) fn is_uneven(loads: &[usize], nodes: usize) -> bool {
     let most = loads.iter().max().copied().unwrap_or_default();
     most * nodes * 100 > loads.iter().sum::<usize>() * MAX_LOAD_PERCENT
 }
 
-/// Whether some node would lead too many slots, even if any node could lead any group.
+/// Whether some node would lead too many slots, even if any node could lead any group; or, once no move would change them,
+/// with the replicas that it has.
 fn has_uneven_leaders(state: &MetaState, nodes: usize) -> bool {
     let (mut weights, mut loads) = (Vec::from_iter(state.weights().into_values()), vec![0; nodes]);
     weights.sort_unstable_by_key(|weight| Reverse(*weight));
@@ -44,11 +54,15 @@ fn has_uneven_leaders(state: &MetaState, nodes: usize) -> bool {
             *least += weight;
         }
     }
-    is_uneven(&loads, nodes)
+    is_uneven(&loads, nodes) || (!can_spread(state) && is_placed(state))
+}
+
+fn is_placed(state: &MetaState) -> bool {
+    state.moves() == 0 && rebalance_moves(state, 1).is_empty()
 }
 
 /// Whether some node has too many slots, and no move would help.
 fn has_uneven_data(state: &MetaState, nodes: usize) -> bool {
     let loads = Vec::from_iter(state.weighted_loads().into_values());
-    is_uneven(&loads, nodes) && state.moves() == 0 && rebalance_moves(state, 1).is_empty()
+    is_uneven(&loads, nodes) && is_placed(state)
 }

@@ -1,6 +1,6 @@
 //! Splits in the meta group's state, and the plan of a cluster that grows.
 
-use weir_meta::plan::{next_moves, next_split, rebalance_moves};
+use weir_meta::plan::{leader_balance, leader_exchange, next_moves, next_splits, rebalance_moves};
 use weir_meta::{
     Bootstrap, ExtendedCommand, GroupId, MetaCommand, MetaError, MetaState, SPLIT_VERSION, SplitCommand, SplitStage,
 };
@@ -51,19 +51,20 @@ fn a_child_takes_half_of_its_parents_slots_and_founds_nothing() {
         &mut state,
         SplitCommand::Request(parent, before.slots_of(parent).len() as u64),
     );
-    assert_eq!(next_split(&state, false), Some(parent));
+    assert_eq!(next_splits(&state), [parent]);
     split(&mut state, parent);
     assert_eq!(state.slots_of(GroupId(4)), before.half_of(parent));
     assert_eq!(state.slots_of(GroupId(1)), before.slots_of(GroupId(1)));
     assert!(state.slots_of(parent).len().abs_diff(state.slots_of(GroupId(4)).len()) <= 1);
     assert_eq!(state.last_initial_replica(), before.last_initial_replica());
+    run(&mut state, SplitCommand::Configure(Some(false)));
     // A late repetition of the request, and of the bootstrap.
     run(
         &mut state,
         SplitCommand::Request(parent, before.slots_of(parent).len() as u64),
     );
     run(&mut state, ExtendedCommand::BootstrapAutomatic(first(3)));
-    assert_eq!(next_split(&state, false), None);
+    assert_eq!(next_splits(&state), [GroupId(0); 0]);
 }
 
 #[test]
@@ -105,7 +106,7 @@ fn a_cluster_that_grows_spreads_its_slots_with_few_groups() {
             loop {
                 let mut moves = next_moves(&state, 4);
                 if moves.is_empty() {
-                    if let Some(group) = next_split(&state, true) {
+                    if let Some(&group) = next_splits(&state).first() {
                         split(&mut state, group);
                         continue;
                     }
@@ -126,6 +127,30 @@ fn a_cluster_that_grows_spreads_its_slots_with_few_groups() {
                 most * nodes * 100 <= 3 * 4096 * 125,
                 "{most} slots on one of {nodes} nodes"
             );
+            // Whoever has won the elections.
+            for replica in 0..3 {
+                let elected = groups.iter().map(|(id, group)| (*id, group.replicas[replica].node));
+                let mut leaders = std::collections::BTreeMap::from_iter(elected);
+                loop {
+                    let mut transfers = leader_balance(&state, &leaders);
+                    if transfers.is_empty() {
+                        transfers = leader_exchange(&state, &leaders);
+                    }
+                    if transfers.is_empty() {
+                        break;
+                    }
+                    leaders.extend(transfers.into_iter().map(|(group, _, to)| (group, to)));
+                }
+                let led = |node| -> usize {
+                    let led = leaders.iter().filter(|(_, leader)| **leader == node);
+                    led.map(|(id, _)| slots[id]).sum()
+                };
+                let most = state.nodes().keys().copied().map(led).max().unwrap();
+                assert!(
+                    most * nodes * 100 <= 4096 * 125,
+                    "one of {nodes} nodes leads {most} slots"
+                );
+            }
             assert!((nodes..=3 * nodes).contains(&groups.len()));
             assert!(nodes > first_nodes || groups.len() == nodes);
         }

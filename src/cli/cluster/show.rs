@@ -226,11 +226,14 @@ pub(super) async fn groups(client: &Client, json: bool) -> Result<(), ClientErro
             group.term.to_string(),
             group.applied.to_string(),
             replicas.collect::<Vec<_>>().join(", "),
+            Some(group.slots.to_string())
+                .filter(|_| group.slots > 0)
+                .unwrap_or_default(),
             group.change.clone().unwrap_or_default(),
         ]
     };
     let rows: Vec<_> = groups.iter().map(row).collect();
-    let heading = ["GROUP", "LEADER", "TERM", "APPLIED", "REPLICAS", "MOVE"];
+    let heading = ["GROUP", "LEADER", "TERM", "APPLIED", "REPLICAS", "SLOTS", "MOVE"];
     report(json, &value, &table(heading, &rows))
 }
 

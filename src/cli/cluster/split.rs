@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
+use reqwest::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -21,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("what").args(["group", "to", "cancel"])))]
 pub(super) struct SplitArgs {
-    /// The group to split in two. Without it, --to and --cancel, the command shows the split in progress
+    /// The group to split in two. Without any argument, the command shows the split in progress
     group: Option<u64>,
     /// Split the largest groups until the cluster has N
     #[arg(long, value_name = "N")]
@@ -29,7 +30,7 @@ pub(super) struct SplitArgs {
     /// Withdraw the splits that were asked for, and abort the one in progress if that is still possible
     #[arg(long)]
     cancel: bool,
-    /// Return when no split is left, and fail if they do not get on
+    /// Return when no split is left; fail after a minute without progress
     #[arg(long)]
     wait: bool,
 }
@@ -39,6 +40,9 @@ pub(super) struct SplitArgs {
 pub(super) struct Splits {
     version: u64,
     groups: u64,
+    automatic: bool,
+    requested: Vec<u64>,
+    goal: Option<u64>,
     current: Option<Current>,
     next: Option<u64>,
     waiting_for: Option<String>,
@@ -83,6 +87,17 @@ impl Splits {
         })
     }
 
+    /// What comes after that.
+    fn outlook(&self) -> String {
+        let waiting = self.requested.iter().copied();
+        let waiting =
+            waiting.filter(|group| self.current.as_ref().map_or(self.next, |own| Some(own.group)) != Some(*group));
+        let groups = waiting.map(|group| format!("\ngroup {group} is split afterwards"));
+        let goal = (self.goal).map(|goal| format!("\nsplits go on until there are {goal} groups"));
+        let automatic = format!("\nautomatic splits are {}", if self.automatic { "on" } else { "off" });
+        groups.chain(goal).chain([automatic]).collect()
+    }
+
     fn gets_on(&self) -> bool {
         match &self.current {
             Some(current) => current.stage == "cleaning" || (current.stage == "copying" && self.failure.is_none()),
@@ -105,7 +120,7 @@ pub(super) async fn split(client: &Client, args: &SplitArgs, json: bool) -> Resu
     }
     let (value, splits) = follow(client, version, args.wait).await?;
     let text = (splits.describe()).unwrap_or_else(|| format!("the cluster has {}", count(splits.groups, "group")));
-    report(json, &value, &text)?;
+    report(json, &value, &(text + &splits.outlook()))?;
     let wanted = args.to.or(args.group.map(|_| groups_before + 1)).unwrap_or_default();
     if args.wait && splits.groups < wanted {
         return Err(ClientError::Unhealthy("the split was cancelled".to_owned()));
@@ -114,7 +129,13 @@ pub(super) async fn split(client: &Client, args: &SplitArgs, json: bool) -> Resu
 }
 
 async fn status(client: &Client) -> Result<(Value, Splits), ClientError> {
-    api::get(client, PATH).await
+    api::get(client, PATH).await.map_err(|error| match error.status() {
+        Some(StatusCode::NOT_FOUND) => ClientError::Unhealthy(format!(
+            "the server at {} cannot split groups: its version is older than this command's",
+            client.url()
+        )),
+        _ => error,
+    })
 }
 
 /// The first status from `version` on, or with `waits` the first without a split.
@@ -131,7 +152,7 @@ async fn follow(client: &Client, version: u64, waits: bool) -> Result<(Value, Sp
                 if splits.gets_on() || copied_now > copied {
                     (got_on_at, copied) = (Instant::now(), copied_now);
                 }
-                progress.show(text.clone());
+                progress.show_if_changed(text.clone());
                 text
             }
             Err(error) if error.is_transient() => error.to_string(),

@@ -457,7 +457,7 @@ impl Config {
             tracing::warn!(
                 configured = self.groups,
                 actual,
-                "the setting `groups` is ignored: it counts only for a new cluster; see `weir cluster split`"
+                "the setting `groups` is ignored, except that it turns automatic splits off: see `weir cluster split`"
             );
         }
     }

@@ -1,0 +1,121 @@
+//! Spreads the leaders of unequal groups, where no single transfer helps.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::leaders::can_lead;
+use super::splits::is_uneven;
+use crate::ids::{GroupId, NodeId};
+use crate::state::MetaState;
+
+type Leaders = BTreeMap<GroupId, NodeId>;
+
+/// A group, its leader's node, and the target node.
+type Transfer = (GroupId, NodeId, NodeId);
+
+/// Transfers that together relieve a node that leads too much. All nodes that they touch end below its load, so exchanges cannot
+/// go in a circle.
+pub fn leader_exchange(state: &MetaState, leaders: &BTreeMap<GroupId, NodeId>) -> Vec<(GroupId, NodeId, NodeId)> {
+    let planner = Planner::new(state);
+    if !planner.is_uneven(leaders) {
+        return Vec::new();
+    }
+    planner.chain(leaders).unwrap_or_else(|| {
+        let spread = planner.spread();
+        let is_better = spread.len() == leaders.len() && planner.peak(&spread) < planner.peak(leaders);
+        let transfers = leaders
+            .iter()
+            .filter_map(|(group, from)| Some((*group, *from, *spread.get(group)?)));
+        transfers.filter(|(_, from, to)| is_better && from != to).collect()
+    })
+}
+
+/// Whether [`leader_exchange`] can make the leaders even, with the replicas where they are.
+pub(super) fn can_spread(state: &MetaState) -> bool {
+    let planner = Planner::new(state);
+    !planner.is_uneven(&planner.spread())
+}
+
+struct Planner<'a> {
+    state: &'a MetaState,
+    weights: BTreeMap<GroupId, usize>,
+}
+
+impl<'a> Planner<'a> {
+    fn new(state: &'a MetaState) -> Self {
+        let weights = state.weights();
+        Self { state, weights }
+    }
+
+    fn weight(&self, group: GroupId) -> usize {
+        self.weights.get(&group).copied().unwrap_or(1)
+    }
+
+    fn candidates(&self, group: GroupId) -> impl Iterator<Item = NodeId> {
+        let replicas = self.state.group(group).into_iter().flat_map(|info| &info.replicas);
+        (replicas.map(|replica| replica.node)).filter(move |node| can_lead(self.state, group, *node))
+    }
+
+    fn loads(&self, leaders: &Leaders) -> BTreeMap<NodeId, usize> {
+        let mut loads = BTreeMap::new();
+        for (group, node) in leaders {
+            *loads.entry(*node).or_default() += self.weight(*group);
+        }
+        loads
+    }
+
+    fn peak(&self, leaders: &Leaders) -> usize {
+        self.loads(leaders).into_values().max().unwrap_or_default()
+    }
+
+    fn is_uneven(&self, leaders: &Leaders) -> bool {
+        let loads = Vec::from_iter(self.loads(leaders).into_values());
+        is_uneven(&loads, self.state.active_nodes().count())
+    }
+
+    /// Leaders that do not depend on the present ones: the largest groups choose first, and chains mend the rest.
+    fn spread(&self) -> Leaders {
+        let (mut leaders, mut loads) = (Leaders::new(), BTreeMap::new());
+        let mut groups = Vec::from_iter(self.weights.keys().copied());
+        groups.sort_by_key(|group| Reverse(self.weight(*group)));
+        for group in groups {
+            if let Some(node) = self.candidates(group).min_by_key(|node| loads.get(node).copied()) {
+                *loads.entry(node).or_insert(0) += self.weight(group);
+                leaders.insert(group, node);
+            }
+        }
+        while let Some(chain) = self.is_uneven(&leaders).then(|| self.chain(&leaders)).flatten() {
+            leaders.extend(chain.into_iter().map(|(group, _, to)| (group, to)));
+        }
+        leaders
+    }
+
+    /// A shortest chain in which a busiest node gives a group to one that passes on one of its own, and so on.
+    fn chain(&self, leaders: &Leaders) -> Option<Vec<Transfer>> {
+        let (loads, most) = (self.loads(leaders), self.peak(leaders));
+        let load = |node: NodeId| loads.get(&node).copied().unwrap_or_default();
+        let transfers_from = |from: NodeId| {
+            let led = leaders.iter().filter(move |(_, node)| **node == from);
+            let all = led.flat_map(move |(&group, _)| self.candidates(group).map(move |to| (group, from, to)));
+            all.filter(|(_, from, to)| from != to)
+        };
+        for busiest in loads.keys().copied().filter(|node| load(*node) == most) {
+            let mut chains = VecDeque::from_iter(transfers_from(busiest).map(|first| vec![first]));
+            let mut seen = BTreeSet::new();
+            while let Some(chain) = chains.pop_front() {
+                let (given, (last, _, node)) = (self.weight(chain[0].0), chain[chain.len() - 1]);
+                let reached = load(node) + self.weight(last);
+                if reached < most + if node == busiest { given } else { 0 } {
+                    return Some(chain);
+                }
+                let is_new = |to: NodeId| to == busiest || chain.iter().all(|(_, from, _)| *from != to);
+                let onward = transfers_from(node).filter(|&(group, _, to)| {
+                    let is_relieved = node != busiest && reached - self.weight(group) < most;
+                    is_relieved && is_new(to) && seen.insert((given, group, to))
+                });
+                chains.extend(onward.map(|next| [&chain[..], &[next]].concat()));
+            }
+        }
+        None
+    }
+}
