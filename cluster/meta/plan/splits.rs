@@ -1,6 +1,7 @@
 //! Plans the next split.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use super::exchange::can_spread;
 use super::rebalance_moves;
@@ -10,7 +11,7 @@ use crate::state::MetaState;
 /// A node may have this many hundredths of the mean load before smaller groups are needed.
 const MAX_LOAD_PERCENT: usize = 125;
 
-/// Zones of different sizes can keep the load uneven however small the groups are.
+/// Ends the splits for an even load, also where no number of groups would reach one.
 const MAX_GROUPS_PER_NODE: usize = 3;
 
 /// The groups that may be split next, the best first: those that were requested, and the largest while the goal is not
@@ -22,7 +23,7 @@ pub fn next_splits(state: &MetaState) -> Vec<GroupId> {
     let (groups, nodes) = (state.groups().len(), state.active_nodes().count());
     // A cluster with too few nodes for its replicas is about to get more, and splits cannot be undone.
     let is_complete = (state.cluster()).is_some_and(|cluster| nodes >= cluster.replication_factor as usize);
-    let is_uneven = || is_complete && (has_uneven_leaders(state, nodes) || has_uneven_data(state, nodes));
+    let is_uneven = || is_complete && (has_uneven_leaders(state, nodes) || has_uneven_data(state));
     let needs_more = || groups < nodes || (groups < nodes * MAX_GROUPS_PER_NODE && is_uneven());
     if (groups as u64) < splits.goal || (splits.are_automatic() && needs_more()) {
         let mut sizes = Vec::from_iter(state.slot_counts());
@@ -61,8 +62,23 @@ fn is_placed(state: &MetaState) -> bool {
     state.moves() == 0 && rebalance_moves(state, 1).is_empty()
 }
 
-/// Whether some node has too many slots, and no move would help.
-fn has_uneven_data(state: &MetaState, nodes: usize) -> bool {
+/// Whether some node has too many slots, no move would help, and smaller groups could.
+fn has_uneven_data(state: &MetaState) -> bool {
     let loads = Vec::from_iter(state.weighted_loads().into_values());
-    is_uneven(&loads, nodes) && is_placed(state)
+    let mut zones = BTreeMap::<_, usize>::new();
+    (state.active_nodes()).for_each(|(_, info)| *zones.entry(&info.zone).or_default() += 1);
+    let mut sizes = Vec::from_iter(zones.into_values());
+    sizes.sort_unstable();
+    // A zone takes only its share of each group's replicas, however many nodes it has. The rest is left to the smaller zones.
+    let (all_groups, mut load) = (
+        state.weights().into_values().sum::<usize>(),
+        loads.iter().sum::<usize>(),
+    );
+    let most_per_zone = all_groups * load.div_ceil(all_groups.max(1) * sizes.len().max(1));
+    let mut nodes = sizes.iter().sum::<usize>();
+    while let Some(largest) = sizes.pop().filter(|largest| *largest * load > most_per_zone * nodes) {
+        (load, nodes) = (load - most_per_zone, nodes - largest);
+    }
+    let most = loads.into_iter().max().unwrap_or_default();
+    most * nodes * 100 > load * MAX_LOAD_PERCENT && is_placed(state)
 }

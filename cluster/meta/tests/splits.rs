@@ -43,6 +43,24 @@ fn split(state: &mut MetaState, group: GroupId) {
     run(state, SplitCommand::Finish(id));
 }
 
+/// Moves and splits until nothing is left to do.
+fn settle(state: &mut MetaState) {
+    loop {
+        let mut moves = next_moves(state, 4);
+        if moves.is_empty() {
+            if let Some(&group) = next_splits(state).first() {
+                split(state, group);
+                continue;
+            }
+            moves = rebalance_moves(state, 4);
+        }
+        apply_all(state, &moves);
+        if finish_all(state) == 0 {
+            break;
+        }
+    }
+}
+
 #[test]
 fn a_child_takes_half_of_its_parents_slots_and_founds_nothing() {
     let mut state = automatic(3);
@@ -96,6 +114,20 @@ fn an_older_cluster_refuses_splits() {
 }
 
 #[test]
+fn no_group_is_split_for_a_load_that_zones_dictate() {
+    let mut state = MetaState::new();
+    let first = Bootstrap {
+        version: SPLIT_VERSION,
+        ..bootstrap(3, 3, &["a", "b", "c"])
+    };
+    run(&mut state, ExtendedCommand::BootstrapAutomatic(first));
+    register(&mut state, node(4, "a"));
+    settle(&mut state);
+    // The nodes of b and c have every slot. These splits spread the leaders.
+    assert_eq!(state.groups().len(), 9);
+}
+
+#[test]
 fn a_cluster_that_grows_spreads_its_slots_with_few_groups() {
     for (first_nodes, steps) in [(1, &[3, 6][..]), (3, &[3, 4, 5, 9, 12]), (3, &[9]), (5, &[20])] {
         let mut state = automatic(first_nodes);
@@ -103,20 +135,7 @@ fn a_cluster_that_grows_spreads_its_slots_with_few_groups() {
             for number in state.nodes().len()..nodes {
                 register(&mut state, node(number as u64 + 1, ""));
             }
-            loop {
-                let mut moves = next_moves(&state, 4);
-                if moves.is_empty() {
-                    if let Some(&group) = next_splits(&state).first() {
-                        split(&mut state, group);
-                        continue;
-                    }
-                    moves = rebalance_moves(&state, 4);
-                }
-                apply_all(&mut state, &moves);
-                if finish_all(&mut state) == 0 {
-                    break;
-                }
-            }
+            settle(&mut state);
             let (slots, groups) = (state.slot_counts(), state.groups());
             let load = |node| -> usize {
                 let hosted = groups.iter().filter(|(_, group)| group.touches(node));
