@@ -29,7 +29,7 @@ pub struct SplitStatus {
     pub current: Option<CurrentSplit>,
     /// The group whose turn it is after that.
     pub next: Option<u64>,
-    /// Why no split can begin now, although one is wanted.
+    /// Why the split in progress cannot go on, or why none can begin although one is wanted.
     pub waiting_for: Option<String>,
     /// Why the last split was aborted. It is tried again.
     pub failure: Option<String>,
@@ -49,6 +49,8 @@ pub struct CurrentSplit {
     pub copied_bytes: u64,
     /// About how much it has to copy.
     pub total_bytes: u64,
+    /// How many objects of the cold tier are left to copy. That begins once the replicas have the payload.
+    pub objects_left: u64,
 }
 
 fn refused(cause: Unsplittable) -> AdminError {
@@ -165,14 +167,19 @@ impl Admin {
     /// The split in progress, and what comes next.
     pub async fn splits(&self) -> SplitStatus {
         let state = self.state();
-        let (splits, mut current) = (state.splits(), None);
+        let (splits, mut current, mut has_majority) = (state.splits(), None, true);
         if let Some(split) = &splits.current {
             let request = pb::SplitRequest {
                 id: split.id,
                 check_group: 0,
             };
-            let replies = self.splitter.ask(split.parent, request).await.into_values();
-            let slowest = replies.min_by_key(|reply| reply.copied_bytes).unwrap_or_default();
+            let replies = self.splitter.ask(split.parent, request).await;
+            has_majority = replies.len() * 2 > state.group(split.parent).map_or(0, |info| info.replicas.len());
+            let objects_left = replies.values().map(|reply| reply.objects_left).sum();
+            let slowest = replies
+                .into_values()
+                .min_by_key(|reply| reply.copied_bytes)
+                .unwrap_or_default();
             current = Some(CurrentSplit {
                 group: split.parent.0,
                 child: split.child.0,
@@ -183,10 +190,12 @@ impl Admin {
                 },
                 copied_bytes: slowest.copied_bytes,
                 total_bytes: slowest.total_bytes.max(slowest.copied_bytes),
+                objects_left,
             });
         }
         let (next, obstacle) = (self.reconciler.next_split(&state, &self.reconciler.survey.latest())).unzip();
         let waiting_for = match obstacle.filter(|_| current.is_none()) {
+            _ if !has_majority => Some("most of the group's replicas do not respond".to_owned()),
             Some(None) if state.moves() > 0 => Some("replicas are moving".to_owned()),
             obstacle => obstacle.flatten().map(|obstacle| obstacle.text),
         };

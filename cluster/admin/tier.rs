@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use serde::Serialize;
 use weir_proto::control::{self as pb, tier_report::Disk};
+use weir_protocol::Consistency;
 use weir_storage::RulesVersion;
 use weir_storage::tier::Command;
 
@@ -211,11 +212,10 @@ impl Admin {
                 set_recalls: Some(recalls),
                 ..Command::default()
             };
-            let switched = propose_tier(&group, command).await;
-            switched.map_err(|fault| AdminError::Unavailable(format!("group {}: {fault}", group.id())))
+            propose_tier(&group, command).await
         };
-        try_join_all(self.manager.groups().into_iter().map(switch))
-            .await
-            .map(drop)
+        let switch_all = |groups: Vec<Arc<Group>>| try_join_all(groups.into_iter().map(switch));
+        let router = self.subscriptions.router();
+        Ok(router.on_all(Consistency::Linearizable, switch_all).await.map(drop)?)
     }
 }

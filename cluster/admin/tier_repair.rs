@@ -1,24 +1,33 @@
 //! Data that the cold tier's bucket has lost, and objects that the cluster does not know.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use serde::Serialize;
-use weir_protocol::{Fault, StreamName};
+use tokio::time::{Instant, sleep};
+use weir_protocol::{Consistency, Fault, StreamName};
+use weir_storage::split::Phase;
 use weir_storage::tier::{self, ObjectId, Update};
 use weir_storage::{Export, RulesVersion};
 
 use super::{Admin, AdminError};
 use crate::backup::LostBlock;
 use crate::group::Group;
+use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::retention::free_unpinned;
-use crate::tier::{GroupTier, LOSS_ADVICE, LostStream, Tier, TierError, losses, lost_to_pb, propose_bucket};
+use crate::tier::{
+    BEING_SPLIT, GroupTier, LOSS_ADVICE, LostStream, Tier, TierError, losses, lost_to_pb, propose_bucket,
+};
 
 const NEEDS_VERSION: &str = "this needs cluster version 6: finish the upgrade";
 
 /// How many blocks a page of [`Admin::lost_blocks`] has.
 const PAGE_BLOCKS: usize = 10_000;
+
+/// How long a backup's request waits for a split. The response can still have a status then.
+const CUT_PATIENCE: Duration = Duration::from_secs(15);
 
 /// A page of a group's lost streams.
 #[derive(Debug, Clone, Serialize)]
@@ -85,7 +94,7 @@ impl Admin {
     }
 
     /// Compares a group's folder in the bucket with its index, and records what is lost or back. Verifies no checksums of other
-    /// objects.
+    /// objects. After a complete recall, it deletes the objects that were never published.
     ///
     /// # Errors
     /// Before cluster version 6, on a node without a replica or the bucket, and if either fails.
@@ -93,6 +102,7 @@ impl Admin {
         let (objects, known) = (self.group_tier(group)?, self.local_group(group)?);
         detached(group, async move {
             objects.check().await?;
+            objects.sweep_if_recalled().await?;
             let lost = losses(&known).await?;
             Ok(TierCheck {
                 lost_bytes: lost.bytes,
@@ -183,11 +193,27 @@ impl Admin {
     }
 }
 
+/// Waits for the end of a split's last phases. In them the tier cannot be changed, it is open which group has the leaving
+/// slots, or the parent still has rows that the child may have deleted.
+async fn await_cut(group: &Group) -> Result<(), Fault> {
+    let began = Instant::now();
+    loop {
+        let phase = group.ownership(Consistency::Eventual).await?.phase();
+        if !matches!(phase, Some(Phase::Sealed | Phase::Fenced | Phase::Dropping)) {
+            return Ok(());
+        } else if began.elapsed() >= CUT_PATIENCE {
+            return Err(BEING_SPLIT);
+        }
+        sleep(HOUSEKEEPING_INTERVAL / 10).await;
+    }
+}
+
 /// A view of a group for a backup. Fails if it would lack tiered data.
 pub(super) async fn export(tier: Arc<Tier>, group: Arc<Group>) -> Result<Box<dyn Export>, AdminError> {
     let id = group.id();
     let unavailable =
         |fault| AdminError::Unavailable(format!("the streams of group {id} cannot be copied now: {fault}"));
+    await_cut(&group).await.map_err(unavailable)?;
     free_unpinned(&group).await.map_err(unavailable)?;
     let prepared = match tier.of(Arc::clone(&group)) {
         Some(objects) => objects.prepare_backup().await,

@@ -105,7 +105,7 @@ impl Target {
             } else {
                 count != slots
             };
-            has_changed || stored.phase() == Some(weir_storage::split::Phase::Fenced)
+            has_changed || super::slots::is_being_cut(stored)
         })
     }
 

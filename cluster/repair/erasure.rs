@@ -200,7 +200,7 @@ impl Repairs {
         due.retain(|(_, at)| age.is_zero() || at.is_some_and(|at| is_older(at, now, age)));
         let due = due
             .into_iter()
-            .map(|(group, _)| async move { (group.id(), retried(|| self.erase_objects(&group)).await) });
+            .map(|(group, _)| async move { (group.id(), self.erase_between_splits(&group).await) });
         let results = stream::iter(Vec::from_iter(due)).buffer_unordered(CONCURRENT_GROUPS);
         for (group, result) in results.collect::<Vec<_>>().await {
             match result {
@@ -239,6 +239,19 @@ impl Repairs {
             }
         }
         reply
+    }
+
+    /// Erases a group's objects, again after each split that gets in the way.
+    async fn erase_between_splits(&self, group: &Arc<Group>) -> Result<(), EraseError> {
+        let began = Instant::now();
+        loop {
+            let result = retried(|| self.erase_objects(group)).await;
+            let splits = self.state().splits().current.is_some();
+            let is_hindered = splits && result.as_ref().is_err_and(EraseError::may_pass);
+            if !is_hindered || began.elapsed() >= SPLIT_PATIENCE || !self.await_builds().await {
+                return result;
+            }
+        }
     }
 
     /// Waits until this node has no unopened store of a split's child, which no erasure would cover. One that is begun later

@@ -176,11 +176,20 @@ impl Driver<'_> {
         let tier = self.splitter.tier.of(Arc::clone(&self.group));
         let tier = tier.ok_or_else(|| TierError::Location("the group's leader has no tier_url".to_owned()))?;
         let (splitter, id) = (self.splitter, self.id);
-        let is_planned = || {
-            splitter.state().reserved().next().is_some()
-                && (splitter.state().splits().current.as_ref()).is_some_and(|split| split.id == id)
+        let is_planned = |split: &Split| split.id == id && matches!(split.stage, SplitStage::Planned(_));
+        let ended = async {
+            while self.group.leads() && splitter.state().splits().current.as_ref().is_some_and(is_planned) {
+                sleep(COPY_POLL_INTERVAL).await;
+            }
         };
-        (tier.copy_to_child(id, split.child.0, &mut self.copied, &is_planned)).await
+        let on_progress = |left: usize| splitter.progress.lock().objects_left = left as u64;
+        let result = tokio::select! {
+            biased;
+            () = ended => Err(Fault::Unavailable("the split or this node's leadership has ended").into()),
+            result = tier.copy_to_child(id, split.child.0, &mut self.copied, &on_progress) => result,
+        };
+        on_progress(0);
+        result
     }
 
     async fn fence(&mut self, split: &Split) -> Result<(), DriveError> {

@@ -35,14 +35,16 @@ pub(crate) async fn keep_built_child(
     let (Some(split), Some((child, replica))) = (&state.splits().current, own) else {
         return Ok(());
     };
-    let dir = replica_dir(&stores.dir, child.0, replica.id.0);
-    if [built_file(&dir), store_file(&dir)]
-        .iter()
-        .any(|file| stores.files.exists(file).unwrap_or(false))
-    {
+    if has_store(stores, child, replica.id.0) {
         commands.run_split(SplitCommand::Activate(split.id)).await?;
     }
     Ok(())
+}
+
+fn has_store(stores: &StoreOptions, group: GroupId, replica: u64) -> bool {
+    let dir = replica_dir(&stores.dir, group.0, replica);
+    let files = [built_file(&dir), store_file(&dir)];
+    files.iter().any(|file| stores.files.exists(file).unwrap_or(false))
 }
 
 /// The slots of a group and of all that descend from it.
@@ -96,6 +98,10 @@ impl Splitter {
                     self.split_again(state, &group, (child, leaving), unopened.contains_key(&child))
                         .await?;
                     ownership = end_split(&group).await?;
+                } else if unopened.contains_key(&child)
+                    && !has_store(self.manager.options(), child, replica_of(state, child)?)
+                {
+                    tracing::warn!(groups_lost = ?[child.0], "the streams that a split took from group {id} are lost: this node had not received their new group");
                 }
             }
             let owned = slot_set(&state.slots_of(id));
@@ -156,7 +162,7 @@ impl Splitter {
             .build_now(group, id, (child.0, replica_of(state, child)?), is_unopened)
             .await?;
         if let Some(tier) = self.tier.of(Arc::clone(group)).filter(|_| is_unopened)
-            && let Err(error) = tier.copy_objects(id, child.0, &mut BTreeSet::new(), &|| true).await
+            && let Err(error) = tier.copy_objects(id, child.0, &mut BTreeSet::new(), &|_| {}).await
         {
             tracing::warn!(group = %child, %error, "some of this group's objects may be missing");
         }

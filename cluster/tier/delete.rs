@@ -28,7 +28,7 @@ const CONCURRENT_DELETES: usize = 8;
 
 const USUAL_SUSPENSION: Duration = Duration::from_secs(15);
 
-const IN_DOUBT: Fault = Fault::Unavailable("an object may have the last copy of one that cannot be read");
+pub(super) const IN_DOUBT: Fault = Fault::Unavailable("an object may have the last copy of one that cannot be read");
 const SUSPENDED: Fault = Fault::Unavailable("this node has ignored force_new_cluster, and changes no objects yet");
 
 /// A node that may be a copy neither uploads nor deletes until all groups have begun a new lineage.
@@ -144,6 +144,15 @@ impl GroupTier {
         Ok(())
     }
 
+    /// The same for objects that the index lacks. One may be an old one that was put back, with the last copy of something.
+    pub(super) async fn allow_delete_unknown(&self) -> Result<(), TierError> {
+        self.allow_delete().await?;
+        if !self.unlisted().await?.is_empty() || !self.states().await?.1.suspects.is_empty() {
+            return Err(IN_DOUBT.into());
+        }
+        self.salvage_lost(Catalog::default()).await
+    }
+
     /// Those of the `dead` objects from which a block has moved to one that may be missing or damaged. Blocks that are recorded
     /// as lost are taken from them now.
     async fn last_copies(&self, dead: &[ObjectId], bucket: &BucketState) -> Result<Vec<ObjectId>, TierError> {
@@ -192,19 +201,24 @@ impl GroupTier {
             }
             foreign += u64::from(fate == Fate::Foreign);
             if fate == Fate::Orphan {
-                // It may be an old one that was put back, with the last copy of something.
                 if !std::mem::replace(&mut is_allowed, true) && self.has_bucket_state() {
-                    self.allow_delete().await?;
-                    if !self.unlisted().await?.is_empty() || !self.states().await?.1.suspects.is_empty() {
-                        return Err(IN_DOUBT.into());
-                    }
-                    self.salvage_lost(Catalog::default()).await?;
+                    self.allow_delete_unknown().await?;
                 }
                 tracing::info!(group = self.id(), object = %id, "deleting an object that was never published");
                 self.tier.client.delete(self.id(), id).await?;
             }
         }
         Ok(foreign + strays::count(&self.adopted_strays().await?))
+    }
+
+    /// Once a recall has left no object in the index, deletes those that were never in it: the bucket is about to be given up.
+    pub(crate) async fn sweep_if_recalled(&self) -> Result<(), TierError> {
+        let state = self.states().await?.0;
+        if state.recalls && state.objects == 0 {
+            self.sweep().await?;
+            self.sweep_strays().await?;
+        }
+        Ok(())
     }
 
     /// Reads the epoch first, and both from one store: a repair may put an older one in its place.

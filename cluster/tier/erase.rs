@@ -9,7 +9,7 @@ use weir_storage::tier::{self, Command, Cut, ObjectId};
 use weir_storage::{Storage, StorageError};
 
 use super::upload::REPACKED_OBJECTS;
-use super::{CONCURRENT_OBJECTS, GroupTier, MIN_GRACE, TierError, propose_tier};
+use super::{BEING_SPLIT, CONCURRENT_OBJECTS, GroupTier, MIN_GRACE, TierError, propose_tier};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 
 /// How often an upload is tried. A fence of another erasure, or of a sweep, makes it fail.
@@ -55,10 +55,10 @@ impl GroupTier {
         drop(self.tier.memory.acquire_many(CONCURRENT_OBJECTS as u32).await);
         rest?;
         // A split copies whole objects. Its child inherits the last erasure's time.
-        let is_splitting = self.group.ownership(Consistency::Linearizable).await?.split.is_some();
-        if is_splitting || !self.sweep_copies().await? {
-            return Err(Fault::Unavailable("a group is being split").into());
+        if self.group.ownership(Consistency::Linearizable).await?.split.is_some() {
+            return Err(BEING_SPLIT.into());
         }
+        self.sweep_strays().await?;
         // They may have erased bytes, and no scrub may have counted them yet.
         let unknown = self.sweep().await?;
         Ok(self

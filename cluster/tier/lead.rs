@@ -153,13 +153,13 @@ impl Leader {
         }
         if Instant::now() >= self.sweep_at {
             self.tier.sweep().await?;
-            let is_clean = self.tier.sweep_copies().await?;
-            self.sweep_at = Instant::now()
-                + if is_clean {
-                    SWEEP_INTERVAL
-                } else {
-                    self.tier.options.grace
-                };
+            let pause = match self.tier.sweep_strays().await {
+                Ok(()) => SWEEP_INTERVAL,
+                // Another group's split or loss must not delay this one's uploads.
+                Err(TierError::Group(_)) => self.tier.options.grace,
+                Err(error) => return Err(error),
+            };
+            self.sweep_at = Instant::now() + pause;
         }
         Ok(())
     }

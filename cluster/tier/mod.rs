@@ -81,6 +81,8 @@ use self::server::Server;
 const MIN_GRACE: Duration = Duration::from_secs(10);
 const MAX_GRACE: Duration = Duration::from_secs(3600);
 
+pub(crate) const BEING_SPLIT: Fault = Fault::Unavailable("a group is being split");
+
 /// Objects that a node builds at once. Each is in memory twice while it is verified.
 const CONCURRENT_OBJECTS: usize = 2;
 

@@ -24,7 +24,7 @@ pub(super) struct Catalog {
     unknown: Option<Indexes>,
     /// The known objects that have blocks to which no extent refers.
     former: Option<Vec<ObjectId>>,
-    /// By folder, the objects of groups that only an old cluster had.
+    /// By folder, the objects that belong to no group.
     strays: Option<Vec<(u64, Indexes)>>,
 }
 
@@ -251,7 +251,7 @@ impl GroupTier {
     async fn stray_sources<'a>(&self, catalog: &'a mut Catalog) -> Result<&'a [(u64, Indexes)], TierError> {
         if catalog.strays.is_none() {
             let mut sources = Vec::new();
-            for (folder, objects) in self.foreign_strays().await? {
+            for (folder, objects) in self.foreign_strays().await?.into_iter().chain(self.own_strays().await?) {
                 sources.push((folder, self.read_indexes(folder, objects).await?));
             }
             catalog.strays = Some(sources);

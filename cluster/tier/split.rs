@@ -8,16 +8,14 @@ use weir_storage::tier::{self, Object, ObjectId};
 
 use super::{CONCURRENT_OBJECTS, GroupTier, TierError};
 
-const ENDED: Fault = Fault::Unavailable("the split or this node's leadership has ended");
-
 impl GroupTier {
-    /// Copies the objects with leaving extents that are not among those `copied`, for as long as the split `is_planned`.
+    /// Copies the objects with leaving extents that are not among those `copied`. `on_progress` gets how many are left.
     pub(crate) async fn copy_to_child(
         &self,
         split_id: u64,
         child: u64,
         copied: &mut BTreeSet<ObjectId>,
-        is_planned: &(dyn Fn() -> bool + Sync),
+        on_progress: &(dyn Fn(usize) + Sync),
     ) -> Result<(), TierError> {
         self.require_location().await?;
         self.tier.confirm_server(self.group.context()).await?;
@@ -27,7 +25,7 @@ impl GroupTier {
                 "some are lost or unreadable: see `weir cluster status`".to_owned(),
             ));
         }
-        self.copy_objects(split_id, child, copied, is_planned).await
+        self.copy_objects(split_id, child, copied, on_progress).await
     }
 
     /// The same without checking the bucket first.
@@ -36,7 +34,7 @@ impl GroupTier {
         split_id: u64,
         child: u64,
         copied: &mut BTreeSet<ObjectId>,
-        is_planned: &(dyn Fn() -> bool + Sync),
+        on_progress: &(dyn Fn(usize) + Sync),
     ) -> Result<(), TierError> {
         let state = self.states().await?.0;
         let mut wanted = self.leaving_objects().await?;
@@ -48,16 +46,15 @@ impl GroupTier {
         } else {
             self.list_folder(child).await?
         };
-        let copies = wanted.into_iter().map(|id| async move {
-            if !is_planned() || !self.group.leads() {
-                return Err(ENDED.into());
-            }
-            self.copy_object(id, (child, copy_of(id)), listed.contains(&copy_of(id)))
-                .await
-        });
-        let mut copies = stream::iter(Vec::from_iter(copies)).buffer_unordered(CONCURRENT_OBJECTS);
+        let mut left = wanted.len();
+        on_progress(left);
+        let copy = |id| self.copy_object(id, (child, copy_of(id)), listed.contains(&copy_of(id)));
+        let copies = Vec::from_iter(wanted.into_iter().map(copy));
+        let mut copies = stream::iter(copies).buffer_unordered(CONCURRENT_OBJECTS);
         while let Some(copy) = copies.next().await {
             copied.extend(copy?);
+            left -= 1;
+            on_progress(left);
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! Objects in folders that belong to no group: the copies of an aborted split, and the groups of an old cluster that the
-//! survivor of a forced new one never heard of.
+//! Objects in folders that belong to no group: the copies of an aborted split, and groups that this cluster never heard of,
+//! as it was forced from an old one or started from old disks.
 //!
 //! The last group answers for those of other lineages, and is pruned last: until then, any group may find lost blocks in them.
 //! No group is split meanwhile, so their folders stay beyond the last.
@@ -10,10 +10,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use weir_meta::{MetaState, SplitCommand};
+use weir_proto::control as pb;
 use weir_protocol::Fault;
 use weir_storage::tier::ObjectId;
 
-use super::{Cluster, GroupTier, TierError, newest};
+use super::delete::IN_DOUBT;
+use super::{BEING_SPLIT, Cluster, GroupTier, TierError, newest};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::replicas::NO_GROUP;
 
@@ -81,25 +83,45 @@ impl GroupTier {
         Ok(())
     }
 
-    /// Deletes the copies of aborted splits. Returns `false` if some may be left, as the next split uses the same folder.
-    pub(super) async fn sweep_copies(&self) -> Result<bool, TierError> {
-        if self.cluster()?.states.borrow().cluster_version() < weir_meta::SPLIT_VERSION {
-            return Ok(true);
+    /// Those of this group's lineage, in the folders that the next splits would use.
+    pub(super) async fn own_strays(&self) -> Result<Strays, TierError> {
+        let (lineage, mut strays) = (self.states().await?.0.lineage(), Strays::new());
+        if self.cluster()?.states.borrow().cluster_version() >= weir_meta::SPLIT_VERSION {
+            for folder in self.last_group()? + 1.. {
+                let mut ids = Vec::from_iter(self.list_folder(folder).await?);
+                ids.retain(|id| id.lineage() == lineage);
+                if ids.is_empty() {
+                    break;
+                }
+                strays.insert(folder, ids);
+            }
         }
+        Ok(strays)
+    }
+
+    /// Deletes [`Self::own_strays`]. Fails during a split, and while they may have the last copy of something.
+    pub(super) async fn sweep_strays(&self) -> Result<(), TierError> {
         self.tier.require_lineage()?;
-        let (lineage, last) = (self.states().await?.0.lineage(), self.last_group()?);
-        let mut copies = Vec::from_iter(self.list_folder(last + 1).await?);
-        copies.retain(|id| id.lineage() == lineage);
-        if copies.is_empty() {
-            return Ok(true);
-        }
+        let strays = self.own_strays().await?;
+        let Some(first) = strays.keys().next() else {
+            return Ok(());
+        };
         // A split that begins after the listing gives its copies other ids.
         let state = self.current_state().await?;
-        if state.groups().len() as u64 != last || state.reserved().next().is_some() {
-            return Ok(false);
+        if state.groups().len() as u64 >= *first || state.reserved().next().is_some() {
+            return Err(BEING_SPLIT.into());
         }
-        self.delete_all(last + 1, copies).await?;
-        Ok(true)
+        self.allow_delete_unknown().await?;
+        // They may be copies from any group.
+        let reports = self.tier.current_reports().await.0;
+        let has_losses = |group: &&pb::GroupTier| group.losses.as_ref().is_some_and(|losses| losses.bytes > 0);
+        if newest(reports.values()).values().any(has_losses) || self.states().await?.1.lost_bytes > 0 {
+            return Err(IN_DOUBT.into());
+        }
+        for (folder, ids) in strays.into_iter().rev() {
+            self.delete_all(folder, ids).await?;
+        }
+        Ok(())
     }
 
     /// The meta group's state with all that was decided before the call.

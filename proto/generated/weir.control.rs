@@ -572,4 +572,7 @@ pub struct SplitReply {
     /// Whether the node hosts its replica of the child.
     #[prost(bool, tag = "8")]
     pub is_open: bool,
+    /// How many objects of the cold tier it has yet to copy, as the parent's leader.
+    #[prost(uint64, tag = "9")]
+    pub objects_left: u64,
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -16,6 +17,7 @@ use super::tier_loss::{change_objects, content};
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
 use crate::harness::process::eventually;
+use crate::harness::proxy::Fate;
 use crate::harness::s3::S3;
 use crate::harness::scratch;
 
@@ -193,6 +195,8 @@ fn a_forced_survivor_that_missed_a_split_finds_its_objects_in_the_childs_folder(
     cluster.wait_until_settled();
     command(&cluster, 0, &["split", "1", "--wait"]).unwrap();
     command(&cluster, 0, &["erase", "--wait"]).unwrap();
+    let backup = home.path().join("backup").to_str().unwrap().to_owned();
+    command(&cluster, 0, &["backup", &backup]).unwrap();
     cluster.kill_all();
     fs::remove_dir_all(&dir).unwrap();
     fs::rename(kept, dir).unwrap();
@@ -209,5 +213,65 @@ fn a_forced_survivor_that_missed_a_split_finds_its_objects_in_the_childs_folder(
     command(&cluster, 0, &["tier", "prune", "--yes"]).unwrap();
     assert_eq!(in_childs_folder(), 0);
     assert_written(&cluster, 0);
-    command(&cluster, 0, &["split", "2", "--wait"]).unwrap();
+
+    // The backup has some of the streams in a group that this cluster does not know.
+    change_objects(&s3, "<team/", |_, _| None);
+    command(&cluster, 0, &["tier", "repair", "--from", &backup]).unwrap();
+    assert_written(&cluster, 0);
+    eventually("the split is accepted", || {
+        command(&cluster, 0, &["split", "2", "--wait"]).is_ok()
+    });
+}
+
+#[test]
+fn a_split_that_waits_for_the_bucket_can_be_cancelled_and_its_copies_go_only_when_unneeded() {
+    let (s3, hangs) = (S3::start(), Arc::new(AtomicBool::new(true)));
+    let is_hanging = Arc::clone(&hangs);
+    let (_proxy, variables) = s3.behind(move |head: &str| {
+        let is_copy = head.starts_with("PUT") && head.lines().next().unwrap().contains("/2/");
+        if is_copy && is_hanging.load(Ordering::Relaxed) {
+            thread::sleep(Duration::from_secs(60));
+            return Fate::RequestLost;
+        }
+        Fate::Passes
+    });
+    declare(Injected::Damage);
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let cluster = Cluster::start_with_variables(&flags, variables);
+    write(&cluster);
+    wait_until_tiered(&cluster);
+    thread::scope(|scope| {
+        let waiting = scope.spawn(|| command(&cluster, 1, &["split", "1", "--wait"]));
+        eventually("objects are being copied", || {
+            status(&cluster, 0)["splits"]["current"]["objects_left"].as_u64() > Some(0)
+        });
+        command(&cluster, 0, &["split", "--cancel", "--wait"]).unwrap();
+        assert!(waiting.join().unwrap().unwrap_err().contains("was cancelled"));
+    });
+    hangs.store(false, Ordering::Relaxed);
+
+    // As if the split had stored its copies, and the bucket had lost the originals afterwards.
+    let copy_to_child = |keeps: bool| {
+        let mut bucket = s3.bucket();
+        for (key, object) in bucket
+            .objects
+            .clone()
+            .into_iter()
+            .filter(|(key, _)| key.contains("/1/"))
+        {
+            let (folder, id) = key.rsplit_once("/1/").unwrap();
+            bucket.objects.insert(format!("{folder}/2/{id}"), object);
+            bucket.objects.retain(|other, _| keeps || *other != key);
+        }
+    };
+    copy_to_child(false);
+    eventually("the copies are erased", || {
+        command(&cluster, 0, &["erase", "--wait"]).is_ok()
+    });
+    assert!(!s3.keys("tier").iter().any(|key| key.contains("/2/")));
+    assert_written(&cluster, 2);
+
+    copy_to_child(true);
+    command(&cluster, 0, &["tier", "recall", "--wait"]).unwrap();
+    assert!(!s3.keys("tier").iter().any(|key| key.contains("/2/")));
 }

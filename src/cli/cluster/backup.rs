@@ -18,6 +18,7 @@ use crate::client::{Client, ClientError, print_stderr, report};
 use super::api::{self, Status};
 use super::download::Download;
 use super::sources::Sources;
+use super::split;
 use crate::format::{count, size};
 use crate::progress::Progress;
 
@@ -83,7 +84,7 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
                     };
                     copy_group(client, &target, &manifest.cluster, group.id, show).await
                 };
-                let file = sources.ask(hosts, copy).await?;
+                let file = split::outlast(client, Some(group.id), async || sources.ask(hosts, &copy).await).await?;
                 match manifest.groups.get_mut(group.id as usize - 1) {
                     Some(outdated) => *outdated = file,
                     None => manifest.groups.push(file),

@@ -19,6 +19,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long `--wait` puts up with a node that does not respond, or with a split that cannot begin or keeps failing.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// How long other commands wait for splits that are in their way.
+const LONGEST_SPLIT: Duration = Duration::from_secs(600);
+
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("what").args(["group", "to", "cancel"])))]
 pub(super) struct SplitArgs {
@@ -56,6 +59,7 @@ struct Current {
     stage: String,
     copied_bytes: u64,
     total_bytes: u64,
+    objects_left: u64,
 }
 
 #[derive(Deserialize)]
@@ -72,7 +76,14 @@ impl Splits {
             return Some(format!("group {} waits to be split{cause}", self.next?));
         };
         let Current { group, child, .. } = current;
+        if let Some(cause) = &self.waiting_for {
+            return Some(format!("the split of group {group} waits: {cause}"));
+        }
         Some(match current.stage.as_str() {
+            "copying" if current.objects_left > 0 => {
+                let left = count(current.objects_left, "object");
+                format!("splitting group {group}: {left} of the cold tier left to copy for group {child}")
+            }
             "copying" => {
                 let (copied, total) = (size(current.copied_bytes), size(current.total_bytes));
                 format!("splitting group {group}: {copied} of {total} copied for group {child}")
@@ -85,6 +96,11 @@ impl Splits {
                 self.failure.as_deref().unwrap_or("cancelled")
             ),
         })
+    }
+
+    /// The group whose split is in progress.
+    pub(super) fn group(&self) -> Option<u64> {
+        self.current.as_ref().map(|current| current.group)
     }
 
     /// What comes after that.
@@ -100,6 +116,7 @@ impl Splits {
 
     fn gets_on(&self) -> bool {
         match &self.current {
+            Some(_) if self.waiting_for.is_some() => false,
             Some(current) => current.stage == "cleaning" || (current.stage == "copying" && self.failure.is_none()),
             None => self.failure.is_none() && self.waiting_for.as_ref().is_none_or(|cause| cause.ends_with("moving")),
         }
@@ -112,20 +129,52 @@ pub(super) async fn split(client: &Client, args: &SplitArgs, json: bool) -> Resu
         (_, Some(groups)) => Some((PATH.to_owned(), json!({ "groups": groups }))),
         _ => args.cancel.then(|| (format!("{PATH}/cancel"), json!({}))),
     };
-    let (mut version, mut groups_before) = (0, 0);
+    let (mut version, mut slots_before) = (0, None);
     if let Some((path, body)) = order {
-        groups_before = status(client).await?.1.groups;
+        status(client).await?;
+        slots_before = slots(client, args.group).await?;
         let accepted = Accepted::deserialize(api::post(client, &path, &body).await?);
         version = (accepted.map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?).version;
     }
     let (value, splits) = follow(client, version, args.wait).await?;
     let text = (splits.describe()).unwrap_or_else(|| format!("the cluster has {}", count(splits.groups, "group")));
     report(json, &value, &(text + &splits.outlook()))?;
-    let wanted = args.to.or(args.group.map(|_| groups_before + 1)).unwrap_or_default();
-    if args.wait && splits.groups < wanted {
+    let is_whole = args.wait && slots_before.is_some() && slots(client, args.group).await? == slots_before;
+    if is_whole || (args.wait && splits.groups < args.to.unwrap_or_default()) {
         return Err(ClientError::Unhealthy("the split was cancelled".to_owned()));
     }
     Ok(())
+}
+
+/// How many slots a group has.
+async fn slots(client: &Client, group: Option<u64>) -> Result<Option<usize>, ClientError> {
+    let Some(id) = group else { return Ok(None) };
+    let mut groups = api::groups(client).await?.1.into_iter();
+    Ok(groups.find(|group| group.id == id).map(|group| group.slots))
+}
+
+/// Repeats a request that fails for a passing cause while `group`, or else any group, is being split.
+pub(super) async fn outlast<T>(
+    client: &Client,
+    group: Option<u64>,
+    mut request: impl AsyncFnMut() -> Result<T, ClientError>,
+) -> Result<T, ClientError> {
+    let began = Instant::now();
+    let is_split = async || {
+        let current = status(client).await.ok().and_then(|(_, splits)| splits.group());
+        current.is_some_and(|current| group.is_none_or(|group| group == current))
+    };
+    loop {
+        let was_split = is_split().await;
+        match request().await {
+            Err(error)
+                if error.is_transient() && began.elapsed() < LONGEST_SPLIT && (was_split || is_split().await) =>
+            {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            result => return result,
+        }
+    }
 }
 
 async fn status(client: &Client) -> Result<(Value, Splits), ClientError> {
@@ -140,7 +189,7 @@ async fn status(client: &Client) -> Result<(Value, Splits), ClientError> {
 
 /// The first status from `version` on, or with `waits` the first without a split.
 async fn follow(client: &Client, version: u64, waits: bool) -> Result<(Value, Splits), ClientError> {
-    let (mut progress, mut got_on_at, mut copied) = (Progress::new(), Instant::now(), 0);
+    let (mut progress, mut got_on_at, mut copied) = (Progress::new(), Instant::now(), (0, 0));
     loop {
         let cause = match status(client).await {
             Ok((_, splits)) if splits.version < version => "this node has not learnt of the request".to_owned(),
@@ -148,8 +197,10 @@ async fn follow(client: &Client, version: u64, waits: bool) -> Result<(Value, Sp
                 let Some(text) = splits.describe().filter(|_| waits) else {
                     return Ok((value, splits));
                 };
-                let copied_now = splits.current.as_ref().map_or(0, |current| current.copied_bytes);
-                if splits.gets_on() || copied_now > copied {
+                let copied_now =
+                    (splits.current.as_ref()).map_or((0, 0), |current| (current.copied_bytes, current.objects_left));
+                // A split that is tried again copies the same bytes again.
+                if splits.gets_on() || copied_now.0 > copied.0 || (1..copied.1).contains(&copied_now.1) {
                     (got_on_at, copied) = (Instant::now(), copied_now);
                 }
                 progress.show_if_changed(text.clone());

@@ -7,9 +7,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::api::{self, Status};
-use super::{tier_repair, wait};
+use super::{split, tier_repair, wait};
 use crate::client::{Client, ClientError, report};
 use crate::format::{count, size};
+
+/// The first cluster version that compares the bucket with the index on request.
+const CHECK_VERSION: u32 = 6;
 
 /// Show or repair the cold tier, or bring its data back.
 #[derive(Debug, Args)]
@@ -105,8 +108,12 @@ pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result
             .await;
         }
         Some(Operation::Recall { wait: true }) => {
-            api::post(client, "/v1/cluster/tier/recall", &json!({})).await?;
-            wait::until(ask, |(_, status)| pending(status)).await?
+            switch(client, "recall").await?;
+            let recalled = wait::until(ask, |(_, status)| pending(status)).await?;
+            if recalled.1.cluster_version >= Some(CHECK_VERSION) {
+                split::outlast(client, None, async || tier_repair::check(client).await).await?;
+            }
+            recalled
         }
     };
     let lines = status
@@ -118,8 +125,12 @@ pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result
 }
 
 async fn post(client: &Client, action: &str, text: &str, json: bool) -> Result<(), ClientError> {
-    let response = api::post(client, &format!("/v1/cluster/tier/{action}"), &json!({})).await?;
-    report(json, &response, text)
+    report(json, &switch(client, action).await?, text)
+}
+
+async fn switch(client: &Client, action: &str) -> Result<Value, ClientError> {
+    let path = format!("/v1/cluster/tier/{action}");
+    split::outlast(client, None, async || api::post(client, &path, &json!({})).await).await
 }
 
 /// What a recall still waits for.
@@ -130,7 +141,12 @@ fn pending(status: &Status) -> Option<String> {
         .filter(|tier| tier.recalling_groups == status.groups);
     let text = match tier {
         None => "not all groups have reported the recall yet".to_owned(),
-        Some(Tier { objects: 0, .. }) => return None,
+        // A split may still store copies.
+        Some(Tier { objects: 0, .. }) => status
+            .splits
+            .as_ref()
+            .filter(|splits| splits.group().is_some())?
+            .describe()?,
         Some(Tier { tiered_bytes: 0, .. }) => {
             "all data is back; the objects are deleted after their grace period".to_owned()
         }

@@ -118,6 +118,12 @@ impl Check {
     }
 }
 
+/// After a recall, this also deletes the objects that were never published.
+pub(super) async fn check(client: &Client) -> Result<(), ClientError> {
+    let (mut replicas, groups) = Replicas::of(client).await?;
+    replicas.check(&groups).await.map(drop)
+}
+
 pub(super) async fn lost(client: &Client, json: bool) -> Result<(), ClientError> {
     let (mut replicas, groups) = Replicas::of(client).await?;
     // What is recorded can be listed without the bucket.
@@ -167,22 +173,28 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
     let manifest = Manifest::read_in(&backup)?;
     let (mut replicas, groups) = Replicas::of(client).await?;
     let (before, mut restored) = (replicas.check(&groups).await?, 0);
-    let mut unsearched = VecDeque::from_iter(&groups);
-    while let Some(group) = unsearched.pop_front() {
+    // A backup from before a split has the streams in the group that they came from. One from after a split that a forced
+    // new cluster never heard of has them in a group that only the backup knows.
+    let (parent, last) = (
+        |id: &u64| groups.iter().find(|group| group.id == *id)?.parent,
+        manifest.groups.len() as u64,
+    );
+    let sources = |group: &Group| {
+        let own = std::iter::successors(Some(group.id), parent).find(|id| *id <= last);
+        own.into_iter().chain(groups.len() as u64 + 1..=last)
+    };
+    let searches = groups
+        .iter()
+        .flat_map(|group| sources(group).map(move |source| (group, source)));
+    let mut unsearched = VecDeque::from_iter(searches);
+    while let Some((group, source)) = unsearched.pop_front() {
         let (lost, restored_before) = (replicas.lost_blocks(group).await?, restored);
         if lost.is_empty() {
             continue;
         }
-        // A backup from before a split has the streams in the group that they came from.
-        let parent = |id: &u64| groups.iter().find(|group| group.id == *id)?.parent;
-        let source = std::iter::successors(Some(group.id), parent).find(|id| *id <= manifest.groups.len() as u64);
-        let mut search = BlockSearch::new(&backup, &manifest, source.unwrap_or(group.id), &lost)?;
+        let mut search = BlockSearch::new(&backup, &manifest, source, &lost)?;
         loop {
-            let progress = format!(
-                "searching group {} of the backup, {} put back",
-                group.id,
-                size(restored)
-            );
+            let progress = format!("searching group {} of the backup, {} put back", source, size(restored));
             replicas.0.progress.show(progress);
             let Some(blocks) = search.next_blocks()? else { break };
             let post = |client: &Client, path: &str| {
@@ -195,7 +207,7 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
         // A search finds only one of the blocks that overlap, such as a block and a piece of it.
         let overlap = |pair: &[LostBlock]| pair[0].stream_id == pair[1].stream_id && pair[0].end > pair[1].start;
         if restored > restored_before && lost.windows(2).any(overlap) {
-            unsearched.push_front(group);
+            unsearched.push_front((group, source));
         }
     }
     let left = if before.lost_bytes > 0 {
