@@ -125,7 +125,7 @@ def request(port, method, path, body=None, timeout_s=30):
         connection.close()
 
 
-# With this many streams, the chance that one of 16 groups has none is one in 25 million.
+# With this many streams, the chance that a group has none is negligible.
 LEADER_KILL_STREAMS = 300
 
 
@@ -207,9 +207,9 @@ def write_all(prefix, ports, begin):
 
 
 def idle_cpu(context):
-    """Three idle nodes with 16 groups: what all together use of one core"""
+    """Three idle nodes: what all together use of one core"""
     seconds = 10 if context.quick else 30
-    with Home(context.directory) as home, WeirCluster(context.weir, home, ["--groups", "16"]).start() as server:
+    with Home(context.directory) as home, WeirCluster(context.weir, home, []).start() as server:
         time.sleep(5 if context.quick else SETTLE_S)
         pids = [server.pid(node) for node in range(1, server.COUNT + 1)]
         before, begin = [cpu_seconds(pid) for pid in pids], time.monotonic()

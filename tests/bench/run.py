@@ -24,7 +24,7 @@ from memory_limit import limited
 from options import parse, positive, program
 from tokens import capacity
 
-# The default of `weir serve`.
+# How many Ursula has.
 GROUPS = 16
 
 
