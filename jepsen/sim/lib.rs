@@ -11,6 +11,7 @@
 //! | `tier`, `bucket` | Faults in each step of the cold tier's work, and its invariants; a bucket that fails |
 //! | `split` | An operator who splits groups, and faults in each step of that |
 //! | `world` | The simulation step by step: faults, restarts, phases |
+//! | `cost` | What the nodes of a large cluster send each other |
 //! | `node` | One node: its hardware and its process |
 //! | `admin` | A node's admin API for policies and usage |
 //! | `script` | The clients |
@@ -36,6 +37,7 @@ mod admin;
 mod alarms;
 pub mod bucket;
 pub mod clock;
+pub mod cost;
 pub mod encryption;
 pub mod fault;
 pub mod files;

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use weir_sim::cost::CostOptions;
 use weir_sim::runner::{ManyOptions, RegressionsOptions, RunOptions, TwiceOptions};
 
 /// Deterministic simulation of whole Weir clusters.
@@ -23,6 +24,8 @@ enum Command {
     Twice(TwiceOptions),
     /// Run the seeds that once failed
     Regressions(RegressionsOptions),
+    /// Count what the nodes of a cluster send each other, at rest and per append
+    Cost(CostOptions),
 }
 
 /// Exit code when the harness itself failed; 1 means that a seed failed.
@@ -35,6 +38,7 @@ fn main() -> ExitCode {
         Command::Many(options) => options.run(),
         Command::Twice(options) => options.run(),
         Command::Regressions(options) => options.run(),
+        Command::Cost(options) => Ok(options.run()),
     };
     ended.unwrap_or_else(|error| {
         eprintln!("error: {error}");

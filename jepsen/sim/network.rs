@@ -1,5 +1,6 @@
 //! The nodes' connections over the simulated network.
 
+use std::cell::Cell;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -59,6 +60,15 @@ pub async fn listen_for_peers(tls: Option<MembersTls>) -> io::Result<PeerListene
     Ok(PeerListener::Other(Box::pin(incoming)))
 }
 
+thread_local! {
+    static SENT: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
+}
+
+/// How many packets and bytes all [`Traced`] connections have sent.
+pub(crate) fn sent() -> (u64, u64) {
+    SENT.get()
+}
+
 /// A connection whose bytes enter the trace's hash.
 pub struct Traced<S>(pub S);
 
@@ -84,6 +94,7 @@ impl<S: AsyncWrite + Local + Unpin> AsyncWrite for Traced<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.0).poll_write(cx, bytes);
         if let Poll::Ready(Ok(length)) = written {
+            SENT.set((sent().0 + 1, sent().1 + length as u64));
             trace::hash(200, bytes.get(..length).unwrap_or_default(), u64::from(self.0.port()));
         }
         written

@@ -34,15 +34,29 @@ pub struct Keep {
     pub variant: Variant,
 }
 
-/// Runs a seed. A process can run only one, because randomness and clocks belong to the process.
-#[must_use]
-pub fn run(seed: u64, keep: Keep) -> Ran {
+/// Runs `work` with the randomness and the clocks of a seed. A process can do that only once, because they belong to it.
+pub(crate) fn isolated<T: Send + 'static>(
+    seed: u64,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, &'static str> {
     mad_turmoil::rand::set_rng(rand::rngs::StdRng::seed_from_u64(seed));
-    crate::panics::watch();
     // This thread may have drawn random numbers that do not follow from the seed, so the simulation gets a new one.
     let thread = std::thread::Builder::new().stack_size(16 << 20).spawn(move || {
         fastrand::seed(seed);
         let _clocks = mad_turmoil::time::SimClocksGuard::init();
+        work()
+    });
+    thread
+        .map_err(|_| "no thread")?
+        .join()
+        .map_err(|_| "the simulation panicked")
+}
+
+/// Runs a seed. A process can run only one.
+#[must_use]
+pub fn run(seed: u64, keep: Keep) -> Ran {
+    crate::panics::watch();
+    let ran = isolated(seed, move || {
         // If the caller has set a subscriber, that one stays.
         let _ = tracing::subscriber::set_global_default(trace::Logs::new(keep.level));
         trace::begin(keep.trace, keep.echo);
@@ -65,16 +79,11 @@ pub fn run(seed: u64, keep: Keep) -> Ran {
         let (trace, hash) = trace::end();
         Ran { outcome, trace, hash }
     });
-    let failed = |what: &str| Ran {
+    ran.unwrap_or_else(|what| Ran {
         outcome: Outcome {
             violation: Some(format!("{what}: {}", crate::panics::take().unwrap_or_default())),
             ..Outcome::default()
         },
         ..Ran::default()
-    };
-    match thread.map(std::thread::JoinHandle::join) {
-        Ok(Ok(ran)) => ran,
-        Ok(Err(_)) => failed("the simulation panicked"),
-        Err(_) => failed("no thread"),
-    }
+    })
 }

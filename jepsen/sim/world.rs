@@ -124,17 +124,7 @@ impl World {
     /// The cluster of the plan, at time 0.
     #[must_use]
     pub fn new(plan: Plan, script: Rc<Script>) -> Self {
-        let mut builder = turmoil::Builder::new();
-        builder
-            .rng_seed(Rng::of(plan.seed, "network").draw())
-            .epoch(std::time::SystemTime::UNIX_EPOCH)
-            .simulation_duration(Duration::from_secs(24 * 3600))
-            .tick_duration(Duration::from_millis(STEP_MS))
-            .min_message_latency(Duration::from_millis(plan.latency_ms.0))
-            .max_message_latency(Duration::from_millis(plan.latency_ms.1))
-            .tcp_capacity(1 << 16)
-            .enable_random_order();
-        let mut sim = builder.build();
+        let mut sim = network(&plan);
         let invariants = Invariants::new(plan.seed, plan.look_at_one_of);
         let tier = plan
             .variant
@@ -737,7 +727,22 @@ impl World {
 /// The host of the clients.
 pub const CLIENTS: &str = "clients";
 
-fn machine(
+/// The network of a plan, without hosts.
+pub(crate) fn network(plan: &Plan) -> Sim<'static> {
+    let mut builder = turmoil::Builder::new();
+    builder
+        .rng_seed(Rng::of(plan.seed, "network").draw())
+        .epoch(std::time::SystemTime::UNIX_EPOCH)
+        .simulation_duration(Duration::from_secs(24 * 3600))
+        .tick_duration(Duration::from_millis(STEP_MS))
+        .min_message_latency(Duration::from_millis(plan.latency_ms.0))
+        .max_message_latency(Duration::from_millis(plan.latency_ms.1))
+        .tcp_capacity(1 << 16)
+        .enable_random_order();
+    builder.build()
+}
+
+pub(crate) fn machine(
     plan: &Plan,
     number: usize,
     invariants: &Invariants,
