@@ -17,7 +17,29 @@ use super::{
     window_from_pb, window_to_pb,
 };
 
-pub(crate) fn op_to_pb(op: &ExtendedOp) -> Option<PbOp> {
+/// A proposal without an id and a time, which every node that knows these `rules` can decode.
+pub(crate) fn proposal_to_pb(op: &ExtendedOp, rules: RulesVersion) -> pb::Proposal {
+    match op {
+        ExtendedOp::Basic(Op::If(precondition, op)) if rules.has_flat_preconditions() => pb::Proposal {
+            precondition: Some(precondition_to_pb(*precondition)),
+            op: Some(basic_to_pb(op)),
+            ..pb::Proposal::default()
+        },
+        op => pb::Proposal {
+            op: op_to_pb(op),
+            ..pb::Proposal::default()
+        },
+    }
+}
+
+fn precondition_to_pb(precondition: Precondition) -> pb::Precondition {
+    pb::Precondition {
+        incarnation: precondition.incarnation.map(incarnation_to_pb),
+        tail: precondition.tail.map(|tail| tail.position()),
+    }
+}
+
+fn op_to_pb(op: &ExtendedOp) -> Option<PbOp> {
     match op {
         ExtendedOp::Basic(op) => Some(basic_to_pb(op)),
         ExtendedOp::Bucket(update) => Some(PbOp::Bucket(update.encode_to_vec().into())),
@@ -36,8 +58,8 @@ fn basic_to_pb(op: &Op) -> PbOp {
         Op::Create(name, create) => PbOp::Create(create_to_pb(name, create, None)),
         Op::Fork(name, create, given) => PbOp::Create(create_to_pb(name, create, Some(given))),
         Op::Append(name, append) => PbOp::Append(pb::Append {
-            name: name.to_string(),
-            content_type: append.content_type.as_ref().map(ToString::to_string),
+            name: name.as_str().to_owned(),
+            content_type: (append.content_type.as_ref()).map(|content_type| content_type.as_str().to_owned()),
             payload: Some(payload_to_pb(&append.payload)),
             close: append.close,
             stream_seq: append.stream_seq.as_ref().map(|seq| seq.as_str().to_owned()),
@@ -61,14 +83,18 @@ fn basic_to_pb(op: &Op) -> PbOp {
             }),
             other => other,
         },
-        Op::If(precondition, op) => PbOp::Conditional(Box::new(pb::Conditional {
-            incarnation: precondition.incarnation.map(incarnation_to_pb),
-            tail: precondition.tail.map(|tail| tail.position()),
-            write: Some(Box::new(pb::Proposal {
+        Op::If(precondition, op) => {
+            let pb::Precondition { incarnation, tail } = precondition_to_pb(*precondition);
+            let write = Some(Box::new(pb::Proposal {
                 op: Some(basic_to_pb(op)),
                 ..pb::Proposal::default()
-            })),
-        })),
+            }));
+            PbOp::Conditional(Box::new(pb::Conditional {
+                incarnation,
+                tail,
+                write,
+            }))
+        }
         Op::Touch(name) => PbOp::Touch(pb::Touch { name: name.to_string() }),
         Op::Expire { cutoff, limit } => PbOp::Expire(pb::Expire {
             cutoff: cutoff.steady.as_millis(),
@@ -104,7 +130,15 @@ fn create_to_pb(name: &StreamName, create: &Create, given: Option<&ResolvedOrigi
 
 /// # Errors
 /// [`Malformed`] if the command is invalid.
-pub(crate) fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
+pub(crate) fn proposal_from_pb(proposal: pb::Proposal) -> Result<ExtendedOp, Malformed> {
+    let op = proposal.op.ok_or(Malformed)?;
+    match proposal.precondition {
+        Some(precondition) => conditional_from_pb(precondition, op).map(ExtendedOp::Basic),
+        None => op_from_pb(op),
+    }
+}
+
+fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
     Ok(ExtendedOp::Basic(match op {
         PbOp::Bucket(update) => return Ok(ExtendedOp::Bucket(Box::new(tier::Update::decode(update)?))),
         PbOp::Split(command) => {
@@ -123,12 +157,20 @@ pub(crate) fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
             };
             op.with_window(window)
         }
-        PbOp::Append(append) => Op::Append(name(&append.name)?, append_from_pb(append)?),
+        PbOp::Append(append) => append_from_pb(append)?,
         PbOp::Delete(delete) => Op::Delete(name(&delete.name)?),
         PbOp::Trim(trim) => Op::Trim(name(&trim.name)?, offset(trim.before)?),
         PbOp::Retention(command) => Op::Retention(retention::Command::decode(command)?),
         PbOp::Tier(command) => Op::Tier(Box::new(tier::Command::decode(command)?)),
-        PbOp::Conditional(conditional) => conditional_from_pb(*conditional)?,
+        PbOp::Conditional(conditional) => {
+            let pb::Conditional {
+                incarnation,
+                tail,
+                write,
+            } = *conditional;
+            let op = write.and_then(|write| write.op).ok_or(Malformed)?;
+            conditional_from_pb(pb::Precondition { incarnation, tail }, op)?
+        }
         PbOp::Touch(touch) => Op::Touch(name(&touch.name)?),
         PbOp::Expire(expire) => {
             let wall = Timestamp::from_millis(expire.wall_cutoff.unwrap_or(expire.cutoff));
@@ -165,18 +207,17 @@ fn subscription(command: Bytes) -> Result<weir_subscription::Command, Malformed>
     }
 }
 
-fn conditional_from_pb(conditional: pb::Conditional) -> Result<Op, Malformed> {
+fn conditional_from_pb(precondition: pb::Precondition, op: PbOp) -> Result<Op, Malformed> {
     let precondition = Precondition {
-        incarnation: conditional.incarnation.map(incarnation_from_pb),
-        tail: maybe_offset(conditional.tail)?,
+        incarnation: precondition.incarnation.map(incarnation_from_pb),
+        tail: maybe_offset(precondition.tail)?,
     };
-    match conditional.write.and_then(|write| write.op) {
-        Some(op @ (PbOp::Create(_) | PbOp::Append(_) | PbOp::Trim(_) | PbOp::Delete(_))) => Ok(Op::If(
-            precondition,
-            Box::new(op_from_pb(op)?.into_basic().ok_or(Malformed)?),
-        )),
-        _ => Err(Malformed),
-    }
+    let op = match op {
+        PbOp::Append(append) => Box::new(append_from_pb(append)?),
+        PbOp::Create(_) | PbOp::Trim(_) | PbOp::Delete(_) => Box::new(op_from_pb(op)?.into_basic().ok_or(Malformed)?),
+        _ => return Err(Malformed),
+    };
+    Ok(Op::If(precondition, op))
 }
 
 fn create_from_pb(create: pb::Create) -> Result<Create, Malformed> {
@@ -189,9 +230,10 @@ fn create_from_pb(create: pb::Create) -> Result<Create, Malformed> {
     })
 }
 
-fn append_from_pb(append: pb::Append) -> Result<Append, Malformed> {
+fn append_from_pb(append: pb::Append) -> Result<Op, Malformed> {
     let stream_seq = append.stream_seq.as_deref().map(StreamSeq::new).transpose();
-    Ok(Append {
+    let name = name(&append.name)?;
+    let append = Append {
         content_type: append.content_type.as_deref().map(content_type).transpose()?,
         payload: payload_from_pb(append.payload)?,
         close: append.close,
@@ -201,5 +243,6 @@ fn append_from_pb(append: pb::Append) -> Result<Append, Malformed> {
             epoch: producer.epoch,
             seq: producer.seq,
         }),
-    })
+    };
+    Ok(Op::Append(name, append))
 }

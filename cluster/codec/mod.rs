@@ -15,7 +15,7 @@ mod fork;
 mod outcome;
 mod read;
 
-pub(crate) use command::{op_from_pb, op_to_pb};
+pub(crate) use command::{proposal_from_pb, proposal_to_pb};
 pub(crate) use failure::{fault_from_pb, fault_to_pb};
 pub(crate) use fork::{fetch_from_pb, fetch_to_pb, fetched_from_pb, fetched_to_pb};
 pub(crate) use outcome::{outcome_from_pb, outcome_to_pb};

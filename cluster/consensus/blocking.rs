@@ -49,8 +49,8 @@ pub async fn encoded<M: Message + Clone + 'static>(head: &'static [u8], message:
     fn encode(head: &[u8], message: &impl Message, bytes: usize) -> Bytes {
         let mut buffer = BytesMut::with_capacity(bytes);
         buffer.put_slice(head);
-        // Encoding fails only if the buffer is too small, and this one grows.
-        let _ = message.encode(&mut buffer);
+        // `encode` would compute the length once more.
+        message.encode_raw(&mut buffer);
         buffer.freeze()
     }
     let bytes = head.len() + message.encoded_len();

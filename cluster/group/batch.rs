@@ -11,18 +11,18 @@ use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use weir_proto::entry as pb;
-use weir_protocol::{Fault, Payload, Timestamp};
+use weir_protocol::{Fault, Payload};
 use weir_storage::{ExtendedOp, Op, Outcome, tier};
 
 use super::trace::Spans;
-use crate::codec::op_to_pb;
 use crate::limits::{BATCHES_UNDER_WAY, LARGE_BATCHES_UNDER_WAY, MAX_BATCH_BYTES, MAX_BATCH_COMMANDS};
 
 /// A write in flight.
 pub(super) struct Proposal {
-    pub(super) op: ExtendedOp,
-    /// Time of the event, if it happened earlier than the proposal.
-    pub(super) at: Option<Timestamp>,
+    /// It has no id yet.
+    pub(super) message: pb::Proposal,
+    /// See [`encoded_bytes`].
+    pub(super) bytes: u64,
     pub(super) response: oneshot::Sender<Result<Outcome, Fault>>,
     pub(super) deadline: Instant,
     pub(super) spans: Spans,
@@ -30,7 +30,7 @@ pub(super) struct Proposal {
 
 impl Proposal {
     /// Returns the proposal if its caller still waits. If its deadline has passed, responds that it was not applied.
-    pub(super) fn wanted(self) -> Option<Self> {
+    pub(super) fn wanted(self: Box<Self>) -> Option<Box<Self>> {
         if self.response.is_closed() {
             return None;
         }
@@ -43,7 +43,7 @@ impl Proposal {
 }
 
 /// The next proposal in the queue whose caller still waits.
-fn next_wanted(queue: &mut mpsc::Receiver<Proposal>) -> Option<Proposal> {
+fn next_wanted(queue: &mut mpsc::Receiver<Box<Proposal>>) -> Option<Box<Proposal>> {
     std::iter::from_fn(|| queue.try_recv().ok()).find_map(Proposal::wanted)
 }
 
@@ -54,14 +54,18 @@ pub(super) const NO_LEADER: Fault = Fault::Unavailable("no leader is available f
 #[derive(Default)]
 pub(super) struct RequestIds {
     last: u64,
+    /// The first id of each batch.
     waiting: BTreeSet<u64>,
 }
 
 impl RequestIds {
-    fn next(&mut self) -> u64 {
-        self.last += 1;
-        self.waiting.insert(self.last);
-        self.last
+    /// Numbers the proposals of a new batch.
+    fn begin(&mut self, proposals: &mut [pb::Proposal]) {
+        self.waiting.insert(self.last + 1);
+        for proposal in proposals {
+            self.last += 1;
+            proposal.id = self.last;
+        }
     }
 
     /// The lowest id that is in flight or will be used next.
@@ -69,10 +73,10 @@ impl RequestIds {
         self.waiting.first().copied().unwrap_or(self.last + 1)
     }
 
-    /// Removes requests that have got their responses.
+    /// Removes a batch that has got its responses.
     pub(super) fn end(&mut self, proposals: &[pb::Proposal]) {
-        for proposal in proposals {
-            self.waiting.remove(&proposal.id);
+        if let Some(first) = proposals.first() {
+            self.waiting.remove(&first.id);
         }
     }
 }
@@ -88,29 +92,24 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    /// An empty batch, to which `first` will be added.
-    fn begin(client: u64, first: &Proposal) -> Self {
+    /// An empty batch with room for `count` proposals, to which `first` will be added.
+    fn begin(client: u64, first: &Proposal, count: usize) -> Self {
         Self {
             message: pb::Batch {
                 client,
+                proposals: Vec::with_capacity(count),
                 ..pb::Batch::default()
             },
-            responses: Vec::new(),
+            responses: Vec::with_capacity(count),
             bytes: 0,
             deadline: first.deadline,
             spans: Spans::default(),
         }
     }
 
-    /// Assigns a request id to a proposal and adds it.
-    fn add(&mut self, proposal: Proposal, request_ids: &mut RequestIds) {
-        let id = request_ids.next();
-        self.bytes += encoded_bytes(&proposal.op);
-        self.message.proposals.push(pb::Proposal {
-            id,
-            at: proposal.at.map(Timestamp::as_millis),
-            op: op_to_pb(&proposal.op),
-        });
+    fn add(&mut self, proposal: Proposal) {
+        self.bytes += proposal.bytes;
+        self.message.proposals.push(proposal.message);
         self.spans.add(proposal.spans);
         self.responses.push(proposal.response);
         self.deadline = self.deadline.max(proposal.deadline);
@@ -127,58 +126,43 @@ pub(super) struct Limits {
 /// Builds a batch from `first` and the proposals queued behind it. Also returns a proposal that was taken from the
 /// queue but may not join the batch.
 pub(super) fn gather(
-    first: Proposal,
-    queue: &mut mpsc::Receiver<Proposal>,
+    first: Box<Proposal>,
+    queue: &mut mpsc::Receiver<Box<Proposal>>,
     request_ids: &Mutex<RequestIds>,
     client: u64,
     limits: Limits,
-) -> (Batch, Option<Proposal>) {
-    let mut request_ids = request_ids.lock();
-    let mut batch = Batch::begin(client, &first);
-    let kind = needs_room(&first.op);
+) -> (Batch, Option<Box<Proposal>>) {
+    let mut batch = Batch::begin(client, &first, MAX_BATCH_COMMANDS.min(1 + queue.len()));
+    let kind = limits.one_kind.then(|| needs_room(&first.message));
     let mut next = Some(first);
     while let Some(proposal) = next {
-        batch.add(proposal, &mut request_ids);
+        batch.add(*proposal);
         let has_room = batch.responses.len() < MAX_BATCH_COMMANDS && batch.bytes < limits.max_bytes;
         next = if has_room { next_wanted(queue) } else { None };
-        if limits.one_kind && next.as_ref().is_some_and(|next| needs_room(&next.op) != kind) {
+        if (next.as_ref().zip(kind)).is_some_and(|(next, kind)| needs_room(&next.message) != kind) {
             break;
         }
     }
+    request_ids.lock().begin(&mut batch.message.proposals);
     (batch, next)
-}
-
-/// Whether a command adds data to a stream. A full disk must still accept all other commands, for which it has a reserve:
-/// without renewals, streams would expire although they are read, and without deletes, the disk would stay full.
-fn needs_room(op: &ExtendedOp) -> bool {
-    matches!(op, ExtendedOp::Basic(op) if adds_data(op)) || matches!(op, ExtendedOp::Retain(..))
-}
-
-fn adds_data(op: &Op) -> bool {
-    match op {
-        Op::If(_, op) | Op::Windowed(_, op) => adds_data(op),
-        Op::Create(..) | Op::Fork(..) | Op::Append(..) | Op::Retain(_) => true,
-        Op::Subscription(_) => true,
-        // Publishing makes room.
-        Op::Tier(command) => !command.recalls.is_empty(),
-        Op::Delete(_) | Op::Touch(_) | Op::Trim(..) | Op::Retention(_) | Op::Expire { .. } => false,
-        Op::Release(_) | Op::Acknowledge { .. } | Op::Probe(_) | Op::Upgrade(_) => false,
-    }
 }
 
 /// Whether a batch has a command that adds data.
 pub(super) fn batch_needs_room(batch: &pb::Batch) -> bool {
-    batch.proposals.iter().any(proposal_needs_room)
+    batch.proposals.iter().any(needs_room)
 }
 
-fn proposal_needs_room(proposal: &pb::Proposal) -> bool {
+/// Whether a command adds data to a stream. A full disk must still accept all other commands, for which it has a reserve:
+/// without renewals, streams would expire although they are read, and without deletes, the disk would stay full.
+fn needs_room(proposal: &pb::Proposal) -> bool {
     use weir_proto::entry::proposal::Op;
     match &proposal.op {
-        Some(Op::Conditional(conditional)) => conditional.write.as_deref().is_some_and(proposal_needs_room),
+        Some(Op::Conditional(conditional)) => conditional.write.as_deref().is_some_and(needs_room),
         Some(Op::Create(_) | Op::Append(_) | Op::Retain(_) | Op::Subscription(_)) => true,
         Some(Op::Delete(_) | Op::Touch(_) | Op::Expire(_) | Op::Release(_) | Op::Acknowledge(_) | Op::Probe(_)) => {
             false
         }
+        // Publishing makes room.
         Some(Op::Tier(command)) => {
             tier::Command::decode(command.clone()).is_ok_and(|command| !command.recalls.is_empty())
         }

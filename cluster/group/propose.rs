@@ -11,18 +11,19 @@ use tokio::sync::{mpsc, oneshot, watch as signal};
 use tokio::time::Instant;
 use weir_consensus::limits::LEADER_CHECK_INTERVAL;
 use weir_protocol::{Fault, Timestamp};
-use weir_storage::{ExtendedOp, Op, Outcome, split};
+use weir_storage::{ExtendedOp, Outcome, RulesVersion, split};
 
 use super::Group;
 use super::batch::{Batches, Limits, Proposal, RequestIds, encoded_bytes, gather};
 use super::read_barrier::NO_MAJORITY;
 use super::trace::Spans;
+use crate::codec::proposal_to_pb;
 use crate::limits::{BATCH_OVERHEAD_BYTES, MAX_BATCH_BYTES, MAX_WAITING_PROPOSALS, WRITE_TIMEOUT};
 
 /// Entry point for writes.
 pub(super) struct Proposer {
     /// `None` once the group is closed.
-    queue: Mutex<Option<mpsc::Sender<Proposal>>>,
+    queue: Mutex<Option<mpsc::Sender<Box<Proposal>>>>,
     /// Becomes true when the last batch has its response.
     ended: signal::Receiver<bool>,
     /// Deadline of all writes, set when the node shuts down.
@@ -31,7 +32,7 @@ pub(super) struct Proposer {
 
 /// The receiving end of a [`Proposer`].
 pub(super) struct Proposals {
-    queue: mpsc::Receiver<Proposal>,
+    queue: mpsc::Receiver<Box<Proposal>>,
     end: signal::Sender<bool>,
 }
 
@@ -43,24 +44,23 @@ pub(crate) fn unexpected_outcome(outcome: &Outcome) -> Fault {
 impl Group {
     /// Proposes `op`. Returns after a majority has it on disk and the leader has applied it.
     pub(crate) async fn propose(&self, op: impl Into<ExtendedOp>) -> Result<Outcome, Fault> {
-        let op = op.into();
-        // A batch may take one more command after it reaches its limit, and must still fit one submission to the
-        // journal.
-        let others = self.fitting(MAX_BATCH_BYTES) + self.fitting(BATCH_OVERHEAD_BYTES);
-        if encoded_bytes(&op) + others > self.context.journal.max_append_bytes() {
-            return Err(Fault::TooLarge);
+        self.propose_at(&op.into(), None).await
+    }
+
+    /// The same for a command that the caller keeps. `at` is the time of an event that happened earlier.
+    pub(crate) async fn propose_at(&self, op: &ExtendedOp, at: Option<Timestamp>) -> Result<Outcome, Fault> {
+        let answered = self.proposer.enqueue(self, op, at)?;
+        match answered.await {
+            Ok(Ok(outcome)) if outcome == split::REFUSED => Err(split::WRONG_GROUP),
+            Ok(result) => result,
+            // The task ended while it had this write.
+            Err(_) => Err(Fault::OutcomeUnknown),
         }
-        self.proposer.propose(self, op, None).await
     }
 
     /// Reduces a limit where the journal's segments are small, as in simulations.
     fn fitting(&self, limit: u64) -> u64 {
         limit.min(self.context.journal.max_append_bytes() / 4)
-    }
-
-    /// Proposes `op` for something that happened earlier, at `at`.
-    pub(super) async fn propose_at(&self, op: Op, at: Timestamp) -> Result<Outcome, Fault> {
-        self.proposer.propose(self, op.into(), Some(at)).await
     }
 
     /// Sets a deadline for all writes, for shutdown. If all nodes shut down together, no leader is left to take them,
@@ -98,33 +98,41 @@ impl Proposer {
         (proposer, Proposals { queue, end })
     }
 
-    async fn propose(&self, group: &Group, op: ExtendedOp, at: Option<Timestamp>) -> Result<Outcome, Fault> {
-        let closed = Fault::Unavailable("the server is shutting down");
-        let queue = self.queue.lock().clone();
-        let queue = queue.ok_or(closed.clone())?;
+    fn enqueue(
+        &self,
+        group: &Group,
+        op: &ExtendedOp,
+        at: Option<Timestamp>,
+    ) -> Result<oneshot::Receiver<Result<Outcome, Fault>>, Fault> {
+        const CLOSED: Fault = Fault::Unavailable("the server is shutting down");
+        // A batch may take one more command after it reaches its limit, and must still fit one submission to the
+        // journal.
+        let (bytes, others) = (
+            encoded_bytes(op),
+            group.fitting(MAX_BATCH_BYTES) + group.fitting(BATCH_OVERHEAD_BYTES),
+        );
+        if bytes + others > group.context.journal.max_append_bytes() {
+            return Err(Fault::TooLarge);
+        }
+        let queue = self.queue.lock().clone().ok_or(CLOSED)?;
         if group.lacks_majority() {
             return Err(NO_MAJORITY);
         }
+        let rules = RulesVersion::new(group.context.versions.running()).unwrap_or_default();
         let (response, answered) = oneshot::channel();
-        let proposal = Proposal {
-            op,
-            at,
+        let mut proposal = Box::new(Proposal {
+            message: proposal_to_pb(op, rules),
+            bytes,
             response,
             deadline: Instant::now() + WRITE_TIMEOUT,
             spans: Spans::current(),
-        };
+        });
+        proposal.message.at = at.map(Timestamp::as_millis);
         queue.try_send(proposal).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => Fault::Overloaded,
-            mpsc::error::TrySendError::Closed(_) => closed,
+            mpsc::error::TrySendError::Closed(_) => CLOSED,
         })?;
-        drop(queue);
-        // The task ended while it had this write.
-        let outcome = answered.await.unwrap_or(Err(Fault::OutcomeUnknown))?;
-        if outcome == split::REFUSED {
-            Err(split::WRONG_GROUP)
-        } else {
-            Ok(outcome)
-        }
+        Ok(answered)
     }
 
     /// Refuses further writes, and waits until all queued ones have their response.
@@ -177,7 +185,10 @@ pub(super) async fn run(group: Weak<Group>, proposals: Proposals) {
 
 /// The proposal held back from the last batch, or else the next one in the queue that still has a waiting caller.
 /// Cancel-safe.
-async fn next(held_back: &mut Option<Proposal>, queue: &mut mpsc::Receiver<Proposal>) -> Option<Proposal> {
+async fn next(
+    held_back: &mut Option<Box<Proposal>>,
+    queue: &mut mpsc::Receiver<Box<Proposal>>,
+) -> Option<Box<Proposal>> {
     if let Some(first) = held_back.take() {
         return Some(first);
     }

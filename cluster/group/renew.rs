@@ -36,7 +36,7 @@ struct Renewal {
 
 impl Renewal {
     async fn propose(self, group: &Group, name: &StreamName) -> Result<(), Fault> {
-        group.propose_at(Op::Touch(name.clone()), self.at).await?;
+        group.propose_at(&Op::Touch(name.clone()).into(), Some(self.at)).await?;
         if !self.is_binding {
             // The leader's clock may be far ahead of the read's. Its TTL must not count from before the read.
             group.propose(Op::Touch(name.clone())).await?;

@@ -18,7 +18,7 @@ use super::leader_hint::encode_hint;
 use super::trace::Spans;
 use super::{Group, LocalReplica, Outcomes};
 use crate::codec::{
-    Malformed, consistency, head_response_to_pb, list_from_pb, list_response_to_pb, op_from_pb, outcome_to_pb,
+    Malformed, consistency, head_response_to_pb, list_from_pb, list_response_to_pb, outcome_to_pb, proposal_from_pb,
 };
 use crate::limits::{WAIT_TIMEOUT, WRITE_TIMEOUT};
 
@@ -26,8 +26,7 @@ type Reply = (Status, Bytes);
 
 /// Checks that every replica can apply the batch. An entry that none can apply would stop all of them, at every start.
 fn check(batch: &pb::Batch) -> Result<(), Malformed> {
-    let mut ops = batch.proposals.iter().map(|proposal| proposal.op.clone());
-    ops.try_for_each(|op| op_from_pb(op.ok_or(Malformed)?).map(drop))
+    (batch.proposals.iter()).try_for_each(|proposal| proposal_from_pb(proposal.clone()).map(drop))
 }
 
 impl Group {

@@ -1,7 +1,6 @@
 //! The replicated state machine of a group: its streams and the deduplication table. Log entries become batches of
 //! storage commands.
 
-use std::collections::HashMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -32,8 +31,12 @@ use super::staging::{StagedFile, Staging};
 use super::trace::{Commits, Spans};
 use super::watch::Watchers;
 use crate::background::Trigger;
-use crate::codec::{Malformed, op_from_pb};
+use crate::codec::{Malformed, proposal_from_pb};
 use crate::time::ClusterTime;
+
+/// A guess at the proposals in an entry: one for so many bytes, and at most so many.
+const USUAL_PROPOSAL_BYTES: usize = 256;
+const USUAL_PROPOSALS: usize = 64;
 
 /// The result of an entry: one outcome for each of its proposals. `None` if the outcome is lost, or no caller waits for it.
 pub(crate) type Outcomes = Vec<Option<Outcome>>;
@@ -97,7 +100,7 @@ struct PendingCommands {
     /// The result of each proposal, by entry.
     slots: Vec<Vec<ProposalResult>>,
     /// Proposals that are not applied yet, by client and request id, with the number of their command.
-    pending: HashMap<(u64, u64), usize>,
+    pending: std::collections::HashMap<(u64, u64), usize, foldhash::fast::FixedState>,
     /// The `apply` spans, which end with the chunk.
     spans: Spans,
 }
@@ -359,13 +362,18 @@ impl StreamsState {
 
     /// Adds an entry's proposals to the chunk.
     fn add(&self, replicated: &mut Replicated, chunk: &mut PendingCommands, entry: Bytes) -> io::Result<()> {
-        let batch = pb::Batch::decode(entry).map_err(|error| malformed(error.into()))?;
+        // Proposals are large, so a list that grows from empty would copy them several times.
+        let mut batch = pb::Batch::default();
+        (batch.proposals).reserve((entry.len() / USUAL_PROPOSAL_BYTES).min(USUAL_PROPOSALS));
+        batch.merge(entry).map_err(|error| malformed(error.into()))?;
         chunk.spans.add(self.commits.apply(&batch));
         let (at, client) = (replicated.dedup_table.advance(batch.at), batch.client);
         if client != 0 && replicated.dedup_table.heard_of(client) {
             chunk.forget(client);
         }
         let mut slots = Vec::with_capacity(batch.proposals.len());
+        chunk.commands.reserve(batch.proposals.len());
+        chunk.pending.reserve(batch.proposals.len());
         for proposal in batch.proposals {
             let id = proposal.id;
             let lookup = match client {
@@ -379,8 +387,7 @@ impl StreamsState {
                 // A retry within the same chunk. It gets the same result.
                 (Lookup::New, Some(number)) => ProposalResult::Command { number, client, id },
                 (Lookup::New, None) => {
-                    let op = proposal.op.ok_or_else(|| malformed(Malformed))?;
-                    if let proposal::Op::Upgrade(upgrade) = &op {
+                    if let Some(proposal::Op::Upgrade(upgrade)) = &proposal.op {
                         self.upgrade(replicated, upgrade.version, batch.at)?;
                     }
                     let steady = proposal.at.unwrap_or(at).min(at);
@@ -390,7 +397,9 @@ impl StreamsState {
                         wall: Timestamp::from_millis(wall),
                         settled: Timestamp::from_millis(batch.settled.unwrap_or(wall)),
                     };
-                    chunk.commands.push((at, op_from_pb(op).map_err(malformed)?));
+                    chunk
+                        .commands
+                        .push((at, proposal_from_pb(proposal).map_err(malformed)?));
                     let number = chunk.commands.len() - 1;
                     if client != 0 {
                         chunk.pending.insert((client, id), number);

@@ -1,7 +1,7 @@
 //! Subscriptions to changes of streams.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -16,7 +16,6 @@ type Waiting = HashMap<StreamName, watch::Sender<Option<TailEvent>>>;
 
 /// Subscribers by stream. A stream without subscribers has no entry.
 pub(crate) struct Watchers {
-    hasher: RandomState,
     shards: [Shard; SHARDS],
 }
 
@@ -26,7 +25,6 @@ struct Shard(Mutex<Waiting>);
 impl Default for Watchers {
     fn default() -> Self {
         Self {
-            hasher: RandomState::new(),
             shards: std::array::from_fn(|_| Shard::default()),
         }
     }
@@ -34,7 +32,8 @@ impl Default for Watchers {
 
 impl Watchers {
     fn shard(&self, name: &StreamName) -> MutexGuard<'_, Waiting> {
-        let hash = self.hasher.hash_one(name);
+        // Names that collide here only share a lock.
+        let hash = foldhash::fast::FixedState::default().hash_one(name);
         let index = usize::try_from(hash % SHARDS as u64).unwrap_or_default();
         // The map is consistent after each step, so a panic elsewhere does not corrupt it.
         self.shards[index].0.lock()

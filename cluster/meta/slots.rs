@@ -1,5 +1,6 @@
 //! Slots. Each stream name hashes to one slot, and each slot belongs to one group.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -40,7 +41,7 @@ pub fn slot_of(name: &str) -> Slot {
 
 /// The group of each slot. Cheap to clone.
 #[derive(Clone, PartialEq, Eq)]
-pub struct SlotTable(Arc<[GroupId]>);
+pub struct SlotTable(Arc<[GroupId]>, Arc<BTreeMap<GroupId, usize>>);
 
 impl SlotTable {
     /// Assigns slot `n` to `groups[n]`. Returns `None` unless there are [`SLOTS`] entries, all from 1 to [`MAX_GROUPS`].
@@ -49,7 +50,18 @@ impl SlotTable {
             && groups
                 .iter()
                 .all(|group| *group != GroupId::META && group.0 <= MAX_GROUPS);
-        valid.then(|| Self(groups.into()))
+        valid.then(|| Self::counted(groups))
+    }
+
+    fn counted(groups: Vec<GroupId>) -> Self {
+        let mut counts = BTreeMap::new();
+        groups.iter().for_each(|group| *counts.entry(*group).or_default() += 1);
+        Self(groups.into(), Arc::new(counts))
+    }
+
+    /// How many slots each group has.
+    pub(crate) fn counts(&self) -> &BTreeMap<GroupId, usize> {
+        &self.1
     }
 
     /// The group of a slot.
@@ -61,7 +73,7 @@ impl SlotTable {
     pub(crate) fn with(&self, slots: &[Slot], group: GroupId) -> Self {
         let mut groups = self.0.to_vec();
         slots.iter().for_each(|slot| groups[usize::from(slot.0)] = group);
-        Self(groups.into())
+        Self::counted(groups)
     }
 
     /// The group of each slot, in the order of the slots.

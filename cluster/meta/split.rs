@@ -155,14 +155,7 @@ impl MetaState {
 
     /// How many slots each group has.
     pub fn slot_counts(&self) -> BTreeMap<GroupId, usize> {
-        let mut counts = vec![0; self.groups.len() + 1];
-        for group in self.cluster.iter().flat_map(|cluster| cluster.slots.groups()) {
-            counts
-                .get_mut(group.0 as usize)
-                .into_iter()
-                .for_each(|count| *count += 1);
-        }
-        (0..).map(GroupId).zip(counts).filter(|(_, count)| *count > 0).collect()
+        (self.cluster.as_ref()).map_or_else(BTreeMap::new, |cluster| cluster.slots.counts().clone())
     }
 
     /// The slots that a split of this group gives to its child: the upper half, or the lower one if the upper has

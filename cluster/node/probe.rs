@@ -17,7 +17,7 @@ use weir_storage::{
 };
 use weir_subscription::{Note, Subscription};
 
-use crate::codec::op_from_pb;
+use crate::codec::proposal_from_pb;
 use crate::control::MetaGroupState;
 use crate::group::{Outcomes, StoreKind, StreamsState};
 use crate::replicas::ReplicaManager;
@@ -224,11 +224,12 @@ fn done(command: Bytes, outcomes: Vec<Option<Outcome>>) -> io::Result<Vec<Done>>
     let proposals = batch.proposals.into_iter().zip(outcomes);
     let mut done = Vec::new();
     for (proposal, outcome) in proposals {
-        let op = proposal.op.and_then(|op| op_from_pb(op).ok()).ok_or_else(invalid)?;
+        let id = proposal.id;
+        let op = proposal_from_pb(proposal).map_err(|_| invalid())?;
         // Later operations do not concern streams.
         done.extend(op.into_basic().map(|op| Done {
             origin: batch.client,
-            id: proposal.id,
+            id,
             op,
             outcome,
         }));

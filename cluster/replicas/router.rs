@@ -77,14 +77,12 @@ impl Router {
 
     /// Proposes a command to the group of a stream.
     pub(crate) async fn propose(&self, name: &StreamName, op: ExtendedOp) -> Result<Outcome, Fault> {
-        self.propose_to(slot::of_name(name.as_str()), op).await
+        self.propose_to(slot::of_name(name.as_str()), &op).await
     }
 
     /// The same for any slot.
-    pub(crate) async fn propose_to(&self, slot: u16, op: ExtendedOp) -> Result<Outcome, Fault> {
-        let op = &op;
-        self.on_slot(slot, |group| async move { group.propose(op.clone()).await })
-            .await
+    pub(crate) fn propose_to(&self, slot: u16, op: &ExtendedOp) -> impl Future<Output = Result<Outcome, Fault>> {
+        self.on_slot(slot, move |group| async move { group.propose_at(op, None).await })
     }
 
     /// Runs `attempt` on the slot's group, and again on its next owner if it is refused with [`WRONG_GROUP`]. A write gets that

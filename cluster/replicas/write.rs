@@ -2,9 +2,9 @@
 
 use weir_protocol::{
     AppendError, Appended, CreateError, Created, DeleteError, Fault, Offset, Precondition, StreamName, TrimError,
-    Unmet, WriteError, WriteResult, Written,
+    Unmet, WriteError, WriteResult, Written, slot,
 };
-use weir_storage::{Op, Outcome, RulesVersion};
+use weir_storage::{ExtendedOp, Op, Outcome, RulesVersion};
 
 use super::Router;
 use crate::group::unexpected_outcome;
@@ -24,29 +24,33 @@ impl Router {
         }
     }
 
-    /// Proposes `op` to the group of `name`. `unpack` selects the operation's kind of outcome.
-    pub(crate) async fn write<T, E: From<Fault>>(
+    /// Proposes `op` to the group of `name`. `unpack` selects the operation's kind of outcome. It is no `async fn`, whose
+    /// future would hold the command twice.
+    pub(crate) fn write<T, E: From<Fault>>(
         &self,
         name: &StreamName,
         op: Op,
         precondition: Precondition,
         unpack: fn(Outcome) -> Result<T, E>,
-    ) -> WriteResult<T, E> {
+    ) -> impl Future<Output = WriteResult<T, E>> {
         let rules = RulesVersion::new(self.context().versions.running());
-        let op = if rules.is_ok_and(RulesVersion::has_preconditions) {
-            Op::If(precondition, Box::new(op))
+        let (op, supported) = if rules.is_ok_and(RulesVersion::has_preconditions) {
+            (Op::If(precondition, Box::new(op)), Ok(()))
         } else {
-            precondition.require_none().map_err(WriteError::Unmet)?;
-            op
+            (op, precondition.require_none())
         };
-        match self.propose(name, op.into()).await.map_err(E::from)? {
-            Outcome::If(Ok(written)) => Ok(Written {
-                result: unpack(*written.result)?,
-                incarnation: written.incarnation,
-            }),
-            Outcome::If(Err(Unmet::Unsupported)) => Err(E::from(SWITCHING).into()),
-            Outcome::If(Err(unmet)) => Err(WriteError::Unmet(unmet)),
-            outcome => Ok(Written::unidentified(unpack(outcome)?)),
+        let (op, slot) = (ExtendedOp::Basic(op), slot::of_name(name.as_str()));
+        async move {
+            supported.map_err(WriteError::Unmet)?;
+            match self.propose_to(slot, &op).await.map_err(E::from)? {
+                Outcome::If(Ok(written)) => Ok(Written {
+                    result: unpack(*written.result)?,
+                    incarnation: written.incarnation,
+                }),
+                Outcome::If(Err(Unmet::Unsupported)) => Err(E::from(SWITCHING).into()),
+                Outcome::If(Err(unmet)) => Err(WriteError::Unmet(unmet)),
+                outcome => Ok(Written::unidentified(unpack(outcome)?)),
+            }
         }
     }
 }

@@ -7,6 +7,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use tokio::sync::watch;
 use weir_meta::{MetaCommand, MetaState};
 use weir_protocol::service::{StreamService, WriteOptions};
@@ -72,13 +73,13 @@ impl StreamService for EpochStreams {
         self.published(self.streams.create(name, create, self.stored(options)).await)
     }
 
-    async fn append(
+    fn append(
         &self,
         name: &StreamName,
         append: Append,
         options: WriteOptions,
-    ) -> WriteResult<Appended, AppendError> {
-        self.published(self.streams.append(name, append, self.stored(options)).await)
+    ) -> impl Future<Output = WriteResult<Appended, AppendError>> + Send {
+        (self.streams.append(name, append, self.stored(options))).map(|result| self.published(result))
     }
 
     async fn delete(&self, name: &StreamName, options: WriteOptions) -> WriteResult<(), DeleteError> {

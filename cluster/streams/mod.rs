@@ -17,6 +17,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::Either;
 use prost::Message as _;
 use weir_consensus::peer::{MemoryPermit, Status};
 use weir_proto::entry as pb;
@@ -130,19 +131,24 @@ impl StreamService for ClusterStreams {
         self.router.write(name, op, precondition, write::created).await
     }
 
-    async fn append(
+    fn append(
         &self,
         name: &StreamName,
         append: Append,
         options: WriteOptions,
-    ) -> WriteResult<Appended, AppendError> {
+    ) -> impl Future<Output = WriteResult<Appended, AppendError>> + Send {
         if !append.payload.is_empty()
             && let Err(refusal) = self.quotas.admit_append(name)
         {
-            return Box::pin(self.deduplicate_only(name, append, options.precondition, refusal)).await;
+            return Either::Left(Box::pin(self.deduplicate_only(
+                name,
+                append,
+                options.precondition,
+                refusal,
+            )));
         }
         let op = Op::Append(name.clone(), append);
-        self.router.write(name, op, options.precondition, write::appended).await
+        Either::Right(self.router.write(name, op, options.precondition, write::appended))
     }
 
     async fn delete(&self, name: &StreamName, options: WriteOptions) -> WriteResult<(), DeleteError> {

@@ -59,6 +59,9 @@ impl Quotas {
 
     fn admit(&self, name: &StreamName, reached: fn(&PolicyState) -> Reached) -> Result<(), Fault> {
         let exceeded = self.0.read();
+        if exceeded.is_empty() {
+            return Ok(());
+        }
         for prefix in prefixes(name.as_str()) {
             if let Some((limit, unit)) = exceeded.get(prefix).and_then(reached) {
                 let prefix = if prefix.is_empty() { "/" } else { prefix }.to_owned();

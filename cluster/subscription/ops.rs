@@ -49,7 +49,7 @@ impl Service {
     pub(super) async fn propose_to(&self, slot: u16, command: Command) -> Result<Response, Refusal> {
         response(
             self.router()
-                .propose_to(slot, self.delayed(command).await.into())
+                .propose_to(slot, &self.delayed(command).await.into())
                 .await?,
         )
     }

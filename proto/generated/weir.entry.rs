@@ -40,6 +40,9 @@ pub struct Proposal {
     /// Present if the write happened before the batch's time.
     #[prost(uint64, optional, tag = "2")]
     pub at: ::core::option::Option<u64>,
+    /// From cluster version 6 on. It means the same as a Conditional around `op`, and is quicker to encode.
+    #[prost(message, optional, tag = "14")]
+    pub precondition: ::core::option::Option<Precondition>,
     #[prost(
         oneof = "proposal::Op",
         tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 22, 23, 24, 25"
@@ -194,6 +197,14 @@ pub struct Append {
 pub struct Delete {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+}
+/// See Conditional.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Precondition {
+    #[prost(message, optional, tag = "1")]
+    pub incarnation: ::core::option::Option<Incarnation>,
+    #[prost(uint64, optional, tag = "2")]
+    pub tail: ::core::option::Option<u64>,
 }
 /// A write that takes effect only if its stream is this incarnation, and ends at this position.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -15,6 +15,8 @@ pub const MAX_CONTENT_TYPE_BYTES: usize = 255;
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct ContentType(Arc<str>);
 
+const JSON: &str = "application/json";
+
 const WHITE_SPACE: [char; 2] = [' ', '\t'];
 
 /// The text is not a media type.
@@ -30,7 +32,7 @@ impl ContentType {
     /// `name="text"`, on characters outside printable ASCII, or beyond [`MAX_CONTENT_TYPE_BYTES`].
     pub fn parse(text: &str) -> Result<Self, ContentTypeError> {
         // Every append has a content type, and most have one of these.
-        if let "application/json" | "application/octet-stream" | "text/plain" = text {
+        if let JSON | "application/octet-stream" | "text/plain" = text {
             return Ok(Self(text.into()));
         }
         let text = text.trim_matches(WHITE_SPACE);
@@ -72,13 +74,13 @@ impl ContentType {
     /// Whether both are the same media type, ignoring parameters.
     #[must_use]
     pub fn same_media_type(&self, other: &Self) -> bool {
-        self.essence() == other.essence()
+        self.0 == other.0 || self.essence() == other.essence()
     }
 
     /// Whether the stream is in JSON mode (protocol section 9.1).
     #[must_use]
     pub fn is_json(&self) -> bool {
-        self.essence() == "application/json"
+        self.0.starts_with(JSON) && self.essence() == JSON
     }
 
     /// Whether SSE sends this type as text. Every other type is base64-encoded (protocol section 5.8).

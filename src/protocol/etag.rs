@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::digits;
 use crate::offset::Offset;
 use crate::time::Timestamp;
 
@@ -30,7 +31,10 @@ impl Incarnation {
 
 impl fmt::Display for Incarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}.{:x}", self.id, self.created_at.as_millis())
+        let mut text = [b'.'; 33];
+        let dot = digits::prepend::<16>(&mut text, self.created_at.as_millis()).len() - 1;
+        let start = digits::prepend::<16>(&mut text[..dot], self.id).len();
+        digits::write(&text[start..], f)
     }
 }
 

@@ -10,6 +10,7 @@
 //! | `name` | stream names: what a path may be |
 //! | `slot` | the hash that spreads names over a cluster |
 //! | `offset` | offsets and the `-1` / `now` sentinels (protocol section 8) |
+//! | `digits` | numbers as text |
 //! | `input` | streams, prefixes and offsets as people type them |
 //! | `content_type` | media types and how they compare (section 9) |
 //! | `payload` | the messages of one write, already framed for storage |
@@ -34,6 +35,7 @@
 
 pub mod content_type;
 pub mod cursor;
+mod digits;
 pub mod error;
 pub mod etag;
 pub mod headers;

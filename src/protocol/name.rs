@@ -61,17 +61,18 @@ impl StreamName {
         if name.len() > MAX_NAME_BYTES {
             return Err(NameError::TooLong);
         }
-        if name.chars().any(char::is_control) {
+        let is_printable_ascii = name.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+        if !is_printable_ascii && name.chars().any(char::is_control) {
             return Err(NameError::ControlCharacter);
         }
-        for segment in name.split('/') {
+        for segment in name.as_bytes().split(|byte| *byte == b'/') {
             match segment {
-                "" => return Err(NameError::EmptySegment),
-                "." | ".." => return Err(NameError::DotSegment),
+                b"" => return Err(NameError::EmptySegment),
+                b"." | b".." => return Err(NameError::DotSegment),
                 _ => {}
             }
         }
-        if name.split('/').next() == Some(RESERVED_SEGMENT) {
+        if (name.strip_prefix(RESERVED_SEGMENT)).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
             return Err(NameError::Reserved);
         }
         Ok(Self(name.into()))
@@ -84,6 +85,9 @@ impl StreamName {
     pub fn from_url_path(raw: &str) -> Result<Self, NameError> {
         if raw.len() > MAX_NAME_BYTES * 3 {
             return Err(NameError::TooLong);
+        }
+        if !raw.bytes().any(|byte| matches!(byte, b'%' | b'?' | b'#')) {
+            return Self::new(raw);
         }
         if raw.contains(['?', '#']) {
             return Err(NameError::Encoding);

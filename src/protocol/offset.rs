@@ -71,9 +71,10 @@ impl Offset {
 
 impl fmt::Display for Offset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Every response has an offset, and the formatter's padding writes one character at a time.
-        let digits = self.0.checked_ilog10().unwrap_or(0) as usize + 1;
-        write!(f, "{PREFIX}{}{}", &PREFIX[..DIGITS - digits], self.0)
+        let mut text = [b'0'; PREFIX.len() + DIGITS];
+        text[..PREFIX.len()].copy_from_slice(PREFIX.as_bytes());
+        crate::digits::prepend::<10>(&mut text, self.0);
+        crate::digits::write(&text, f)
     }
 }
 

@@ -32,7 +32,7 @@ impl Meta {
     pub(crate) fn commit(&mut self, mutations: Mutations) {
         for (name, record) in mutations.streams {
             match record {
-                Some(record) => self.streams.insert(name, record),
+                Some(record) => self.streams.insert(name, Arc::unwrap_or_clone(record)),
                 None => self.streams.remove(&name),
             };
         }

@@ -1,6 +1,6 @@
 //! The uncommitted changes of one batch, over the view that it began with.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::{Bound, ControlFlow, Range};
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ pub(crate) struct Overlay<'a, R: Rows> {
 }
 
 struct OverlayRecord {
-    record: Option<StreamRecord>,
+    record: Option<Arc<StreamRecord>>,
     changed: bool,
 }
 
@@ -112,21 +112,24 @@ impl<'a, R: Rows> Overlay<'a, R> {
 
     /// A stream's record, with the batch's changes. Caches it.
     pub(crate) fn load(&mut self, name: &StreamName) -> Result<Option<StreamRecord>, StorageError> {
-        if let Some(cached) = self.streams.get(name) {
-            return Ok(cached.record.clone());
-        }
-        let record = self.view.stream(name)?;
-        let cached = OverlayRecord {
-            record: record.clone(),
-            changed: false,
+        Ok(self.load_shared(name)?.as_deref().cloned())
+    }
+
+    /// The same without a copy.
+    pub(crate) fn load_shared(&mut self, name: &StreamName) -> Result<Option<Arc<StreamRecord>>, StorageError> {
+        let cached = match self.streams.entry(name.clone()) {
+            btree_map::Entry::Occupied(cached) => cached.into_mut(),
+            btree_map::Entry::Vacant(place) => place.insert(OverlayRecord {
+                record: self.view.shared_stream(name)?,
+                changed: false,
+            }),
         };
-        self.streams.insert(name.clone(), cached);
-        Ok(record)
+        Ok(cached.record.clone())
     }
 
     pub(crate) fn put_stream(&mut self, name: &StreamName, record: StreamRecord) {
         let cached = OverlayRecord {
-            record: Some(record),
+            record: Some(Arc::new(record)),
             changed: true,
         };
         self.streams.insert(name.clone(), cached);
@@ -323,7 +326,7 @@ impl<R: Rows> Overlay<'_, R> {
             .filter(|(name, _)| name.as_str().starts_with(prefix) && Some(name.as_str()) > after);
         let mut streams = Vec::new();
         visit_merged(
-            changes.map(|(name, cached)| (name.clone(), cached.record.clone())),
+            changes.map(|(name, cached)| (name.clone(), cached.record.as_deref().cloned())),
             |visit| self.view.streams(prefix, after, visit),
             &mut |name, record| {
                 streams.push((name, record));
@@ -371,7 +374,7 @@ impl<R: Rows> Overlay<'_, R> {
 impl<R: Rows> Lookup for Overlay<'_, R> {
     fn stream(&self, name: &StreamName) -> Result<Option<StreamRecord>, StorageError> {
         match self.streams.get(name) {
-            Some(cached) => Ok(cached.record.clone()),
+            Some(cached) => Ok(cached.record.as_deref().cloned()),
             None => self.view.stream(name),
         }
     }

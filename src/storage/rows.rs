@@ -35,6 +35,11 @@ pub(crate) trait Lookup {
     /// A stream's record, tombstones included.
     fn stream(&self, name: &StreamName) -> Result<Option<StreamRecord>, StorageError>;
 
+    /// The same without a copy, where the backend can share it.
+    fn shared_stream(&self, name: &StreamName) -> Result<Option<Arc<StreamRecord>>, StorageError> {
+        Ok(self.stream(name)?.map(Arc::new))
+    }
+
     /// Visits a stream's rows in order, from the one that contains position `from`, or else the next one.
     fn rows(&self, id: u64, from: u64, visit: VisitRow<'_>) -> Result<(), StorageError>;
 
@@ -82,7 +87,7 @@ pub(crate) trait Rows: Lookup {
 #[derive(Debug, Default)]
 pub(crate) struct Mutations {
     /// Records; `None` removes one.
-    pub(crate) streams: BTreeMap<StreamName, Option<StreamRecord>>,
+    pub(crate) streams: BTreeMap<StreamName, Option<Arc<StreamRecord>>>,
     /// New rows, by stream id, in order.
     pub(crate) rows: BTreeMap<u64, Vec<Row>>,
     /// Producers' states; `None` removes one.

@@ -75,6 +75,12 @@ impl RulesVersion {
         self.0 >= 6
     }
 
+    /// Whether a log entry may have a write's precondition beside the write, instead of around it.
+    #[must_use]
+    pub fn has_flat_preconditions(self) -> bool {
+        self.0 >= 6
+    }
+
     /// Whether a group can be split.
     #[must_use]
     pub fn has_splits(self) -> bool {

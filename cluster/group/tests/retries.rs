@@ -9,7 +9,7 @@ use weir_proto::{entry as pb, raft};
 use weir_protocol::{Append, ContentType, Create, Lifetime, Payload, ReadFrom, StreamName, Timestamp};
 use weir_storage::{FileOptions, FileStorage, Op, RealFiles, RedbOptions, RedbStorage, Storage};
 
-use crate::codec::op_to_pb;
+use crate::codec::proposal_to_pb;
 use crate::group::{Outcomes, StoreKind, StreamsState};
 
 const CLIENT: u64 = 7;
@@ -49,8 +49,7 @@ fn entry(id: u64, text: &'static str) -> LogEntry {
         at: 1000,
         proposals: vec![pb::Proposal {
             id,
-            op: op_to_pb(&op.into()),
-            ..pb::Proposal::default()
+            ..proposal_to_pb(&op.into(), weir_storage::RulesVersion::NEWEST)
         }],
         ..pb::Batch::default()
     };

@@ -147,11 +147,12 @@ pub(crate) fn decode_one(bytes: &[u8], segment_seed: u32, offset: u64) -> Option
 impl Meta {
     /// Encodes the payload of a [`Kind::State`] or [`Kind::Committed`] record.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut bytes = vec![
+        let mut bytes = Vec::with_capacity(self.encoded_bytes());
+        bytes.push(
             u8::from(self.vote.is_some())
                 | u8::from(self.purged.is_some()) << 1
                 | u8::from(self.committed.is_some()) << 2,
-        ];
+        );
         for id in [self.purged, self.committed].into_iter().flatten() {
             for word in [id.index, id.leader.term, id.leader.node] {
                 bytes.extend_from_slice(&word.to_le_bytes());

@@ -56,7 +56,7 @@ impl Memtable {
     pub(super) fn merge(&mut self, mutations: Mutations) {
         for (name, record) in mutations.streams {
             self.bytes += OVERHEAD_BYTES;
-            self.streams.insert(name, record.map(Arc::new));
+            self.streams.insert(name, record);
         }
         for (id, rows) in mutations.rows {
             let of_stream = self.rows.entry(id).or_default();

@@ -31,6 +31,13 @@ impl<R: Lookup> Lookup for MergedView<R> {
         }
     }
 
+    fn shared_stream(&self, name: &StreamName) -> Result<Option<Arc<StreamRecord>>, StorageError> {
+        match self.memtable.streams.get(name) {
+            Some(record) => Ok(record.clone()),
+            None => self.lower.shared_stream(name),
+        }
+    }
+
     /// A stream only grows, so its rows in the memtable follow those in `lower`, except for recalled ones.
     fn rows(&self, id: u64, from: u64, visit: VisitRow<'_>) -> Result<(), StorageError> {
         let Some(from) = self.memtable.recalled.visit(id, from, visit) else {

@@ -101,7 +101,7 @@ pub(super) fn row_head(key: &[u8; 16], row: &Row) -> Vec<u8> {
     let mut head = Vec::with_capacity(16 + row.lengths.len() * 2);
     head.put_u32_le(0);
     row.encode_head(&mut head);
-    let sum = crc32c::crc32c_append(crc32c::crc32c_append(crc32c::crc32c(key), &head[4..]), &row.payload);
+    let sum = continued(crc32c::crc32c_append(crc32c::crc32c(key), &head[4..]), &row.payload);
     head[..4].copy_from_slice(&sum.to_le_bytes());
     head
 }
@@ -172,9 +172,33 @@ pub(super) fn decode_entry(key: &str, value: &[u8]) -> Result<Bytes, StorageErro
     Ok(Bytes::copy_from_slice(body))
 }
 
+/// Continues a CRC-32C. Carry-less multiplication is several times faster than the CRC instruction, but slow to begin.
+fn continued(sum: u32, bytes: &[u8]) -> u32 {
+    if bytes.len() < 1024 {
+        return crc32c::crc32c_append(sum, bytes);
+    }
+    let mut digest = crc_fast::Digest::new_with_init_state(crc_fast::CrcAlgorithm::Crc32Iscsi, u64::from(!sum));
+    digest.update(bytes);
+    digest.finalize() as u32
+}
+
 /// The bytes after the checksum, if it matches.
 fn checked<'a>(key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
     let (mut sum, body) = value.split_at_checked(4)?;
-    let is_intact = sum.get_u32_le() == crc32c::crc32c_append(crc32c::crc32c(key), body);
+    let is_intact = sum.get_u32_le() == continued(crc32c::crc32c(key), body);
     (is_intact || weir_mutant::is(Mutant::SkipVerification)).then_some(body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_ways_give_the_same_checksum() {
+        let bytes = Vec::from_iter((0..70_000_u32).map(|number| (number.wrapping_mul(2_654_435_761) >> 24) as u8));
+        for (sum, length) in [(0, 1024), (1, 1025), (u32::MAX, 4099), (0x1234_5678, 69_999)] {
+            let bytes = &bytes[1..=length];
+            assert_eq!(continued(sum, bytes), crc32c::crc32c_append(sum, bytes));
+        }
+    }
 }

@@ -130,7 +130,8 @@ impl History {
         let now = now.max(last);
         let spacing = MIN_MARK_SPACING_MS.max(self.limits().period_ms().unwrap_or(0) / MARKS_PER_PERIOD);
         if now / spacing > last / spacing && positions.start > self.earliest {
-            let mut marks: Vec<_> = unpack(&self.marks).chain([(last, positions.start)]).collect();
+            let mut marks = Vec::with_capacity(MAX_MARKS + 1);
+            marks.extend(unpack(&self.marks).chain([(last, positions.start)]));
             thin(&mut marks, now);
             self.marks = pack(marks.into_iter());
         }
@@ -189,13 +190,14 @@ fn thin(marks: &mut Vec<(u64, u64)>, now: u64) {
 
 /// Encodes ascending pairs as varints of the differences to the pair before.
 fn pack(pairs: impl Iterator<Item = (u64, u64)>) -> Bytes {
-    let (mut packed, mut last) = (Vec::new(), (0, 0));
+    let (mut packed, mut last) = (Vec::with_capacity(pairs.size_hint().0 * 6), (0, 0));
     for pair in pairs {
         encode_varint(pair.0 - last.0, &mut packed);
         encode_varint(pair.1 - last.1, &mut packed);
         last = pair;
     }
-    packed.into()
+    // A record keeps it for long, so it gets no spare capacity.
+    Bytes::copy_from_slice(&packed)
 }
 
 fn unpack(mut packed: &[u8]) -> impl Iterator<Item = (u64, u64)> {

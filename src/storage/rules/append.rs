@@ -11,14 +11,15 @@ use crate::retention;
 use crate::rows::Rows;
 use crate::rules::{Stop, producers, unmarked, watch};
 
+/// `record` is the stream's current one.
 pub(crate) fn append<R: Rows>(
     overlay: &mut Overlay<'_, R>,
-    name: &StreamName,
+    (name, record): (&StreamName, Option<&StreamRecord>),
     append: Append,
     at: Moment,
 ) -> Result<Appended, Stop<AppendError>> {
-    let record = overlay.load(name)?.filter(|record| !record.is_expired(at));
-    let mut record = record.ok_or(Stop::Refused(AppendError::NotFound))?;
+    let record = record.filter(|record| !record.is_expired(at));
+    let mut record = record.ok_or(Stop::Refused(AppendError::NotFound))?.clone();
     if record.state == State::Deleted {
         return Err(Stop::Refused(AppendError::Gone));
     }

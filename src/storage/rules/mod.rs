@@ -143,7 +143,10 @@ fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outco
         Op::Fork(name, create, given) => {
             Outcome::Create(settle(create::create(overlay, &name, create, Some(given), window, at))?)
         }
-        Op::Append(name, append) => Outcome::Append(settle(append::append(overlay, &name, append, at))?),
+        Op::Append(name, append) => {
+            let record = overlay.load_shared(&name)?;
+            Outcome::Append(settle(append::append(overlay, (&name, record.as_deref()), append, at))?)
+        }
         Op::Delete(name) => Outcome::Delete(settle(delete::delete(overlay, &name, at))?),
         Op::Trim(name, before) => Outcome::Trim(settle(trim::trim(overlay, &name, before, at))?),
         Op::Retention(command) => Outcome::Retention {

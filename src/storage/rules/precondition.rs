@@ -3,12 +3,11 @@
 use weir_protocol::{Precondition, StreamName, Unmet, Written};
 
 use crate::command::{Command, Op, Outcome};
-use crate::error::StorageError;
 use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::{State, StreamRecord};
 use crate::rows::Rows;
-use crate::rules::{Stop, append, step};
+use crate::rules::{Stop, append, settle, step};
 
 pub(crate) fn apply_if<R: Rows>(
     overlay: &mut Overlay<'_, R>,
@@ -20,8 +19,9 @@ pub(crate) fn apply_if<R: Rows>(
         precondition.require_none().map_err(Stop::Refused)?;
         return Ok(Written::unidentified(Box::new(step(overlay, Command { at, op })?)));
     };
-    let mut record = visible(overlay, &name, at)?;
-    match &record {
+    let stored = overlay.load_shared(&name)?;
+    let record = (stored.as_deref()).filter(|record| record.state == State::Live && !record.is_expired(at));
+    match record {
         Some(record) => check(overlay, precondition, record, &op)?,
         None if matches!(op, Op::Create(..) | Op::Fork(..) | Op::Windowed(..))
             && precondition != Precondition::default() =>
@@ -31,14 +31,18 @@ pub(crate) fn apply_if<R: Rows>(
         // An append or delete reports the missing stream itself (RFC 9110 section 13.2.1).
         None => {}
     }
-    let outcome = step(overlay, Command { at, op })?;
-    if matches!(outcome, Outcome::Create(Ok(_))) {
-        record = overlay.load(&name)?;
-    }
-    Ok(Written {
-        result: Box::new(outcome),
-        incarnation: record.map(|record| record.incarnation()),
-    })
+    let outcome = match op {
+        Op::Append(_, append) => {
+            Outcome::Append(settle(append::append(overlay, (&name, stored.as_deref()), append, at))?)
+        }
+        op => step(overlay, Command { at, op })?,
+    };
+    let incarnation = match outcome {
+        Outcome::Create(Ok(_)) => overlay.load_shared(&name)?.map(|record| record.incarnation()),
+        _ => record.map(StreamRecord::incarnation),
+    };
+    let result = Box::new(outcome);
+    Ok(Written { result, incarnation })
 }
 
 fn target(op: &Op) -> Option<&StreamName> {
@@ -49,15 +53,6 @@ fn target(op: &Op) -> Option<&StreamName> {
         Op::Windowed(_, op) => target(op),
         _ => None,
     }
-}
-
-fn visible<R: Rows>(
-    overlay: &mut Overlay<'_, R>,
-    name: &StreamName,
-    at: Moment,
-) -> Result<Option<StreamRecord>, StorageError> {
-    let record = overlay.load(name)?;
-    Ok(record.filter(|record| record.state == State::Live && !record.is_expired(at)))
 }
 
 fn check<R: Rows>(
