@@ -13,6 +13,7 @@ use crate::app::App;
 use crate::body::Incoming;
 use crate::budget::Reservation;
 use crate::problem::{Code, Problem};
+use crate::request::Fields;
 use crate::{admission, conditions, framing, request, response, retention, trim};
 
 pub(crate) async fn handle(app: &App, request: Request) -> Response {
@@ -57,14 +58,15 @@ fn ending_producer(problem: Problem, headers: &HeaderMap) -> Problem {
 }
 
 async fn append_to(app: &App, name: &StreamName, parts: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
-    if let Some(before) = request::header(&parts.headers, headers::WEIR_TRIM_BEFORE)? {
+    let fields = Fields::from(&parts.headers);
+    if let Some(before) = request::header(fields, headers::WEIR_TRIM_BEFORE)? {
         // Boxed, so that it does not enlarge the future of every append.
         return Box::pin(trim::handle(app, name, before, &parts.headers, body)).await;
     }
-    let precondition = conditions::of_change(&parts.headers)?;
-    let mut append = parse(&parts.headers)?;
+    let precondition = conditions::of_change(fields)?;
+    let mut append = parse(fields)?;
     app.check_append(name)?;
-    retention::refuse_change(app, name, &parts.headers).await?;
+    retention::refuse_change(app, name, fields).await?;
     let received = admission::receive(app, body).await?;
     if received.0.is_empty() {
         if !append.close {
@@ -75,7 +77,7 @@ async fn append_to(app: &App, name: &StreamName, parts: &Parts, body: &mut Incom
             return Err(sooner(app, name, &parts.headers, problem).await);
         }
     } else {
-        let framed = frame(app, &parts.headers, received).await;
+        let framed = frame(app, fields, received).await;
         let (content_type, payload) = match framed {
             Ok(framed) => framed,
             Err(problem) => return Err(sooner(app, name, &parts.headers, problem).await),
@@ -91,7 +93,7 @@ async fn append_to(app: &App, name: &StreamName, parts: &Parts, body: &mut Incom
 }
 
 /// Parses everything but the body and its type.
-fn parse(headers: &HeaderMap) -> Result<Append, Problem> {
+fn parse(headers: Fields<'_>) -> Result<Append, Problem> {
     request::refuse_content_encoding(headers)?;
     let producer = ProducerHeaders::parse(
         request::header(headers, headers::PRODUCER_ID)?,
@@ -115,7 +117,7 @@ fn parse(headers: &HeaderMap) -> Result<Append, Problem> {
 /// Parses the content type and splits the body. Only an append with a body gets here: a close without one succeeds
 /// whatever type a client library attaches to it. The append itself compares the type with the stream's, after it has
 /// checked that the stream is open.
-async fn frame(app: &App, headers: &HeaderMap, body: (Bytes, Reservation)) -> Result<(ContentType, Payload), Problem> {
+async fn frame(app: &App, headers: Fields<'_>, body: (Bytes, Reservation)) -> Result<(ContentType, Payload), Problem> {
     let content_type = request::header(headers, "content-type")?
         .filter(|text| !text.is_empty())
         .ok_or_else(|| Problem::new(Code::MissingContentType, "send the stream's Content-Type"))?;
@@ -162,7 +164,7 @@ fn respond(appended: &Appended, closes_only: bool) -> Response {
     });
     let headers = response.headers_mut();
     response::no_store(headers);
-    response::set(headers, headers::STREAM_NEXT_OFFSET, &appended.next_offset);
+    response::set_next_offset(headers, appended.next_offset);
     response::set_true(headers, headers::STREAM_CLOSED, appended.closed);
     if let Some(producer) = &appended.producer {
         response::set(headers, headers::PRODUCER_EPOCH, &producer.epoch);

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
+use futures_util::future::poll_immediate;
 use http::Version;
 use http::header::{CONTENT_LENGTH, EXPECT};
 use http::request::Parts;
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use thiserror::Error;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::budget::{Budget, OverBudget, Reservation};
 use crate::connection::shutdown::ShutdownSignal;
@@ -147,14 +148,21 @@ impl Incoming {
         let mut pieces: Option<BytesMut> = None;
         let mut total = 0_u64;
         loop {
-            let deadline = match is_awaited {
-                true => pace.deadline().min(Instant::now() + CONTINUE_PATIENCE),
-                false => pace.deadline(),
-            };
-            let next = tokio::select! {
-                biased;
-                next = tokio::time::timeout_at(deadline, self.body.frame()) => next,
-                () = allowance.shutdown.bodies_are_late() => return Err(BodyError::Late),
+            // Most bodies arrive with their head, and need no timer.
+            let next = match poll_immediate(self.body.frame()).await {
+                Some(next) => Ok(next),
+                None => {
+                    let deadline = match is_awaited {
+                        true => pace.deadline().min(Instant::now() + CONTINUE_PATIENCE),
+                        false => pace.deadline(),
+                    };
+                    let next = Box::pin(timeout_at(deadline, self.body.frame()));
+                    tokio::select! {
+                        biased;
+                        next = next => next,
+                        () = Box::pin(allowance.shutdown.bodies_are_late()) => return Err(BodyError::Late),
+                    }
+                }
             };
             let frame = match next {
                 Err(_) if is_awaited => return Err(BodyError::HeldBack),
@@ -186,6 +194,9 @@ impl Incoming {
                     pieces = Some(first);
                 }
             }
+            if self.body.is_end_stream() {
+                break;
+            }
         }
         if self.announced.is_some_and(|announced| announced != total) {
             return Err(BodyError::Incomplete);
@@ -203,7 +214,7 @@ impl Incoming {
         tokio::spawn(async move {
             let deadline = Instant::now() + LINGER_TIMEOUT;
             let mut left = LINGER_BYTES;
-            while let Ok(Some(Ok(frame))) = tokio::time::timeout_at(deadline, body.frame()).await {
+            while let Ok(Some(Ok(frame))) = timeout_at(deadline, body.frame()).await {
                 left = left.saturating_sub(frame.data_ref().map_or(0, Bytes::len) as u64);
                 if left == 0 {
                     return;

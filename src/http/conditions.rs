@@ -3,7 +3,7 @@
 //! It supports only the conditions that a create or an append checks atomically. With a check before the write, another
 //! client could write in between.
 
-use http::header::{CONTENT_RANGE, HeaderName, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
+use http::header::{HeaderName, IF_MATCH, IF_NONE_MATCH};
 use http::{HeaderMap, Method};
 use weir_protocol::{
     CreateError, CreateStreamResult, Created, Incarnation, Offset, Precondition, ReadFrom, Timestamp, Unmet,
@@ -12,19 +12,20 @@ use weir_protocol::{
 use weir_subscription::Refusal;
 
 use crate::problem::{Code, Problem};
-use crate::request;
+use crate::request::{self, Fields};
 
 /// Headers that make a write conditional or partial. `If` is WebDAV's.
-const CONDITIONS: [HeaderName; 5] = [
-    IF_MATCH,
-    IF_NONE_MATCH,
-    IF_UNMODIFIED_SINCE,
-    CONTENT_RANGE,
-    HeaderName::from_static("if"),
+const CONDITIONS: [&str; 5] = [
+    "if-match",
+    "if-none-match",
+    "if-unmodified-since",
+    "content-range",
+    "if",
 ];
 
 /// Checks an append or a delete. `If-Match: *` always holds for those that succeed, as they need an existing stream.
-pub(crate) fn of_change(headers: &HeaderMap) -> Result<Precondition, Problem> {
+pub(crate) fn of_change<'a>(headers: impl Into<Fields<'a>>) -> Result<Precondition, Problem> {
+    let headers = headers.into();
     refuse_but(headers, &IF_MATCH)?;
     Ok(Precondition {
         incarnation: incarnation(headers)?,
@@ -33,7 +34,7 @@ pub(crate) fn of_change(headers: &HeaderMap) -> Result<Precondition, Problem> {
 }
 
 /// The incarnation that a request requires. The value is opaque, so one that no server issued is merely a mismatch.
-pub(crate) fn incarnation(headers: &HeaderMap) -> Result<Option<Incarnation>, Problem> {
+pub(crate) fn incarnation<'a>(headers: impl Into<Fields<'a>>) -> Result<Option<Incarnation>, Problem> {
     const NEVER_ISSUED: Incarnation = Incarnation {
         id: 0,
         created_at: Timestamp::from_millis(0),
@@ -51,7 +52,7 @@ pub(crate) fn check_incarnation(expected: Option<Incarnation>, found: Incarnatio
     }
 }
 
-fn expected_offset(headers: &HeaderMap) -> Result<Option<Offset>, Problem> {
+fn expected_offset(headers: Fields<'_>) -> Result<Option<Offset>, Problem> {
     match request::header(headers, headers::STREAM_EXPECTED_OFFSET)?.map(ReadFrom::parse) {
         None => Ok(None),
         Some(Ok(ReadFrom::Start)) => Ok(Some(Offset::ZERO)),
@@ -74,7 +75,7 @@ pub(crate) enum Demand {
 
 /// Checks a create. With `If-None-Match: *` it may only make a new stream.
 pub(crate) fn of_create(headers: &HeaderMap) -> Result<Demand, Problem> {
-    refuse_but(headers, &IF_NONE_MATCH)?;
+    refuse_but(headers.into(), &IF_NONE_MATCH)?;
     if headers.contains_key(headers::STREAM_EXPECTED_OFFSET) {
         let detail =
             "a create does not support Stream-Expected-Offset; use 'If-None-Match: *' to create only new streams";
@@ -90,7 +91,7 @@ pub(crate) fn of_create(headers: &HeaderMap) -> Result<Demand, Problem> {
 pub(crate) fn of_subscription(method: &Method, headers: &HeaderMap) -> Result<Demand, Refusal> {
     let is_create = method == Method::PUT;
     let kept = if is_create { IF_NONE_MATCH } else { IF_MATCH };
-    if let Some(name) = first_but(headers, &kept) {
+    if let Some(name) = first_but(headers.into(), &kept) {
         let text = format!("{name} is not supported here; use 'If-None-Match: *' to create only new subscriptions");
         return Err(Refusal::new(weir_subscription::Code::UnsupportedCondition, text));
     }
@@ -101,15 +102,14 @@ pub(crate) fn of_subscription(method: &Method, headers: &HeaderMap) -> Result<De
 }
 
 /// The first condition that is not `kept` with the value `*`.
-fn first_but(headers: &HeaderMap, kept: &HeaderName) -> Option<HeaderName> {
-    let is_kept = |name: &HeaderName| name == kept && headers.get_all(name).iter().all(|value| value == "*");
-    CONDITIONS
-        .into_iter()
-        .find(|name| headers.contains_key(name) && !is_kept(name))
+fn first_but(headers: Fields<'_>, kept: &HeaderName) -> Option<&'static str> {
+    CONDITIONS.into_iter().find(|name| {
+        (headers.values(name)).is_some_and(|mut values| *name != kept.as_str() || values.any(|value| value != "*"))
+    })
 }
 
 /// Refuses all conditions except `kept` with the value `*`.
-fn refuse_but(headers: &HeaderMap, kept: &HeaderName) -> Result<(), Problem> {
+fn refuse_but(headers: Fields<'_>, kept: &HeaderName) -> Result<(), Problem> {
     match first_but(headers, kept) {
         None => Ok(()),
         Some(name) => Err(Problem::new(

@@ -59,7 +59,7 @@ async fn create_at(
         tail: None,
     };
     let request = parse(app, &parts.headers)?;
-    let retention = retention::parse(&parts.headers)?;
+    let retention = retention::parse((&parts.headers).into())?;
     app.check_create(name, &request)?;
     let received = admission::receive(app, body).await?;
     let source = request.fork.as_ref().map(|fork| fork.source.clone());

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use http::header::ValueIter;
 use http::{HeaderMap, HeaderValue, Uri};
 use weir_protocol::name::STREAM_ROOT;
 use weir_protocol::{Consistency, StreamName, headers};
@@ -18,16 +19,52 @@ pub(crate) fn stream_name(uri: &Uri) -> Result<StreamName, Problem> {
     Ok(StreamName::from_url_path(raw)?)
 }
 
-/// The values of a header, whose name must be in lower case. Most are absent, and comparing a request's few names is cheaper than
-/// parsing and hashing this one.
-pub(crate) fn values<'a>(headers: &'a HeaderMap, name: &str) -> impl Iterator<Item = &'a HeaderValue> + use<'a> {
-    let found = headers.keys().find(|key| key.as_str() == name);
-    found.into_iter().flat_map(|key| headers.get_all(key))
+/// A request's headers, for many lookups. Most names are absent, and a filter tells that without hashing them.
+#[derive(Clone, Copy)]
+pub(crate) struct Fields<'a> {
+    headers: &'a HeaderMap,
+    /// Has the [`bit`] of every name.
+    filter: u64,
+}
+
+#[inline(always)]
+fn bit(name: &str) -> u64 {
+    1 << ((name.len() * 5 + usize::from(name.bytes().last().unwrap_or_default())) % 64)
+}
+
+impl<'a> From<&'a HeaderMap> for Fields<'a> {
+    fn from(headers: &'a HeaderMap) -> Self {
+        let filter = headers.keys().fold(0, |filter, name| filter | bit(name.as_str()));
+        Self { headers, filter }
+    }
+}
+
+impl<'a> Fields<'a> {
+    /// The values of a header, unless it is absent. The name must be in lower case.
+    #[inline(always)]
+    pub(crate) fn values(self, name: &str) -> Option<ValueIter<'a, HeaderValue>> {
+        if self.filter & bit(name) == 0 {
+            return None;
+        }
+        self.find(name)
+    }
+
+    fn find(self, name: &str) -> Option<ValueIter<'a, HeaderValue>> {
+        let found = self.headers.keys().find(|key| key.as_str() == name)?;
+        Some(self.headers.get_all(found).into_iter())
+    }
 }
 
 /// A header's value as text. Repeated headers and bytes outside printable ASCII are refused.
-pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<Option<&'a str>, Problem> {
-    let mut values = values(headers, name);
+#[inline(always)]
+pub(crate) fn header<'a>(headers: impl Into<Fields<'a>>, name: &'static str) -> Result<Option<&'a str>, Problem> {
+    match headers.into().values(name) {
+        Some(values) => only_text(values, name),
+        None => Ok(None),
+    }
+}
+
+fn only_text<'a>(mut values: ValueIter<'a, HeaderValue>, name: &str) -> Result<Option<&'a str>, Problem> {
     let Some(value) = values.next() else {
         return Ok(None);
     };
@@ -47,16 +84,15 @@ pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<O
 
 /// Whether `Stream-Closed` is `true`, in any case. Any other value counts as absent and is never an error (protocol
 /// section 4.1). The same holds for a repeated header.
-pub(crate) fn stream_closed(headers: &HeaderMap) -> bool {
-    let mut values = values(headers, headers::STREAM_CLOSED);
-    match (values.next(), values.next()) {
+pub(crate) fn stream_closed<'a>(headers: impl Into<Fields<'a>>) -> bool {
+    (headers.into().values(headers::STREAM_CLOSED)).is_some_and(|mut values| match (values.next(), values.next()) {
         (Some(value), None) => value.as_bytes().eq_ignore_ascii_case(b"true"),
         _ => false,
-    }
+    })
 }
 
 /// Refuses bodies with a content coding: they would be stored as they are, and readers could not decode them.
-pub(crate) fn refuse_content_encoding(headers: &HeaderMap) -> Result<(), Problem> {
+pub(crate) fn refuse_content_encoding<'a>(headers: impl Into<Fields<'a>>) -> Result<(), Problem> {
     match header(headers, "content-encoding")? {
         None => Ok(()),
         Some(coding) if coding.is_empty() || coding.eq_ignore_ascii_case("identity") => Ok(()),

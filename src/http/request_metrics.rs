@@ -59,9 +59,10 @@ impl Operation {
             (&Method::HEAD, true) => Self::Head,
             (&Method::PUT, true) => Self::Create,
             (&Method::POST, true)
-                if crate::request::values(request.headers(), headers::WEIR_TRIM_BEFORE)
-                    .next()
-                    .is_some() =>
+                if request
+                    .headers()
+                    .keys()
+                    .any(|name| name.as_str() == headers::WEIR_TRIM_BEFORE) =>
             {
                 Self::Trim
             }

@@ -1,9 +1,11 @@
 //! Builds responses, mainly from a read's result (protocol sections 5.6 and 10.1).
 
+use std::cell::RefCell;
 use std::fmt::{Display, Write as _};
 
 use axum::body::Body;
 use axum::response::Response;
+use bytes::BytesMut;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, IF_NONE_MATCH, VARY};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use weir_protocol::{ContentType, ETag, Incarnation, Offset, ReadResult, Window, headers};
@@ -19,6 +21,14 @@ const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 /// Capacity for the headers of any response, including those of `middleware` and hyper, so that the map never grows.
 const HEADERS: usize = 16;
 
+const TEXT_BLOCK_BYTES: usize = 2048;
+const USUAL_TEXT_BYTES: usize = 128;
+
+thread_local! {
+    /// The values of headers are slices of a shared block, so that each needs no allocation of its own.
+    static TEXTS: RefCell<BytesMut> = RefCell::default();
+}
+
 /// A response without a body.
 pub(crate) fn empty(status: StatusCode) -> Response {
     let mut response = Response::new(Body::empty());
@@ -29,12 +39,28 @@ pub(crate) fn empty(status: StatusCode) -> Response {
 
 /// Sets a header whose value consists of digits, letters and punctuation.
 pub(crate) fn set(headers: &mut HeaderMap, name: &'static str, value: &impl Display) {
-    // Room for an offset, so that the text need not grow.
-    let mut text = String::with_capacity(40);
-    if write!(text, "{value}").is_ok()
-        && let Ok(value) = HeaderValue::try_from(text)
-    {
-        headers.insert(HeaderName::from_static(name), value);
+    insert(headers, HeaderName::from_static(name), value);
+}
+
+/// Sets `Stream-Next-Offset`.
+pub(crate) fn set_next_offset(headers: &mut HeaderMap, offset: Offset) {
+    insert(
+        headers,
+        const { HeaderName::from_static(headers::STREAM_NEXT_OFFSET) },
+        &offset,
+    );
+}
+
+fn insert(headers: &mut HeaderMap, name: HeaderName, value: &impl Display) {
+    let text = TEXTS.with_borrow_mut(|texts| {
+        if texts.capacity() < USUAL_TEXT_BYTES {
+            *texts = BytesMut::with_capacity(TEXT_BLOCK_BYTES);
+        }
+        let written = write!(texts, "{value}");
+        written.ok().and(Some(texts.split().freeze()))
+    });
+    if let Some(value) = text.and_then(|text| HeaderValue::from_maybe_shared(text).ok()) {
+        headers.insert(name, value);
     }
 }
 
@@ -56,7 +82,11 @@ pub(crate) fn set_content_type(headers: &mut HeaderMap, content_type: &ContentTy
 /// Sets `Stream-Incarnation`. Writes report none before cluster version 5.
 pub(crate) fn set_incarnation(headers: &mut HeaderMap, incarnation: Option<Incarnation>) {
     if let Some(incarnation) = incarnation {
-        set(headers, headers::STREAM_INCARNATION, &incarnation);
+        insert(
+            headers,
+            const { HeaderName::from_static(headers::STREAM_INCARNATION) },
+            &incarnation,
+        );
     }
 }
 
@@ -85,7 +115,7 @@ pub(crate) fn vary(headers: &mut HeaderMap, name: &'static str) {
 
 /// Sets the headers that describe a reader's position.
 pub(crate) fn position(headers: &mut HeaderMap, next_offset: Offset, at_tail: bool, at_end: bool) {
-    set(headers, headers::STREAM_NEXT_OFFSET, &next_offset);
+    set_next_offset(headers, next_offset);
     set_true(headers, headers::STREAM_UP_TO_DATE, at_tail);
     set_true(headers, headers::STREAM_CLOSED, at_end);
 }

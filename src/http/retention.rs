@@ -1,14 +1,13 @@
 //! `Weir-Retain-Bytes` and `Weir-Retain-Seconds`.
 
-use http::HeaderMap;
 use weir_protocol::{Consistency, Retention, StreamName, headers};
 
 use crate::app::App;
 use crate::create::parse_integer;
 use crate::problem::{Code, Problem};
-use crate::request;
+use crate::request::{self, Fields};
 
-pub(crate) fn parse(headers: &HeaderMap) -> Result<Retention, Problem> {
+pub(crate) fn parse(headers: Fields<'_>) -> Result<Retention, Problem> {
     Ok(Retention {
         bytes: parse_limit(headers, headers::WEIR_RETAIN_BYTES)?,
         seconds: parse_limit(headers, headers::WEIR_RETAIN_SECONDS)?,
@@ -17,7 +16,7 @@ pub(crate) fn parse(headers: &HeaderMap) -> Result<Retention, Problem> {
 
 /// Refuses a POST that names limits which the stream does not have, as its sender expects them to apply. It may repeat
 /// the stream's own: the official clients send the headers of a create with every later request.
-pub(crate) async fn refuse_change(app: &App, name: &StreamName, headers: &HeaderMap) -> Result<(), Problem> {
+pub(crate) async fn refuse_change(app: &App, name: &StreamName, headers: Fields<'_>) -> Result<(), Problem> {
     let named = parse(headers)?;
     if named.bytes.is_none() && named.seconds.is_none() {
         return Ok(());
@@ -47,7 +46,7 @@ async fn confirm(app: &App, name: &StreamName, named: Retention) -> Result<(), P
 }
 
 /// Other servers take 0 for "no limit". Here it would drop everything, so it is refused.
-fn parse_limit(headers: &HeaderMap, name: &'static str) -> Result<Option<u64>, Problem> {
+fn parse_limit(headers: Fields<'_>, name: &'static str) -> Result<Option<u64>, Problem> {
     let invalid = || {
         Problem::new(
             Code::InvalidHeader,

@@ -28,7 +28,7 @@ pub(crate) async fn handle(
     let before = ReadFrom::parse(before)
         .map_err(|error| Problem::new(Code::InvalidOffset, format!("Weir-Trim-Before: {error}")))?;
     app.check_delete(name)?;
-    retention::refuse_change(app, name, headers).await?;
+    retention::refuse_change(app, name, headers.into()).await?;
     let appends = request::stream_closed(headers) || OF_APPENDS.iter().any(|name| headers.contains_key(*name));
     if appends || !admission::receive(app, body).await?.0.is_empty() {
         return Err(misplaced());

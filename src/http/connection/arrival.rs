@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use hyper_util::server::graceful::GracefulConnection;
 use tokio::time::{Instant, timeout};
 
@@ -47,6 +48,11 @@ impl Arrival {
     }
 }
 
+/// Polls `future` only when it has been woken, and not whenever the connection beside it is.
+pub(crate) async fn rarely<F: Future>(future: F) -> Option<F::Output> {
+    FuturesUnordered::from_iter([future]).next().await
+}
+
 /// Serves a connection until it ends. Once `shutdown` has fired, it ends after the next response.
 pub(crate) async fn drive<C: GracefulConnection>(
     mut connection: Pin<Box<C>>,
@@ -56,7 +62,7 @@ pub(crate) async fn drive<C: GracefulConnection>(
     tokio::select! {
         biased;
         ended = &mut connection => return ended,
-        () = shutdown.fired() => {}
+        _ = rarely(shutdown.fired()) => {}
     }
     let began = Instant::now();
     while arrival.is_expected() && began.elapsed() < LAST_REQUEST_TIME {

@@ -137,17 +137,18 @@ fn after_data(left: u64, is_chunk: bool) -> Next {
 /// The body that the headers up to this line announce. `None` if its length is malformed. A transfer coding overrides
 /// the length (RFC 9112 section 6.3).
 fn announced(line: &[u8], body: Body) -> Option<Body> {
-    if !matches!(line.first(), Some(b'c' | b'C' | b't' | b'T')) {
-        return Some(body);
-    }
-    let (name, value) = line.split_at(memchr::memchr(b':', line)?);
-    if name.eq_ignore_ascii_case(b"transfer-encoding") {
+    // No space may precede the colon. The length tells most other names apart at once.
+    let value_of = |name: &[u8]| {
+        let (start, rest) = line.split_at_checked(name.len())?;
+        rest.strip_prefix(b":").filter(|_| start.eq_ignore_ascii_case(name))
+    };
+    if value_of(b"transfer-encoding").is_some() {
         return Some(Body::Chunked);
     }
-    if matches!(body, Body::Chunked) || !name.eq_ignore_ascii_case(b"content-length") {
+    let (Body::Sized(_), Some(value)) = (body, value_of(b"content-length")) else {
         return Some(body);
-    }
-    let digits = value.get(1..)?.trim_ascii();
+    };
+    let digits = value.trim_ascii();
     std::str::from_utf8(digits).ok()?.parse().ok().map(Body::Sized)
 }
 

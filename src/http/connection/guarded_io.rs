@@ -186,6 +186,9 @@ impl AsyncWrite for GuardedIo {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if let [only] = bufs {
+            return self.poll_write(cx, only);
+        }
         // For a short response one copy is cheaper than a vectored write.
         let bytes = bufs.iter().map(|buf| buf.len()).sum();
         if bytes <= SHORT_BYTES {

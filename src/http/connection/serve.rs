@@ -22,8 +22,9 @@ use tower::Service;
 use weir_tls::ClientsTls;
 
 use crate::connection::accept_queue::AcceptQueue;
-use crate::connection::arrival::drive;
+use crate::connection::arrival::{drive, rarely};
 use crate::connection::guarded_io::GuardedIo;
+use crate::connection::head_timer::HeadTimer;
 use crate::connection::shutdown::ShutdownSignal;
 use crate::connection::socket::Socket;
 use crate::limits::{
@@ -260,15 +261,18 @@ where
             }
             service.call(request)
         });
-        let connection = self.builder.serve_connection(TokioIo::new(io), service).into_owned();
+        let mut builder = self.builder.clone();
+        builder.http1().timer(HeadTimer::default());
+        let connection = builder.serve_connection(TokioIo::new(io), service).into_owned();
         let connection = drive(Box::pin(connection), self.shutdown.clone(), arrival);
         async move {
             let broke = if is_excess {
                 timeout(REFUSAL_TIMEOUT, connection).await.unwrap_or(Ok(())).err()
             } else {
                 tokio::select! {
+                    biased;
                     ended = connection => ended.err(),
-                    () = backlog.stalled(limits.stall_timeout) => Some("the client stopped reading".into()),
+                    _ = rarely(backlog.stalled(limits.stall_timeout)) => Some("the client stopped reading".into()),
                 }
             };
             if let Some(error) = broke {
@@ -289,7 +293,6 @@ fn builder(header_timeout: Duration) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
-        .timer(TokioTimer::new())
         // A client that has closed its sending side may still wait for its response.
         .half_close(true)
         .header_read_timeout(header_timeout)
