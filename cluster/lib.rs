@@ -21,6 +21,7 @@
 //! | 1 | `background` | runs background work, also for each group that the node leads; restarts it after a panic |
 //! | 1 | `codec` | encoding of commands, outcomes and reads |
 //! | 1 | `disk` | free space, damaged files, a disk in memory |
+//! | 1 | `recent` | short histories in each node's memory |
 //! | 1 | `time` | the cluster's clocks |
 //! | 0 | `limits` | fixed limits and timeouts |
 //!
@@ -46,6 +47,7 @@ mod fork;
 mod group;
 mod limits;
 mod node;
+mod recent;
 mod repair;
 mod replicas;
 mod retention;
@@ -81,4 +83,6 @@ pub use weir_consensus::raft::ReplicaView;
 pub use weir_consensus::version::Versions;
 pub use weir_journal::{Stats as JournalStats, WRITE_TIME_BOUNDS_US};
 pub use weir_meta as meta;
-pub use weir_storage::retention::{Limits, Policy, PolicyState, StreamUsage, Totals, Usage};
+pub use weir_storage::retention::{
+    Limits, Policy, PolicyState, StreamUsage, Totals, Usage, parent_of_pattern, pattern_of,
+};

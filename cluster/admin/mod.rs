@@ -5,6 +5,7 @@
 //! | `status` | the status of the cluster, its nodes and its groups |
 //! | `health` | unhealthy replicas, warnings, scrubs |
 //! | `report` | this node's measurements, for its metrics |
+//! | `samples` | the last hour of each node's load |
 //! | `erase` | erasing deleted data now |
 //! | `split` | splitting groups |
 //! | `retention` | policies and usage |
@@ -20,6 +21,7 @@ mod health;
 mod readiness;
 mod report;
 mod retention;
+mod samples;
 mod shutdown;
 mod split;
 mod status;

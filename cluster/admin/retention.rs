@@ -1,11 +1,11 @@
 //! Policies and usage. A prefix is a path without slashes at its ends, or empty for all streams.
 
 use weir_protocol::Fault;
-use weir_storage::retention::{Policy, PolicySet, PolicyState, Usage, UsageQuery};
+use weir_storage::retention::{GroupPolicies, Policy, PolicySet, PolicyState, Usage, UsageQuery};
 
 use super::{Admin, AdminError};
 use crate::limits::MAX_POLICIES;
-use crate::retention::{self, Copies};
+use crate::retention::Copies;
 
 impl From<Fault> for AdminError {
     fn from(fault: Fault) -> Self {
@@ -28,7 +28,12 @@ impl Admin {
 
     /// Adds a policy, or replaces that of its prefix. On return, no group trims by the old one.
     pub async fn set_policy(&self, policy: &Policy) -> Result<(), AdminError> {
-        self.change_policy(&policy.prefix, Some(policy)).await
+        self.set_policy_with_options(&policy.clone().into()).await
+    }
+
+    /// The same with [`PolicyState::each_child`] and [`PolicyState::delete_when_empty`], which need cluster version 6.
+    pub async fn set_policy_with_options(&self, policy: &PolicyState) -> Result<(), AdminError> {
+        self.change_policy(&policy.policy.prefix, Some(policy)).await
     }
 
     /// Removes a policy. On return, no group trims by it.
@@ -46,8 +51,24 @@ impl Admin {
         policy: Option<&Policy>,
         ranked: u32,
     ) -> Result<Usage, AdminError> {
-        self.add_up(prefix, ranked, Some(self.changed_policies(prefix, policy).await?))
-            .await
+        let policy = policy.cloned().map(PolicyState::from);
+        self.preview_policy_with_options(prefix, policy.as_ref(), ranked).await
+    }
+
+    /// The same for [`Self::set_policy_with_options`]. A policy for each child has the usage of the parent.
+    ///
+    /// # Errors
+    /// Those of the change itself.
+    pub async fn preview_policy_with_options(
+        &self,
+        prefix: &str,
+        policy: Option<&PolicyState>,
+        ranked: u32,
+    ) -> Result<Usage, AdminError> {
+        let (set, old) = self.changed_policies(prefix, policy).await?;
+        let scopes = policy.into_iter().chain(&old).map(PolicyState::scope);
+        let scope = scopes.min_by_key(|scope| scope.len()).unwrap_or(prefix);
+        self.add_up(scope, ranked, Some((&set).into())).await
     }
 
     /// The usage of a prefix, with the `ranked` largest and busiest streams. Reads the record of each stream below it.
@@ -55,57 +76,62 @@ impl Admin {
         self.add_up(prefix, ranked, None).await
     }
 
-    async fn change_policy(&self, prefix: &str, policy: Option<&Policy>) -> Result<(), AdminError> {
+    /// The quota of exactly this path, its own or as a child, with the totals that this node enforces it by.
+    pub async fn quota(&self, path: &str) -> Option<PolicyState> {
+        let quota = self.subscriptions.streams.quotas.of_path(path).await?;
+        let mut state = PolicyState::default();
+        state.policy.prefix = path.to_owned();
+        (state.policy.max_bytes, state.policy.max_streams, state.used) =
+            (quota.max_bytes, quota.max_streams, quota.used);
+        Some(state)
+    }
+
+    async fn change_policy(&self, prefix: &str, policy: Option<&PolicyState>) -> Result<(), AdminError> {
         while !Copies::install(
             self.subscriptions.router(),
-            &self.changed_policies(prefix, policy).await?,
+            &self.changed_policies(prefix, policy).await?.0,
         )
         .await?
         {}
-        tracing::info!(prefix, ?policy, "policy changed");
+        tracing::info!(prefix, policy = ?policy.map(|state| &state.policy), "policy changed");
         Ok(())
     }
 
-    async fn changed_policies(&self, prefix: &str, policy: Option<&Policy>) -> Result<PolicySet, AdminError> {
-        let mut set = Copies::read(self.subscriptions.router()).await?.current();
-        let removed = set.policies.extract_if(.., |old| old.prefix == prefix).count();
-        if removed == 0 && policy.is_none() {
+    /// Also returns the policy that the prefix has now.
+    async fn changed_policies(
+        &self,
+        prefix: &str,
+        policy: Option<&PolicyState>,
+    ) -> Result<(GroupPolicies, Option<PolicyState>), AdminError> {
+        let router = self.subscriptions.router();
+        if policy.is_some_and(|state| state.each_child || state.delete_when_empty)
+            && !router.rules().has_policy_options()
+        {
+            let text = "a policy for each child, and delete_when_empty, need cluster version 6: finish the upgrade";
+            return Err(AdminError::Impossible(text.to_owned()));
+        }
+        let mut set = Copies::read(router).await?.current();
+        let old = set.states.extract_if(.., |old| old.policy.prefix == prefix).last();
+        if old.is_none() && policy.is_none() {
             return Err(AdminError::Unknown(format!("there is no policy for '{prefix}/'")));
         }
-        set.policies.extend(policy.cloned());
-        if set.policies.len() > MAX_POLICIES {
+        set.states.extend(policy.cloned());
+        if set.states.len() > MAX_POLICIES {
             return Err(AdminError::Impossible(format!(
                 "a cluster can have at most {MAX_POLICIES} policies"
             )));
         }
         set.revision += 1;
-        Ok(set)
+        Ok((set, old))
     }
 
     async fn add_up(&self, prefix: &str, ranked: u32, preview: Option<PolicySet>) -> Result<Usage, AdminError> {
-        let router = self.subscriptions.router();
-        router.require_retention()?;
-        let query = &UsageQuery {
+        let query = UsageQuery {
             prefix: prefix.to_owned(),
             after: None,
             ranked,
             preview,
         };
-        let add_up = |groups: Vec<std::sync::Arc<crate::group::Group>>| async move {
-            let (mut usage, mut query) = (Usage::default(), query.clone());
-            // One page at a time, so that clients' reads keep their threads.
-            for group in groups {
-                loop {
-                    let mut page = retention::usage(&group, &query).await?;
-                    query.after = page.next.take();
-                    usage.merge(page, ranked);
-                    if query.after.is_none() {
-                        break;
-                    }
-                }
-            }
-            Ok::<_, weir_protocol::Fault>(usage)
-        };
-        Ok(router.on_all(weir_protocol::Consistency::Linearizable, add_up).await?)
+        Ok(crate::streams::add_up(self.subscriptions.router(), &query, u64::MAX).await?)
     }
 }

@@ -20,6 +20,12 @@ use super::{
 /// A proposal without an id and a time, which every node that knows these `rules` can decode.
 pub(crate) fn proposal_to_pb(op: &ExtendedOp, rules: RulesVersion) -> pb::Proposal {
     match op {
+        ExtendedOp::Snapshot(inherited, op) => pb::Proposal {
+            is_snapshot: inherited.is_none(),
+            inherited_snapshot: inherited.map(|offset| offset.position()),
+            op: Some(basic_to_pb(op)),
+            ..pb::Proposal::default()
+        },
         ExtendedOp::Basic(Op::If(precondition, op)) if rules.has_flat_preconditions() => pb::Proposal {
             precondition: Some(precondition_to_pb(*precondition)),
             op: Some(basic_to_pb(op)),
@@ -44,6 +50,10 @@ fn op_to_pb(op: &ExtendedOp) -> Option<PbOp> {
         ExtendedOp::Basic(op) => Some(basic_to_pb(op)),
         ExtendedOp::Bucket(update) => Some(PbOp::Bucket(update.encode_to_vec().into())),
         ExtendedOp::Split(command) => Some(PbOp::Split(command.encode_to_vec().into())),
+        ExtendedOp::Install(policies, scan) => Some(PbOp::Install(pb::Install {
+            policies: policies.encode_to_vec().into(),
+            scan: *scan,
+        })),
         ExtendedOp::Retain(retain, fork_time) => Some(PbOp::Retain(pb::Retain {
             fork_time: Some(fork_time.as_millis()),
             ..retain_to_pb(retain)
@@ -133,6 +143,13 @@ fn create_to_pb(name: &StreamName, create: &Create, given: Option<&ResolvedOrigi
 pub(crate) fn proposal_from_pb(proposal: pb::Proposal) -> Result<ExtendedOp, Malformed> {
     let op = proposal.op.ok_or(Malformed)?;
     match proposal.precondition {
+        None if proposal.is_snapshot || proposal.inherited_snapshot.is_some() => {
+            let op = op_from_pb(op)?.into_basic().ok_or(Malformed)?;
+            Ok(ExtendedOp::Snapshot(
+                maybe_offset(proposal.inherited_snapshot)?,
+                Box::new(op),
+            ))
+        }
         Some(precondition) => conditional_from_pb(precondition, op).map(ExtendedOp::Basic),
         None => op_from_pb(op),
     }
@@ -141,6 +158,10 @@ pub(crate) fn proposal_from_pb(proposal: pb::Proposal) -> Result<ExtendedOp, Mal
 fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
     Ok(ExtendedOp::Basic(match op {
         PbOp::Bucket(update) => return Ok(ExtendedOp::Bucket(Box::new(tier::Update::decode(update)?))),
+        PbOp::Install(install) => {
+            let policies = retention::GroupPolicies::decode(install.policies)?;
+            return Ok(ExtendedOp::Install(Box::new(policies), install.scan));
+        }
         PbOp::Split(command) => {
             return Ok(ExtendedOp::Split(Box::new(weir_storage::split::Command::decode(
                 command,

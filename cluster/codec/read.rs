@@ -2,8 +2,8 @@
 
 use weir_proto::entry as pb;
 use weir_protocol::{
-    Consistency, HeadError, Incarnation, Lengths, ListError, ListPage, ListRequest, Read, ReadError, ReadFrom,
-    ReadResult, Run, StreamMetadata, StreamName, StreamSummary, Timestamp, Windowed,
+    Consistency, Described, HeadError, Incarnation, Lengths, ListError, ListPage, ListRequest, Read, ReadError,
+    ReadFrom, ReadResult, Run, StreamMetadata, StreamName, StreamSummary, Timestamp,
 };
 
 use super::failure::{Failure as _, maybe_offset};
@@ -52,11 +52,15 @@ pub(crate) fn consistency(is_eventual: bool) -> Consistency {
     }
 }
 
-pub(crate) fn read_response_to_pb(response: Result<Windowed<ReadResult>, ReadError>) -> pb::ReadReply {
+pub(crate) fn read_response_to_pb(response: Result<Described<ReadResult>, ReadError>) -> pb::ReadReply {
     use pb::read_reply::Reply;
     let window = response.as_ref().ok().and_then(|found| window_to_pb(found.window));
+    let snapshot = response
+        .as_ref()
+        .ok()
+        .and_then(|found| Some(found.snapshot?.position()));
     let reply = match response {
-        Ok(Windowed { value: result, .. }) => Reply::Result(pb::ReadResult {
+        Ok(Described { value: result, .. }) => Reply::Result(pb::ReadResult {
             incarnation: Some(incarnation_to_pb(result.incarnation)),
             content_type: result.content_type.to_string(),
             start: result.start.position(),
@@ -71,6 +75,7 @@ pub(crate) fn read_response_to_pb(response: Result<Windowed<ReadResult>, ReadErr
     pb::ReadReply {
         reply: Some(reply),
         window,
+        snapshot,
     }
 }
 
@@ -78,9 +83,9 @@ pub(crate) fn read_response_to_pb(response: Result<Windowed<ReadResult>, ReadErr
 /// [`Malformed`] if the response is invalid.
 pub(crate) fn read_response_from_pb(
     reply: pb::ReadReply,
-) -> Result<Result<Windowed<ReadResult>, ReadError>, Malformed> {
+) -> Result<Result<Described<ReadResult>, ReadError>, Malformed> {
     use pb::read_reply::Reply;
-    let window = window_from_pb(reply.window)?;
+    let (window, snapshot) = (window_from_pb(reply.window)?, maybe_offset(reply.snapshot)?);
     let result = match reply.reply.ok_or(Malformed)? {
         Reply::Result(result) => Ok(ReadResult {
             incarnation: incarnation_from_pb(result.incarnation.ok_or(Malformed)?),
@@ -94,7 +99,7 @@ pub(crate) fn read_response_from_pb(
         }),
         Reply::Failed(failure) => Err(ReadError::from_pb(&failure)?),
     };
-    Ok(result.map(|value| Windowed { value, window }))
+    Ok(result.map(|value| Described::new(value, window, snapshot)))
 }
 
 pub(super) fn run_to_pb(run: Run) -> pb::Payload {
@@ -161,9 +166,13 @@ fn metadata_from_pb(metadata: &pb::Metadata) -> Result<StreamMetadata, Malformed
     })
 }
 
-pub(crate) fn head_response_to_pb(response: &Result<Windowed<StreamMetadata>, HeadError>) -> pb::HeadReply {
+pub(crate) fn head_response_to_pb(response: &Result<Described<StreamMetadata>, HeadError>) -> pb::HeadReply {
     use pb::head_reply::Reply;
     let window = response.as_ref().ok().and_then(|found| window_to_pb(found.window));
+    let snapshot = response
+        .as_ref()
+        .ok()
+        .and_then(|found| Some(found.snapshot?.position()));
     let reply = match response {
         Ok(metadata) => Reply::Metadata(metadata_to_pb(metadata)),
         Err(error) => Reply::Failed(error.to_pb()),
@@ -171,6 +180,7 @@ pub(crate) fn head_response_to_pb(response: &Result<Windowed<StreamMetadata>, He
     pb::HeadReply {
         reply: Some(reply),
         window,
+        snapshot,
     }
 }
 
@@ -178,14 +188,14 @@ pub(crate) fn head_response_to_pb(response: &Result<Windowed<StreamMetadata>, He
 /// [`Malformed`] if the response is invalid.
 pub(crate) fn head_response_from_pb(
     reply: pb::HeadReply,
-) -> Result<Result<Windowed<StreamMetadata>, HeadError>, Malformed> {
+) -> Result<Result<Described<StreamMetadata>, HeadError>, Malformed> {
     use pb::head_reply::Reply;
-    let window = window_from_pb(reply.window)?;
+    let (window, snapshot) = (window_from_pb(reply.window)?, maybe_offset(reply.snapshot)?);
     let result = match reply.reply.ok_or(Malformed)? {
         Reply::Metadata(metadata) => Ok(metadata_from_pb(&metadata)?),
         Reply::Failed(failure) => Err(HeadError::from_pb(&failure)?),
     };
-    Ok(result.map(|value| Windowed { value, window }))
+    Ok(result.map(|value| Described::new(value, window, snapshot)))
 }
 
 pub(crate) fn list_response_to_pb(response: Result<ListPage, ListError>) -> pb::ListReply {

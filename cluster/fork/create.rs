@@ -58,18 +58,21 @@ impl Forks {
         if weir_mutant::is(weir_mutant::Mutant::ForkBeforeRetain) {
             return self.create_before_retain(name, create, window, request).await;
         }
+        // Before the retain, so that a snapshot that is appended meanwhile does not hide the one before.
+        let snapshot = self.snapshot_of(&request.source).await?;
         let (retained, earliest) = self
             .retain(name, &create, request, uuid::Uuid::new_v4().as_u64_pair().0)
             .await?;
         let reference = retained.reference.clone();
-        let result = self
-            .create_given(
-                name,
-                create,
-                Window { earliest, ..window },
-                ResolvedOrigin::Retained(retained),
-            )
-            .await;
+        let snapshot = snapshot
+            .filter(|(id, _)| *id == reference.source_id)
+            .map(|(_, offset)| Some(offset));
+        let op = Op::Fork(name.clone(), create, ResolvedOrigin::Retained(retained));
+        let op = (op.with_window(Window { earliest, ..window }), snapshot);
+        let written = self
+            .router
+            .write_marked(name, op, Precondition::default(), write::created);
+        let result = written.await.map_err(write::unconditional);
         if made_nothing(&result) {
             // The client need not wait any longer. The background task releases what is left.
             let _ = tokio::time::timeout(RELEASE_WAIT, self.release(reference)).await;
@@ -102,6 +105,21 @@ impl Forks {
         {
             Err(CreateError::Elsewhere) => Err(NOT_FOUND_OUT.into()),
             response => response,
+        }
+    }
+
+    /// A stream's id and snapshot, if it has one.
+    async fn snapshot_of(&self, name: &StreamName) -> Result<Option<(u64, Offset)>, Fault> {
+        if !self.router.rules().has_snapshots() {
+            return Ok(None);
+        }
+        let head = |group: std::sync::Arc<crate::group::Group>| async move {
+            group.head(name, Consistency::Linearizable).await
+        };
+        match self.router.on(name, head).await {
+            Ok(stream) => Ok(stream.snapshot.map(|snapshot| (stream.incarnation.id, snapshot))),
+            Err(HeadError::NotFound | HeadError::Gone) => Ok(None),
+            Err(HeadError::Fault(fault)) => Err(fault),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Reads forks whose inherited data is in another group.
 
 use weir_consensus::peer::MemoryPermit;
-use weir_protocol::{Consistency, Fault, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName, Windowed};
+use weir_protocol::{Consistency, Described, Fault, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName};
 use weir_storage::{Fetched, RemoteRange};
 
 use super::{Forks, ops};
@@ -36,7 +36,7 @@ impl Gathered {
 
 impl Forks {
     /// Reads the source of a fork, including data that the source inherited itself.
-    pub(super) async fn read(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
+    pub(super) async fn read(&self, name: &StreamName, read: Read) -> Result<Described<ReadResult>, ReadError> {
         let attempt = |group: std::sync::Arc<Group>| async move {
             let mut permit = MemoryPermit::default();
             match group.read(name, read, &mut permit).await {
@@ -54,13 +54,11 @@ impl Forks {
         name: &StreamName,
         read: Read,
         permit: &mut MemoryPermit,
-    ) -> Result<Windowed<ReadResult>, ReadError> {
+    ) -> Result<Described<ReadResult>, ReadError> {
         permit.acquire_for_fork(read.max_bytes).await?;
-        let Windowed {
-            value: inherited,
-            window,
-        } = group.inherited(name, read).await?;
-        let start = read.from.resolve(window.earliest, inherited.tail)?;
+        let inherited = group.inherited(name, read).await?;
+        let (described, inherited) = (inherited.with(()), inherited.value);
+        let start = read.from.resolve(described.window.earliest, inherited.tail)?;
         if start >= inherited.place.until {
             // A trim has passed the inherited part meanwhile.
             return group.read(name, read, &mut MemoryPermit::default()).await;
@@ -97,7 +95,7 @@ impl Forks {
             // The memory permit taken above covers this read as well.
             match group.read(name, rest, &mut MemoryPermit::default()).await {
                 Ok(rest) if rest.incarnation != result.incarnation => return Err(CHANGED.into()),
-                Ok(Windowed { value: rest, .. }) => {
+                Ok(Described { value: rest, .. }) => {
                     result.closed = rest.closed;
                     if gathered.take(rest.runs, rest.next_offset) {
                         result.at_tail = rest.at_tail;
@@ -110,7 +108,7 @@ impl Forks {
         }
         result.runs = gathered.runs;
         result.next_offset = gathered.at;
-        Ok(Windowed { value: result, window })
+        Ok(described.with(result))
     }
 
     /// Fetches data from `from` on. `chain` begins with the range that the fork inherited. Each further range is one that

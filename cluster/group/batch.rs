@@ -166,7 +166,8 @@ fn needs_room(proposal: &pb::Proposal) -> bool {
         Some(Op::Tier(command)) => {
             tier::Command::decode(command.clone()).is_ok_and(|command| !command.recalls.is_empty())
         }
-        Some(Op::Trim(_) | Op::Retention(_) | Op::Upgrade(_) | Op::Bucket(_) | Op::Split(_)) | None => false,
+        Some(Op::Trim(_) | Op::Retention(_) | Op::Upgrade(_) | Op::Bucket(_) | Op::Split(_) | Op::Install(_))
+        | None => false,
     }
 }
 
@@ -174,6 +175,8 @@ fn needs_room(proposal: &pb::Proposal) -> bool {
 pub(super) fn encoded_bytes(op: &ExtendedOp) -> u64 {
     match op {
         ExtendedOp::Basic(op) => basic_bytes(op),
+        ExtendedOp::Snapshot(_, op) => basic_bytes(op),
+        ExtendedOp::Install(policies, _) => policies.encoded_len() as u64,
         ExtendedOp::Bucket(update) => update.encoded_len() as u64,
         _ => 0,
     }

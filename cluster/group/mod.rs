@@ -47,6 +47,7 @@ mod housekeeping;
 mod lag;
 mod leader_hint;
 mod list;
+mod list_updated;
 #[cfg(feature = "mutants")]
 mod mutant;
 mod ownership;
@@ -68,6 +69,7 @@ mod trace;
 mod upgrade;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -92,6 +94,7 @@ use self::streams_state::Triggers;
 use crate::background::{Leadership, Supervisor, Trigger};
 use crate::disk::DiskSpace;
 use crate::limits::{HOUSEKEEPING_INTERVAL, LEADER_PAUSE, MIN_REUSABLE_BYTES};
+use crate::recent::{self, Recent};
 use crate::time::ClusterTime;
 
 pub(crate) use cold_read::ColdTier;
@@ -114,6 +117,7 @@ pub(crate) struct NodeContext {
     pub(crate) peers: Arc<Peers>,
     pub(crate) routing: Routing,
     pub(crate) rounds: Rounds,
+    pub(crate) recent: Recent,
     pub(crate) journal: Arc<Journal>,
     pub(crate) disk: Arc<DiskSpace>,
     pub(crate) cold_tier: Arc<dyn ColdTier>,
@@ -132,6 +136,16 @@ pub(crate) struct NodeContext {
     pub(crate) subscription_work: Arc<Trigger>,
     /// For tasks that end when their group is dropped. Also told when a store fails.
     pub(crate) supervisor: Supervisor,
+}
+
+impl NodeContext {
+    /// See [`Recent::gather`].
+    pub(crate) async fn gather(&self, nodes: Vec<u64>, query: &recent::Query) -> BTreeMap<u64, Vec<recent::Entry>> {
+        (self
+            .recent
+            .gather((&self.peers, self.node, self.versions.running()), nodes, query))
+        .await
+    }
 }
 
 /// One group.

@@ -7,8 +7,8 @@ use weir_consensus::limits::RESPONSE_OVERHEAD_BYTES;
 use weir_consensus::peer::MemoryPermit;
 use weir_mutant::Mutant;
 use weir_protocol::{
-    Consistency, Fault, HeadError, ListError, ListPage, ListRequest, Read, ReadError, ReadResult, StreamMetadata,
-    StreamName, Windowed,
+    Consistency, Described, Fault, HeadError, ListError, ListPage, ListRequest, Read, ReadError, ReadResult,
+    StreamMetadata, StreamName,
 };
 use weir_storage::replica::ReplicaStore;
 use weir_storage::tier::Blocks;
@@ -35,7 +35,7 @@ impl Group {
         name: &StreamName,
         read: Read,
         permit: &mut MemoryPermit,
-    ) -> Result<Windowed<ReadResult>, ReadError> {
+    ) -> Result<Described<ReadResult>, ReadError> {
         let result = self.read_local(name, read, permit).await;
         let remote = |consistency| self.read_remote(name, Read { consistency, ..read });
         self.with_failover(result, read.consistency, remote).await
@@ -46,7 +46,7 @@ impl Group {
         name: &StreamName,
         read: Read,
         permit: &mut MemoryPermit,
-    ) -> Result<Windowed<ReadResult>, ReadError> {
+    ) -> Result<Described<ReadResult>, ReadError> {
         let local = self.readable(read.consistency).await?.ok_or(NOT_SERVING)?;
         permit.acquire(read.max_bytes).await?;
         let at = local.read_time(&self.context.time);
@@ -60,7 +60,7 @@ impl Group {
             let (name, Read { from, max_bytes, .. }) = (name.clone(), read);
             let read = move |storage: &dyn Storage, blocks: &Blocks| match storage.replica() {
                 Some(store) => store.read_tiered(&name, from, max_bytes, now, blocks),
-                None => storage.read_windowed(&name, from, max_bytes, now),
+                None => storage.read_described(&name, from, max_bytes, now),
             };
             self.read_tiered(&local, max_bytes, permit, read).await?
         };
@@ -72,7 +72,7 @@ impl Group {
 
     /// Looks up a fork whose data begins in another group. Returns where that data is, and the fork's metadata. Renews
     /// the fork's TTL if `read` does.
-    pub(crate) async fn inherited(&self, name: &StreamName, read: Read) -> Result<Windowed<Inherited>, ReadError> {
+    pub(crate) async fn inherited(&self, name: &StreamName, read: Read) -> Result<Described<Inherited>, ReadError> {
         let local = self.local().ok_or(NOT_SERVING)?;
         let at = local.read_time(&self.context.time);
         let wanted = name.clone();
@@ -88,7 +88,7 @@ impl Group {
         &self,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Windowed<StreamMetadata>, HeadError> {
+    ) -> Result<Described<StreamMetadata>, HeadError> {
         let result = self.head_local(name, consistency).await;
         let remote = |consistency| self.head_remote(name, consistency);
         self.with_failover(result, consistency, remote).await
@@ -98,14 +98,14 @@ impl Group {
         &self,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Windowed<StreamMetadata>, HeadError> {
+    ) -> Result<Described<StreamMetadata>, HeadError> {
         let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
         let now = local.now(&self.context.time);
         if let Some(result) = local.machine.with_replica_store(|store| store.try_head(name, now)) {
             return result;
         }
         let name = name.clone();
-        self.with_storage(&local, move |storage| storage.head_windowed(&name, now))
+        self.with_storage(&local, move |storage| storage.head_described(&name, now))
             .await?
     }
 

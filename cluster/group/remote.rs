@@ -11,8 +11,8 @@ use weir_consensus::limits::LEADER_CHECK_INTERVAL;
 use weir_consensus::peer::{Address, CallError, Method, Status, TrafficClass};
 use weir_proto::entry as pb;
 use weir_protocol::{
-    Consistency, Fault, HeadError, ListError, ListPage, ListRequest, Offset, Read, ReadError, ReadResult,
-    StreamMetadata, StreamName, TailEvent, TailWatch, Windowed,
+    Consistency, Described, Fault, HeadError, ListError, ListPage, ListRequest, Offset, Read, ReadError, ReadResult,
+    StreamMetadata, StreamName, TailEvent, TailWatch,
 };
 
 use super::Group;
@@ -25,7 +25,7 @@ use crate::limits::{LEADER_PAUSE, READ_TIMEOUT, WAIT_TIMEOUT};
 pub(crate) const UNREACHABLE: Fault = Fault::Unavailable("no node with a replica of this stream responds");
 
 impl Group {
-    pub(super) async fn read_remote(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
+    pub(super) async fn read_remote(&self, name: &StreamName, read: Read) -> Result<Described<ReadResult>, ReadError> {
         let reply: pb::ReadReply = self.ask(Method::Read, &read_to_pb(name, &read), READ_TIMEOUT).await?;
         read_response_from_pb(reply).map_err(|_| UNREACHABLE)?
     }
@@ -34,7 +34,7 @@ impl Group {
         &self,
         name: &StreamName,
         consistency: Consistency,
-    ) -> Result<Windowed<StreamMetadata>, HeadError> {
+    ) -> Result<Described<StreamMetadata>, HeadError> {
         let request = pb::HeadRequest {
             name: name.to_string(),
             eventual: consistency == Consistency::Eventual,

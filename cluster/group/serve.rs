@@ -47,6 +47,7 @@ impl Group {
             Method::Ownership => Ok(self.serve_ownership().await),
             Method::Wait => self.serve_wait(body).await,
             Method::List => self.serve_list(body, permit).await,
+            Method::ListUpdated => self.serve_list_updated(body, permit).await,
             Method::ListLevel => self.serve_list_level(body, permit).await,
             Method::ForkNames => self.serve_fork_names(body, permit).await,
             _ => Err(Malformed),

@@ -132,7 +132,7 @@ enum ProposalResult {
 /// Whether a command may have deleted a stream that was a fork from another group.
 fn may_release(outcome: &Outcome) -> bool {
     match outcome {
-        Outcome::Delete(Ok(())) | Outcome::Release => true,
+        Outcome::Delete(Ok(())) | Outcome::Release | Outcome::Retention { .. } => true,
         Outcome::Expire(expired) => expired.removed > 0,
         Outcome::If(Ok(written)) => may_release(&written.result),
         _ => false,

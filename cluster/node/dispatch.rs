@@ -222,6 +222,14 @@ impl Dispatcher {
                 (None, _) => (Status::Unavailable, NOTHING),
                 (_, Err(_)) => (Status::Malformed, NOTHING),
             },
+            Method::Recent => match (self.member.get(), crate::recent::Query::decode(frame.body)) {
+                (Some(parts), Ok(query)) => (
+                    Status::Done,
+                    parts.manager.context().recent.find(&query).encode_to_vec().into(),
+                ),
+                (None, _) => (Status::Unavailable, NOTHING),
+                (_, Err(_)) => (Status::Malformed, NOTHING),
+            },
             Method::Split => match (self.member.get(), pb::SplitRequest::decode(frame.body)) {
                 (Some(parts), Ok(request)) => {
                     (Status::Done, parts.splitter.serve(request).await.encode_to_vec().into())
@@ -262,6 +270,8 @@ impl Dispatcher {
             | Method::Usage
             | Method::Ownership
             | Method::ListLevel
+            | Method::ListUpdated
+            | Method::ChildTotals
             | Method::ForkNames
             | Method::Subscription => self.bounded_request(method, frame, permit).await,
         }
@@ -316,7 +326,8 @@ impl Dispatcher {
             Method::LocalBoundary => tier::serve_local_boundary(&group, frame.body).await,
             Method::Subscription => subscription::serve_subscription(&group, frame.body).await,
             Method::Policies => Ok(retention::serve_policies(&group).await),
-            Method::Usage => retention::serve_usage(&group, frame.body).await,
+            Method::Usage => crate::streams::serve_usage(&group, frame.body).await,
+            Method::ChildTotals => retention::serve_child_totals(&group, frame.body).await,
             _ => group.serve(&local, method, frame.body, permit).await,
         };
         response.unwrap_or((Status::Malformed, NOTHING))

@@ -300,6 +300,7 @@ impl Opening {
         let (rounds, group_commit) = Rounds::new();
         self.supervisor.spawn_critical("group-commit", group_commit);
         let context = NodeContext {
+            recent: Default::default(),
             rounds,
             time: Arc::clone(time),
             versions: Arc::clone(versions),

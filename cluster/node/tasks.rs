@@ -133,6 +133,7 @@ impl Tasks {
         subscription::spawn(&self.subscriptions, supervisor);
         retention::spawn_sweeps(&self.streams, supervisor);
         supervisor.spawn("policies", Arc::clone(&self.streams), retention::follow_policies);
+        supervisor.spawn("quotas", Arc::clone(&self.streams), retention::follow_children);
         let admin = Admin::new(
             reconciler,
             self.splitter,

@@ -15,13 +15,18 @@ pub(crate) const SWITCHING: Fault = Fault::Unavailable("the stream's group is sw
 impl Router {
     /// Refuses trims, limits and policies while any node may be unable to decode them.
     pub(crate) fn require_retention(&self) -> Result<(), Fault> {
-        if RulesVersion::new(self.context().versions.running()).is_ok_and(RulesVersion::has_retention) {
+        if self.rules().has_retention() {
             Ok(())
         } else {
             Err(Fault::Unsupported(
                 "trims, retention, quotas and usage need cluster version 5: finish the upgrade",
             ))
         }
+    }
+
+    /// The rules that all nodes know.
+    pub(crate) fn rules(&self) -> RulesVersion {
+        RulesVersion::new(self.context().versions.running()).unwrap_or_default()
     }
 
     /// Proposes `op` to the group of `name`. `unpack` selects the operation's kind of outcome. It is no `async fn`, whose
@@ -33,13 +38,27 @@ impl Router {
         precondition: Precondition,
         unpack: fn(Outcome) -> Result<T, E>,
     ) -> impl Future<Output = WriteResult<T, E>> {
-        let rules = RulesVersion::new(self.context().versions.running());
-        let (op, supported) = if rules.is_ok_and(RulesVersion::has_preconditions) {
+        self.write_marked(name, (op, None), precondition, unpack)
+    }
+
+    /// The same with the first argument of [`ExtendedOp::Snapshot`], which needs its version.
+    pub(crate) fn write_marked<T, E: From<Fault>>(
+        &self,
+        name: &StreamName,
+        (op, snapshot): (Op, Option<Option<Offset>>),
+        precondition: Precondition,
+        unpack: fn(Outcome) -> Result<T, E>,
+    ) -> impl Future<Output = WriteResult<T, E>> {
+        let (op, supported) = if self.rules().has_preconditions() {
             (Op::If(precondition, Box::new(op)), Ok(()))
         } else {
             (op, precondition.require_none())
         };
-        let (op, slot) = (ExtendedOp::Basic(op), slot::of_name(name.as_str()));
+        let op = match snapshot {
+            Some(inherited) => ExtendedOp::Snapshot(inherited, Box::new(op)),
+            None => ExtendedOp::Basic(op),
+        };
+        let slot = slot::of_name(name.as_str());
         async move {
             supported.map_err(WriteError::Unmet)?;
             match self.propose_to(slot, &op).await.map_err(E::from)? {

@@ -1,11 +1,11 @@
-//! Commands and reads of policies and usage in one group.
+//! Commands and reads of policies in one group.
 
 use bytes::Bytes;
 use prost::Message as _;
 use weir_consensus::peer::{Method, Status};
 use weir_protocol::{Consistency, Fault, StreamName, Timestamp};
-use weir_storage::retention::{self, Command, GroupPolicies, Sweep, Usage, UsageQuery};
-use weir_storage::{Op, Outcome, Storage};
+use weir_storage::retention::{self, Command, GroupPolicies, Sweep, Totals};
+use weir_storage::{ExtendedOp, Op, Outcome, Storage};
 
 use crate::codec::Malformed;
 use crate::group::{Group, Scope, plain_reply, unexpected_outcome};
@@ -14,7 +14,32 @@ use crate::replicas::write::SWITCHING;
 
 /// Proposes a command. Returns whether it installed policies.
 pub(super) async fn propose_retention(group: &Group, command: Command) -> Result<bool, Fault> {
-    match group.propose(Op::Retention(command)).await? {
+    installed(group.propose(Op::Retention(command)).await?)
+}
+
+/// Returns false if the group has this revision or a later one already.
+pub(super) async fn install(group: &Group, policies: GroupPolicies) -> Result<bool, Fault> {
+    if policies
+        .states
+        .iter()
+        .any(|state| state.each_child || state.delete_when_empty)
+    {
+        return installed(
+            group
+                .propose(ExtendedOp::Install(Box::new(policies), SWEPT_PER_COMMAND))
+                .await?,
+        );
+    }
+    let command = Command {
+        install: Some((&policies).into()),
+        scan: SWEPT_PER_COMMAND,
+        sweeps: Vec::new(),
+    };
+    propose_retention(group, command).await
+}
+
+fn installed(outcome: Outcome) -> Result<bool, Fault> {
+    match outcome {
         Outcome::Retention { installed } => Ok(installed),
         Outcome::If(Err(_)) => Err(SWITCHING),
         other => Err(unexpected_outcome(&other)),
@@ -60,21 +85,42 @@ pub(crate) async fn serve_policies(group: &Group) -> (Status, Bytes) {
     )
 }
 
-/// One page of usage.
-pub(crate) async fn usage(group: &Group, query: &UsageQuery) -> Result<Usage, Fault> {
-    let result = usage_local(group, query.clone()).await;
-    let remote = |_| group.ask(Method::Usage, query, READ_TIMEOUT);
-    group.with_failover(result, Consistency::Linearizable, remote).await
+/// Some children of policies' prefixes.
+#[derive(Clone, prost::Message)]
+pub(super) struct Children {
+    #[prost(string, repeated, tag = "1")]
+    pub(super) paths: Vec<String>,
 }
 
-async fn usage_local(group: &Group, query: UsageQuery) -> Result<Usage, Fault> {
-    group
-        .read_in(Scope::Whole, move |storage, now| storage.usage(&query, now))
-        .await
+#[derive(prost::Message)]
+struct ChildTotals {
+    #[prost(message, repeated, tag = "1")]
+    totals: Vec<Totals>,
 }
 
-pub(crate) async fn serve_usage(group: &Group, body: Bytes) -> Result<(Status, Bytes), Malformed> {
-    Ok(plain_reply(usage_local(group, UsageQuery::decode(body)?).await))
+/// What the group has of each.
+pub(super) async fn child_totals(group: &Group, children: &Children) -> Result<Vec<Totals>, Fault> {
+    let result = child_totals_local(group, children.clone()).await;
+    let remote = |_| group.ask(Method::ChildTotals, children, READ_TIMEOUT);
+    Ok(group
+        .with_failover(result, Consistency::Linearizable, remote)
+        .await?
+        .totals)
+}
+
+async fn child_totals_local(group: &Group, children: Children) -> Result<ChildTotals, Fault> {
+    let totals = group.read_in(Scope::Whole, move |storage, now| {
+        (children
+            .paths
+            .iter()
+            .map(|path| retention::child_totals(storage, path, now)))
+        .collect()
+    });
+    Ok(ChildTotals { totals: totals.await? })
+}
+
+pub(crate) async fn serve_child_totals(group: &Group, body: Bytes) -> Result<(Status, Bytes), Malformed> {
+    Ok(plain_reply(child_totals_local(group, Children::decode(body)?).await))
 }
 
 /// The revision of the local replica's policies.

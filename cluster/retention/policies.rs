@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use weir_protocol::{Consistency, Fault};
-use weir_storage::retention::{Command, GroupPolicies, PolicySet, PolicyState, Totals};
+use weir_storage::retention::{GroupPolicies, PolicyState, Totals};
 
-use super::ops;
+use super::ops::{self, install};
 use crate::group::Group;
-use crate::limits::{HOUSEKEEPING_INTERVAL, QUOTA_READ_TIMEOUT, SWEPT_PER_COMMAND};
+use crate::limits::{HOUSEKEEPING_INTERVAL, MAINTENANCE_PAUSE, QUOTA_READ_TIMEOUT};
 use crate::replicas::Router;
 use crate::streams::ClusterStreams;
 
@@ -63,8 +63,8 @@ impl Copies {
     }
 
     /// The current policies.
-    pub(crate) fn current(&self) -> PolicySet {
-        self.newest().map(PolicySet::from).unwrap_or_default()
+    pub(crate) fn current(&self) -> GroupPolicies {
+        self.newest().cloned().unwrap_or_default()
     }
 
     /// The current policies, with the totals of all groups.
@@ -78,14 +78,14 @@ impl Copies {
                     .binary_search_by_key(&&state.policy.prefix, |own| &own.policy.prefix);
                 let own = found.ok().map(|index| &copy.states[index]);
                 state.used += own.map(|own| own.used).unwrap_or_default();
-                state.pending |= own.is_none_or(|own| own.pending || own.policy != state.policy);
+                state.pending |= own.is_none_or(|own| own.pending || !own.is_same(state));
             }
         }
         states
     }
 
     /// Installs a revision in all groups. Returns false if a concurrent change has taken its number.
-    pub(crate) async fn install(router: &Router, set: &PolicySet) -> Result<bool, Fault> {
+    pub(crate) async fn install(router: &Router, set: &GroupPolicies) -> Result<bool, Fault> {
         let home = router.control_group(weir_meta::POLICIES_PATH)?;
         let slot = weir_protocol::slot::of_control_path(weir_meta::POLICIES_PATH);
         if !router
@@ -106,18 +106,6 @@ impl Copies {
         })?;
         Ok(true)
     }
-}
-
-async fn install(group: &Group, set: PolicySet) -> Result<bool, Fault> {
-    ops::propose_retention(
-        group,
-        Command {
-            install: Some(set),
-            scan: SWEPT_PER_COMMAND,
-            ..Command::default()
-        },
-    )
-    .await
 }
 
 /// Keeps this node's view of the quotas current, and finishes changes that were interrupted.
@@ -142,9 +130,8 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
         let is_behind =
             |copies: &Copies, group: &Group| copies.0.get(&group.id()).map_or(0, |copy| copy.revision) < revision;
         // Without quotas and changes, an idle cluster sends nothing for this.
-        let has_quotas = copies
-            .newest()
-            .is_some_and(|copy| copy.states.iter().any(|state| state.policy.has_quota()));
+        let has_totals = |state: &PolicyState| state.policy.has_quota() && !state.each_child;
+        let has_quotas = copies.newest().is_some_and(|copy| copy.states.iter().any(has_totals));
         if has_quotas || groups.iter().any(|group| is_behind(&copies, group)) {
             copies.refresh(router, &groups).await;
         }
@@ -156,5 +143,30 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
             .filter(|group| copies.revision() >= revision && is_behind(&copies, group));
         // What fails is repeated in the next round.
         join_all(behind.map(|group| timeout(QUOTA_READ_TIMEOUT, install(group, copies.current())))).await;
+    }
+}
+
+/// Adds up the children whose totals this node's writers need. The requests of one round share one read of each group.
+pub(crate) async fn follow_children(streams: Arc<ClusterStreams>) {
+    let (router, known) = (&streams.router, &streams.quotas.children);
+    loop {
+        let children = ops::Children {
+            paths: known.wanted().await,
+        };
+        let (groups, began) = (router.groups(), Instant::now());
+        let parts = groups
+            .iter()
+            .map(|group| timeout(QUOTA_READ_TIMEOUT, ops::child_totals(group, &children)));
+        let parts = Vec::from_iter(join_all(parts).await.into_iter().flatten().flatten());
+        let mut totals = vec![Totals::default(); children.paths.len()];
+        for part in &parts {
+            totals.iter_mut().zip(part).for_each(|(sum, part)| *sum += *part);
+        }
+        known.learn(
+            children.paths.into_iter().zip(totals),
+            began,
+            parts.len() == groups.len(),
+        );
+        sleep(MAINTENANCE_PAUSE).await;
     }
 }

@@ -12,9 +12,9 @@ use tokio::sync::watch;
 use weir_meta::{MetaCommand, MetaState};
 use weir_protocol::service::{StreamService, WriteOptions};
 use weir_protocol::{
-    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, HeadError, Incarnation,
-    ListError, ListFilter, ListPage, ListRequest, Offset, Read, ReadError, ReadFrom, ReadResult, StreamMetadata,
-    StreamName, TailWatch, TrimError, Unmet, Windowed, WriteError, WriteResult,
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, HeadError,
+    Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Read, ReadError, ReadFrom, ReadResult,
+    StreamMetadata, StreamName, TailWatch, TrimError, Unmet, WriteError, WriteResult,
 };
 
 use super::ClusterStreams;
@@ -90,13 +90,13 @@ impl StreamService for EpochStreams {
         self.published(self.streams.trim(name, before, self.stored(options)).await)
     }
 
-    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Windowed<StreamMetadata>, HeadError> {
+    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Described<StreamMetadata>, HeadError> {
         let mut metadata = self.streams.head(name, consistency).await?;
         self.publish(&mut metadata.incarnation);
         Ok(metadata)
     }
 
-    async fn read(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
+    async fn read(&self, name: &StreamName, read: Read) -> Result<Described<ReadResult>, ReadError> {
         let mut result = self.streams.read(name, read).await?;
         self.publish(&mut result.incarnation);
         Ok(result)
@@ -110,6 +110,10 @@ impl StreamService for EpochStreams {
     ) -> Option<Offset> {
         let incarnation = self.stored_incarnation(incarnation);
         self.streams.local_boundary(name, incarnation, range).await
+    }
+
+    async fn usage(&self, path: &str) -> Result<weir_protocol::usage::PrefixUsage, weir_protocol::Fault> {
+        self.streams.usage(path).await
     }
 
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {

@@ -1,12 +1,15 @@
-//! Lists streams across groups, ordered by name.
+//! Lists streams across groups.
 
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, stream};
 use weir_consensus::peer::MemoryPermit;
+use weir_protocol::list_filter::merge_by_update;
+use weir_protocol::slot::SLOTS;
+use weir_protocol::usage::{MAX_SCANNED_STREAMS, TOO_MANY_STREAMS};
 use weir_protocol::{
-    Consistency, Fault, HeadError, ListError, ListFilter, ListPage, ListRequest, StreamName, StreamSummary,
+    Consistency, Fault, HeadError, ListError, ListFilter, ListPage, ListRequest, StreamName, StreamSummary, Timestamp,
 };
 
 use crate::group::Group;
@@ -14,6 +17,12 @@ use crate::replicas::Router;
 
 /// The cluster version that brought filters.
 const FILTERED_FROM: u32 = 5;
+
+/// The cluster version that brought the order by last update.
+const BY_UPDATE_FROM: u32 = 6;
+
+/// How many streams a group may have beyond its share. That is over ten standard deviations.
+const BUDGET_MARGIN: u64 = 2000;
 
 /// How many forks of one page are looked up at a time.
 const CONCURRENT_LOOKUPS: usize = 16;
@@ -32,6 +41,9 @@ pub(crate) async fn page(
         return forks(router, source, request, consistency).await;
     }
     let request = &request;
+    if let ListFilter::Updated(updated_at) = filter {
+        return Ok(updated(router, request, *updated_at, consistency).await?);
+    }
     let page = |group: Arc<Group>| async move {
         match filter {
             ListFilter::Level(bytes) => group.list_level(request, *bytes, consistency).await,
@@ -61,6 +73,42 @@ pub(crate) async fn page(
     all.more |= all.streams.len() > request.limit;
     all.streams.truncate(request.limit);
     Ok(all)
+}
+
+async fn updated(
+    router: &Router,
+    request: &ListRequest,
+    updated_at: Option<Timestamp>,
+    consistency: Consistency,
+) -> Result<ListPage, Fault> {
+    if router.context().versions.running() < BY_UPDATE_FROM {
+        return Err(Fault::Unsupported(
+            "order=updated needs cluster version 6: finish the upgrade",
+        ));
+    }
+    let part = |group: Arc<Group>| async move {
+        // Names spread evenly, so a refusal costs about the limit, however many groups there are.
+        let slots = router
+            .context()
+            .routing
+            .now()
+            .slots
+            .iter()
+            .filter(|id| **id == group.id())
+            .count();
+        let budget = MAX_SCANNED_STREAMS * slots as u64 / u64::from(SLOTS) + BUDGET_MARGIN;
+        match group.list_updated(request, (updated_at, budget), consistency).await? {
+            (_, scanned) if scanned > budget => Err(TOO_MANY_STREAMS),
+            found => Ok(found),
+        }
+    };
+    let parts = router.on_all(consistency, |groups| try_join_all(groups.into_iter().map(part)));
+    let (mut page, mut scanned) = (ListPage::default(), 0);
+    for (part, count) in parts.await? {
+        merge_by_update(&mut page, part, request.limit);
+        scanned += count;
+    }
+    (scanned <= MAX_SCANNED_STREAMS).then_some(page).ok_or(TOO_MANY_STREAMS)
 }
 
 /// The source's group knows the names of its forks. Only a fork's own group knows whether it still exists.

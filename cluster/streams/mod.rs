@@ -4,14 +4,18 @@
 //! |---|---|
 //! | `list` | lists of streams across groups |
 //! | `trim`, `boundary` | a client's trim; the message boundary for a trim |
+//! | `usage` | adds up the streams below a path |
+//! | `child_totals` | the totals of the children that this node writes to, for a policy such as `users/*` |
 //! | `quota` | refuses writes below a prefix whose quota is used up, if they would store something |
 //! | `epoch` | new incarnations for all streams after a restore or a forced new cluster |
 
 mod boundary;
+mod child_totals;
 mod epoch;
 mod list;
 mod quota;
 mod trim;
+mod usage;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,15 +26,18 @@ use prost::Message as _;
 use weir_consensus::peer::{MemoryPermit, Status};
 use weir_proto::entry as pb;
 use weir_protocol::service::{StreamService, WriteOptions};
+use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
-    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError,
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError,
     Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom,
-    ReadResult, StreamMetadata, StreamName, TailWatch, TrimError, Window, Windowed, WriteResult,
+    ReadResult, StreamMetadata, StreamName, TailWatch, TrimError, Window, WriteResult,
 };
 use weir_storage::Op;
 use weir_storage::tier::{BoundaryQuery, LocalBoundary};
 
+use self::quota::Adds;
 use self::quota::Quotas;
+pub(crate) use self::usage::{add_up, serve_usage};
 use crate::codec::{Malformed, read_from_pb, read_response_to_pb};
 use crate::fork::Forks;
 use crate::group::{Group, read_reply};
@@ -64,7 +71,7 @@ impl ClusterStreams {
         name: &StreamName,
         mut read: Read,
         permit: &mut MemoryPermit,
-    ) -> Result<Windowed<ReadResult>, ReadError> {
+    ) -> Result<Described<ReadResult>, ReadError> {
         loop {
             let result = match group.read(name, read, permit).await {
                 // Only a local replica returns this. Other nodes resolve it themselves.
@@ -77,6 +84,27 @@ impl ClusterStreams {
             // No replica has all of the range, but one may have its beginning.
             read.max_bytes = read.max_bytes.div_ceil(8);
         }
+    }
+
+    /// An append that needs a cluster version, or that a quota may refuse.
+    async fn append_checked(
+        &self,
+        name: &StreamName,
+        append: Append,
+        options: WriteOptions,
+    ) -> WriteResult<Appended, AppendError> {
+        if options.is_snapshot && !self.router.rules().has_snapshots() {
+            let fault = Fault::Unsupported("Weir-Snapshot needs cluster version 6: finish the upgrade");
+            return Err(AppendError::Fault(fault).into());
+        }
+        if let Err(refusal) = self.quotas.admit(name, Adds::Bytes).await {
+            return self.deduplicate_only(name, append, options.precondition, refusal).await;
+        }
+        let op = (Op::Append(name.clone(), append), options.is_snapshot.then_some(None));
+        (self
+            .router
+            .write_marked(name, op, options.precondition, write::appended))
+        .await
     }
 
     /// Asks the group of the query's stream.
@@ -113,7 +141,7 @@ impl StreamService for ClusterStreams {
             self.router.require_retention().map_err(CreateError::from)?;
         }
         if precondition.incarnation.is_none()
-            && let Err(refusal) = self.quotas.admit_create(name)
+            && let Err(refusal) = self.quotas.admit(name, Adds::Stream).await
         {
             return Box::pin(self.confirm_only(name, create, retention, refusal)).await;
         }
@@ -137,15 +165,8 @@ impl StreamService for ClusterStreams {
         append: Append,
         options: WriteOptions,
     ) -> impl Future<Output = WriteResult<Appended, AppendError>> + Send {
-        if !append.payload.is_empty()
-            && let Err(refusal) = self.quotas.admit_append(name)
-        {
-            return Either::Left(Box::pin(self.deduplicate_only(
-                name,
-                append,
-                options.precondition,
-                refusal,
-            )));
+        if options.is_snapshot || !(append.payload.is_empty() || self.quotas.admits(name, Adds::Bytes)) {
+            return Either::Left(Box::pin(self.append_checked(name, append, options)));
         }
         let op = Op::Append(name.clone(), append);
         Either::Right(self.router.write(name, op, options.precondition, write::appended))
@@ -160,13 +181,13 @@ impl StreamService for ClusterStreams {
         trim::trim(self, name, before, options.precondition).await
     }
 
-    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Windowed<StreamMetadata>, HeadError> {
+    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Described<StreamMetadata>, HeadError> {
         self.router
             .on(name, |group| async move { group.head(name, consistency).await })
             .await
     }
 
-    async fn read(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
+    async fn read(&self, name: &StreamName, read: Read) -> Result<Described<ReadResult>, ReadError> {
         let routed = |read| {
             self.router.on(name, move |group| async move {
                 self.read_from(&group, name, read, &mut MemoryPermit::default()).await
@@ -198,6 +219,10 @@ impl StreamService for ClusterStreams {
             (next, position) = (found.elsewhere, found.position.or(position));
         }
         position.and_then(Offset::new)
+    }
+
+    async fn usage(&self, path: &str) -> Result<PrefixUsage, Fault> {
+        usage::of_path(self, path).await
     }
 
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {

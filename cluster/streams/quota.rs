@@ -7,68 +7,129 @@ use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, Fault, HeadError, Offset, Payload,
     Precondition, Retention, StreamName, Streams as _, Unmet, WriteError, WriteResult,
 };
-use weir_storage::retention::{PolicyState, prefixes};
+use weir_storage::retention::{PolicyState, Totals, prefixes};
 
 use super::ClusterStreams;
+use super::child_totals::ChildTotals;
 
 const EXCEEDED: &str = "weir_quotas_exceeded";
 
-/// The policies whose quota was used up when this node last added up the groups, by prefix.
-pub(crate) struct Quotas(RwLock<HashMap<String, PolicyState>>);
-
-/// A limit that is reached, and its unit.
-type Reached = Option<(u64, &'static str)>;
-
-fn bytes_reached(state: &PolicyState) -> Reached {
-    state
-        .policy
-        .max_bytes
-        .filter(|limit| state.used.bytes >= *limit)
-        .zip(Some("bytes"))
+/// The quotas, as this node has last added them up.
+pub(crate) struct Quotas {
+    policies: RwLock<Policies>,
+    pub(crate) children: ChildTotals,
 }
 
-fn any_reached(state: &PolicyState) -> Reached {
-    bytes_reached(state).or(state
-        .policy
-        .max_streams
-        .filter(|limit| state.used.streams >= *limit)
-        .zip(Some("streams")))
+#[derive(Default)]
+struct Policies {
+    /// By prefix.
+    own: HashMap<String, Quota>,
+    /// Those for each child, by the parent's path.
+    shared: HashMap<String, Quota>,
+    may_refuse: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Quota {
+    pub(crate) max_bytes: Option<u64>,
+    pub(crate) max_streams: Option<u64>,
+    pub(crate) used: Totals,
+}
+
+/// What a write adds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Adds {
+    Bytes,
+    Stream,
+}
+
+impl Quota {
+    /// A limit that is reached, and its unit.
+    fn reached(&self, adds: Adds) -> Option<(u64, &'static str)> {
+        let bytes = self.max_bytes.filter(|limit| self.used.bytes >= *limit);
+        let streams = self
+            .max_streams
+            .filter(|limit| adds == Adds::Stream && self.used.streams >= *limit);
+        bytes.zip(Some("bytes")).or(streams.zip(Some("streams")))
+    }
+}
+
+impl Policies {
+    /// A path's quota, and whether it has that as a child. Its own replaces that of all its siblings.
+    fn of(&self, path: &str) -> Option<(Quota, bool)> {
+        let parent = (!path.is_empty()).then(|| path.rsplit_once('/').map_or("", |(parent, _)| parent));
+        let shared = || Some((*self.shared.get(parent?)?, true));
+        self.own.get(path).map(|quota| (*quota, false)).or_else(shared)
+    }
 }
 
 impl Quotas {
     pub(crate) fn new() -> Self {
         metrics::describe_gauge!(EXCEEDED, "policies whose quota is used up");
         metrics::gauge!(EXCEEDED).set(0);
-        Self(RwLock::default())
+        Self {
+            policies: RwLock::default(),
+            children: ChildTotals::default(),
+        }
     }
 
     pub(crate) fn update(&self, states: Vec<PolicyState>) {
-        let exceeded = states.into_iter().filter(|state| any_reached(state).is_some());
-        let exceeded: HashMap<_, _> = exceeded.map(|state| (state.policy.prefix.clone(), state)).collect();
-        metrics::gauge!(EXCEEDED).set(u32::try_from(exceeded.len()).unwrap_or(u32::MAX));
-        *self.0.write() = exceeded;
+        let mut policies = Policies::default();
+        for state in states.iter().filter(|state| state.policy.has_quota()) {
+            let quota = Quota {
+                max_bytes: state.policy.max_bytes,
+                max_streams: state.policy.max_streams,
+                used: state.used,
+            };
+            let quotas = if state.each_child {
+                &mut policies.shared
+            } else {
+                &mut policies.own
+            };
+            quotas.insert(state.scope().to_owned(), quota);
+        }
+        let exceeded = policies
+            .own
+            .values()
+            .filter_map(|quota| quota.reached(Adds::Stream))
+            .count();
+        metrics::gauge!(EXCEEDED).set(u32::try_from(exceeded).unwrap_or(u32::MAX));
+        policies.may_refuse = exceeded > 0 || !policies.shared.is_empty();
+        *self.policies.write() = policies;
     }
 
-    pub(crate) fn admit_create(&self, name: &StreamName) -> Result<(), Fault> {
-        self.admit(name, any_reached)
+    /// Whether [`Self::admit`] would succeed at once.
+    pub(super) fn admits(&self, name: &StreamName, adds: Adds) -> bool {
+        let policies = self.policies.read();
+        let has_room = |path| match policies.of(path) {
+            Some((quota, true)) => {
+                (self.children.recent(path)).is_some_and(|used| Quota { used, ..quota }.reached(adds).is_none())
+            }
+            own => own.is_none_or(|(quota, _)| quota.reached(adds).is_none()),
+        };
+        !policies.may_refuse || prefixes(name.as_str()).all(has_room)
     }
 
-    pub(crate) fn admit_append(&self, name: &StreamName) -> Result<(), Fault> {
-        self.admit(name, bytes_reached)
-    }
-
-    fn admit(&self, name: &StreamName, reached: fn(&PolicyState) -> Reached) -> Result<(), Fault> {
-        let exceeded = self.0.read();
-        if exceeded.is_empty() {
+    pub(super) async fn admit(&self, name: &StreamName, adds: Adds) -> Result<(), Fault> {
+        if self.admits(name, adds) {
             return Ok(());
         }
-        for prefix in prefixes(name.as_str()) {
-            if let Some((limit, unit)) = exceeded.get(prefix).and_then(reached) {
-                let prefix = if prefix.is_empty() { "/" } else { prefix }.to_owned();
+        for path in Vec::from_iter(prefixes(name.as_str())) {
+            if let Some((limit, unit)) = self.of_path(path).await.and_then(|quota| quota.reached(adds)) {
+                let prefix = if path.is_empty() { "/" } else { path }.to_owned();
                 return Err(Fault::QuotaExceeded { prefix, limit, unit });
             }
         }
         Ok(())
+    }
+
+    /// The quota of exactly this path.
+    pub(crate) async fn of_path(&self, path: &str) -> Option<Quota> {
+        let (mut quota, is_child) = self.policies.read().of(path)?;
+        if is_child {
+            quota.used = self.children.read(path).await;
+        }
+        Some(quota)
     }
 }
 

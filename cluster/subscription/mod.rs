@@ -25,6 +25,7 @@
 
 mod acknowledge;
 mod announce;
+mod answers;
 mod authenticate;
 mod backoffs;
 mod base_url;

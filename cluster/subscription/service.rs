@@ -31,9 +31,12 @@ const SUPPORTED_FROM: u32 = 3;
 /// The first cluster version with fenced watches, wake tokens bound to credentials, and delivery options.
 pub(super) const EXTENDED_FROM: u32 = 5;
 
+/// The cluster version that brought roots.
+const ROOTS_FROM: u32 = 6;
+
 /// Serves requests for the cluster's subscriptions, and runs their background work on this node.
 pub(crate) struct Service {
-    streams: Arc<ClusterStreams>,
+    pub(crate) streams: Arc<ClusterStreams>,
     transport: OnceLock<Arc<dyn Transport>>,
     /// The public base URL of all streams, if configured.
     pub(super) base_url: OnceLock<String>,
@@ -137,6 +140,9 @@ impl Service {
 
     pub(super) fn check(&self, id: &str) -> Result<(), Refusal> {
         self.require_version(SUPPORTED_FROM, "subscriptions")?;
+        if weir_subscription::Root::of_id(id).is_some() {
+            self.require_version(ROOTS_FROM, "subscriptions below stream_roots")?;
+        }
         if id.is_empty() || id.len() > MAX_ID_BYTES || id.chars().any(char::is_control) {
             Err(Refusal::new(
                 Code::InvalidRequest,
@@ -265,6 +271,10 @@ impl Subscriptions for Service {
 
     async fn release(&self, id: &str, token: &str, report: Acknowledgement) -> Result<(), Refusal> {
         self.release(id, token, report).await
+    }
+
+    async fn answers(&self, id: &str) -> Result<Vec<weir_subscription::Answer>, Refusal> {
+        self.last_answers(id).await
     }
 
     async fn keys(&self) -> Result<Vec<Value>, Refusal> {

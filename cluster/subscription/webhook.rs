@@ -110,6 +110,10 @@ impl Service {
         if delivery == Delivery::Failed {
             tracing::info!(subscription = head.id, failure, "webhook delivery failed; will retry");
         }
+        if let Some(status) = status {
+            let (at, failure) = (group.now().wall.as_millis(), failure.clone());
+            self.note_answer(&subscription, &weir_subscription::Answer { status, at, failure });
+        }
         counters::delivered("webhook", wake, delivery);
         let deliver = Deliver {
             fence: subscription.fence(wake),

@@ -41,6 +41,9 @@ pub(crate) async fn perform(http: &mut Http, op: &Op) -> Result<Answer, Failure>
         } => {
             let mut request = post(op.stream()).header("content-type", format.content_type());
             request = produced_by(closing(request, *close), producer.as_ref());
+            if op.is_snapshot() {
+                request = request.header(headers::WEIR_SNAPSHOT, "true");
+            }
             write(http, request, format, messages).await
         }
         Op::AppendAt {
@@ -278,6 +281,8 @@ pub(super) fn written(whole: &Whole) -> Answer {
         epoch: number(from, headers::PRODUCER_EPOCH),
         seq: number(from, headers::PRODUCER_SEQ),
         earliest: earliest(from),
+        snapshot: text(from, headers::STREAM_SNAPSHOT_OFFSET)
+            .and_then(|text| Some(Offset::parse(text).ok()?.position())),
         retain: Retain {
             bytes: number(from, headers::WEIR_RETAIN_BYTES),
             seconds: number(from, headers::WEIR_RETAIN_SECONDS),

@@ -27,6 +27,13 @@ struct Listed {
 struct Recount {
     bytes: u64,
     streams: u64,
+    quota: Option<Quota>,
+}
+
+#[derive(Deserialize)]
+struct Quota {
+    used_bytes: u64,
+    used_streams: u64,
 }
 
 pub(super) async fn set(http: &mut Http, policy: &Policy) -> Result<Answer, Failure> {
@@ -42,7 +49,22 @@ pub(super) async fn usage(http: &mut Http) -> Result<Answer, Failure> {
     let Policies { policies } = get(http, "/v1/policies").await?;
     let mut usage = Vec::new();
     for policy in policies.into_iter().filter(|policy| policy.max_bytes.is_some()) {
-        let Recount { bytes, streams } = get(http, &format!("/v1/usage?prefix={}", policy.prefix)).await?;
+        if let Some(parent) = policy.prefix.strip_suffix("/*") {
+            for prefix in ["a", "ab", "b"].map(|child| format!("{parent}/{child}")) {
+                let Recount { bytes, streams, quota } = get(http, &format!("/v1/usage?prefix={prefix}")).await?;
+                let (totals, recount) = (
+                    quota.map(|quota| (quota.used_bytes, quota.used_streams)),
+                    (bytes, streams),
+                );
+                usage.push(Usage {
+                    prefix,
+                    totals,
+                    recount,
+                });
+            }
+            continue;
+        }
+        let Recount { bytes, streams, .. } = get(http, &format!("/v1/usage?prefix={}", policy.prefix)).await?;
         usage.push(Usage {
             totals: policy.used_bytes.zip(policy.used_streams).filter(|_| !policy.pending),
             recount: (bytes, streams),

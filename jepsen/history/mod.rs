@@ -71,6 +71,7 @@ pub use op::{Consistency, From, LiveMode, MessageId, Op, Producer};
 pub use outcome::{Answer, Ended, Failure, Outcome};
 pub use reader::{History, HistoryError, Operation};
 pub use recorder::{Client, Clock, Pending, Recorder};
+pub(crate) use retention::WITH_SNAPSHOTS;
 pub(crate) use retention::covers;
 pub use retention::{Policy, Retain, TRIMMABLE, Usage};
 pub use run::{Limits, LogFile, Run};

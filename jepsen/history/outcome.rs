@@ -48,6 +48,9 @@ pub struct Answer {
     /// Live: how the response ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<Ended>,
+    /// `Stream-Snapshot-Offset`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<u64>,
     /// `Stream-Earliest-Offset`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earliest: Option<u64>,

@@ -7,6 +7,19 @@ use super::op::is_false;
 /// The first segment of the names of streams that may be trimmed.
 pub const TRIMMABLE: &str = "retention";
 
+/// Begins the last segment of the names of streams that get snapshots.
+pub(crate) const WITH_SNAPSHOTS: &str = "/snap";
+
+impl super::Op {
+    /// Whether it is an append with `Weir-Snapshot`. Every fifth message begins one.
+    pub(crate) fn is_snapshot(&self) -> bool {
+        let Self::Append { stream, messages, .. } = self else {
+            return false;
+        };
+        stream.contains(WITH_SNAPSHOTS) && messages.first().is_some_and(|first| first.1 % 5 == 0)
+    }
+}
+
 /// Whether `name` is `prefix` or lies below it.
 pub(crate) fn covers(prefix: &str, name: &str) -> bool {
     let rest = name.strip_prefix(prefix);

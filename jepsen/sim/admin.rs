@@ -51,9 +51,15 @@ async fn execute(node: &Node, request: Request<Incoming>) -> Result<Value, Admin
         (Method::GET, "/v1/usage") => {
             let prefix = head.uri.query().unwrap_or_default().trim_start_matches("prefix=");
             let total = admin.usage(prefix, 0).await?.total;
-            return Ok(json!({ "bytes": total.bytes, "streams": total.streams }));
+            let quota = admin.quota(prefix).await.map(|quota| quota.used);
+            let quota = quota.map(|used| json!({ "used_bytes": used.bytes, "used_streams": used.streams }));
+            return Ok(json!({ "bytes": total.bytes, "streams": total.streams, "quota": quota }));
         }
-        (Method::POST, "/v1/policies") => admin.set_policy(&parse(body).await?).await?,
+        (Method::POST, "/v1/policies") => {
+            let mut policy = PolicyState::from(parse(body).await?);
+            policy.each_child = weir_cluster::parent_of_pattern(&policy.policy.prefix).is_some();
+            admin.set_policy_with_options(&policy).await?;
+        }
         (Method::POST, "/v1/policies/delete") => admin.delete_policy(&parse(body).await?.prefix).await?,
         (_, path) => return Err(AdminError::Unknown(path.to_owned())),
     }

@@ -43,9 +43,14 @@ pub struct Proposal {
     /// From cluster version 6 on. It means the same as a Conditional around `op`, and is quicker to encode.
     #[prost(message, optional, tag = "14")]
     pub precondition: ::core::option::Option<Precondition>,
+    /// From cluster version 6 on: `op` is an append that begins a snapshot, or a fork that inherits this one.
+    #[prost(bool, tag = "15")]
+    pub is_snapshot: bool,
+    #[prost(uint64, optional, tag = "16")]
+    pub inherited_snapshot: ::core::option::Option<u64>,
     #[prost(
         oneof = "proposal::Op",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 22, 23, 24, 25"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 22, 23, 24, 25, 26"
     )]
     pub op: ::core::option::Option<proposal::Op>,
 }
@@ -93,7 +98,19 @@ pub mod proposal {
         /// From cluster version 6 on: a step of a split.
         #[prost(bytes, tag = "25")]
         Split(::prost::bytes::Bytes),
+        /// From cluster version 6 on.
+        #[prost(message, tag = "26")]
+        Install(super::Install),
     }
+}
+/// Installs policies that have options.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Install {
+    /// The storage crate's `GroupPolicies`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub policies: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "2")]
+    pub scan: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Payload {
@@ -460,6 +477,8 @@ pub struct ReadRequest {
 pub struct ReadReply {
     #[prost(message, optional, tag = "3")]
     pub window: ::core::option::Option<Window>,
+    #[prost(uint64, optional, tag = "4")]
+    pub snapshot: ::core::option::Option<u64>,
     #[prost(oneof = "read_reply::Reply", tags = "1, 2")]
     pub reply: ::core::option::Option<read_reply::Reply>,
 }
@@ -554,6 +573,8 @@ pub struct HeadRequest {
 pub struct HeadReply {
     #[prost(message, optional, tag = "3")]
     pub window: ::core::option::Option<Window>,
+    #[prost(uint64, optional, tag = "4")]
+    pub snapshot: ::core::option::Option<u64>,
     #[prost(oneof = "head_reply::Reply", tags = "1, 2")]
     pub reply: ::core::option::Option<head_reply::Reply>,
 }
@@ -671,6 +692,26 @@ pub struct ListReply {
     pub more: bool,
     #[prost(message, optional, tag = "3")]
     pub failed: ::core::option::Option<Failure>,
+}
+/// Lists by last update. From cluster version 6 on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListUpdatedRequest {
+    #[prost(message, optional, tag = "1")]
+    pub list: ::core::option::Option<ListRequest>,
+    /// Of the last stream of the previous page.
+    #[prost(uint64, optional, tag = "2")]
+    pub updated_at: ::core::option::Option<u64>,
+    /// How many streams the group may read.
+    #[prost(uint64, tag = "3")]
+    pub budget: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListUpdatedReply {
+    #[prost(message, optional, tag = "1")]
+    pub list: ::core::option::Option<ListReply>,
+    /// How many it has read. Beyond the budget, `list` is of no use.
+    #[prost(uint64, tag = "2")]
+    pub scanned: u64,
 }
 /// Lists only the first stream of each folder. The reply is a ListReply. From cluster version 5 on, as the next two.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -48,6 +48,8 @@ pub(crate) struct Common {
     pub(crate) on_admin_port: OnceLock<()>,
     /// The address of the console, if the welcome page may link to it.
     pub(crate) console_url: OnceLock<String>,
+    /// Unset if none is declared.
+    pub(crate) roots: OnceLock<crate::Roots>,
     reads: OnceLock<(ResponseLimit, Compat)>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) settings: Settings,
@@ -94,6 +96,7 @@ impl App {
             damaged_streams: DamagedStreams::new(),
             on_admin_port: OnceLock::new(),
             console_url: OnceLock::new(),
+            roots: OnceLock::new(),
             reads: OnceLock::new(),
             token_lease: OnceLock::new(),
             clock,

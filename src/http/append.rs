@@ -5,6 +5,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
+use weir_protocol::service::WriteOptions;
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, ContentType, Payload, ProducerHeaders, StreamName, StreamSeq, headers,
 };
@@ -60,15 +61,23 @@ fn ending_producer(problem: Problem, headers: &HeaderMap) -> Problem {
 async fn append_to(app: &App, name: &StreamName, parts: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
     let fields = Fields::from(&parts.headers);
     if let Some(before) = request::header(fields, headers::WEIR_TRIM_BEFORE)? {
+        request::refuse_snapshot(fields)?;
         // Boxed, so that it does not enlarge the future of every append.
         return Box::pin(trim::handle(app, name, before, &parts.headers, body)).await;
     }
-    let precondition = conditions::of_change(fields)?;
+    let mut options = WriteOptions::from(conditions::of_change(fields)?);
+    options.is_snapshot = request::is_snapshot(fields)?;
     let mut append = parse(fields)?;
     app.check_append(name)?;
     retention::refuse_change(app, name, fields).await?;
     let received = admission::receive(app, body).await?;
     if received.0.is_empty() {
+        if options.is_snapshot {
+            return Err(Problem::new(
+                Code::EmptyBody,
+                "Weir-Snapshot marks the messages in the body",
+            ));
+        }
         if !append.close {
             let problem = Problem::new(
                 Code::EmptyBody,
@@ -86,7 +95,7 @@ async fn append_to(app: &App, name: &StreamName, parts: &Parts, body: &mut Incom
         append.payload = payload;
     }
     let closes_only = append.payload.is_empty();
-    let appended = app.streams.append_if(name, append, precondition).await?;
+    let appended = app.streams.append_with(name, append, options).await?;
     let mut response = respond(&appended.result, closes_only);
     response::set_incarnation(response.headers_mut(), appended.incarnation);
     Ok(response)

@@ -9,8 +9,8 @@ use serde_json::json;
 use weir_protocol::StreamName;
 use weir_protocol::name::STREAM_ROOT;
 use weir_subscription::{
-    Acknowledgement, Code, Config, Created, Owner, Refusal, Subscription, Subscriptions, Update, claimed, parse_claim,
-    parse_streams,
+    Acknowledgement, Code, Config, Created, Owner, Refusal, Root, Subscription, Subscriptions, Update, answered,
+    claimed, parse_claim, parse_streams,
 };
 
 use crate::app::App;
@@ -28,11 +28,15 @@ use crate::{admission, reserved, subscription_list};
 const UNKNOWN_PATH: &str = "the protocol has no such path; write a slash within a subscription's id as %2F";
 
 /// Verifies a worker's wake token, and names whose limits the request counts against.
-pub(crate) async fn authenticate(app: &App, id: &str, headers: &HeaderMap) -> Result<Caller, Refusal> {
+pub(crate) async fn authenticate(
+    app: &App,
+    (root, id): (Option<&Root>, &str),
+    headers: &HeaderMap,
+) -> Result<Caller, Refusal> {
     let Some(subscriptions) = app.subscriptions() else {
         return Ok(Caller::Public);
     };
-    let id = id_of(id)?;
+    let id = id_of(root, id)?;
     let owner = subscriptions.authenticate(&id, wake_token(headers)?).await?;
     Ok(Caller::Worker(match owner {
         Some(Owner { token: Some(name), .. }) => format!("token {name}"),
@@ -44,7 +48,7 @@ pub(crate) async fn authenticate(app: &App, id: &str, headers: &HeaderMap) -> Re
 }
 
 /// Serves a request that `front_end` has authenticated.
-pub(crate) async fn handle(app: &App, resource: &Resource, request: Request) -> Response {
+pub(crate) async fn handle(app: &App, (root, resource): (Option<&Root>, &Resource), request: Request) -> Response {
     let Some(subscriptions) = app.subscriptions() else {
         return reserved::response();
     };
@@ -54,6 +58,7 @@ pub(crate) async fn handle(app: &App, resource: &Resource, request: Request) -> 
         app,
         subscriptions: &*subscriptions,
         parts: &parts,
+        root,
     };
     let result = match call.response(resource, &mut body).await {
         Ok(response) => admission::respond(app, &parts, response).await.map_err(Into::into),
@@ -68,6 +73,7 @@ struct Call<'a> {
     app: &'a App,
     subscriptions: &'a dyn Subscriptions,
     parts: &'a Parts,
+    root: Option<&'a Root>,
 }
 
 impl Call<'_> {
@@ -86,21 +92,32 @@ impl Call<'_> {
         match (resource, method) {
             (Resource::Keys, &Method::GET) => Ok(self.keys().await?),
             (Resource::List, &Method::GET) => {
-                let page = subscription_list::page(self.subscriptions, &self.parts.uri).await?;
+                let page = subscription_list::page_below(self.subscriptions, self.root, &self.parts.uri).await?;
                 Ok(response(StatusCode::OK, &page))
             }
             (Resource::Subscription(id), &Method::GET) => {
-                let subscription = self.subscriptions.get(&id_of(id)?).await?;
+                let subscription = self.subscriptions.get(&self.any_id(id)?).await?;
                 Ok(self.describe(StatusCode::OK, &subscription).await?)
+            }
+            (Resource::Answers(id), &Method::GET) => {
+                let answers = self.subscriptions.answers(&self.any_id(id)?).await?;
+                Ok(response(
+                    StatusCode::OK,
+                    &json!({ "answers": Vec::from_iter(answers.iter().map(answered)) }),
+                ))
             }
             (Resource::Subscription(id), &Method::PUT) => {
                 let id = self.authorize(id)?;
                 let (config, _memory) = self.receive(body, Config::parse).await?;
+                let config = match self.root {
+                    Some(root) => root.resolve(config)?,
+                    None => config,
+                };
                 self.app.spend_create()?;
                 Ok(self.create(&id, demand, config).await?)
             }
             (Resource::Subscription(id), &Method::DELETE) => {
-                let id = id_of(id)?;
+                let id = self.any_id(id)?;
                 if headers.contains_key(IF_MATCH) {
                     // Without the condition, deleting what is not there is fine.
                     self.subscriptions.get(&id).await?;
@@ -109,7 +126,8 @@ impl Call<'_> {
                 Ok(nothing())
             }
             (Resource::Update(id), &Method::POST) => {
-                let id = self.authorize(id)?;
+                let id = self.any_id(id)?;
+                self.app.check_subscribe(&id)?;
                 let (update, _memory) = self.receive(body, Update::parse).await?;
                 let subscription = self.subscriptions.update(&id, update).await?;
                 Ok(self.describe(StatusCode::OK, &subscription).await?)
@@ -117,25 +135,45 @@ impl Call<'_> {
             (Resource::Links(id), &Method::POST) => {
                 let id = self.authorize(id)?;
                 let (streams, _memory) = self.receive(body, parse_streams).await?;
+                let streams = match self.root {
+                    Some(root) => root.resolve_streams(streams)?,
+                    None => streams,
+                };
                 self.subscriptions.link(&id, streams).await?;
                 Ok(nothing())
             }
             (Resource::Link(id, stream), &Method::DELETE) => {
-                self.subscriptions.unlink(&id_of(id)?, &name_of(stream)?).await?;
+                self.subscriptions
+                    .unlink(&id_of(self.root, id)?, &self.whole(name_of(stream)?)?)
+                    .await?;
                 Ok(nothing())
             }
             (Resource::Claim(id), &Method::POST) => self.claim(&self.authorize(id)?, body).await,
             (Resource::Ack(id) | Resource::Callback(id) | Resource::Release(id), &Method::POST) => {
-                self.acknowledge(resource, &id_of(id)?, body).await
+                self.acknowledge(resource, &id_of(self.root, id)?, body).await
             }
             (Resource::Unknown, _) => Err(Refusal::new(Code::UnknownPath, UNKNOWN_PATH).into()),
             _ => Err(Problem::method_not_allowed(resource.methods()).into()),
         }
     }
 
+    /// As [`id_of`]. The top level also takes the whole id of a subscription below a root, as its list shows that, so that
+    /// operators reach it even if the root is no longer declared.
+    fn any_id(&self, raw: &str) -> Result<String, Refusal> {
+        let raw = raw.replace("%2F", "/").replace("%2f", "/");
+        match raw.split_once("//").filter(|_| self.root.is_none()) {
+            Some((root, id)) if !root.is_empty() => id_of(Some(&name_of(root)?.into()), id),
+            _ => id_of(self.root, &raw),
+        }
+    }
+
+    fn whole(&self, name: StreamName) -> Result<StreamName, Refusal> {
+        self.root.map_or(Ok(name.clone()), |root| root.name(name.as_str()))
+    }
+
     /// Decodes an id, and checks the right to it before the body arrives. The operation itself checks again.
     fn authorize(&self, raw: &str) -> Result<String, ControlError> {
-        let id = id_of(raw)?;
+        let id = id_of(self.root, raw)?;
         self.app.check_subscribe(&id)?;
         Ok(id)
     }
@@ -190,7 +228,7 @@ impl Call<'_> {
         } else {
             usize::MAX
         };
-        let described = subscription_list::describe(self.subscriptions, subscription, &keys, max_streams);
+        let described = subscription_list::describe(self.subscriptions, (self.root, subscription), &keys, max_streams);
         Ok(response(status, &described))
     }
 
@@ -206,7 +244,10 @@ impl Call<'_> {
 
     async fn acknowledge(&self, resource: &Resource, id: &str, body: &mut Incoming) -> Result<Response, ControlError> {
         let token = wake_token(&self.parts.headers)?;
-        let (said, _memory) = self.receive(body, Acknowledgement::parse).await?;
+        let (mut said, _memory) = self.receive(body, Acknowledgement::parse).await?;
+        for (stream, _) in &mut said.acks {
+            *stream = self.whole(stream.clone())?;
+        }
         if matches!(resource, Resource::Release(_)) {
             self.subscriptions.release(id, token, said).await?;
             return Ok(nothing());
@@ -237,9 +278,10 @@ fn name_of(raw: &str) -> Result<StreamName, Refusal> {
 }
 
 /// Ids follow the rules of streams' names.
-fn id_of(raw: &str) -> Result<String, Refusal> {
+fn id_of(root: Option<&Root>, raw: &str) -> Result<String, Refusal> {
     let invalid = |error| Refusal::new(Code::InvalidRequest, format!("the subscription's id: {error}"));
-    Ok(StreamName::from_url_path(raw).map_err(invalid)?.as_str().to_owned())
+    let id = StreamName::from_url_path(raw).map_err(invalid)?;
+    Ok(root.map_or_else(|| id.to_string(), |root| root.id(id.as_str())))
 }
 
 fn nothing() -> Response {

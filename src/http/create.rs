@@ -38,7 +38,7 @@ async fn create(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Respons
     if created.result.status == CreateStreamResult::Created && name.as_str().contains("/__ds/subscriptions/") {
         tracing::warn!(
         stream = %name,
-        "created a stream, not a subscription: subscriptions exist only at {STREAM_ROOT}/__ds, so the application's base URL must end with {STREAM_ROOT}"
+        "created a stream, not a subscription: the application's base URL must end with {STREAM_ROOT}, or with one of stream_roots"
         );
     }
     let mut response = respond(app, parts, &name, &created.result);
@@ -53,12 +53,13 @@ async fn create_at(
     body: &mut Incoming,
 ) -> Result<Written<Created>, Problem> {
     trim::refuse(&parts.headers)?;
+    request::refuse_snapshot((&parts.headers).into())?;
     let demand = conditions::of_create(&parts.headers)?;
     let precondition = Precondition {
         incarnation: conditions::incarnation(&parts.headers)?,
         tail: None,
     };
-    let request = parse(app, &parts.headers)?;
+    let request = parse(app, name, &parts.headers)?;
     let retention = retention::parse((&parts.headers).into())?;
     app.check_create(name, &request)?;
     let received = admission::receive(app, body).await?;
@@ -71,7 +72,7 @@ async fn create_at(
 }
 
 /// Parses everything but the body.
-fn parse(app: &App, headers: &HeaderMap) -> Result<Create, Problem> {
+fn parse(app: &App, name: &StreamName, headers: &HeaderMap) -> Result<Create, Problem> {
     request::refuse_content_encoding(headers)?;
     let content_type = request::header(headers, "content-type")?
         .filter(|text| !text.is_empty())
@@ -88,11 +89,11 @@ fn parse(app: &App, headers: &HeaderMap) -> Result<Create, Problem> {
         lifetime,
         payload: Payload::empty(),
         closed: request::stream_closed(headers),
-        fork: parse_fork(app, headers)?,
+        fork: parse_fork(app, name, headers)?,
     })
 }
 
-fn parse_fork(app: &App, headers: &HeaderMap) -> Result<Option<ForkRequest>, Problem> {
+fn parse_fork(app: &App, name: &StreamName, headers: &HeaderMap) -> Result<Option<ForkRequest>, Problem> {
     let invalid = |detail: &'static str| Problem::new(Code::InvalidFork, detail);
     let offset = request::header(headers, headers::STREAM_FORK_OFFSET)?;
     let sub_offset = request::header(headers, headers::STREAM_FORK_SUB_OFFSET)?;
@@ -110,22 +111,38 @@ fn parse_fork(app: &App, headers: &HeaderMap) -> Result<Option<ForkRequest>, Pro
         return Err(invalid("Stream-Fork-Sub-Offset above 0 needs Stream-Fork-Offset"));
     }
     Ok(Some(ForkRequest {
-        source: parse_source(app, source)?,
+        source: parse_source(app, name, source)?,
         offset,
         sub_offset,
     }))
 }
 
 /// Parses the source's URL path as clients know it, or its path below the stream root.
-fn parse_source(app: &App, text: &str) -> Result<StreamName, Problem> {
+fn parse_source(app: &App, fork: &StreamName, text: &str) -> Result<StreamName, Problem> {
     if text.contains("://") {
         let detail = "Stream-Forked-From: give only the path of the stream's URL, such as /v1/stream/a";
         return Err(Problem::new(Code::InvalidFork, detail));
     }
     let text = app.public_url.as_ref().map_or(text, |url| url.own_path(text));
     let below_root = text.strip_prefix(STREAM_ROOT).and_then(|rest| rest.strip_prefix('/'));
-    StreamName::from_url_path(below_root.or_else(|| text.strip_prefix(STREAM_ALIAS)).unwrap_or(text))
-        .map_err(|error| Problem::new(Code::InvalidFork, format!("Stream-Forked-From: {error}")))
+    let invalid =
+        |cause: &dyn std::fmt::Display| Problem::new(Code::InvalidFork, format!("Stream-Forked-From: {cause}"));
+    let root_of = |name: &StreamName| app.roots.get()?.of(name.as_str());
+    let source = match (below_root.or_else(|| text.strip_prefix(STREAM_ALIAS)), root_of(fork)) {
+        (None, Some(root)) => StreamName::from_url_path(&format!(
+            "{}/{}",
+            root.path().to_url_path(),
+            text.strip_prefix('/').unwrap_or(text)
+        )),
+        (whole, _) => StreamName::from_url_path(whole.unwrap_or(text)),
+    };
+    let source = source.map_err(|error| invalid(&error))?;
+    if root_of(&source) != root_of(fork) {
+        return Err(invalid(
+            &"a fork and its source must lie below the same one of stream_roots",
+        ));
+    }
+    Ok(source)
 }
 
 fn parse_fork_offset(text: &str) -> Result<Offset, Problem> {

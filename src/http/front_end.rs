@@ -33,7 +33,7 @@ use crate::route::{Access, Route};
 use crate::settings::Settings;
 use crate::token_lease::TokenLease;
 use crate::{
-    alias, append, compression, control, create, delete, head, list, middleware, openapi, read, request_metrics,
+    alias, append, compression, control, create, delete, head, list, middleware, openapi, read, request_metrics, usage,
     welcome,
 };
 
@@ -79,6 +79,13 @@ impl FrontEnd {
             app: nobody,
             logins: Some(logins),
         }
+    }
+
+    /// Gives each of these paths a `__ds` of its own.
+    #[must_use]
+    pub fn with_roots(self, roots: crate::Roots) -> Self {
+        let _ = self.app.roots.set(roots);
+        self
     }
 
     /// Honours simple tokens and their links only while `lease` holds. The first lease stays.
@@ -134,8 +141,8 @@ impl FrontEnd {
     /// Identifies the caller by the request's head.
     async fn authenticate(&self, route: &Route, request: &Parts) -> Result<Caller, Box<Response>> {
         match (route.access(&request.method), &self.logins) {
-            (Access::Wake(id), _) => {
-                let worker = control::authenticate(&self.app, id, &request.headers).await;
+            (Access::Wake(root, id), _) => {
+                let worker = control::authenticate(&self.app, (root, id), &request.headers).await;
                 worker.map_err(|refusal| ControlError::from(refusal).into_response().into())
             }
             (Access::Login, Some(logins)) => {
@@ -185,10 +192,11 @@ async fn dispatch(app: &Shared, route: &Route, request: Request) -> Response {
             compression::around(|request| Box::pin(read::handle(Shared::clone(app), request)), request).await
         }
         Route::List => compression::around(|request| Box::pin(list::handle(app, request)), request).await,
+        Route::Usage => compression::around(|request| Box::pin(usage::handle(app, request)), request).await,
         Route::Head => Box::pin(head::handle(app, request)).await.into_response(),
         Route::Create => Box::pin(create::handle(app, request)).await,
         Route::Delete => Box::pin(delete::handle(app, request)).await.into_response(),
-        Route::Control(resource) => Box::pin(control::handle(app, resource, request)).await,
+        Route::Control(resource, root) => Box::pin(control::handle(app, (root.as_ref(), resource), request)).await,
         Route::OpenApi => openapi::handle(request.method()),
         Route::Welcome => welcome::handle(app),
         Route::WrongMethod(allowed) => Problem::method_not_allowed(allowed).into_response(),
@@ -246,7 +254,7 @@ impl FrontEnd {
         if let Some(canonical) = alias::resolve(request.uri()) {
             *request.uri_mut() = canonical;
         }
-        let route = Route::of(&request);
+        let route = Route::of(&request, app.roots.get());
         // Without logins there is nothing to admit, and an append needs only a small future.
         if matches!(route, Route::Append) && self.logins.is_none() {
             return Box::pin(async move {

@@ -6,11 +6,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use weir_auth::{LiveRead, Range, Right, Use};
+use weir_protocol::list_filter::{by_update, merge_by_update};
 use weir_protocol::service::{StreamService, WriteOptions};
+use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
-    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError,
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError,
     Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Read, ReadError, ReadFrom, ReadResult,
-    StreamMetadata, StreamName, Streams, TailEvent, TailWatch, TrimError, Windowed, WriteResult,
+    StreamMetadata, StreamName, Streams, TailEvent, TailWatch, Timestamp, TrimError, WriteResult,
 };
 
 use crate::login::Session;
@@ -68,7 +70,7 @@ impl StreamService for Guard {
         check_append(&self.session, name)
             .and_then(|()| self.session.spend(Use::Bytes(append.payload.stored_bytes())))
             .map_err(AppendError::from)?;
-        self.streams.append_if(name, append, options.precondition).await
+        self.streams.append_with(name, append, options).await
     }
 
     async fn delete(&self, name: &StreamName, options: WriteOptions) -> WriteResult<(), DeleteError> {
@@ -81,15 +83,15 @@ impl StreamService for Guard {
         self.streams.trim(name, before, options.precondition).await
     }
 
-    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Windowed<StreamMetadata>, HeadError> {
+    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Described<StreamMetadata>, HeadError> {
         self.session.require_any(&METADATA, name.as_str())?;
-        self.streams.head_windowed(name, consistency).await
+        self.streams.head_described(name, consistency).await
     }
 
-    async fn read(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
+    async fn read(&self, name: &StreamName, read: Read) -> Result<Described<ReadResult>, ReadError> {
         self.session.require(Right::Read, name.as_str())?;
         // Handlers count what they send: one response may take several reads.
-        self.streams.read_windowed(name, read).await
+        self.streams.read_described(name, read).await
     }
 
     async fn local_boundary(
@@ -100,6 +102,11 @@ impl StreamService for Guard {
     ) -> Option<Offset> {
         self.session.require(Right::Read, name.as_str()).ok()?;
         self.streams.local_boundary(name, incarnation, range).await
+    }
+
+    async fn usage(&self, path: &str) -> Result<PrefixUsage, Fault> {
+        self.session.require_below(Right::Read, path)?;
+        self.streams.usage(path).await
     }
 
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
@@ -128,6 +135,11 @@ impl StreamService for Guard {
         let grants = &self.session.login().grants;
         let mut page = ListPage::default();
         for range in ranges {
+            if let ListFilter::Updated(updated_at) = filter {
+                let part = self.updated(&request, &range, *updated_at, consistency).await?;
+                merge_by_update(&mut page, part, request.limit);
+                continue;
+            }
             let left = request.limit - page.streams.len();
             let Some(part) = within(&request, &range, left.max(1)) else {
                 continue;
@@ -159,6 +171,36 @@ impl StreamService for Guard {
             }
         }
         Ok(page)
+    }
+}
+
+impl Guard {
+    /// The part of a page by last update that lies in `range`.
+    async fn updated(
+        &self,
+        request: &ListRequest,
+        range: &Range,
+        updated_at: Option<Timestamp>,
+        consistency: Consistency,
+    ) -> Result<ListPage, ListError> {
+        let whole = ListRequest {
+            after: None,
+            ..request.clone()
+        };
+        let Some(mut part) = within(&whole, range, request.limit) else {
+            return Ok(ListPage::default());
+        };
+        let Range::Name(name) = range else {
+            part.after.clone_from(&request.after);
+            return self
+                .streams
+                .list_filtered(part, &ListFilter::Updated(updated_at), consistency)
+                .await;
+        };
+        let last = updated_at.map(std::cmp::Reverse).zip(request.after.as_deref());
+        let mut streams = self.streams.list(part, consistency).await?.streams;
+        streams.retain(|stream| stream.name.as_str() == name && Some(by_update(stream)) > last);
+        Ok(ListPage { streams, more: false })
     }
 }
 

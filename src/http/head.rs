@@ -3,7 +3,7 @@
 use axum::extract::Request;
 use axum::response::Response;
 use http::StatusCode;
-use weir_protocol::{Consistency, Lifetime, StreamMetadata, Windowed, headers};
+use weir_protocol::{Consistency, Described, Lifetime, StreamMetadata, headers};
 
 use crate::app::App;
 use crate::problem::Problem;
@@ -14,17 +14,17 @@ pub(crate) async fn handle(app: &App, request: Request) -> Result<Response, Prob
     let name = request::stream_name(request.uri())?;
     let consistency = request::consistency(request.headers(), &Query::of(request.uri()))?;
     let expected = conditions::incarnation(request.headers())?;
-    let mut metadata = app.streams.head_windowed(&name, consistency).await?;
+    let mut metadata = app.streams.head_described(&name, consistency).await?;
     // A lagging replica may still have the previous incarnation.
     if consistency == Consistency::Eventual && conditions::check_incarnation(expected, metadata.incarnation).is_err() {
-        metadata = app.streams.head_windowed(&name, Consistency::Linearizable).await?;
+        metadata = app.streams.head_described(&name, Consistency::Linearizable).await?;
     }
     conditions::check_incarnation(expected, metadata.incarnation)?;
     Ok(respond(&metadata))
 }
 
 /// A fork looks like any other stream here.
-fn respond(metadata: &Windowed<StreamMetadata>) -> Response {
+fn respond(metadata: &Described<StreamMetadata>) -> Response {
     let mut response = response::empty(StatusCode::OK);
     let headers = response.headers_mut();
     response::no_store(headers);
@@ -32,7 +32,7 @@ fn respond(metadata: &Windowed<StreamMetadata>) -> Response {
     response::set_content_type(headers, &metadata.content_type);
     response::set(headers, headers::STREAM_NEXT_OFFSET, &metadata.next_offset);
     response::set_true(headers, headers::STREAM_CLOSED, metadata.closed);
-    response::set_earliest(headers, metadata.window);
+    response::describe(headers, metadata);
     if let Some(bytes) = metadata.window.retention.bytes {
         response::set(headers, headers::WEIR_RETAIN_BYTES, &bytes);
     }

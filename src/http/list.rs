@@ -4,8 +4,9 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use http::HeaderValue;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, VARY};
+use http::request::Parts;
 use serde::Serialize;
-use weir_protocol::{Lifetime, ListFilter, ListPage, ListRequest, StreamName, StreamSummary};
+use weir_protocol::{Lifetime, ListFilter, ListPage, ListRequest, StreamName, StreamSummary, Timestamp};
 
 use crate::app::App;
 use crate::limits::{DEFAULT_LIST_LIMIT, MAX_LIST_LIMIT};
@@ -21,11 +22,19 @@ struct Page {
     #[serde(skip_serializing_if = "Option::is_none")]
     prefixes: Option<Vec<String>>,
     more: bool,
+    /// The `after` of the next page by last update.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
 }
 
 impl Page {
     fn new(page: ListPage, filter: &ListFilter) -> Self {
         let (mut streams, mut prefixes) = (Vec::new(), Vec::new());
+        let last = page
+            .streams
+            .last()
+            .filter(|_| page.more && matches!(filter, ListFilter::Updated(_)));
+        let next = last.map(|last| format!("{}:{}", last.metadata.updated_at.as_millis(), last.name));
         for stream in page.streams {
             match filter.folder(stream.name.as_str()) {
                 Some(folder) => prefixes.push(folder.to_owned()),
@@ -36,6 +45,7 @@ impl Page {
             streams,
             prefixes: matches!(filter, ListFilter::Level(_)).then_some(prefixes),
             more: page.more,
+            next,
         }
     }
 }
@@ -94,13 +104,18 @@ pub(crate) async fn handle(app: &App, request: Request) -> Result<Response, Prob
     app.check_bytes()?;
     let (request, filter) = parse(&query)?;
     let page = Page::new(app.streams.list_filtered(request, &filter, consistency).await?, &filter);
+    respond(app, &parts, &page).await
+}
+
+/// A JSON document that no cache keeps.
+pub(crate) async fn respond(app: &App, parts: &Parts, document: &(impl Serialize + Sync)) -> Result<Response, Problem> {
     // Serialising plain structs to memory cannot fail.
-    let mut response = serde_json::to_vec(&page).unwrap_or_default().into_response();
+    let mut response = serde_json::to_vec(document).unwrap_or_default().into_response();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert(VARY, HeaderValue::from_static("accept-encoding"));
-    let response = admission::respond(app, &parts, response).await?;
+    let response = admission::respond(app, parts, response).await?;
     Ok(compression::allow(app, &parts.headers, response))
 }
 
@@ -114,14 +129,38 @@ fn parse(query: &Query<'_>) -> Result<(ListRequest, ListFilter), Problem> {
             .ok_or_else(|| Problem::new(Code::InvalidQuery, format!("limit must be from 1 to {MAX_LIST_LIMIT}")))?,
     };
     let prefix = query.one("prefix")?.unwrap_or_default();
-    let filter = parse_filter(query, prefix)?;
+    let (filter, after) = (parse_filter(query, prefix)?, query.one("after")?);
+    let (filter, after) = match query.one("order")? {
+        None | Some("name") => (filter, after),
+        Some("updated") if filter == ListFilter::All => {
+            let (updated_at, name) = after.map(parse_next).transpose()?.unzip();
+            (ListFilter::Updated(updated_at), name)
+        }
+        Some("updated") => {
+            return Err(Problem::new(
+                Code::InvalidQuery,
+                "order=updated excludes delimiter and forked_from",
+            ));
+        }
+        Some(_) => return Err(Problem::new(Code::InvalidQuery, "order must be 'name' or 'updated'")),
+    };
     let request = ListRequest {
         prefix: prefix.to_owned(),
-        after: query.one("after")?.map(|name| filter.skip(name)),
+        after: after.map(|name| filter.skip(name)),
         limit,
         with_expired: false,
     };
     Ok((request, filter))
+}
+
+fn parse_next(text: &str) -> Result<(Timestamp, &str), Problem> {
+    let parsed = (text.split_once(':')).and_then(|(at, name)| Some((Timestamp::from_millis(at.parse().ok()?), name)));
+    parsed.ok_or_else(|| {
+        Problem::new(
+            Code::InvalidQuery,
+            "with order=updated, after must be the previous page's next",
+        )
+    })
 }
 
 fn parse_filter(query: &Query<'_>, prefix: &str) -> Result<ListFilter, Problem> {

@@ -8,7 +8,7 @@
 //!   writer has split a character.
 //! - JSON: an error.
 
-use weir_protocol::{ContentType, Fault, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, Windowed};
+use weir_protocol::{ContentType, Described, Fault, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName};
 
 use crate::app::App;
 use crate::catch_up::History;
@@ -19,8 +19,8 @@ fn is_binary(content_type: &ContentType) -> bool {
 }
 
 /// Executes a request's first read, from a message boundary if the stream is binary.
-pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
-    let result = app.streams.read_windowed(name, read).await;
+pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<Described<ReadResult>, ReadError> {
+    let result = app.streams.read_described(name, read).await;
     let ReadFrom::At(offset) = read.from else {
         return result;
     };
@@ -45,7 +45,7 @@ pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<Win
         return result;
     }
     let from = ReadFrom::At(from);
-    match app.streams.read_windowed(name, Read { from, ..read }).await {
+    match app.streams.read_described(name, Read { from, ..read }).await {
         Ok(found) if is_binary(&found.content_type) => Ok(found),
         Ok(_) => result,
         Err(error) => Err(error),

@@ -58,6 +58,7 @@ codes! {
     UnsupportedTransferEncoding = NOT_IMPLEMENTED "unsupported-transfer-encoding" "The transfer coding is not supported";
     UnsupportedContentEncoding = UNSUPPORTED_MEDIA_TYPE "unsupported-content-encoding" "Encoded bodies are not supported";
     UnsupportedCondition = BAD_REQUEST "unsupported-condition" "The condition is not supported";
+    TooManyStreams = BAD_REQUEST "too-many-streams" "The prefix has too many streams";
     UnsupportedFeature = BAD_REQUEST "unsupported-feature" "The server does not support this yet";
     PreconditionFailed = PRECONDITION_FAILED "precondition-failed" "The condition does not hold";
     IncarnationMismatch = PRECONDITION_FAILED "incarnation-mismatch" "The stream's incarnation does not match";

@@ -1,11 +1,13 @@
 //! GET: parses a read, finds its beginning, and dispatches to its mode (protocol sections 5.6 to 5.8).
 
+use std::time::Duration;
+
 use axum::extract::Request;
 use axum::response::Response;
 use http::HeaderMap;
 use http::request::Parts;
 use weir_protocol::{
-    Consistency, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, Windowed, cursor,
+    Consistency, Described, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, cursor,
     headers,
 };
 
@@ -17,6 +19,9 @@ use crate::live::{long_poll, sse};
 use crate::problem::{Code, Problem};
 use crate::request::Query;
 use crate::{conditions, message_boundary, request, response};
+
+/// The `offset` that stands for the stream's snapshot.
+const SNAPSHOT: &str = "snapshot";
 
 /// How the client receives new data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +38,8 @@ pub(crate) struct ReadRequest {
     pub(crate) from: ReadFrom,
     /// Begin this many messages before the tail. Only with [`ReadFrom::Start`].
     tail: Option<u64>,
+    /// Begin at the snapshot, if there is one. Only with [`ReadFrom::Start`].
+    from_snapshot: bool,
     /// Count `tail` back from this offset, and end there.
     before: Option<Offset>,
     /// The client's limit of stored bytes. A larger first message is sent whole.
@@ -43,6 +50,8 @@ pub(crate) struct ReadRequest {
     pub(crate) consistency: Consistency,
     /// The cursor that the client echoes. Live modes only.
     pub(crate) cursor: Option<u64>,
+    /// After how much silence an SSE client wants an event.
+    pub(crate) heartbeat: Option<Duration>,
     /// The incarnation that the client requires.
     pub(crate) incarnation: Option<Incarnation>,
 }
@@ -57,7 +66,7 @@ pub(crate) struct Counted {
 }
 
 /// A request's first read. Only `tail=N` counts.
-pub(crate) type First = (Windowed<ReadResult>, Option<Counted>);
+pub(crate) type First = (Described<ReadResult>, Option<Counted>);
 
 impl ReadRequest {
     /// Tells where the messages of `tail=N` begin, which is the `before` of the previous page.
@@ -75,6 +84,9 @@ impl ReadRequest {
     }
 
     async fn find_and_read(&self, app: &App, max_bytes: u64) -> Result<First, Problem> {
+        if self.from_snapshot {
+            return Ok((Box::pin(self.read_from_snapshot(app, max_bytes)).await?, None));
+        }
         let Some(messages) = self.tail else {
             return Ok((self.checked_read(app, self.from, max_bytes).await?, None));
         };
@@ -85,6 +97,32 @@ impl ReadRequest {
             }
         }
         Err(Fault::Unavailable("the stream is trimmed faster than its last messages can be counted").into())
+    }
+
+    /// The result names the snapshot that it begins with, even if another one has followed since.
+    async fn read_from_snapshot(&self, app: &App, max_bytes: u64) -> Result<Described<ReadResult>, Problem> {
+        for _ in 0..TAIL_ATTEMPTS {
+            let end = self.checked_read(app, ReadFrom::Now, max_bytes).await?;
+            match self
+                .checked_read(app, end.snapshot.map_or(ReadFrom::Start, ReadFrom::At), max_bytes)
+                .await
+            {
+                Ok(mut first)
+                    if first.incarnation == end.incarnation && (end.snapshot.is_some() || first.snapshot.is_none()) =>
+                {
+                    first.snapshot = end.snapshot;
+                    return Ok(first);
+                }
+                // The stream has changed in between.
+                Ok(_) => {}
+                Err(problem)
+                    if [Code::OffsetTrimmed, Code::OffsetBeyondTail, Code::InvalidOffset]
+                        .map(|code| problem.is(code))
+                        .contains(&true) => {}
+                Err(problem) => return Err(problem),
+            }
+        }
+        Err(Fault::Unavailable("the stream is trimmed faster than its snapshot can be read").into())
     }
 
     async fn read_last(&self, app: &App, messages: u64, max_bytes: u64) -> Result<First, Problem> {
@@ -125,10 +163,10 @@ impl ReadRequest {
         }
         let mut first = history.read(start.position(), max_bytes.min(bytes)).await?;
         (first.at_tail, first.closed) = (end.at_tail && first.next_offset == end.next_offset, end.closed);
-        Ok((Windowed { value: first, ..end }, counted))
+        Ok((end.with(first), counted))
     }
 
-    async fn checked_read(&self, app: &App, from: ReadFrom, max_bytes: u64) -> Result<Windowed<ReadResult>, Problem> {
+    async fn checked_read(&self, app: &App, from: ReadFrom, max_bytes: u64) -> Result<Described<ReadResult>, Problem> {
         let mut read = Read {
             from,
             max_bytes,
@@ -192,10 +230,10 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
     if mode != Mode::CatchUp && offset.is_none() {
         return Err(Problem::new(
             Code::OffsetRequired,
-            "set offset to -1, now, or an offset that this server returned",
+            "set offset to -1, now, snapshot, or an offset that this server returned",
         ));
     }
-    let from = offset
+    let from = (offset.filter(|offset| *offset != SNAPSHOT))
         .map_or(Ok(ReadFrom::Start), ReadFrom::parse)
         .map_err(|error| Problem::of(Code::InvalidOffset, &error))?;
     let last_event = match mode {
@@ -204,6 +242,13 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
     };
     let from = last_event.map_or(from, ReadFrom::At);
     let tail = positive(&query, "tail")?.filter(|_| from == ReadFrom::Start);
+    let from_snapshot = offset == Some(SNAPSHOT) && last_event.is_none();
+    if from_snapshot && tail.is_some() {
+        return Err(Problem::new(
+            Code::InvalidQuery,
+            "send offset=snapshot or tail, not both",
+        ));
+    }
     // As `tail`, it is ignored on later pages, for which clients only change the offset.
     let before = query
         .one("before")?
@@ -215,7 +260,7 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
         return Err(Problem::new(Code::InvalidQuery, "a live read cannot have before"));
     }
     let range = match (offset, from) {
-        _ if tail.is_some() => Range::Whole,
+        _ if tail.is_some() || from_snapshot => Range::Whole,
         (None, _) => Range::Whole,
         (_, ReadFrom::Now) => Range::Moving,
         (_, ReadFrom::Start | ReadFrom::At(_)) => Range::Fixed,
@@ -224,7 +269,9 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
         name,
         from,
         tail,
+        from_snapshot,
         before,
+        heartbeat: positive(&query, "heartbeat")?.map(Duration::from_secs),
         max_bytes: positive(&query, "max_bytes")?
             .filter(|_| mode != Mode::Sse)
             .unwrap_or(u64::MAX),

@@ -93,6 +93,9 @@ impl From<Fault> for Problem {
                  raise the quota"
                 ),
             ),
+            Fault::Unsupported(reason) if Fault::Unsupported(reason) == weir_protocol::usage::TOO_MANY_STREAMS => {
+                Self::new(Code::TooManyStreams, reason)
+            }
             Fault::Unsupported(reason) => Self::new(Code::UnsupportedFeature, reason),
             Fault::LoginNeeded => Self::challenge(Challenge::Missing, &"send a token as Authorization: Bearer"),
             Fault::Forbidden(right) => Self::new(

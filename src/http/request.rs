@@ -91,6 +91,30 @@ pub(crate) fn stream_closed<'a>(headers: impl Into<Fields<'a>>) -> bool {
     })
 }
 
+/// Whether an append is marked as a snapshot.
+pub(crate) fn is_snapshot(headers: Fields<'_>) -> Result<bool, Problem> {
+    match header(headers, headers::WEIR_SNAPSHOT)? {
+        None => Ok(false),
+        Some(text) if text.eq_ignore_ascii_case("true") => Ok(true),
+        Some(text) if text.eq_ignore_ascii_case("false") => Ok(false),
+        Some(_) => Err(Problem::new(
+            Code::InvalidHeader,
+            "Weir-Snapshot must be 'true' or 'false'",
+        )),
+    }
+}
+
+/// Refuses that mark on a create or a trim.
+pub(crate) fn refuse_snapshot(headers: Fields<'_>) -> Result<(), Problem> {
+    match is_snapshot(headers)? {
+        true => Err(Problem::new(
+            Code::InvalidHeader,
+            "only an append can have Weir-Snapshot",
+        )),
+        false => Ok(()),
+    }
+}
+
 /// Refuses bodies with a content coding: they would be stored as they are, and readers could not decode them.
 pub(crate) fn refuse_content_encoding<'a>(headers: impl Into<Fields<'a>>) -> Result<(), Problem> {
     match header(headers, "content-encoding")? {

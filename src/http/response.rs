@@ -8,7 +8,7 @@ use axum::response::Response;
 use bytes::BytesMut;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, IF_NONE_MATCH, VARY};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use weir_protocol::{ContentType, ETag, Incarnation, Offset, ReadResult, Window, headers};
+use weir_protocol::{ContentType, Described, ETag, Incarnation, Offset, ReadResult, headers};
 
 use crate::app::App;
 use crate::caching::{Caching, Range};
@@ -90,10 +90,13 @@ pub(crate) fn set_incarnation(headers: &mut HeaderMap, incarnation: Option<Incar
     }
 }
 
-/// Sets `Stream-Earliest-Offset` if the stream is trimmed.
-pub(crate) fn set_earliest(headers: &mut HeaderMap, window: Window) {
-    if window.earliest > Offset::ZERO {
-        set(headers, headers::STREAM_EARLIEST_OFFSET, &window.earliest);
+/// Sets `Stream-Earliest-Offset` if the stream is trimmed, and `Stream-Snapshot-Offset` if it has a snapshot.
+pub(crate) fn describe<T>(headers: &mut HeaderMap, stream: &Described<T>) {
+    if stream.window.earliest > Offset::ZERO {
+        set(headers, headers::STREAM_EARLIEST_OFFSET, &stream.window.earliest);
+    }
+    if let Some(snapshot) = stream.snapshot {
+        set(headers, headers::STREAM_SNAPSHOT_OFFSET, &snapshot);
     }
 }
 

@@ -4,11 +4,12 @@ use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use http::Method;
 use weir_protocol::name::STREAM_ROOT;
+use weir_subscription::Root;
 
 use crate::envelope::ControlError;
 use crate::middleware::STREAM_METHODS;
 use crate::problem::Problem;
-use crate::{list, openapi, reserved, subscription_list, welcome};
+use crate::{Roots, list, openapi, reserved, subscription_list, usage, welcome};
 
 /// The handler of a request.
 pub(crate) enum Route {
@@ -19,8 +20,10 @@ pub(crate) enum Route {
     Delete,
     /// The list of streams.
     List,
-    /// A path below `__ds`, or the list of subscriptions.
-    Control(Resource),
+    /// What the streams below a path store.
+    Usage,
+    /// A path below `__ds`, or the list of subscriptions; and the declared root whose `__ds` that is.
+    Control(Resource, Option<Root>),
     /// The OpenAPI document.
     OpenApi,
     /// The page that a browser gets at `/`.
@@ -40,6 +43,8 @@ pub(crate) enum Resource {
     Subscription(String),
     /// Weir's own extension, too.
     Update(String),
+    /// So is this.
+    Answers(String),
     Links(String),
     Link(String, String),
     Claim(String),
@@ -56,15 +61,18 @@ pub(crate) enum Access<'a> {
     /// By a token, a JWT or a link, or as anonymous.
     Login,
     /// By the token of a wake of this subscription.
-    Wake(&'a str),
+    Wake(Option<&'a Root>, &'a str),
 }
 
 impl Route {
-    pub(crate) fn of(request: &Request) -> Self {
+    pub(crate) fn of(request: &Request, roots: Option<&Roots>) -> Self {
         let path = request.uri().path();
         let name = path.strip_prefix(STREAM_ROOT).and_then(|rest| rest.strip_prefix('/'));
+        if let Some((root, path)) = roots.zip(name).and_then(|(roots, name)| roots.control_path(name)) {
+            return Self::Control(Resource::parse(path), Some(root));
+        }
         match name {
-            Some(name) if reserved::has(name) => Self::Control(Resource::parse(name)),
+            Some(name) if reserved::has(name) => Self::Control(Resource::parse(name), None),
             Some("") => Self::NoName,
             Some(_) => match *request.method() {
                 Method::POST => Self::Append,
@@ -75,11 +83,12 @@ impl Route {
                 _ => Self::WrongMethod(STREAM_METHODS),
             },
             None if path == STREAM_ROOT => Self::NoName,
-            None if path == list::PATH => match *request.method() {
-                Method::GET | Method::HEAD => Self::List,
+            None if path == list::PATH || path == usage::PATH => match *request.method() {
+                Method::GET | Method::HEAD if path == list::PATH => Self::List,
+                Method::GET | Method::HEAD => Self::Usage,
                 _ => Self::WrongMethod("GET, HEAD, OPTIONS"),
             },
-            None if path == subscription_list::PATH => Self::Control(Resource::List),
+            None if path == subscription_list::PATH => Self::Control(Resource::List, None),
             None if path == openapi::PATH => Self::OpenApi,
             None if welcome::is_requested(request) => Self::Welcome,
             None => Self::UnknownPath,
@@ -89,9 +98,13 @@ impl Route {
     pub(crate) fn access(&self, method: &Method) -> Access<'_> {
         use Resource::{Ack, Callback, Keys, Release};
         match self {
-            Self::Control(Ack(id) | Callback(id) | Release(id)) if method == Method::POST => Access::Wake(id),
+            Self::Control(Ack(id) | Callback(id) | Release(id), root) if method == Method::POST => {
+                Access::Wake(root.as_ref(), id)
+            }
             // With any other method, a worker's paths only answer 405.
-            Self::Control(Keys | Ack(_) | Callback(_) | Release(_)) | Self::OpenApi | Self::Welcome => Access::Public,
+            Self::Control(Keys | Ack(_) | Callback(_) | Release(_), _) | Self::OpenApi | Self::Welcome => {
+                Access::Public
+            }
             _ => Access::Login,
         }
     }
@@ -99,7 +112,7 @@ impl Route {
     /// Renders a problem in the route's error format.
     pub(crate) fn refuse(&self, problem: Problem) -> Response {
         match self {
-            Self::Control(_) => ControlError::from(problem).into_response(),
+            Self::Control(..) => ControlError::from(problem).into_response(),
             _ => problem.into_response(),
         }
     }
@@ -114,6 +127,7 @@ impl Resource {
             ["subscriptions"] => Self::List,
             ["subscriptions", id] => Self::Subscription(id.into()),
             ["subscriptions", id, "update"] => Self::Update(id.into()),
+            ["subscriptions", id, "answers"] => Self::Answers(id.into()),
             ["subscriptions", id, "streams"] => Self::Links(id.into()),
             ["subscriptions", id, "streams", stream] => Self::Link(id.into(), stream.into()),
             ["subscriptions", id, "claim"] => Self::Claim(id.into()),
@@ -127,7 +141,7 @@ impl Resource {
     /// The value of `Allow`.
     pub(crate) fn methods(&self) -> &'static str {
         match self {
-            Self::Keys | Self::List => "GET, HEAD, OPTIONS",
+            Self::Keys | Self::List | Self::Answers(_) => "GET, HEAD, OPTIONS",
             Self::Subscription(_) => "GET, HEAD, PUT, DELETE, OPTIONS",
             Self::Update(_) | Self::Links(_) | Self::Claim(_) | Self::Ack(_) | Self::Callback(_) | Self::Release(_) => {
                 "POST, OPTIONS"

@@ -181,6 +181,11 @@ impl Subscriptions for SubscriptionGuard {
         self.subscriptions.time_of_day_for(id, steady_ms)
     }
 
+    async fn answers(&self, id: &str) -> Result<Vec<weir_subscription::Answer>, Refusal> {
+        self.get(id).await?;
+        self.subscriptions.answers(id).await
+    }
+
     /// They are public.
     async fn keys(&self) -> Result<Vec<Value>, Refusal> {
         self.subscriptions.keys().await

@@ -1,9 +1,11 @@
 //! The list of subscriptions. This is Weir's own extension of the protocol, on the clients' port and on the admin port.
 
+use std::borrow::Cow;
+
 use http::{HeaderMap, Uri};
 use serde_json::{Value, json};
 use weir_protocol::{Consistency, StreamName};
-use weir_subscription::{Code, ListOptions, Refusal, Subscription, Subscriptions, described_within};
+use weir_subscription::{Code, ListOptions, Refusal, Root, Subscription, Subscriptions, described_within};
 
 use crate::limits::{DEFAULT_LIST_LIMIT, MAX_LIST_LIMIT};
 use crate::problem::Problem;
@@ -17,6 +19,15 @@ pub(crate) const PATH: &str = "/v1/subscriptions";
 /// # Errors
 /// [`Refusal`] if the query is invalid, or the subscriptions cannot be read.
 pub async fn page(subscriptions: &dyn Subscriptions, uri: &Uri) -> Result<Value, Refusal> {
+    page_below(subscriptions, None, uri).await
+}
+
+/// The same for the clients of a root. The top level lists the subscriptions of all roots too.
+pub(crate) async fn page_below(
+    subscriptions: &dyn Subscriptions,
+    root: Option<&Root>,
+    uri: &Uri,
+) -> Result<Value, Refusal> {
     let query = Query::of(uri);
     let one = |name| query.one(name).map_err(malformed);
     let limit = one("limit")?.map_or(Some(DEFAULT_LIST_LIMIT), |text| text.parse().ok());
@@ -27,7 +38,14 @@ pub async fn page(subscriptions: &dyn Subscriptions, uri: &Uri) -> Result<Value,
     let stream = one("stream")?.map(StreamName::new).transpose();
     options.linked_to = stream.map_err(|error| invalid(format!("stream: {error}")))?;
     options.consistency = request::consistency(&HeaderMap::new(), &query).map_err(malformed)?;
-    let page = subscriptions.list_with(prefix, one("after")?, limit, &options).await?;
+    if let Some((root, stream)) = root.zip(options.linked_to.as_mut()) {
+        *stream = root.name(stream.as_str())?;
+    }
+    let whole = |id: &str| root.map_or_else(|| id.to_owned(), |root| root.id(id));
+    let after = one("after")?.map(whole);
+    let page = subscriptions
+        .list_with(&whole(prefix), after.as_deref(), limit, &options)
+        .await?;
     let keys = match options.consistency {
         Consistency::Linearizable => subscriptions.keys().await?,
         // Reading the keys may need a quorum.
@@ -36,7 +54,7 @@ pub async fn page(subscriptions: &dyn Subscriptions, uri: &Uri) -> Result<Value,
     let described = page
         .subscriptions
         .iter()
-        .map(|each| describe(subscriptions, each, &keys, max_streams));
+        .map(|each| describe(subscriptions, (root, each), &keys, max_streams));
     Ok(json!({"subscriptions": described.collect::<Value>(), "more": page.more}))
 }
 
@@ -52,12 +70,13 @@ pub(crate) fn max_streams(uri: &Uri) -> Result<usize, Refusal> {
 /// The JSON of a subscription. The first of `keys` signs its webhooks.
 pub(crate) fn describe(
     subscriptions: &dyn Subscriptions,
-    subscription: &Subscription,
+    (root, subscription): (Option<&Root>, &Subscription),
     keys: &[Value],
     max_streams: usize,
 ) -> Value {
     let key_id = keys.first().and_then(|key| key["kid"].as_str()).unwrap_or_default();
-    described_within(subscription, key_id, max_streams, |at| {
+    let seen = root.map_or(Cow::Borrowed(subscription), |_| subscription.relative());
+    described_within(&seen, key_id, max_streams, |at| {
         subscriptions.time_of_day_for(&subscription.id, at)
     })
 }

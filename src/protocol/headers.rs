@@ -42,6 +42,10 @@ pub const STREAM_EXPECTED_OFFSET: &str = "stream-expected-offset";
 pub const STREAM_EARLIEST_OFFSET: &str = "stream-earliest-offset";
 /// An extension: where the messages of a response to `tail=N` begin.
 pub const STREAM_START_OFFSET: &str = "stream-start-offset";
+/// Weir's own: marks the beginning of an append as the stream's snapshot.
+pub const WEIR_SNAPSHOT: &str = "weir-snapshot";
+/// Weir's own: where the stream's snapshot begins.
+pub const STREAM_SNAPSHOT_OFFSET: &str = "stream-snapshot-offset";
 /// Weir's own: makes an empty POST drop the messages before this offset.
 pub const WEIR_TRIM_BEFORE: &str = "weir-trim-before";
 /// Weir's own: retention by size.

@@ -35,6 +35,7 @@
 
 pub mod content_type;
 pub mod cursor;
+pub mod described;
 mod digits;
 pub mod error;
 pub mod etag;
@@ -57,8 +58,10 @@ pub mod sse;
 pub mod stream_seq;
 pub mod streams;
 pub mod time;
+pub mod usage;
 
 pub use content_type::ContentType;
+pub use described::Described;
 pub use error::{AppendError, AsFault, CreateError, DeleteError, Fault, HeadError, ListError, ReadError, TrimError};
 pub use etag::{ETag, Incarnation, Reach};
 pub use lengths::Lengths;

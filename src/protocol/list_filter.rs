@@ -1,6 +1,10 @@
 //! Filters of the list of streams. This is Weir's own extension of the protocol.
 
+use std::cmp::Reverse;
+use std::collections::HashSet;
+
 use crate::name::{MAX_NAME_BYTES, StreamName};
+use crate::{ListPage, StreamSummary, Timestamp};
 
 /// Selects streams of a list, besides its prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -13,6 +17,26 @@ pub enum ListFilter {
     Level(usize),
     /// The direct forks of a stream.
     ForksOf(StreamName),
+    /// Every stream, in [`by_update`] order. A later page has the time of the last stream, whose name is
+    /// [`crate::ListRequest::after`].
+    Updated(Option<Timestamp>),
+}
+
+/// Sorts the most recently updated streams first, and those of one millisecond by name.
+#[must_use]
+pub fn by_update(stream: &StreamSummary) -> (Reverse<Timestamp>, &str) {
+    (Reverse(stream.metadata.updated_at), stream.name.as_str())
+}
+
+/// Adds a part to a page in [`by_update`] order, of at most `limit` streams.
+pub fn merge_by_update(page: &mut ListPage, part: ListPage, limit: usize) {
+    page.streams.extend(part.streams);
+    (page.streams).sort_unstable_by(|left, right| by_update(left).cmp(&by_update(right)));
+    // An eventual list may find a stream in a parent that lags, and in its child.
+    let mut seen = HashSet::new();
+    page.streams.retain(|stream| seen.insert(stream.name.clone()));
+    page.more |= part.more || page.streams.len() > limit;
+    page.streams.truncate(limit);
 }
 
 impl ListFilter {

@@ -4,8 +4,9 @@ use std::ops::Range;
 
 use async_trait::async_trait;
 
+use crate::usage::PrefixUsage;
 use crate::{
-    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Fault, HeadError,
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError,
     Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom,
     ReadResult, Retention, StreamMetadata, StreamName, Streams, TailWatch, TrimError, Windowed, WriteError,
     WriteResult,
@@ -19,6 +20,8 @@ pub struct WriteOptions {
     pub precondition: Precondition,
     /// The limits of a new stream. Only a create has any.
     pub retention: Retention,
+    /// Whether the beginning of an append becomes the stream's snapshot.
+    pub is_snapshot: bool,
 }
 
 impl From<Precondition> for WriteOptions {
@@ -40,7 +43,7 @@ pub trait StreamService: Send + Sync + 'static {
         options: WriteOptions,
     ) -> impl Future<Output = WriteResult<Created, CreateError>> + Send;
 
-    /// See [`Streams::append_if`].
+    /// See [`Streams::append_with`].
     fn append(
         &self,
         name: &StreamName,
@@ -63,19 +66,22 @@ pub trait StreamService: Send + Sync + 'static {
         options: WriteOptions,
     ) -> impl Future<Output = WriteResult<Offset, TrimError>> + Send;
 
-    /// See [`Streams::head_windowed`].
+    /// See [`Streams::head_described`].
     fn head(
         &self,
         name: &StreamName,
         consistency: Consistency,
-    ) -> impl Future<Output = Result<Windowed<StreamMetadata>, HeadError>> + Send;
+    ) -> impl Future<Output = Result<Described<StreamMetadata>, HeadError>> + Send;
 
-    /// See [`Streams::read_windowed`].
+    /// See [`Streams::read_described`].
     fn read(
         &self,
         name: &StreamName,
         read: Read,
-    ) -> impl Future<Output = Result<Windowed<ReadResult>, ReadError>> + Send;
+    ) -> impl Future<Output = Result<Described<ReadResult>, ReadError>> + Send;
+
+    /// See [`Streams::usage`].
+    fn usage(&self, path: &str) -> impl Future<Output = Result<PrefixUsage, Fault>> + Send;
 
     /// See [`Streams::local_boundary`].
     fn local_boundary(
@@ -118,8 +124,8 @@ impl<S: StreamService> Streams for S {
             name,
             create,
             WriteOptions {
-                precondition,
                 retention,
+                ..precondition.into()
             },
         )
         .await
@@ -136,6 +142,15 @@ impl<S: StreamService> Streams for S {
         precondition: Precondition,
     ) -> WriteResult<Appended, AppendError> {
         StreamService::append(self, name, append, precondition.into()).await
+    }
+
+    async fn append_with(
+        &self,
+        name: &StreamName,
+        append: Append,
+        options: WriteOptions,
+    ) -> WriteResult<Appended, AppendError> {
+        StreamService::append(self, name, append, options).await
     }
 
     async fn delete(&self, name: &StreamName) -> Result<(), DeleteError> {
@@ -156,7 +171,7 @@ impl<S: StreamService> Streams for S {
     }
 
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {
-        Ok(self.head_windowed(name, consistency).await?.value)
+        Ok(StreamService::head(self, name, consistency).await?.value)
     }
 
     async fn head_windowed(
@@ -164,15 +179,31 @@ impl<S: StreamService> Streams for S {
         name: &StreamName,
         consistency: Consistency,
     ) -> Result<Windowed<StreamMetadata>, HeadError> {
+        StreamService::head(self, name, consistency).await.map(Into::into)
+    }
+
+    async fn head_described(
+        &self,
+        name: &StreamName,
+        consistency: Consistency,
+    ) -> Result<Described<StreamMetadata>, HeadError> {
         StreamService::head(self, name, consistency).await
     }
 
     async fn read(&self, name: &StreamName, read: Read) -> Result<ReadResult, ReadError> {
-        Ok(self.read_windowed(name, read).await?.value)
+        Ok(StreamService::read(self, name, read).await?.value)
     }
 
     async fn read_windowed(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
+        StreamService::read(self, name, read).await.map(Into::into)
+    }
+
+    async fn read_described(&self, name: &StreamName, read: Read) -> Result<Described<ReadResult>, ReadError> {
         StreamService::read(self, name, read).await
+    }
+
+    async fn usage(&self, path: &str) -> Result<PrefixUsage, Fault> {
+        StreamService::usage(self, path).await
     }
 
     async fn local_boundary(

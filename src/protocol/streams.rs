@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use async_trait::async_trait;
 
+use crate::described::Described;
 use crate::error::{AppendError, CreateError, DeleteError, Fault, HeadError, ListError, ReadError, TrimError};
 use crate::etag::Incarnation;
 use crate::list_filter::ListFilter;
@@ -14,6 +15,8 @@ use crate::operation::{
 };
 use crate::precondition::{Precondition, WriteError, WriteResult, Written};
 use crate::retention::{Retention, Windowed};
+use crate::service::WriteOptions;
+use crate::usage::PrefixUsage;
 
 const NO_RETENTION: Fault = Fault::Unsupported("this server does not trim streams");
 
@@ -57,6 +60,19 @@ pub trait Streams: Send + Sync + 'static {
         Ok(Written::unidentified(self.append(name, append).await?))
     }
 
+    /// As [`Streams::append_if`], with all of Weir's extensions. The default implementation supports no snapshots.
+    async fn append_with(
+        &self,
+        name: &StreamName,
+        append: Append,
+        options: WriteOptions,
+    ) -> WriteResult<Appended, AppendError> {
+        if options.is_snapshot {
+            return Err(AppendError::Fault(Fault::Unsupported("this server has no snapshots")).into());
+        }
+        self.append_if(name, append, options.precondition).await
+    }
+
     /// As [`Streams::delete`], if `precondition` holds. The default implementation supports no preconditions.
     async fn delete_if(&self, name: &StreamName, precondition: Precondition) -> WriteResult<(), DeleteError> {
         precondition.require_none().map_err(WriteError::Unmet)?;
@@ -92,6 +108,25 @@ pub trait Streams: Send + Sync + 'static {
     /// As [`Streams::read`], with the stream's window.
     async fn read_windowed(&self, name: &StreamName, read: Read) -> Result<Windowed<ReadResult>, ReadError> {
         self.read(name, read).await.map(Windowed::whole)
+    }
+
+    /// As [`Streams::head_windowed`], with all that Weir's extensions know.
+    async fn head_described(
+        &self,
+        name: &StreamName,
+        consistency: Consistency,
+    ) -> Result<Described<StreamMetadata>, HeadError> {
+        self.head_windowed(name, consistency).await.map(Into::into)
+    }
+
+    /// As [`Streams::read_windowed`], with all that Weir's extensions know.
+    async fn read_described(&self, name: &StreamName, read: Read) -> Result<Described<ReadResult>, ReadError> {
+        self.read_windowed(name, read).await.map(Into::into)
+    }
+
+    /// Adds up the streams at and below a path, which has no slash at either end. The default implementation does not.
+    async fn usage(&self, _path: &str) -> Result<PrefixUsage, Fault> {
+        Err(Fault::Unsupported("this server does not report usage"))
     }
 
     /// The first message boundary in `range` from which the rest of `range` can be read without object storage. With it, a

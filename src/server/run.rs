@@ -359,6 +359,7 @@ impl<'a> Process<'a> {
         node.configure_repairs(config.repairs());
         config.warn_of_ignored_groups(node.admin().states().borrow().first_groups());
         self.readiness.opened(node.admin(), config.nodes.len());
+        Supervisor::default().spawn("history", (node.admin(), self.metrics.clone()), admin::history::sample);
         if let Some(logins) = &self.logins {
             logins.follow(node.admin(), config.key_set());
         }
@@ -373,6 +374,7 @@ impl<'a> Process<'a> {
     ) -> FrontEnd {
         let mut front_end =
             FrontEnd::new(node.streams(), node.clock(), settings, shutdown).with_subscriptions(node.subscriptions());
+        front_end = front_end.with_roots(self.config.roots());
         if let Some(logins) = logins {
             front_end = front_end.with_logins(logins);
         }

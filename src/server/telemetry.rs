@@ -38,6 +38,7 @@ pub(crate) fn start_logs(config: &Config) {
     if config.access_log == Switch::On {
         directives = format!("{directives},{}=info", weir_http::ACCESS_LOG_TARGET).into();
     }
+    let directives = format!("{directives},{}=info", crate::admin::audit::TARGET);
     // The configuration was checked already, so this filter can be parsed.
     let filter = EnvFilter::try_new(directives).unwrap_or_default();
     let logs = tracing_subscriber::fmt()

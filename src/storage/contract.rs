@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use weir_protocol::{
-    Append, AppendError, Appended, Create, CreateError, Created, DeleteError, Fault, HeadError, ListError, ListPage,
-    ListRequest, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName, Windowed,
+    Append, AppendError, Appended, Create, CreateError, Created, DeleteError, Described, Fault, HeadError, ListError,
+    ListPage, ListRequest, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName, Windowed,
 };
 
 use crate::replica::ReplicaStore;
@@ -94,20 +94,20 @@ pub trait Storage: Send + Sync + 'static {
 
     // Queries for Weir's extensions of the protocol.
 
-    /// As [`Storage::read`], with the stream's retention window.
-    fn read_windowed(
+    /// As [`Storage::read`], with the stream's window and snapshot.
+    fn read_described(
         &self,
         name: &StreamName,
         from: ReadFrom,
         max_bytes: u64,
         now: Moment,
-    ) -> Result<Windowed<ReadResult>, ReadError> {
-        self.read(name, from, max_bytes, now).map(Windowed::whole)
+    ) -> Result<Described<ReadResult>, ReadError> {
+        Ok(Windowed::whole(self.read(name, from, max_bytes, now)?).into())
     }
 
-    /// As [`Storage::head`], with the stream's retention window.
-    fn head_windowed(&self, name: &StreamName, now: Moment) -> Result<Windowed<StreamMetadata>, HeadError> {
-        self.head(name, now).map(Windowed::whole)
+    /// As [`Storage::head`], with the stream's window and snapshot.
+    fn head_described(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadError> {
+        Ok(Windowed::whole(self.head(name, now)?).into())
     }
 
     /// Adds up one page of the streams below a prefix.

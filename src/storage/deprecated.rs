@@ -20,6 +20,20 @@ macro_rules! hidden {
 /// Expands inside the trait, with the imports of its file.
 macro_rules! replica_forwards {
     () => { crate::deprecated::hidden! {
+        fn read_windowed(
+            &self,
+            name: &StreamName,
+            from: ReadFrom,
+            max_bytes: u64,
+            now: Moment,
+        ) -> Result<Windowed<ReadResult>, ReadError> {
+            self.read_described(name, from, max_bytes, now).map(Into::into)
+        }
+
+        fn head_windowed(&self, name: &StreamName, now: Moment) -> Result<Windowed<StreamMetadata>, HeadError> {
+            self.head_described(name, now).map(Into::into)
+        }
+
         fn try_read(
             &self,
             name: &StreamName,
@@ -27,11 +41,11 @@ macro_rules! replica_forwards {
             max_bytes: u64,
             now: Moment,
         ) -> Option<Result<Windowed<ReadResult>, ReadError>> {
-            self.replica()?.try_read(name, from, max_bytes, now)
+            Some(self.replica()?.try_read(name, from, max_bytes, now)?.map(Into::into))
         }
 
         fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Windowed<StreamMetadata>, HeadError>> {
-            self.replica()?.try_head(name, now)
+            Some(self.replica()?.try_head(name, now)?.map(Into::into))
         }
 
         fn inherited(&self, name: &StreamName, now: Moment) -> Result<crate::Inherited, ReadError> {
@@ -40,7 +54,7 @@ macro_rules! replica_forwards {
 
         fn inherited_windowed(&self, name: &StreamName, now: Moment) -> Result<Windowed<crate::Inherited>, ReadError> {
             match self.replica() {
-                Some(replica) => replica.inherited(name, now),
+                Some(replica) => replica.inherited(name, now).map(Into::into),
                 None => self.inherited(name, now).map(Windowed::whole),
             }
         }
@@ -89,7 +103,7 @@ macro_rules! replica_forwards {
             blocks: &crate::tier::Blocks,
         ) -> Result<Windowed<ReadResult>, ReadError> {
             match self.replica() {
-                Some(replica) => replica.read_tiered(name, from, max_bytes, now, blocks),
+                Some(replica) => replica.read_tiered(name, from, max_bytes, now, blocks).map(Into::into),
                 None => self.read_windowed(name, from, max_bytes, now),
             }
         }

@@ -22,6 +22,11 @@ pub enum ExtendedOp {
     Retain(crate::Retain, weir_protocol::Timestamp),
     /// A step of a split. The outcome is [`crate::Outcome::Acknowledge`]. Only the redb backend can be split.
     Split(Box<crate::split::Command>),
+    /// An append whose beginning becomes the stream's snapshot; or, with an offset, the create of a fork whose source is in
+    /// another group and has its snapshot there. The outcome is the operation's.
+    Snapshot(Option<weir_protocol::Offset>, Box<Op>),
+    /// As [`crate::retention::Command`] with `install` and `scan`, for policies with options. Their totals are ignored.
+    Install(Box<crate::retention::GroupPolicies>, u32),
 }
 
 impl ExtendedOp {
@@ -30,7 +35,7 @@ impl ExtendedOp {
     pub fn into_basic(self) -> Option<Op> {
         match self {
             Self::Basic(op) => Some(op),
-            Self::Bucket(_) | Self::Retain(..) | Self::Split(_) => None,
+            Self::Bucket(_) | Self::Retain(..) | Self::Split(_) | Self::Snapshot(..) | Self::Install(..) => None,
         }
     }
 }

@@ -7,8 +7,8 @@ use std::sync::{RwLock, RwLockReadGuard};
 use bytes::Bytes;
 use weir_protocol::producer::ProducerState;
 use weir_protocol::{
-    HeadError, ListError, ListPage, ListRequest, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName,
-    Timestamp, Windowed,
+    Described, HeadError, ListError, ListPage, ListRequest, ReadError, ReadFrom, ReadResult, StreamMetadata,
+    StreamName, Timestamp,
 };
 
 use crate::command::{Applied, Batch};
@@ -64,25 +64,25 @@ impl Storage for MemoryStorage {
     }
 
     fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64, now: Moment) -> Result<ReadResult, ReadError> {
-        Ok(self.read_windowed(name, from, max_bytes, now)?.value)
+        Ok(self.read_described(name, from, max_bytes, now)?.value)
     }
 
-    fn read_windowed(
+    fn read_described(
         &self,
         name: &StreamName,
         from: ReadFrom,
         max_bytes: u64,
         now: Moment,
-    ) -> Result<Windowed<ReadResult>, ReadError> {
+    ) -> Result<Described<ReadResult>, ReadError> {
         let tables = self.tables().map_err(weir_protocol::Fault::from)?;
         rules::read(&*tables, name, from, max_bytes, now)
     }
 
     fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
-        Ok(self.head_windowed(name, now)?.value)
+        Ok(self.head_described(name, now)?.value)
     }
 
-    fn head_windowed(&self, name: &StreamName, now: Moment) -> Result<Windowed<StreamMetadata>, HeadError> {
+    fn head_described(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadError> {
         let tables = self.tables().map_err(weir_protocol::Fault::from)?;
         rules::head(&*tables, name, now)
     }

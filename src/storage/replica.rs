@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use weir_protocol::producer::ProducerState;
 use weir_protocol::{
-    ContentType, HeadError, Incarnation, Offset, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName,
-    Timestamp, Windowed,
+    ContentType, Described, HeadError, Incarnation, Offset, ReadError, ReadFrom, ReadResult, StreamMetadata,
+    StreamName, Timestamp,
 };
 
 use crate::split::{Ownership, Size, SlotSet};
@@ -27,23 +27,23 @@ use crate::{
 pub trait ReplicaStore: Send + Sync {
     // Reads for a thread that must not block.
 
-    /// As [`Storage::read_windowed`]. Returns `None` unless the read is short and needs only memory.
+    /// As [`Storage::read_described`]. Returns `None` unless the read is short and needs only memory.
     fn try_read(
         &self,
         name: &StreamName,
         from: ReadFrom,
         max_bytes: u64,
         now: Moment,
-    ) -> Option<Result<Windowed<ReadResult>, ReadError>>;
+    ) -> Option<Result<Described<ReadResult>, ReadError>>;
 
-    /// As [`Storage::head_windowed`]. Returns `None` unless it needs only memory.
-    fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Windowed<StreamMetadata>, HeadError>>;
+    /// As [`Storage::head_described`]. Returns `None` unless it needs only memory.
+    fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Described<StreamMetadata>, HeadError>>;
 
     // Forks between groups.
 
     /// Describes a stream whose read failed with [`ReadError::Elsewhere`]: it begins in a part that it inherited from
     /// another group. Fails for a stream without such a part.
-    fn inherited(&self, name: &StreamName, now: Moment) -> Result<Windowed<Inherited>, ReadError>;
+    fn inherited(&self, name: &StreamName, now: Moment) -> Result<Described<Inherited>, ReadError>;
 
     /// Reads what a fork in another group inherited from this store, from `from` up to [`RemoteRange::until`]. Works like
     /// [`ReplicaStore::read_tiered`], but also on tombstones.
@@ -57,7 +57,7 @@ pub trait ReplicaStore: Send + Sync {
 
     // The cold tier.
 
-    /// As [`Storage::read_windowed`], with blocks from the cold tier. Both fail with [`crate::tier::TIERED`] if they need
+    /// As [`Storage::read_described`], with blocks from the cold tier. Both fail with [`crate::tier::TIERED`] if they need
     /// more blocks, which [`Blocks::take_missing`] names.
     fn read_tiered(
         &self,
@@ -66,7 +66,7 @@ pub trait ReplicaStore: Send + Sync {
         max_bytes: u64,
         now: Moment,
         blocks: &Blocks,
-    ) -> Result<Windowed<ReadResult>, ReadError>;
+    ) -> Result<Described<ReadResult>, ReadError>;
 
     /// Finds a message boundary without the cold tier's blocks.
     fn local_boundary(&self, query: &BoundaryQuery) -> Result<LocalBoundary, StorageError>;

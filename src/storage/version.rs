@@ -81,6 +81,18 @@ impl RulesVersion {
         self.0 >= 6
     }
 
+    /// Whether an append can be marked as a snapshot.
+    #[must_use]
+    pub fn has_snapshots(self) -> bool {
+        self.0 >= 6
+    }
+
+    /// Whether a policy can apply to each child of a prefix, and delete empty streams.
+    #[must_use]
+    pub fn has_policy_options(self) -> bool {
+        self.0 >= 6
+    }
+
     /// Whether a group can be split.
     #[must_use]
     pub fn has_splits(self) -> bool {

@@ -19,6 +19,7 @@
 //! | `token` | tokens that fence every worker but the current one |
 //! | `signing` | the signature of webhooks, and the key set that verifies it |
 //! | `target` | which URLs may be called |
+//! | `root` | paths with a `__ds` of their own |
 //! | `render` | the JSON that clients and receivers get |
 //! | `service` | the traits `Subscriptions` and `Transport` |
 //! | `error` | refusals, with the protocol's codes |
@@ -40,6 +41,7 @@ mod headers;
 mod limits;
 mod render;
 mod request;
+mod root;
 mod rules;
 mod secrets;
 mod service;
@@ -60,8 +62,9 @@ pub use error::{Code, Refusal};
 pub use glob::Glob;
 pub use headers::Headers;
 pub use limits::{MAX_ID_BYTES, MAX_LINKS, MAX_RESPONSE_BYTES, MAX_STREAMS, MAX_SUBSCRIPTIONS, MAX_TOLD};
-pub use render::{claimed, described, described_within, event, refused, webhook_body};
+pub use render::{answered, claimed, described, described_within, event, refused, webhook_body};
 pub use request::{Lints, parse_claim, parse_streams};
+pub use root::Root;
 pub use rules::Rules;
 pub use secrets::{Secrets, Seed};
 pub use service::{Acknowledgement, Claimed, Created, ListOptions, Subscriptions, Transport, Webhook};

@@ -165,15 +165,8 @@ fn extensions(
         }
         put("delivery", fields);
     }
-    if let Some(Answer { status, at, failure }) = &subscription.last_answer {
-        let mut fields = json!({"at": Timestamp::from_millis(*at).to_rfc3339()});
-        if *status > 0 {
-            fields["status"] = json!(status);
-        }
-        if !failure.is_empty() {
-            fields["failure"] = json!(failure);
-        }
-        put("last_answer", fields);
+    if let Some(answer) = &subscription.last_answer {
+        put("last_answer", answered(answer));
     }
     if let Some(Owner { token, subject }) = &subscription.owner {
         let (kind, name) = match token {
@@ -188,6 +181,19 @@ fn extensions(
     if subscription.is_full || (subscription.catches_up && subscription.match_at.is_some()) {
         put("streams_left_out", json!(true));
     }
+}
+
+/// A receiver's response to a webhook.
+#[must_use]
+pub fn answered(Answer { status, at, failure }: &Answer) -> Value {
+    let mut fields = json!({"at": Timestamp::from_millis(*at).to_rfc3339()});
+    if *status > 0 {
+        fields["status"] = json!(status);
+    }
+    if !failure.is_empty() {
+        fields["failure"] = json!(failure);
+    }
+    fields
 }
 
 /// The streams of a wake, each with the tail that `tail` returns. Above the limit, those without pending data are
@@ -220,6 +226,7 @@ fn streams(subscription: &Subscription, mut tail: impl FnMut(&Linked) -> Option<
 /// The body of a webhook: the same for all attempts to deliver one wake.
 #[must_use]
 pub fn webhook_body(subscription: &Subscription, wake: &Wake, token: &str) -> Value {
+    let subscription = &*subscription.relative();
     let id = encoded(&subscription.id);
     json!({
         "subscription_id": subscription.id,
@@ -234,7 +241,7 @@ pub fn webhook_body(subscription: &Subscription, wake: &Wake, token: &str) -> Va
 /// The response to a claim.
 #[must_use]
 pub fn claimed(subscription: &Subscription, wake: &Wake, token: &str) -> Value {
-    let mut room = MAX_TOLD;
+    let (subscription, mut room) = (&*subscription.relative(), MAX_TOLD);
     // The remaining streams go into the next wake.
     let tail = |link: &Linked| {
         room = room.checked_sub(usize::from(link.is_pending()))?;
@@ -256,10 +263,11 @@ pub fn claimed(subscription: &Subscription, wake: &Wake, token: &str) -> Value {
 /// The event for the wake stream.
 #[must_use]
 pub fn event(subscription: &Subscription, wake: &Wake, now: Timestamp) -> Value {
+    let (stream, subscription) = (subscription.relative_name(&wake.stream), &*subscription.relative());
     json!({
         "type": "wake",
         "subscription_id": subscription.id,
-        "stream": linked_path(subscription, &wake.stream),
+        "stream": linked_path(subscription, &stream),
         "generation": subscription.generation,
         "ts": now.as_millis(),
     })

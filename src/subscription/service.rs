@@ -156,6 +156,11 @@ pub trait Subscriptions: Send + Sync + 'static {
         self.time_of_day(steady_ms)
     }
 
+    /// The receiver's last responses, the newest first. The default implementation knows only the last.
+    async fn answers(&self, id: &str) -> Result<Vec<crate::Answer>, Refusal> {
+        Ok(Vec::from_iter(self.get(id).await?.last_answer))
+    }
+
     /// The public keys of webhooks' signatures, as JWKs. The first is the one that signs.
     async fn keys(&self) -> Result<Vec<Value>, Refusal>;
 }

@@ -65,6 +65,12 @@ pub enum Method {
     Ownership = 38,
     /// Get a node's progress in a split.
     Split = 39,
+    /// List a group's streams by last update. This and the next method need cluster version 6.
+    ListUpdated = 40,
+    /// Get a group's totals of some children of policies' prefixes.
+    ChildTotals = 41,
+    /// Get a short history from a node's memory. Needs cluster version 6.
+    Recent = 42,
     /// List one level of a group's streams. This and the next method need cluster version 5.
     ListLevel = 26,
     /// Get the names of a stream's forks.
@@ -105,6 +111,9 @@ impl Method {
             37 => Self::Erase,
             38 => Self::Ownership,
             39 => Self::Split,
+            40 => Self::ListUpdated,
+            41 => Self::ChildTotals,
+            42 => Self::Recent,
             26 => Self::ListLevel,
             27 => Self::ForkNames,
             30 => Self::Rejoin,
@@ -120,6 +129,8 @@ impl Method {
                 | Self::Head
                 | Self::List
                 | Self::ListLevel
+                | Self::ListUpdated
+                | Self::ChildTotals
                 | Self::ForkNames
                 | Self::Fetch
                 | Self::LocalBoundary

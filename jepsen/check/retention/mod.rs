@@ -9,12 +9,14 @@
 //! | `policies` | Which limits may have been in force, and when |
 //! | `content` | An offset has one message for all time, also through forks |
 //! | `earliest` | The earliest offset never goes back, and never passes what trims and limits allow |
+//! | `snapshots` | The snapshot is the last marked append, also through forks |
 //! | `settled` | In the end the excess is gone, and quotas' totals are right |
 
 mod content;
 mod earliest;
 mod policies;
 pub(crate) mod settled;
+mod snapshots;
 mod stream;
 
 use super::verdict::{Check, Findings};
@@ -28,6 +30,7 @@ pub(crate) fn check(view: &View<'_>) -> Check {
     let policies = Policies::new(view.history);
     content::check(&streams, &mut findings);
     earliest::check(&streams, &policies, &mut findings);
+    snapshots::check(&streams, &mut findings);
     settled::check(view.history, &streams, &mut findings);
     findings.finish()
 }

@@ -16,17 +16,17 @@ const AMPLE_BYTES: u64 = 1 << 40;
 const POLL_PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) async fn work(mut worker: Worker) {
-    let mut counts_all = false;
+    // These totals last for the whole run, so any drift adds up.
+    let mut uncounted = vec![TRIMMABLE.to_owned(), format!("{TRIMMABLE}/*")];
     while worker.turn().await {
         worker.turn_somewhere();
-        if !counts_all {
-            // These totals last for the whole run, so any drift adds up.
+        for prefix in std::mem::take(&mut uncounted) {
             let policy = Policy {
-                prefix: TRIMMABLE.to_owned(),
+                prefix: prefix.clone(),
                 max_bytes: Some(AMPLE_BYTES),
                 ..Policy::default()
             };
-            counts_all = worker.perform(Op::SetPolicy(policy)).await.is_ok();
+            uncounted.extend(worker.perform(Op::SetPolicy(policy)).await.err().map(|_| prefix));
         }
         let op = change(&mut worker.rng);
         let _ = worker.perform(op).await;

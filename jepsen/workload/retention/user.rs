@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{GOVERNED, UNGOVERNED, limits, pick};
-use crate::history::{Consistency, From, Op, Producer, Retain};
+use crate::history::{Consistency, From, Op, Producer, Retain, WITH_SNAPSHOTS};
 use crate::workload::Worker;
 
 /// What a client remembers of a stream.
@@ -63,7 +63,11 @@ pub(super) async fn create(worker: &mut Worker) {
 
 fn name(worker: &mut Worker, kind: &str) -> String {
     let prefix = GOVERNED.get(worker.rng.usize(..GOVERNED.len() + 2));
-    format!("{}/{}-{kind}", prefix.unwrap_or(&UNGOVERNED), worker.number())
+    format!(
+        "{}{WITH_SNAPSHOTS}{}-{kind}",
+        prefix.unwrap_or(&UNGOVERNED),
+        worker.number()
+    )
 }
 
 fn draw(worker: &mut Worker, stream: String, known: &mut Known) -> Op {

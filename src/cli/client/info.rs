@@ -38,6 +38,7 @@ pub(crate) async fn run(client: &Client, args: &InfoArgs) -> Result<(), ClientEr
         from_list("total_bytes"),
         from_list("message_count"),
         ("earliest_offset", text(headers::STREAM_EARLIEST_OFFSET)),
+        ("snapshot_offset", text(headers::STREAM_SNAPSHOT_OFFSET)),
         ("next_offset", json!(head.next_offset()?)),
         from_list("created_at"),
         from_list("updated_at"),

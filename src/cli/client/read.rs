@@ -16,7 +16,7 @@ pub(crate) struct ReadArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing)]
     pub(super) name: Named,
-    /// Where to begin: an offset, also without its leading zeros, or -1 for the beginning
+    /// Where to begin: an offset, also without its leading zeros, -1 for the beginning, or snapshot
     #[arg(long, default_value = "-1", allow_hyphen_values = true)]
     offset: String,
     /// Print the next offset on stderr afterwards

@@ -13,6 +13,9 @@ pub(super) struct Limits {
     pub(super) retain_seconds: Option<u64>,
     #[serde(default)]
     pub(super) retain_all: bool,
+    /// Earlier releases refuse the field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) delete_when_empty: bool,
     pub(super) max_bytes: Option<u64>,
     pub(super) max_streams: Option<u64>,
 }
@@ -23,7 +26,7 @@ impl Limits {
     }
 
     /// Each flag of `weir policy set`, with its effect if this policy has it.
-    fn flags(&self) -> [(&'static str, Option<String>); 5] {
+    fn flags(&self) -> [(&'static str, Option<String>); 6] {
         [
             ("--retain-all", self.retain_all.then(|| "retain all".to_owned())),
             (
@@ -33,6 +36,10 @@ impl Limits {
             (
                 "--retain-age",
                 self.retain_seconds.map(|seconds| format!("retain {}", age(seconds))),
+            ),
+            (
+                "--delete-when-empty",
+                self.delete_when_empty.then(|| "delete when empty".to_owned()),
             ),
             (
                 "--max-bytes",

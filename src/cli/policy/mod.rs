@@ -43,7 +43,7 @@ enum Operation {
 
 #[derive(Debug, Args)]
 struct ChangeArgs {
-    /// A path: chat covers chat and chat/1, but not chatter; / covers all streams
+    /// A path: chat covers chat and chat/1, but not chatter; / covers all streams; 'users/*' covers each user apart
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     prefix: String,
     /// Do not ask
@@ -66,6 +66,9 @@ struct SetArgs {
     /// Keep all messages, whatever the policy of a shorter prefix says
     #[arg(long, conflicts_with_all = ["retain_bytes", "retain_age"], help_heading = "Retention")]
     retain_all: bool,
+    /// Delete a stream once its last message is older than --retain-age
+    #[arg(long, requires = "retain_age", help_heading = "Retention")]
+    delete_when_empty: bool,
     /// Refuse appends and creates once the streams together have this size, such as 50GB
     #[arg(long, value_name = "BYTES", value_parser = config::bytes, help_heading = "Quota")]
     max_bytes: Option<u64>,
@@ -115,6 +118,7 @@ impl PolicyArgs {
                     retain_bytes: args.retention.retain_bytes,
                     retain_seconds: args.retention.retain_age,
                     retain_all: args.retain_all,
+                    delete_when_empty: args.delete_when_empty,
                     max_bytes: args.max_bytes,
                     max_streams: args.max_streams,
                 };
@@ -149,7 +153,9 @@ impl PolicyArgs {
         let effect = format!("{prefix}: {}\n{}", preview.describe(&new), current.describe(&new));
         if !args.dry_run {
             print_stderr(&effect);
-            if !args.yes && (preview.drops.bytes > 0 || !removed.is_empty()) {
+            let deleted_before = current.own.as_ref().is_some_and(|old| old.delete_when_empty);
+            let may_delete = new.delete_when_empty && !deleted_before && preview.used.streams > 0;
+            if !args.yes && (preview.drops.bytes > 0 || may_delete || !removed.is_empty()) {
                 confirm(if preview.drops.bytes > 0 {
                     "Drop these messages permanently?"
                 } else {
@@ -192,10 +198,14 @@ impl Current {
         let (_, Policies { policies }) = api::get(client, "/v1/policies").await?;
         let limits = |prefix: &str| Some(policies.iter().find(|policy| policy.prefix == prefix)?.limits.clone());
         let parents = prefix.rmatch_indices('/').map(|(at, _)| &prefix[..at]).chain(["/"]);
-        let above = parents.filter(|_| prefix != "/").find_map(|parent| {
-            let limits = limits(parent).filter(Limits::has_retention)?;
+        // A path's own policy precedes that of all its siblings.
+        let pattern = |path: &str| weir_cluster::pattern_of(path).filter(|pattern| path != "/" && pattern != path);
+        let shorter = parents.flat_map(|parent| [Some(parent.to_owned()), pattern(parent)]);
+        let above = [pattern(prefix)].into_iter().chain(shorter).flatten();
+        let above = above.filter(|_| prefix != "/").find_map(|parent| {
+            let limits = limits(&parent).filter(Limits::has_retention)?;
             Some((
-                parent.to_owned(),
+                parent,
                 Limits {
                     max_bytes: None,
                     max_streams: None,
@@ -238,7 +248,13 @@ impl Preview {
             bytes => format!("up to {} from {}", size(bytes), count(drops.streams, "stream")),
         };
         let reaches = |limit: Option<u64>, amount: u64| limit.is_some_and(|limit| amount >= limit);
-        let quota = if reaches(policy.max_bytes, used.bytes.saturating_sub(drops.bytes)) {
+        let deletes = match policy.delete_when_empty {
+            true => "\nStreams whose last message is older are deleted.",
+            false => "",
+        };
+        let quota = if weir_cluster::parent_of_pattern(&self.prefix).is_some() {
+            ""
+        } else if reaches(policy.max_bytes, used.bytes.saturating_sub(drops.bytes)) {
             "\nThe quota is already reached: appends and creates will be refused."
         } else if reaches(policy.max_streams, used.streams) {
             "\nThe quota is already reached: creates will be refused."
@@ -246,7 +262,7 @@ impl Preview {
             ""
         };
         format!(
-            "{} in {}; this change drops {dropped} now.{quota}",
+            "{} in {}; this change drops {dropped} now.{deletes}{quota}",
             size(used.bytes),
             count(used.streams, "stream")
         )
@@ -260,6 +276,7 @@ impl Policy {
             all,
             self.limits.retain_bytes.map(size),
             self.limits.retain_seconds.map(age),
+            self.limits.delete_when_empty.then(|| "then deletes".to_owned()),
         ];
         let retains = limits
             .into_iter()
@@ -267,7 +284,7 @@ impl Policy {
             .reduce(|first, second| format!("{first}, {second}"));
         let quota = |used: Option<u64>, limit: Option<u64>, show: fn(u64) -> String| match (used, limit) {
             (Some(used), Some(limit)) => format!("{} of {}", show(used), show(limit)),
-            (None, Some(limit)) => show(limit),
+            (None, Some(limit)) => format!("{} each", show(limit)),
             (_, None) => "-".to_owned(),
         };
         [

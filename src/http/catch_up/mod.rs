@@ -77,7 +77,7 @@ pub(crate) async fn respond(
         None => whole(app.compat(), &first, permit),
     };
     let mut response = response::data(app, described, request.range, caching, &parts.headers, body);
-    response::set_earliest(response.headers_mut(), first.window);
+    response::describe(response.headers_mut(), &first);
     request.set_start(response.headers_mut(), first.start);
     Ok(response)
 }

@@ -6,8 +6,8 @@ use axum::response::Response;
 use http::request::Parts;
 use tokio::time::{Instant, timeout_at};
 use weir_protocol::{
-    Consistency, HeadError, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, TailEvent,
-    TailWatch, Window, Windowed, headers,
+    Consistency, Described, HeadError, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName,
+    TailEvent, TailWatch, headers,
 };
 
 use crate::app::{App, Shared};
@@ -26,16 +26,16 @@ struct Place<'a> {
     name: &'a StreamName,
     incarnation: Incarnation,
     position: Offset,
-    window: Window,
+    stream: Described<()>,
 }
 
 impl<'a> Place<'a> {
-    fn after(name: &'a StreamName, result: &Windowed<ReadResult>) -> Self {
+    fn after(name: &'a StreamName, result: &Described<ReadResult>) -> Self {
         Self {
             name,
             incarnation: result.incarnation,
             position: result.next_offset,
-            window: result.window,
+            stream: result.with(()),
         }
     }
 }
@@ -83,7 +83,7 @@ pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -
         Outcome::Data(batch) if batch.result.stored_bytes() > request.max_bytes => {
             look_again(app, request, &place, parts).await
         }
-        Outcome::Data(batch) => shared_data(app, request, parts, batch, place.window).await,
+        Outcome::Data(batch) => shared_data(app, request, parts, batch, place.stream.window).await,
         Outcome::NoRoom => Err(OverBudget.into()),
         Outcome::Closed => Ok(nothing(app, request, &place, true)),
         Outcome::Nothing => Ok(nothing(app, request, &place, false)),
@@ -149,7 +149,7 @@ async fn look_again(
         consistency: request.consistency,
         renews: false,
     };
-    let (result, counted) = match app.streams.read_windowed(&request.name, read).await {
+    let (result, counted) = match app.streams.read_described(&request.name, read).await {
         Ok(result) if result.incarnation == place.incarnation => (result, None),
         Ok(_) | Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid) => {
             request.first_read(app, permit.bytes()).await?
@@ -186,10 +186,10 @@ async fn shared_data(
     request: &ReadRequest,
     parts: &Parts,
     batch: Arc<SharedRead>,
-    window: Window,
+    window: weir_protocol::Window,
 ) -> Result<Response, Problem> {
     app.spend(batch.result.stored_bytes())?;
-    let mut result = batch.result.clone();
+    let (mut result, stream) = (batch.result.clone(), Described::new((), window, batch.snapshot));
     if let Some(last) = result.runs.last_mut() {
         last.payload = hold(last.payload.clone(), batch);
     }
@@ -197,7 +197,7 @@ async fn shared_data(
     let permit = ResponsePermit::forced(&app.response_budget, &parts.extensions, 0);
     let body = || catch_up::whole(app.compat(), &result, permit);
     let mut response = response::data(app, &result, request.range, caching, &parts.headers, body);
-    response::set_earliest(response.headers_mut(), window);
+    response::describe(response.headers_mut(), &stream);
     request.set_start(response.headers_mut(), result.start);
     Ok(with_cursor(app, request, response))
 }
@@ -214,7 +214,7 @@ fn with_cursor(app: &App, request: &ReadRequest, mut response: Response) -> Resp
 /// 204: no data, for now or for ever. After the end of a stream no client polls again, so no cursor is needed.
 fn nothing(app: &App, request: &ReadRequest, place: &Place<'_>, closed: bool) -> Response {
     let mut response = response::nothing(place.incarnation, place.position, closed);
-    response::set_earliest(response.headers_mut(), place.window);
+    response::describe(response.headers_mut(), &place.stream);
     if closed {
         response
     } else {

@@ -15,7 +15,9 @@ use http::Extensions;
 use moka::future::Cache;
 use parking_lot::{Mutex, MutexGuard};
 use weir_protocol::sse::{self, Control};
-use weir_protocol::{Consistency, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, Streams};
+use weir_protocol::{
+    Consistency, Described, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, Streams,
+};
 
 use crate::backlog::ResponsePermit;
 use crate::budget::{Budget, Reservation, hold};
@@ -27,6 +29,8 @@ use crate::live::text;
 #[derive(Debug)]
 pub(crate) struct SharedRead {
     pub(crate) result: ReadResult,
+    /// The stream's snapshot at the time of the read.
+    pub(crate) snapshot: Option<Offset>,
     /// Its part of the response budget.
     room: Reservation,
     /// How many bytes at its end an SSE event leaves to the next event.
@@ -43,10 +47,11 @@ struct Event {
 }
 
 impl SharedRead {
-    pub(crate) fn new(result: ReadResult, room: Reservation) -> Self {
+    pub(crate) fn new(result: Described<ReadResult>, room: Reservation) -> Self {
         Self {
             held: text::unfinished(&result),
-            result,
+            snapshot: result.snapshot,
+            result: result.value,
             room,
             event: OnceLock::new(),
         }
@@ -327,16 +332,10 @@ impl ReadCache {
         .map(|result| SharedRead::new(result, not_yet()))?;
         while batch.is_event_empty() && !batch.result.at_tail {
             read.from = ReadFrom::At(batch.result.next_offset);
-            let more = self.read_once(name, incarnation, read).await?;
-            let mut runs = batch.result.runs;
-            runs.extend(more.runs);
-            let result = ReadResult {
-                ttl_deadline: None,
-                start: batch.result.start,
-                runs,
-                ..more
-            };
-            batch = SharedRead::new(result, not_yet());
+            let mut more = self.read_once(name, incarnation, read).await?;
+            more.runs.splice(..0, batch.result.runs);
+            (more.ttl_deadline, more.start) = (None, batch.result.start);
+            batch = SharedRead::new(more, not_yet());
         }
         let stored_bytes = batch.result.stored_bytes();
         self.make_room(stored_bytes).await;
@@ -346,8 +345,13 @@ impl ReadCache {
 
     /// Reads from the local replica, if there is one. The watch that woke the client is on the same replica, and the
     /// request's first read has provided the consistency that the client asked for.
-    async fn read_once(&self, name: &StreamName, incarnation: Incarnation, read: Read) -> Result<ReadResult, Missing> {
-        let result = self.streams.read(name, read).await.map_err(Missing::Failed)?;
+    async fn read_once(
+        &self,
+        name: &StreamName,
+        incarnation: Incarnation,
+        read: Read,
+    ) -> Result<Described<ReadResult>, Missing> {
+        let result = self.streams.read_described(name, read).await.map_err(Missing::Failed)?;
         if result.incarnation != incarnation {
             Err(Missing::Replaced)
         } else if result.is_empty() {

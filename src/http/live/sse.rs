@@ -16,7 +16,7 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use weir_mutant::Mutant;
 use weir_protocol::sse::{Control, trimmed_event};
 use weir_protocol::{
-    Incarnation, Offset, ReadError, ReadFrom, ReadResult, StreamName, TailEvent, TailWatch, Windowed, cursor, headers,
+    Incarnation, Offset, ReadError, ReadFrom, ReadResult, StreamName, TailEvent, TailWatch, cursor, headers,
 };
 
 use crate::app::Shared;
@@ -35,16 +35,20 @@ use crate::response;
 /// A comment line, which clients ignore.
 const KEEP_ALIVE: Bytes = Bytes::from_static(b": keep-alive\n\n");
 
+/// What a client with `heartbeat=N` gets instead. A browser's `EventSource` shows no comments, and no events without data.
+const HEARTBEAT: Bytes = Bytes::from_static(b"event: heartbeat\ndata: {}\n\n");
+
 pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extensions) -> Result<Response, Problem> {
     let watch = app.streams.watch(&request.name).await?;
     let most = LIVE_READ_BYTES.min(app.settings.max_read_bytes);
     let permit = ResponsePermit::for_read(&app.response_budget, &extensions, most);
-    let (Windowed { value: first, window }, _) = request.first_read(&app, permit.bytes()).await?;
+    let (first, _) = request.first_read(&app, permit.bytes()).await?;
+    let stream = first.with(());
     let room = permit.share(first.stored_bytes())?;
     if request.resumes && first.is_empty() && first.at_end() {
         // A browser's `EventSource` reconnects until it gets this (HTML standard, section 9.2.3).
         let mut response = response::nothing(first.incarnation, first.next_offset, true);
-        response::set_earliest(response.headers_mut(), window);
+        response::describe(response.headers_mut(), &stream);
         return Ok(response);
     }
     let incarnation = first.incarnation;
@@ -59,7 +63,7 @@ pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extens
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     response::set_incarnation(headers, Some(incarnation));
-    response::set_earliest(headers, window);
+    response::describe(headers, &stream);
     // Buffering proxies would delay events.
     headers.insert(
         HeaderName::from_static("x-accel-buffering"),
@@ -108,6 +112,8 @@ struct Subscriber {
     extensions: Extensions,
     /// When the client was last sent data.
     sent_at: Instant,
+    /// After how much silence it gets which filler.
+    keep_alive: (Duration, Bytes),
     /// When the response ends.
     deadline: Instant,
     /// Fires when a keep-alive may be due or the response has to end. Events do not reset it: with a thousand clients
@@ -140,6 +146,8 @@ impl Subscriber {
         let ended = app.ended();
         let incarnation = first.result.incarnation;
         let keep_alive = TtlKeepAlive::new(&app, &request.name, &first.result, deadline);
+        let usual = app.settings.sse_keep_alive;
+        let filler = (request.heartbeat).map_or((usual, KEEP_ALIVE), |interval| (interval.min(usual), HEARTBEAT));
         let half_close = extensions.get::<Arc<HalfClose>>().cloned();
         let writer = extensions.get::<Arc<SocketWriter>>().cloned();
         let listener = GroupMembership::new(Shared::clone(&app), request.name.clone(), incarnation, writer);
@@ -156,7 +164,8 @@ impl Subscriber {
             extensions,
             sent_at: now,
             deadline,
-            alarm: Box::pin(sleep_until((now + app.settings.sse_keep_alive).min(deadline))),
+            alarm: Box::pin(sleep_until((now + filler.0).min(deadline))),
+            keep_alive: filler,
             ending: Box::pin(async move {
                 tokio::select! {
                     () = ended => {}
@@ -375,13 +384,13 @@ impl Subscriber {
     /// Handles the alarm, which may have been set before the last event was sent.
     fn ring(&mut self) {
         let now = Instant::now();
-        let keep_alive = self.app.settings.sse_keep_alive;
+        let keep_alive = self.keep_alive.0;
         if now >= self.deadline {
             self.next = Next::End;
             return;
         }
         if now >= self.sent_at + keep_alive {
-            self.outbox.push_back(KEEP_ALIVE);
+            self.outbox.push_back(self.keep_alive.1.clone());
             self.sent_at = now;
         }
         let next = (self.sent_at + keep_alive).min(self.deadline);

@@ -253,14 +253,19 @@ pub(super) async fn parse<T: DeserializeOwned>(headers: &HeaderMap, body: Body) 
     if !essence.trim().eq_ignore_ascii_case("application/json") {
         return Err(Problem::new(Code::NotJson, "send Content-Type: application/json"));
     }
+    let received = receive(body).await?;
+    let text: &[u8] = if received.is_empty() { b"{}" } else { &received };
+    serde_json::from_slice(text).map_err(|error| Problem::new(Code::InvalidRequest, error.to_string()))
+}
+
+/// The whole body, within the limits of time and size.
+pub(super) async fn receive(body: Body) -> Result<axum::body::Bytes, Problem> {
     let invalid = |text: String| Problem::new(Code::InvalidRequest, text);
     let received = timeout(BODY_TIMEOUT, axum::body::to_bytes(body, MAX_BODY_BYTES)).await;
     let received = received.map_err(|_| invalid(format!("the body took longer than {BODY_TIMEOUT:?} to arrive")))?;
-    let received = received.map_err(|_| {
+    received.map_err(|_| {
         invalid(format!(
             "the body is incomplete, or has more than {MAX_BODY_BYTES} bytes"
         ))
-    })?;
-    let text: &[u8] = if received.is_empty() { b"{}" } else { &received };
-    serde_json::from_slice(text).map_err(|error| invalid(error.to_string()))
+    })
 }

@@ -74,7 +74,8 @@ async fn authorize(logins: &Logins, request: &Parts) -> Result<Login, Problem> {
         ));
     }
     // Metrics need no lease: they matter most while a node is cut off. The front end checks the lease itself.
-    if path == METRICS || path == WHOAMI || streams::serves(path) {
+    let is_own_usage = path == streams::USAGE && !login.grants.allow_administration();
+    if path == METRICS || path == WHOAMI || streams::serves(path) || is_own_usage {
         return Ok(login);
     }
     if let Some(lease) = logins.token_lease().filter(|_| login.grants.allow_administration()) {

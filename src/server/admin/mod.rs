@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `cluster` | reading the state of the cluster |
 //! | `changes` | changing the cluster |
+//! | `audit` | a line in the log for every change |
+//! | `history` | the last hour of the cluster's load |
 //! | `tokens` | tokens of clients and operators |
 //! | `subscriptions` | the list of subscriptions |
 //! | `policies`, `usage` | retention and quotas; bytes and streams by prefix |
@@ -18,11 +20,13 @@
 //! | `openapi.json` | the description of all routes |
 //! | `problem` | error responses of the admin API |
 
+pub(crate) mod audit;
 mod browser;
 mod changes;
 mod cluster;
 mod console;
 mod downloads;
+pub(crate) mod history;
 mod keys;
 mod login;
 mod metrics;
@@ -42,7 +46,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
@@ -161,6 +165,7 @@ pub(crate) fn router(
         .route("/openapi.json", get(openapi))
         .route("/metrics", get(metrics::render))
         .merge(cluster::routes())
+        .merge(history::routes())
         .merge(downloads::routes())
         .merge(changes::routes())
         .merge(object_storage::routes())
@@ -178,6 +183,7 @@ pub(crate) fn router(
             )
         })
         .fallback(async move || Problem::new(Code::UnknownPath, paths))
+        .route_layer(from_fn(audit::record))
         .layer(from_fn_with_state(admin.clone(), streams::divert))
         .layer(from_fn_with_state(logins, login::check))
         .layer(from_fn_with_state(hosts, browser::guard))

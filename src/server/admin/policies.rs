@@ -10,7 +10,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use weir_cluster::{Limits, Policy, PolicyState};
+use weir_cluster::{Limits, Policy, PolicyState, parent_of_pattern};
 use weir_protocol::input::Input;
 
 use super::Admin;
@@ -32,12 +32,14 @@ async fn list(State(admin): State<Admin>) -> Result<Response, Problem> {
 
 fn render(state: &PolicyState) -> Value {
     let policy = &state.policy;
-    let used = policy.has_quota().then_some(state.used);
+    let used = (policy.has_quota() && !state.each_child).then_some(state.used);
     json!({
         "prefix": render_prefix(&policy.prefix),
         "retain_bytes": policy.retention.and_then(|limits| limits.bytes),
         "retain_seconds": policy.retention.and_then(|limits| limits.seconds),
         "retain_all": policy.retention == Some(Limits::default()),
+        "delete_when_empty": state.delete_when_empty,
+        "each_child": state.each_child,
         "max_bytes": policy.max_bytes,
         "max_streams": policy.max_streams,
         "used_bytes": used.map(|used| used.bytes),
@@ -53,6 +55,7 @@ struct Set {
     retain_bytes: Option<NonZeroU64>,
     retain_seconds: Option<NonZeroU64>,
     retain_all: Option<bool>,
+    delete_when_empty: Option<bool>,
     max_bytes: Option<u64>,
     max_streams: Option<u64>,
     #[serde(default)]
@@ -60,7 +63,7 @@ struct Set {
 }
 
 impl Set {
-    fn policy(&self, prefix: &str) -> Result<Policy, Problem> {
+    fn policy(&self, prefix: &str) -> Result<PolicyState, Problem> {
         let invalid = |text| Err(Problem::new(Code::InvalidRequest, text));
         let limits = Limits {
             bytes: self.retain_bytes.map(u64::from),
@@ -77,8 +80,12 @@ impl Set {
             invalid("retain_all excludes retain_bytes and retain_seconds")
         } else if policy.retention.is_none() && !policy.has_quota() {
             invalid("give retain_bytes, retain_seconds, retain_all, max_bytes or max_streams")
+        } else if self.delete_when_empty == Some(true) && limits.seconds.is_none() {
+            invalid("delete_when_empty needs retain_seconds: no other limit drops a stream's last message")
         } else {
-            Ok(policy)
+            let mut state = PolicyState::from(policy);
+            state.delete_when_empty = self.delete_when_empty == Some(true);
+            Ok(state)
         }
     }
 }
@@ -98,17 +105,26 @@ fn explicit_prefix(text: &str) -> Result<Input<String>, Problem> {
 async fn set(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
     let request: Set = parse(&headers, body).await?;
     let prefix = explicit_prefix(&request.prefix)?;
-    let policy = request.policy(&prefix.value)?;
-    if prefix.advice.is_some() && node(&admin)?.usage(&prefix.value, 1).await?.total.streams == 0 {
+    let mut policy = request.policy(&prefix.value)?;
+    let mut literal = prefix.clone();
+    if let Some(parent) = parent_of_pattern(&prefix.value) {
+        // Earlier releases took the star for a name, and their policies keep that meaning.
+        let is_literal = |state: &PolicyState| state.policy.prefix == prefix.value && !state.each_child;
+        policy.each_child = !node(&admin)?.policies().await?.iter().any(is_literal);
+        if policy.each_child {
+            literal = parse_prefix(parent)?;
+        }
+    }
+    if literal.advice.is_some() && node(&admin)?.usage(&literal.value, 1).await?.total.streams == 0 {
         refuse_mistake(&prefix)?;
     }
     if request.dry_run {
-        return preview(&admin, &policy.prefix, Some(&policy)).await;
+        return preview(&admin, &prefix.value, Some(&policy)).await;
     }
-    node(&admin)?.set_policy(&policy).await?;
+    node(&admin)?.set_policy_with_options(&policy).await?;
     Ok(response(
         StatusCode::OK,
-        &json!({ "prefix": render_prefix(&policy.prefix) }),
+        &json!({ "prefix": render_prefix(&prefix.value) }),
     ))
 }
 
@@ -137,9 +153,9 @@ async fn delete(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> R
     Ok(response(StatusCode::OK, &json!({ "prefix": render_prefix(prefix) })))
 }
 
-async fn preview(admin: &Admin, prefix: &str, policy: Option<&Policy>) -> Result<Response, Problem> {
+async fn preview(admin: &Admin, prefix: &str, policy: Option<&PolicyState>) -> Result<Response, Problem> {
     let usage = node(admin)?
-        .preview_policy(prefix, policy, DEFAULT_LIMIT)
+        .preview_policy_with_options(prefix, policy, DEFAULT_LIMIT)
         .await
         .map_err(Problem::of_policy)?;
     let mut document = usage::render(prefix, &usage, DEFAULT_LIMIT);

@@ -8,6 +8,7 @@ use axum::response::Response;
 use tower::ServiceExt as _;
 
 use super::Admin;
+use super::login::Administrator;
 use super::problem::Problem;
 
 /// Media types that no browser takes for a script, a style sheet or a document with either.
@@ -19,13 +20,17 @@ const INERT_TYPES: [&str; 5] = [
     "text/plain",
 ];
 
+/// An administrator gets more there than the client API tells.
+pub(super) const USAGE: &str = "/v1/usage";
+
 pub(super) fn serves(path: &str) -> bool {
     path == "/v1/streams" || path.starts_with("/v1/stream/")
 }
 
 /// Passes the paths of the client API to the front end.
 pub(super) async fn divert(State(admin): State<Admin>, request: Request, next: Next) -> Result<Response, Problem> {
-    if !serves(request.uri().path()) {
+    let is_own_usage = request.uri().path() == USAGE && request.extensions().get::<Administrator>().is_none();
+    if !serves(request.uri().path()) && !is_own_usage {
         return Ok(next.run(request).await);
     }
     let front_end = admin.readiness.front_end.get().ok_or_else(Problem::starting)?;

@@ -42,7 +42,16 @@ async fn usage(State(admin): State<Admin>, uri: Uri) -> Result<Response, Problem
     if usage.total.streams == 0 {
         refuse_mistake(&prefix)?;
     }
-    Ok(response(StatusCode::OK, &render(&prefix.value, &usage, limit)))
+    let mut document = render(&prefix.value, &usage, limit);
+    if let Some(quota) = node(&admin)?.quota(&prefix.value).await {
+        document["quota"] = json!({
+            "max_bytes": quota.policy.max_bytes,
+            "max_streams": quota.policy.max_streams,
+            "used_bytes": quota.used.bytes,
+            "used_streams": quota.used.streams,
+        });
+    }
+    Ok(response(StatusCode::OK, &document))
 }
 
 /// A prefix as the cluster stores it: without a slash at either end.

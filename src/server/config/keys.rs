@@ -522,6 +522,12 @@ pub(crate) const KEYS: &[Key] = &[
         help: "The URL that clients use, if the server is behind a proxy",
     },
     Key {
+        name: "stream_roots",
+        kind: Kind::Roots,
+        default: "",
+        help: "Paths that have a __ds of their own, for tenants; a star stands for any one segment",
+    },
+    Key {
         name: "webhook_networks",
         kind: Kind::OneOf(&["auto", "public", "loopback", "private"]),
         default: "auto",

@@ -46,6 +46,8 @@ pub(crate) enum Kind {
     Grants,
     /// Any number of grants whose paths may name claims.
     GrantTemplates,
+    /// Paths with a `__ds` of their own.
+    Roots,
     /// Any text on one line, or nothing.
     Text,
     /// One of some words.
@@ -98,6 +100,7 @@ impl Kind {
             Self::Bucket => "s3://bucket/path, without a host or keys".to_owned(),
             Self::DirectoryOrBucket => "a directory's path, or s3://bucket/path".to_owned(),
             Self::Grants => "grants such as read:public or read+append:chat/lobby; comma-separated".to_owned(),
+            Self::Roots => "paths such as acme or teams/*, none below another; comma-separated".to_owned(),
             Self::GrantTemplates => {
                 "grants such as all:users/{sub}, with at most one claim in a path segment, and without administer; \
              comma-separated"
@@ -159,6 +162,7 @@ impl Kind {
             Self::FileOrUrl => directory::read(written, value),
             Self::Grants => same(Grants::parse(items(value)).is_ok()),
             Self::GrantTemplates => same(items(value).all(|item| item.parse::<GrantTemplate>().is_ok())),
+            Self::Roots => same(value.parse::<weir_http::Roots>().is_ok()),
             Self::Text => same(!value.contains(char::is_control)),
             Self::OneOf(words) => one_of(words, value),
             Self::Integer { min, max } => within(units::integer(value)?, *min, *max),
@@ -203,7 +207,10 @@ impl Kind {
             (Self::Integer { .. } | Self::Bytes { .. }, ValueKind::Float(number)) => {
                 units::whole(*number).map(|number| number.to_string())
             }
-            (Self::HostPorts | Self::DnsNames | Self::Grants | Self::GrantTemplates, ValueKind::Array(values)) => {
+            (
+                Self::HostPorts | Self::DnsNames | Self::Grants | Self::GrantTemplates | Self::Roots,
+                ValueKind::Array(values),
+            ) => {
                 let texts = values.iter().map(|value| match &value.kind {
                     ValueKind::String(text) if !text.trim().is_empty() => Some(text.as_str()),
                     _ => None,
@@ -222,7 +229,7 @@ impl Kind {
             Self::Integer { .. } | Self::Bytes { .. } => text
                 .parse()
                 .map_or_else(|_| toml::Value::from(text), toml::Value::Integer),
-            Self::HostPorts | Self::DnsNames | Self::Grants | Self::GrantTemplates => {
+            Self::HostPorts | Self::DnsNames | Self::Grants | Self::GrantTemplates | Self::Roots => {
                 toml::Value::Array(items(text).map(toml::Value::from).collect())
             }
             _ => toml::Value::from(text),

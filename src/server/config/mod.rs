@@ -209,6 +209,8 @@ pub struct Config {
     max_inflight_answer_bytes: u64,
     max_read_bytes: u64,
     pub(crate) compat: weir_http::Compat,
+    #[serde(deserialize_with = "list")]
+    stream_roots: Vec<String>,
     #[serde(deserialize_with = "length_of_time")]
     long_poll_timeout: Duration,
     #[serde(deserialize_with = "length_of_time")]
@@ -438,6 +440,11 @@ impl Config {
         (options.scrub_interval, options.replace_after) = (self.scrub_interval, self.replace_after);
         options.erase_within = self.erase_within;
         options
+    }
+
+    /// They were checked with the configuration.
+    pub(crate) fn roots(&self) -> weir_http::Roots {
+        self.stream_roots.join(",").parse().unwrap_or_default()
     }
 
     pub(crate) fn splits(&self) -> weir_cluster::SplitOptions {

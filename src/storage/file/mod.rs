@@ -35,8 +35,8 @@ use std::sync::{Mutex, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
 use weir_protocol::{
-    Fault, HeadError, ListError, ListPage, ListRequest, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName,
-    Windowed,
+    Described, Fault, HeadError, ListError, ListPage, ListRequest, ReadError, ReadFrom, ReadResult, StreamMetadata,
+    StreamName,
 };
 
 use self::files::Files;
@@ -177,25 +177,25 @@ impl Storage for FileStorage {
     }
 
     fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64, now: Moment) -> Result<ReadResult, ReadError> {
-        Ok(self.read_windowed(name, from, max_bytes, now)?.value)
+        Ok(self.read_described(name, from, max_bytes, now)?.value)
     }
 
-    fn read_windowed(
+    fn read_described(
         &self,
         name: &StreamName,
         from: ReadFrom,
         max_bytes: u64,
         now: Moment,
-    ) -> Result<Windowed<ReadResult>, ReadError> {
+    ) -> Result<Described<ReadResult>, ReadError> {
         let tables = self.tables()?;
         rules::read(&self.view(&tables), name, from, max_bytes, now)
     }
 
     fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
-        Ok(self.head_windowed(name, now)?.value)
+        Ok(self.head_described(name, now)?.value)
     }
 
-    fn head_windowed(&self, name: &StreamName, now: Moment) -> Result<Windowed<StreamMetadata>, HeadError> {
+    fn head_described(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadError> {
         let tables = self.tables()?;
         rules::head(&self.view(&tables), name, now)
     }

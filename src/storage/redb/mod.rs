@@ -53,8 +53,8 @@ use std::sync::Arc;
 use ::redb::{Builder, Database, ReadableTable as _, TableHandle as _};
 use bytes::Bytes;
 use weir_protocol::{
-    AsFault, Fault, HeadError, ListError, ListPage, ListRequest, ReadError, ReadFrom, ReadResult, StreamMetadata,
-    StreamName, Windowed,
+    AsFault, Described, Fault, HeadError, ListError, ListPage, ListRequest, ReadError, ReadFrom, ReadResult,
+    StreamMetadata, StreamName,
 };
 
 pub use self::child::{ChildProgress, ChildStore};
@@ -267,11 +267,11 @@ fn prepare(database: &Database) -> Result<RulesVersion, StorageError> {
 
 impl Storage for RedbStorage {
     fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64, now: Moment) -> Result<ReadResult, ReadError> {
-        Ok(self.read_windowed(name, from, max_bytes, now)?.value)
+        Ok(self.read_described(name, from, max_bytes, now)?.value)
     }
 
     fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
-        Ok(self.head_windowed(name, now)?.value)
+        Ok(self.head_described(name, now)?.value)
     }
 
     fn list_streams(&self, request: &ListRequest, now: Moment) -> Result<ListPage, ListError> {
@@ -319,17 +319,17 @@ impl Storage for RedbStorage {
         self.store.write(|writer| Ok(writer.rules))
     }
 
-    fn read_windowed(
+    fn read_described(
         &self,
         name: &StreamName,
         from: ReadFrom,
         max_bytes: u64,
         now: Moment,
-    ) -> Result<Windowed<ReadResult>, ReadError> {
+    ) -> Result<Described<ReadResult>, ReadError> {
         ReplicaStore::read_tiered(self, name, from, max_bytes, now, &Blocks::default())
     }
 
-    fn head_windowed(&self, name: &StreamName, now: Moment) -> Result<Windowed<StreamMetadata>, HeadError> {
+    fn head_described(&self, name: &StreamName, now: Moment) -> Result<Described<StreamMetadata>, HeadError> {
         self.serve(Some(name), |view| rules::head(view, name, now))
     }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use weir_protocol::{HeadError, Offset, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName, Windowed};
+use weir_protocol::{Described, HeadError, Offset, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName};
 
 use super::commit::End;
 use super::export::RedbExport;
@@ -34,15 +34,15 @@ impl ReplicaStore for RedbStorage {
         from: ReadFrom,
         max_bytes: u64,
         now: Moment,
-    ) -> Option<Result<Windowed<ReadResult>, ReadError>> {
+    ) -> Option<Result<Described<ReadResult>, ReadError>> {
         self.try_serve(name, |view| rules::read_if_short(view, name, from, max_bytes, now))
     }
 
-    fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Windowed<StreamMetadata>, HeadError>> {
+    fn try_head(&self, name: &StreamName, now: Moment) -> Option<Result<Described<StreamMetadata>, HeadError>> {
         self.try_serve(name, |view| Some(rules::head(view, name, now)))
     }
 
-    fn inherited(&self, name: &StreamName, now: Moment) -> Result<Windowed<Inherited>, ReadError> {
+    fn inherited(&self, name: &StreamName, now: Moment) -> Result<Described<Inherited>, ReadError> {
         self.serve(Some(name), |view| rules::inherited(view, name, now))
     }
 
@@ -70,7 +70,7 @@ impl ReplicaStore for RedbStorage {
         max_bytes: u64,
         now: Moment,
         blocks: &Blocks,
-    ) -> Result<Windowed<ReadResult>, ReadError> {
+    ) -> Result<Described<ReadResult>, ReadError> {
         self.serve(Some(name), |view| {
             blocks.separate_loss(rules::read(&WithBlocks { view, blocks }, name, from, max_bytes, now))
         })?

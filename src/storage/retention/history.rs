@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
-use weir_protocol::{Offset, Retention, Window};
+use weir_protocol::{Described, Offset, Retention, Window};
 
 use super::ranges;
 use crate::limits::{MARKS_PER_PERIOD, MAX_MARKS, MIN_MARK_SPACING_MS};
@@ -85,6 +85,15 @@ pub(crate) struct History {
     /// The stream's own bytes before this position are in the cold tier, unless they are freed.
     #[prost(uint64, tag = "15")]
     pub(crate) tiered_until: u64,
+    /// Where the last append that was marked as a snapshot begins. Never before `earliest`.
+    #[prost(uint64, optional, tag = "16")]
+    pub(crate) snapshot: Option<u64>,
+    /// The lengths of the name's prefixes that have totals of their own, as children of a policy's prefix.
+    #[prost(uint32, repeated, tag = "17")]
+    pub(super) children: Vec<u32>,
+    /// Whether the policy of `policy_limits` deletes the stream once its last message is too old.
+    #[prost(bool, tag = "18")]
+    pub(super) deletes_when_empty: bool,
 }
 
 impl History {
@@ -99,6 +108,20 @@ impl History {
             earliest: Offset::new(self.earliest).unwrap_or(Offset::MAX),
             retention: Retention { bytes, seconds },
         }
+    }
+
+    pub(crate) fn describe<T>(&self, value: T) -> Described<T> {
+        Described::new(value, self.window(), self.snapshot.and_then(Offset::new))
+    }
+
+    /// When the stream is to be deleted. One that never had a message stays.
+    pub(super) fn deleted_at(&self, tail: Offset) -> Option<u64> {
+        let applies = self.deletes_when_empty && self.own_limits.is_none() && tail > Offset::ZERO;
+        Some(
+            self.written_at
+                .filter(|_| applies)?
+                .saturating_add(self.limits().period_ms()?),
+        )
     }
 
     pub(crate) fn freed(&self) -> Vec<Range<u64>> {
@@ -121,6 +144,7 @@ impl History {
     /// Hides the bytes before a position.
     pub(crate) fn trim(&mut self, before: u64) {
         self.earliest = self.earliest.max(before);
+        self.snapshot.take_if(|snapshot| *snapshot < self.earliest);
         self.marks = pack(unpack(&self.marks).filter(|(_, end)| *end > self.earliest));
     }
 

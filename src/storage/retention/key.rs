@@ -10,6 +10,8 @@ pub(super) enum Key<'a> {
     Revision,
     /// A prefix's [`super::PolicyState`].
     Policy(&'a str),
+    /// The [`super::Totals`] of a child of a policy's prefix, while it has streams.
+    Child(&'a str),
     /// The progress of applying a prefix's changed policy to existing streams.
     Scan(&'a str),
     /// A stream that is due for a sweep. The value is its name.
@@ -29,6 +31,7 @@ impl Key<'_> {
         match self {
             Self::Revision => "R".to_owned(),
             Self::Policy(prefix) => format!("P{prefix}"),
+            Self::Child(prefix) => format!("U{prefix}"),
             Self::Scan(prefix) => format!("S{prefix}"),
             Self::Due { at, stream } => format!("D{at:016x}{stream}"),
             Self::Pin { source, from, fork } => format!("F{source:016x}{from:016x}{}", fork_text(fork)),

@@ -31,7 +31,11 @@ pub(crate) mod usage;
 use weir_protocol::{StreamName, Window};
 
 pub use self::history::Limits;
-pub use self::policy::{GroupPolicies, Policy, PolicySet, PolicyState, has_scans, policies, prefixes, revision};
+pub use self::policy::{
+    GroupPolicies, Policy, PolicySet, PolicyState, has_scans, parent_of_pattern, pattern_of, policies, prefixes,
+    revision,
+};
+pub use self::quota::child_totals;
 pub use self::sweep::{Sweep, due};
 pub use self::usage::{StreamUsage, Totals, Usage, UsageQuery};
 use crate::error::StorageError;
@@ -57,11 +61,25 @@ pub struct Command {
 /// Returns whether policies were installed.
 pub(crate) fn apply(overlay: &mut Overlay<'_, impl Rows>, command: Command, at: Moment) -> Result<bool, StorageError> {
     let now = at.steady.as_millis();
-    let installed = command.install.map_or(Ok(false), |set| policy::install(overlay, set))?;
+    let installed = command
+        .install
+        .map_or(Ok(false), |set| policy::install(overlay, set.into()))?;
     policy::scan(overlay, command.scan as usize, now)?;
     for sweep in &command.sweeps {
         sweep::sweep(overlay, sweep, now)?;
     }
+    Ok(installed)
+}
+
+/// See [`crate::ExtendedOp::Install`].
+pub(crate) fn install(
+    overlay: &mut Overlay<'_, impl Rows>,
+    policies: GroupPolicies,
+    scan: u32,
+    at: Moment,
+) -> Result<bool, StorageError> {
+    let installed = policy::install(overlay, policies)?;
+    policy::scan(overlay, scan as usize, at.steady.as_millis())?;
     Ok(installed)
 }
 
@@ -117,8 +135,5 @@ pub(crate) fn removed(
     if let Some(fork) = record.fork.as_ref().filter(|fork| fork.remote.is_none()) {
         pins::unpin(overlay, &fork.source, fork.source_id, pins::ForkId::Local(record.id))?;
     }
-    quota::update(overlay, name, record, |used| {
-        used.bytes = used.bytes.saturating_sub(record.stored_bytes());
-        used.streams = used.streams.saturating_sub(1);
-    })
+    quota::update(overlay, name, record, |used| used.remove_stream(record.stored_bytes()))
 }

@@ -65,6 +65,50 @@ pub struct PolicyState {
     /// The revision that introduced the quota.
     #[prost(uint64, tag = "4")]
     pub(super) quota_since: u64,
+    /// Whether it applies to each child of a path apart. Its prefix then has the last segment `*`, and it has no totals.
+    #[prost(bool, tag = "5")]
+    pub each_child: bool,
+    /// Whether a stream is deleted once its last message is older than the policy's age limit.
+    #[prost(bool, tag = "6")]
+    pub delete_when_empty: bool,
+}
+
+impl From<Policy> for PolicyState {
+    fn from(policy: Policy) -> Self {
+        Self {
+            policy,
+            ..Self::default()
+        }
+    }
+}
+
+impl PolicyState {
+    /// The path at or below which all of its streams lie.
+    #[must_use]
+    pub fn scope(&self) -> &str {
+        let prefix = self.policy.prefix.as_str();
+        parent_of_pattern(prefix).filter(|_| self.each_child).unwrap_or(prefix)
+    }
+
+    /// Whether both have the same effect.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        (&self.policy, self.each_child, self.delete_when_empty)
+            == (&other.policy, other.each_child, other.delete_when_empty)
+    }
+}
+
+/// The path whose children a prefix such as `users/*` stands for.
+#[must_use]
+pub fn parent_of_pattern(prefix: &str) -> Option<&str> {
+    prefix.strip_suffix("/*").or((prefix == "*").then_some(""))
+}
+
+/// The prefix of the policy for a path and its siblings. `None` for the empty path.
+#[must_use]
+pub fn pattern_of(path: &str) -> Option<String> {
+    let parent = &path[..path.rfind('/').map_or(0, |at| at + 1)];
+    (!path.is_empty()).then(|| format!("{parent}*"))
 }
 
 /// The policies as one store has them.
@@ -87,12 +131,46 @@ impl From<&GroupPolicies> for PolicySet {
     }
 }
 
+impl From<PolicySet> for GroupPolicies {
+    fn from(set: PolicySet) -> Self {
+        Self {
+            revision: set.revision,
+            states: set.policies.into_iter().map(Into::into).collect(),
+        }
+    }
+}
+
 #[derive(prost::Message)]
 struct Scan {
     #[prost(string, tag = "1")]
     prefix: String,
     #[prost(string, optional, tag = "2")]
     after: Option<String>,
+    /// The path to visit, if that is not `prefix`.
+    #[prost(string, optional, tag = "3")]
+    scope: Option<String>,
+}
+
+impl Scan {
+    fn of(state: &PolicyState) -> Self {
+        Self {
+            prefix: state.policy.prefix.clone(),
+            after: None,
+            scope: state.each_child.then(|| state.scope().to_owned()),
+        }
+    }
+
+    fn save(&self, overlay: &mut Overlay<'_, impl Rows>) {
+        overlay.put_entry(Key::Scan(&self.prefix).encode(), entry::encode(self));
+    }
+
+    /// Begins again. An unfinished scan of a policy for each child keeps its wider scope.
+    fn restart(mut self, overlay: &mut Overlay<'_, impl Rows>) -> Result<(), StorageError> {
+        let unfinished: Option<Self> = overlay.entry(&Key::Scan(&self.prefix).encode())?;
+        self.scope = self.scope.or(unfinished.and_then(|scan| scan.scope));
+        self.save(overlay);
+        Ok(())
+    }
 }
 
 /// The prefixes that cover a name, the longest first.
@@ -127,7 +205,7 @@ pub fn has_scans(storage: &dyn Storage) -> Result<bool, StorageError> {
     Ok(!storage.entries(&from, &until, 1)?.is_empty())
 }
 
-pub(super) fn install(overlay: &mut Overlay<'_, impl Rows>, set: PolicySet) -> Result<bool, StorageError> {
+pub(super) fn install(overlay: &mut Overlay<'_, impl Rows>, set: GroupPolicies) -> Result<bool, StorageError> {
     if set.revision <= overlay.entry(&Key::Revision.encode())?.unwrap_or(0) {
         return Ok(false);
     }
@@ -138,51 +216,52 @@ pub(super) fn install(overlay: &mut Overlay<'_, impl Rows>, set: PolicySet) -> R
         .into_iter()
         .map(|state| (state.policy.prefix.clone(), state))
         .collect();
-    for policy in set.policies {
-        let mut state = old.remove(&policy.prefix).unwrap_or_default();
-        if state.policy == policy {
+    for new in set.states {
+        let state = old.remove(&new.policy.prefix).unwrap_or_default();
+        if state.is_same(&new) {
             continue;
         }
-        let toggles_quota = state.policy.has_quota() != policy.has_quota();
-        if toggles_quota {
-            (state.used, state.quota_since) = (Totals::default(), set.revision);
+        let toggles_quota = (state.policy.has_quota(), state.each_child) != (new.policy.has_quota(), new.each_child);
+        let retention = |state: &PolicyState| (state.policy.retention, state.delete_when_empty);
+        let needs_scan = toggles_quota || retention(&state) != retention(&new);
+        if needs_scan {
+            Scan::of(if state.each_child { &state } else { &new }).restart(overlay)?;
         }
-        if toggles_quota || state.policy.retention != policy.retention {
-            state.pending = true;
-            save_scan(overlay, policy.prefix.clone(), None);
-        }
-        PolicyState { policy, ..state }.save(overlay);
+        let changed = PolicyState {
+            used: if toggles_quota { Totals::default() } else { state.used },
+            quota_since: if toggles_quota { set.revision } else { state.quota_since },
+            pending: state.pending || needs_scan,
+            ..new
+        };
+        changed.save(overlay);
     }
-    for prefix in old.into_keys() {
+    for (prefix, state) in old {
         overlay.put_entry(Key::Policy(&prefix).encode(), None);
-        save_scan(overlay, prefix, None);
+        Scan::of(&state).restart(overlay)?;
     }
     Ok(true)
-}
-
-fn save_scan(overlay: &mut Overlay<'_, impl Rows>, prefix: String, after: Option<String>) {
-    overlay.put_entry(Key::Scan(&prefix).encode(), entry::encode(&Scan { prefix, after }));
 }
 
 /// Advances the first unfinished scan by up to `limit` streams.
 pub(super) fn scan(overlay: &mut Overlay<'_, impl Rows>, limit: usize, now: u64) -> Result<(), StorageError> {
     let (from, until) = Key::scans();
-    let Some(Scan { prefix, mut after }) = entry::decode_all(&overlay.entries(&from, &until, limit.min(1))?)?.pop()
-    else {
+    let Some(mut scan) = entry::decode_all::<Scan>(&overlay.entries(&from, &until, limit.min(1))?)?.pop() else {
         return Ok(());
     };
-    let streams = overlay.streams(&prefix, after.as_deref(), limit)?;
+    let prefix = scan.prefix.clone();
+    let scope = scan.scope.clone().unwrap_or_else(|| prefix.clone());
+    let streams = overlay.streams(&scope, scan.after.as_deref(), limit)?;
     let has_more = streams.len() == limit;
     for (name, mut record) in streams {
-        after = Some(name.to_string());
-        if prefixes(name.as_str()).any(|covering| covering == prefix) && overlay.ownership().owns(name.as_str()) {
+        scan.after = Some(name.to_string());
+        if prefixes(name.as_str()).any(|covering| covering == scope) && overlay.ownership().owns(name.as_str()) {
             refresh(overlay, &name, &mut record, now)?;
             sweep::schedule(overlay, &name, &mut record, now);
             overlay.put_stream(&name, record);
         }
     }
     if has_more {
-        save_scan(overlay, prefix, after);
+        scan.save(overlay);
         return Ok(());
     }
     overlay.put_entry(Key::Scan(&prefix).encode(), None);
@@ -207,13 +286,22 @@ pub(super) fn refresh(
     if revision == record.history.revision {
         return Ok(());
     }
-    let covering =
-        prefixes(name.as_str()).filter_map(|prefix| overlay.entry(&Key::Policy(prefix).encode()).transpose());
-    let covering: Vec<PolicyState> = covering.collect::<Result<_, _>>()?;
-    record.history.policy_limits = covering.iter().find_map(|state| state.policy.retention);
+    // With the path that each covers, the longest first. A path's own policy precedes that of all its siblings.
+    let mut covering: Vec<(&str, PolicyState)> = Vec::new();
+    for path in prefixes(name.as_str()) {
+        let own = overlay.entry::<PolicyState>(&Key::Policy(path).encode())?;
+        covering.extend(own.filter(|state| !state.each_child).map(|state| (path, state)));
+        if let Some(pattern) = pattern_of(path).filter(|_| overlay.rules().has_policy_options()) {
+            let shared = overlay.entry::<PolicyState>(&Key::Policy(&pattern).encode())?;
+            covering.extend(shared.filter(|state| state.each_child).map(|state| (path, state)));
+        }
+    }
+    let retaining = covering.iter().find(|(_, state)| state.policy.retention.is_some());
+    record.history.policy_limits = retaining.and_then(|(_, state)| state.policy.retention);
+    record.history.deletes_when_empty = retaining.is_some_and(|(_, state)| state.delete_when_empty);
     // Earlier versions recorded only the wall clock, which may have been wrong.
     record.history.written_at.get_or_insert(now);
-    quota::enroll(overlay, record, covering);
+    quota::enroll(overlay, name, record, covering)?;
     record.history.revision = revision;
     Ok(())
 }

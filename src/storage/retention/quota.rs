@@ -1,21 +1,25 @@
 //! Running totals of the prefixes that have a quota. The store only counts; nodes add up all groups and refuse writes.
 //!
 //! A quota counts the streams whose records reflect at least the revision that introduced it. So each stream is added
-//! once, whatever happens to it during the scan.
+//! once, whatever happens to it during the scan. The children of a policy such as `users/*` have an entry each instead, and a
+//! record names those that count it.
 
 use weir_protocol::StreamName;
 
 use super::key::Key;
-use super::{PolicyState, Totals};
+use super::{PolicyState, Totals, UsageQuery};
+use crate::contract::Storage;
 use crate::entry;
 use crate::error::StorageError;
+use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::StreamRecord;
 use crate::rows::Rows;
+use crate::split::{self, Phase};
 
 impl PolicyState {
     pub(super) fn counts(&self, record: &StreamRecord) -> bool {
-        self.policy.has_quota() && self.quota_since <= record.history.revision
+        self.policy.has_quota() && !self.each_child && self.quota_since <= record.history.revision
     }
 
     pub(super) fn save(&self, overlay: &mut Overlay<'_, impl Rows>) {
@@ -24,13 +28,71 @@ impl PolicyState {
 }
 
 /// Adds a stream to the quotas among its policies that do not count it yet. The caller then updates its revision.
-pub(super) fn enroll(overlay: &mut Overlay<'_, impl Rows>, record: &mut StreamRecord, policies: Vec<PolicyState>) {
+pub(super) fn enroll(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+    policies: Vec<(&str, PolicyState)>,
+) -> Result<(), StorageError> {
+    let own = Totals::of_stream(record.stored_bytes());
+    leave_children(overlay, name, record)?;
     record.history.quotas.clear();
-    for mut state in policies.into_iter().filter(|state| state.policy.has_quota()) {
-        record.history.quotas.extend(u32::try_from(state.policy.prefix.len()));
+    record.history.children.clear();
+    for (path, mut state) in policies.into_iter().filter(|(_, state)| state.policy.has_quota()) {
+        if state.each_child {
+            record.history.children.extend(u32::try_from(path.len()));
+            continue;
+        }
+        record.history.quotas.extend(u32::try_from(path.len()));
         if !state.counts(record) {
-            state.used += Totals::of_stream(record.stored_bytes());
+            state.used += own;
             state.save(overlay);
+        }
+    }
+    update_children(overlay, name, record, |used| *used += own)
+}
+
+/// Takes a stream out of the totals of the children that count it.
+pub(crate) fn leave_children(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    record: &StreamRecord,
+) -> Result<(), StorageError> {
+    update_children(overlay, name, record, |used| used.remove_stream(record.stored_bytes()))
+}
+
+fn update_children(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    record: &StreamRecord,
+    change: impl Fn(&mut Totals),
+) -> Result<(), StorageError> {
+    for child in children(name, record) {
+        let key = Key::Child(child).encode();
+        let mut used: Totals = overlay.entry(&key)?.unwrap_or_default();
+        change(&mut used);
+        overlay.put_entry(key, entry::encode(&used).filter(|_| used.streams > 0));
+    }
+    Ok(())
+}
+
+/// What a store has at and below a child of a policy's prefix.
+pub fn child_totals(storage: &dyn Storage, child: &str, now: Moment) -> Result<Totals, StorageError> {
+    if split::ownership(storage).phase() != Some(Phase::Dropping) {
+        let (from, until) = entry::only(Key::Child(child).encode());
+        return Ok(entry::decode_all(&storage.entries(&from, &until, 1)?)?
+            .pop()
+            .unwrap_or_default());
+    }
+    // The running total still has some of the streams that have left.
+    let (mut query, mut totals) = (UsageQuery::default(), Totals::default());
+    query.prefix = child.to_owned();
+    loop {
+        let page = storage.usage(&query, now)?;
+        totals += page.total;
+        query.after = page.next;
+        if query.after.is_none() {
+            return Ok(totals);
         }
     }
 }
@@ -49,7 +111,12 @@ pub(super) fn update(
             state.save(overlay);
         }
     }
-    Ok(())
+    update_children(overlay, name, record, change)
+}
+
+/// The paths whose own totals count a stream.
+pub(super) fn children<'a>(name: &'a StreamName, record: &'a StreamRecord) -> impl Iterator<Item = &'a str> {
+    (record.history.children.iter()).filter_map(|length| name.as_str().get(..*length as usize))
 }
 
 /// The prefixes of the quotas that a stream was last enrolled in.

@@ -32,8 +32,8 @@ pub(crate) fn uncount(
     Ok(())
 }
 
-/// The parent's policies by prefix, with the totals of the child's streams.
-pub(crate) struct ChildPolicies(BTreeMap<String, PolicyState>);
+/// The parent's policies by prefix, with the totals of the child's streams; and those of the children of their prefixes.
+pub(crate) struct ChildPolicies(BTreeMap<String, PolicyState>, BTreeMap<String, Totals>);
 
 impl ChildPolicies {
     pub(crate) fn begin(view: &impl Rows) -> Result<Self, StorageError> {
@@ -42,7 +42,7 @@ impl ChildPolicies {
             let used = Totals::default();
             states.insert(state.policy.prefix.clone(), PolicyState { used, ..state });
         }
-        Ok(Self(states))
+        Ok(Self(states, BTreeMap::new()))
     }
 
     pub(crate) fn add(&mut self, name: &StreamName, record: &StreamRecord, child: &mut ChangedEntries) {
@@ -50,6 +50,9 @@ impl ChildPolicies {
             if let Some(state) = self.0.get_mut(prefix).filter(|state| state.counts(record)) {
                 state.used += Totals::of_stream(record.stored_bytes());
             }
+        }
+        for path in quota::children(name, record) {
+            *self.1.entry(Key::Child(path).encode()).or_default() += Totals::of_stream(record.stored_bytes());
         }
         if let Some(at) = record.history.sweep_at {
             let stream = name.as_str();
@@ -65,6 +68,7 @@ impl ChildPolicies {
     ) -> Result<BTreeMap<String, Totals>, StorageError> {
         entry::copy(view, &entry::only(Key::Revision.encode()), child)?;
         entry::copy(view, &Key::scans(), child)?;
+        child.extend(self.1.iter().map(|(key, used)| (key.clone(), entry::encode(used))));
         let mut quotas = BTreeMap::new();
         for (prefix, state) in &self.0 {
             child.insert(Key::Policy(prefix).encode(), entry::encode(state));

@@ -14,6 +14,7 @@ use crate::limits::{LAZY_SWEEP_MS, URGENT_EXCESS_BYTES};
 use crate::overlay::Overlay;
 use crate::record::{State, StreamRecord};
 use crate::rows::Rows;
+use crate::rules;
 
 /// Trims a stream by its limits. The numbers are 0 if the leader could not read the stream.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -55,6 +56,10 @@ pub(super) fn sweep(overlay: &mut Overlay<'_, impl Rows>, sweep: &Sweep, now: u6
         return Ok(());
     }
     policy::refresh(overlay, &name, &mut record, now)?;
+    if record.state == State::Live && (record.history.deleted_at(record.tail)).is_some_and(|at| at < now) {
+        overlay.begin_command();
+        return rules::delete_live(overlay, &name, record);
+    }
     let limits = record.history.limits();
     let size_target = limits.size_target(record.tail);
     let is_valid = sweep.stream_id == record.id && sweep.boundary <= size_target;
@@ -94,6 +99,12 @@ fn schedule_by_age(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, reco
     let oldest = record.history.marks(record.tail).next();
     if let Some((written_at, _)) = oldest {
         enqueue(overlay, name, record, written_at.saturating_add(period));
+    } else if let Some(at) = record
+        .history
+        .deleted_at(record.tail)
+        .filter(|_| record.state == State::Live)
+    {
+        enqueue(overlay, name, record, at);
     }
 }
 

@@ -5,7 +5,7 @@ use std::ops::AddAssign;
 
 use weir_protocol::StreamName;
 
-use super::{Limits, PolicySet, prefixes, ranges};
+use super::{Limits, PolicySet, pattern_of, prefixes, ranges};
 use crate::damage::continue_if;
 use crate::error::StorageError;
 use crate::limits::{MAX_USAGE_PREFIXES, USAGE_PAGE_STREAMS};
@@ -27,6 +27,10 @@ pub struct Totals {
 impl Totals {
     pub(super) fn of_stream(bytes: u64) -> Self {
         Self { bytes, streams: 1 }
+    }
+
+    pub(super) fn remove_stream(&mut self, bytes: u64) {
+        (self.bytes, self.streams) = (self.bytes.saturating_sub(bytes), self.streams.saturating_sub(1));
     }
 }
 
@@ -161,7 +165,9 @@ pub(crate) fn usage(
     view.streams(&query.prefix, query.after.as_deref(), &mut |name, record| {
         if prefixes(name.as_str()).any(|prefix| prefix == query.prefix) && ownership.owns(name.as_str()) {
             page.add(&query.prefix, &name, &record, now);
-            let limits = prefixes(name.as_str()).find_map(|prefix| previewed.get(prefix));
+            let shared = |path| previewed.get(pattern_of(path)?.as_str());
+            let mut paths = prefixes(name.as_str()).filter(|_| !previewed.is_empty());
+            let limits = paths.find_map(|path| previewed.get(path).or_else(|| shared(path)));
             page.drops += limits
                 .and_then(|limits| drops(&record, *limits, now))
                 .unwrap_or_default();

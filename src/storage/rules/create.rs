@@ -14,7 +14,7 @@ use crate::retention;
 use crate::retention::history::History;
 use crate::rows::Rows;
 use crate::rules::fork::{self, Origin};
-use crate::rules::{Stop, delete, remote, watch};
+use crate::rules::{Stop, delete, remote, snapshot, watch};
 
 pub(crate) fn create<R: Rows>(
     overlay: &mut Overlay<'_, R>,
@@ -93,6 +93,9 @@ pub(crate) fn create<R: Rows>(
     overlay.set_deadline(name, None, record.indexed_deadline);
     if let Some(fork) = record.fork.as_ref().filter(|fork| fork.remote.is_none()) {
         overlay.set_fork(fork.source_id, ForkKey::Local(name.clone()), true);
+        if let Some(snapshot) = (overlay.load_shared(&fork.source)?).and_then(|source| source.history.snapshot) {
+            snapshot::inherit(&mut record, snapshot);
+        }
     }
     crate::split::created(overlay, name, &mut record, at)?;
     overlay.append(record.id, record.base.position(), create.payload);

@@ -22,6 +22,14 @@ pub(crate) fn delete<R: Rows>(
     if record.state == State::Deleted {
         return Err(Stop::Refused(DeleteError::Gone));
     }
+    Ok(delete_live(overlay, name, record)?)
+}
+
+pub(crate) fn delete_live<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    name: &StreamName,
+    record: StreamRecord,
+) -> Result<(), StorageError> {
     overlay.notify(name, TailEvent::Gone);
     if overlay.has_forks(record.id)? {
         bury(overlay, name, record, State::Deleted);

@@ -1,6 +1,6 @@
 //! Describes a stream (protocol section 5.5).
 
-use weir_protocol::{Fault, HeadError, StreamMetadata, StreamName, Windowed};
+use weir_protocol::{Described, Fault, HeadError, StreamMetadata, StreamName};
 
 use crate::moment::Moment;
 use crate::record::{State, StreamRecord};
@@ -10,16 +10,13 @@ pub(crate) fn head<L: Lookup>(
     lookup: &L,
     name: &StreamName,
     now: Moment,
-) -> Result<Windowed<StreamMetadata>, HeadError> {
+) -> Result<Described<StreamMetadata>, HeadError> {
     let record = lookup.stream(name).map_err(Fault::from)?;
     let record = record
         .filter(|record| !record.is_expired(now))
         .ok_or(HeadError::NotFound)?;
     match record.state {
-        State::Live => Ok(Windowed {
-            window: record.history.window(),
-            value: describe(record, now),
-        }),
+        State::Live => Ok(record.history.describe(()).with(describe(record, now))),
         State::Deleted | State::Expired => Err(HeadError::Gone),
     }
 }

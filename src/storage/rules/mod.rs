@@ -25,6 +25,7 @@ mod precondition;
 mod producers;
 mod read;
 mod remote;
+mod snapshot;
 mod touch;
 mod trim;
 
@@ -44,6 +45,7 @@ use crate::tier;
 use crate::version::RulesVersion;
 
 pub(crate) use crate::entry::entries_of;
+pub(crate) use delete::delete_live;
 pub(crate) use head::head;
 pub(crate) use list::{fork_names, list};
 pub(crate) use producers::unmarked;
@@ -97,7 +99,15 @@ pub(crate) fn run<R: Rows>(
                 split::apply(&mut overlay, *command, at)?;
                 Outcome::Acknowledge
             }
-            ExtendedOp::Bucket(_) | ExtendedOp::Split(_) => Outcome::If(Err(Unmet::Unsupported)),
+            ExtendedOp::Snapshot(inherited, op) if overlay.rules().has_snapshots() => {
+                snapshot::apply(&mut overlay, inherited, *op, at)?
+            }
+            ExtendedOp::Install(policies, scan) if overlay.rules().has_policy_options() => Outcome::Retention {
+                installed: retention::install(&mut overlay, *policies, scan, at)?,
+            },
+            ExtendedOp::Bucket(_) | ExtendedOp::Split(_) | ExtendedOp::Snapshot(..) | ExtendedOp::Install(..) => {
+                Outcome::If(Err(Unmet::Unsupported))
+            }
         });
     }
     let (mut mutations, changes): (Mutations, Vec<Change>) = overlay.finish();

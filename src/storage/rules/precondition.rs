@@ -45,12 +45,12 @@ pub(crate) fn apply_if<R: Rows>(
     Ok(Written { result, incarnation })
 }
 
-fn target(op: &Op) -> Option<&StreamName> {
+pub(super) fn target(op: &Op) -> Option<&StreamName> {
     match op {
         Op::Create(name, _) | Op::Fork(name, ..) | Op::Append(name, _) | Op::Trim(name, _) | Op::Delete(name) => {
             Some(name)
         }
-        Op::Windowed(_, op) => target(op),
+        Op::Windowed(_, op) | Op::If(_, op) => target(op),
         _ => None,
     }
 }

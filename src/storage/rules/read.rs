@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::BytesMut;
 use weir_protocol::{
-    Fault, Lifetime, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName, Timestamp, Windowed,
+    Described, Fault, Lifetime, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName, Timestamp,
 };
 
 use crate::error::StorageError;
@@ -30,7 +30,7 @@ pub(crate) fn read<L: Lookup>(
     from: ReadFrom,
     max_bytes: u64,
     now: Moment,
-) -> Result<Windowed<ReadResult>, ReadError> {
+) -> Result<Described<ReadResult>, ReadError> {
     let record = lookup.stream(name).map_err(Fault::from)?;
     read_record(lookup, record, from, max_bytes, now)
 }
@@ -43,7 +43,7 @@ pub(crate) fn read_if_short<L: Lookup>(
     from: ReadFrom,
     max_bytes: u64,
     now: Moment,
-) -> Option<Result<Windowed<ReadResult>, ReadError>> {
+) -> Option<Result<Described<ReadResult>, ReadError>> {
     let record = lookup.stream(name).ok()?;
     let is_long = record.as_ref().is_some_and(|record| {
         from.resolve(record.history.window().earliest, record.tail)
@@ -58,15 +58,15 @@ fn read_record<L: Lookup>(
     from: ReadFrom,
     max_bytes: u64,
     now: Moment,
-) -> Result<Windowed<ReadResult>, ReadError> {
+) -> Result<Described<ReadResult>, ReadError> {
     let record = record
         .filter(|record| !record.is_expired(now))
         .ok_or(ReadError::NotFound)?;
     if record.state == State::Deleted {
         return Err(ReadError::Gone);
     }
-    let window = record.history.window();
-    let start = from.resolve(window.earliest, record.tail)?;
+    let described = record.history.describe(());
+    let start = from.resolve(described.window.earliest, record.tail)?;
     let position = start.position();
     if chain::remote_range(lookup, &record, position)
         .map_err(Fault::from)?
@@ -86,7 +86,7 @@ fn read_record<L: Lookup>(
         at_tail: next_offset == record.tail,
         closed: record.closed,
     };
-    Ok(Windowed { value, window })
+    Ok(described.with(value))
 }
 
 /// Describes a stream whose inherited beginning is stored in another group.
@@ -94,7 +94,7 @@ pub(crate) fn inherited<L: Lookup>(
     lookup: &L,
     name: &StreamName,
     now: Moment,
-) -> Result<Windowed<Inherited>, ReadError> {
+) -> Result<Described<Inherited>, ReadError> {
     let record = lookup.stream(name).map_err(Fault::from)?;
     let record = record
         .filter(|record| !record.is_expired(now))
@@ -104,7 +104,7 @@ pub(crate) fn inherited<L: Lookup>(
     }
     let place = chain::remote_range(lookup, &record, 0).map_err(Fault::from)?;
     let place = place.ok_or(Fault::Unavailable("the stream was recreated during the request"))?;
-    let window = record.history.window();
+    let described = record.history.describe(());
     let value = Inherited {
         incarnation: record.incarnation(),
         ttl_deadline: ttl_deadline(&record, now),
@@ -113,7 +113,7 @@ pub(crate) fn inherited<L: Lookup>(
         closed: record.closed,
         place,
     };
-    Ok(Windowed { value, window })
+    Ok(described.with(value))
 }
 
 /// Reads what a fork in another group inherited from a stream of this store, which may be a tombstone.

@@ -15,6 +15,8 @@ impl Ownership {
             ExtendedOp::Basic(op) => self.admits_basic(op),
             ExtendedOp::Retain(retain, _) => self.owns(retain.request.source.as_str()),
             ExtendedOp::Bucket(_) => self.admits_tier(),
+            ExtendedOp::Snapshot(_, op) => self.admits_basic(op),
+            ExtendedOp::Install(..) => self.admits_whole(),
             ExtendedOp::Split(_) => true,
         }
     }

@@ -62,6 +62,7 @@ fn remove(
         }
     }
     retention::sweep::dequeue(overlay, name, &mut record);
+    retention::quota::leave_children(overlay, name, &record)?;
     tier::removed(overlay, &record);
     overlay.remove_stream(name, &record);
     Ok(true)

@@ -26,6 +26,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod append;
+mod applications;
 mod batches;
 mod between;
 mod crash;

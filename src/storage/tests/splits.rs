@@ -19,7 +19,7 @@ use crate::tier::Tiered;
 
 const ID: u64 = 7;
 
-fn leaving() -> SlotSet {
+pub(crate) fn leaving() -> SlotSet {
     SlotSet::of(|slot| slot % 2 == 1)
 }
 
@@ -92,6 +92,23 @@ impl Child {
         verify(&child.store);
         (child, built)
     }
+}
+
+/// Takes a parent up to where it begins to drop what has left. Returns the child.
+pub(crate) fn split(parent: &mut Tiered) -> Tiered {
+    prepare(parent);
+    finish_phase(parent, Phase::Converting);
+    fence(parent);
+    let (mut child, built) = Child::begin().finish(parent);
+    step(parent, Step::Built(built));
+    step(parent, Step::Drop(1));
+    child.store.now = parent.store.now;
+    child
+}
+
+/// Drops a little more, if anything is left.
+pub(crate) fn drop_more(parent: &mut Tiered) {
+    step(parent, Step::Continue(2));
 }
 
 /// Verifies a store as a scrub and a snapshot do, and returns its hash.

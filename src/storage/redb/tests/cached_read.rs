@@ -14,7 +14,7 @@ fn name() -> StreamName {
 fn try_read(store: &RedbStorage, position: u64) -> Option<u64> {
     let (from, now) = (ReadFrom::At(Offset::new(position).unwrap()), Moment::default());
     let result = store.replica().unwrap().try_read(&name(), from, u64::MAX, now)?;
-    assert_eq!(result, store.read_windowed(&name(), from, u64::MAX, now));
+    assert_eq!(result, store.read_described(&name(), from, u64::MAX, now));
     Some(result.unwrap().stored_bytes())
 }
 
@@ -37,7 +37,7 @@ fn a_page_outside_the_cache_is_not_read() {
     // Several rows, as an open table keeps its root page.
     append_bytes(&store, 200_000);
     store.checkpoint().unwrap();
-    let head = store.head_windowed(&name(), Moment::default());
+    let head = store.head_described(&name(), Moment::default());
     assert_eq!(try_read(&store, 0), None);
     for _ in 0..SKIPPED_AFTER_MISS {
         assert_eq!(store.replica().unwrap().try_head(&name(), Moment::default()), None);

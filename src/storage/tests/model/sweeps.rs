@@ -94,7 +94,7 @@ impl Run {
         let window = |name| {
             self.store
                 .storage()
-                .head_windowed(name, LONG_AGO.into())
+                .head_described(name, LONG_AGO.into())
                 .unwrap()
                 .window
         };

@@ -1,0 +1,86 @@
+//! Short histories that each node keeps in memory, and that any node can gather: samples of its load, and the responses to its
+//! webhooks. A restart forgets them.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use prost::Message as _;
+use weir_consensus::peer::{Address, Method, Peers, TrafficClass};
+
+use crate::limits::SURVEY_TIMEOUT;
+
+/// The first cluster version with [`Method::Recent`].
+const GATHERED_FROM: u32 = 6;
+
+/// Beyond so many topics, the half that has been quiet longest is forgotten.
+const MAX_TOPICS: usize = 4096;
+
+/// Something that happened at a time of day, in milliseconds.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct Entry {
+    #[prost(uint64, tag = "1")]
+    pub(crate) at: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(crate) value: Bytes,
+}
+
+#[derive(prost::Message)]
+pub(crate) struct Query {
+    #[prost(string, tag = "1")]
+    pub(crate) topic: String,
+    #[prost(uint64, tag = "2")]
+    pub(crate) after: u64,
+}
+
+#[derive(prost::Message)]
+pub(crate) struct Entries {
+    #[prost(message, repeated, tag = "1")]
+    entries: Vec<Entry>,
+}
+
+#[derive(Default)]
+pub(crate) struct Recent(Mutex<BTreeMap<String, VecDeque<Entry>>>);
+
+impl Recent {
+    /// Adds an entry to a topic that keeps the last `kept`.
+    pub(crate) fn push(&self, topic: String, entry: Entry, kept: usize) {
+        let mut topics = self.0.lock();
+        let entries = topics.entry(topic).or_default();
+        entries.push_back(entry);
+        entries.drain(..entries.len().saturating_sub(kept));
+        if topics.len() > MAX_TOPICS {
+            // A long history cannot be had again soon.
+            let rank = |entries: &VecDeque<Entry>| (entries.len() > kept, entries.back().map(|last| last.at));
+            let mut ranks = Vec::from_iter(topics.values().map(rank));
+            let median = *ranks.select_nth_unstable(MAX_TOPICS / 2).1;
+            topics.retain(|_, entries| rank(entries) > median);
+        }
+    }
+
+    pub(crate) fn find(&self, query: &Query) -> Entries {
+        let topics = self.0.lock();
+        let entries = topics.get(&query.topic).into_iter().flatten();
+        Entries {
+            entries: entries.filter(|entry| entry.at > query.after).cloned().collect(),
+        }
+    }
+
+    /// The entries of this node, and of those `others` that respond, by node. An older cluster has only this node's.
+    pub(crate) async fn gather(
+        &self,
+        (peers, own, version): (&Peers, u64, u32),
+        others: Vec<u64>,
+        query: &Query,
+    ) -> BTreeMap<u64, Vec<Entry>> {
+        let is_asked = |node: &u64| *node != own && version >= GATHERED_FROM && !peers.reachability().is_silent(*node);
+        let asked = others.into_iter().filter(is_asked).map(|node| async move {
+            let (address, body) = (Address::of_node(node), query.encode_to_vec().into());
+            let reply = peers.call(address, TrafficClass::Control, Method::Recent, body, SURVEY_TIMEOUT);
+            Some((node, Entries::decode(reply.await.ok()?).ok()?.entries))
+        });
+        let replies = join_all(Vec::from_iter(asked)).await.into_iter().flatten();
+        replies.chain([(own, self.find(query).entries)]).collect()
+    }
+}

@@ -1,0 +1,78 @@
+//! Adds up the streams below a path, in all groups.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message as _;
+use weir_consensus::peer::{Method, Status};
+use weir_protocol::usage::{MAX_SCANNED_STREAMS, PrefixUsage, TOO_MANY_STREAMS};
+use weir_protocol::{Consistency, Fault};
+use weir_storage::retention::{Usage, UsageQuery};
+
+use super::ClusterStreams;
+use crate::codec::Malformed;
+use crate::group::{Group, Scope, plain_reply};
+use crate::limits::READ_TIMEOUT;
+use crate::replicas::Router;
+
+/// Reads the record of each stream. Fails with [`TOO_MANY_STREAMS`] beyond `max_streams`.
+pub(crate) async fn add_up(router: &Router, query: &UsageQuery, max_streams: u64) -> Result<Usage, Fault> {
+    router.require_retention()?;
+    let add_up = |groups: Vec<Arc<Group>>| async move {
+        let (mut usage, mut query) = (Usage::default(), query.clone());
+        // One page at a time, so that clients' reads keep their threads.
+        for group in groups {
+            loop {
+                let mut page = page(&group, &query).await?;
+                query.after = page.next.take();
+                usage.merge(page, query.ranked);
+                if usage.total.streams > max_streams {
+                    return Err(TOO_MANY_STREAMS);
+                } else if query.after.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(usage)
+    };
+    router.on_all(Consistency::Linearizable, add_up).await
+}
+
+async fn page(group: &Group, query: &UsageQuery) -> Result<Usage, Fault> {
+    let result = local_page(group, query.clone()).await;
+    let remote = |_| group.ask(Method::Usage, query, READ_TIMEOUT);
+    group.with_failover(result, Consistency::Linearizable, remote).await
+}
+
+async fn local_page(group: &Group, query: UsageQuery) -> Result<Usage, Fault> {
+    (group.read_in(Scope::Whole, move |storage, now| storage.usage(&query, now))).await
+}
+
+pub(crate) async fn serve_usage(group: &Group, body: Bytes) -> Result<(Status, Bytes), Malformed> {
+    Ok(plain_reply(local_page(group, UsageQuery::decode(body)?).await))
+}
+
+/// For a client. A path with too many streams has the running totals of its quota.
+pub(super) async fn of_path(streams: &ClusterStreams, path: &str) -> Result<PrefixUsage, Fault> {
+    let query = UsageQuery {
+        prefix: path.to_owned(),
+        ..UsageQuery::default()
+    };
+    let (quota, mut usage) = (streams.quotas.of_path(path).await, PrefixUsage::default());
+    let total = match (add_up(&streams.router, &query, MAX_SCANNED_STREAMS).await, &quota) {
+        (Ok(found), _) => {
+            let prefixes = found.prefixes.into_iter();
+            usage.prefixes = prefixes.map(|(path, used)| (path, used.bytes, used.streams)).collect();
+            usage.truncated = found.truncated;
+            found.total
+        }
+        (Err(fault), Some(quota)) if fault == TOO_MANY_STREAMS => {
+            usage.truncated = true;
+            quota.used
+        }
+        (Err(fault), _) => return Err(fault),
+    };
+    (usage.bytes, usage.streams) = (total.bytes, total.streams);
+    (usage.max_bytes, usage.max_streams) = quota.map_or((None, None), |quota| (quota.max_bytes, quota.max_streams));
+    Ok(usage)
+}

@@ -1,0 +1,59 @@
+//! The result of a read or a head, with what Weir's extensions know about the stream at the same moment.
+
+use std::ops::{Deref, DerefMut};
+
+use crate::{Offset, Window, Windowed};
+
+/// As [`Windowed`], which is released and cannot grow.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Described<T> {
+    /// The operation's result.
+    pub value: T,
+    /// The stream's window.
+    pub window: Window,
+    /// Where the last append that was marked as a snapshot begins, unless it is trimmed.
+    pub snapshot: Option<Offset>,
+}
+
+impl<T> Described<T> {
+    /// A result with its description.
+    pub fn new(value: T, window: Window, snapshot: Option<Offset>) -> Self {
+        Self {
+            value,
+            window,
+            snapshot,
+        }
+    }
+
+    /// Another result about the same stream and moment.
+    pub fn with<U>(&self, value: U) -> Described<U> {
+        Described::new(value, self.window, self.snapshot)
+    }
+}
+
+impl<T> From<Windowed<T>> for Described<T> {
+    fn from(Windowed { value, window }: Windowed<T>) -> Self {
+        Self::new(value, window, None)
+    }
+}
+
+impl<T> From<Described<T>> for Windowed<T> {
+    fn from(Described { value, window, .. }: Described<T>) -> Self {
+        Self { value, window }
+    }
+}
+
+impl<T> Deref for Described<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.value
+    }
+}
+
+impl<T> DerefMut for Described<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.value
+    }
+}

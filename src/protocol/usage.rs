@@ -1,0 +1,28 @@
+//! What the streams below a prefix store. This is Weir's own extension of the protocol.
+
+use crate::Fault;
+
+/// How many streams a list by last update, or a client's usage, may read.
+pub const MAX_SCANNED_STREAMS: u64 = 100_000;
+
+/// The refusal beyond [`MAX_SCANNED_STREAMS`].
+pub const TOO_MANY_STREAMS: Fault =
+    Fault::Unsupported("this reads every stream below the prefix, at most 100,000: choose a longer prefix");
+
+/// The streams at and below a path.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PrefixUsage {
+    /// Their stored bytes.
+    pub bytes: u64,
+    /// How many there are, with those that are kept only for their forks.
+    pub streams: u64,
+    /// The path's quota of bytes.
+    pub max_bytes: Option<u64>,
+    /// The path's quota of streams.
+    pub max_streams: Option<u64>,
+    /// The paths that are one segment longer and have streams below them, each with their bytes and number.
+    pub prefixes: Vec<(String, u64, u64)>,
+    /// Whether `prefixes` lacks some.
+    pub truncated: bool,
+}

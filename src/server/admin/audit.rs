@@ -1,0 +1,72 @@
+//! A line in the log for every request that changes the cluster, with its login. No filter turns it off.
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::middleware::Next;
+use axum::response::Response;
+use serde_json::Value;
+use weir_auth::Login;
+
+use super::changes::receive;
+use super::problem::Problem;
+use super::streams;
+
+/// The target of those lines.
+pub(crate) const TARGET: &str = "weir::audit";
+
+/// Fields that would let a reader of the log act as somebody else.
+const SECRETS: [&str; 2] = ["hash", "token"];
+
+/// It is written when it is dropped, as a change may take effect although its client has gone.
+struct Line {
+    login: String,
+    method: String,
+    path: String,
+    arguments: String,
+    status: Option<u16>,
+}
+
+impl Drop for Line {
+    fn drop(&mut self) {
+        let Self {
+            login,
+            method,
+            path,
+            arguments,
+            status,
+        } = self;
+        tracing::info!(target: TARGET, login, method, path, arguments, status, "administrative request");
+    }
+}
+
+pub(super) async fn record(request: Request, next: Next) -> Result<Response, Problem> {
+    let path = request.uri().path().to_owned();
+    // Neither the client API nor the end of a download is administration.
+    if request.method().is_safe() || streams::serves(&path) || path.starts_with("/v1/cluster/backup/downloads/") {
+        return Ok(next.run(request).await);
+    }
+    let (parts, mut body) = request.into_parts();
+    let mut arguments = serde_json::Map::new();
+    // That route takes a part of a backup.
+    if !path.ends_with("/tier/blocks") {
+        let received = receive(body).await?;
+        arguments = serde_json::from_slice(&received).unwrap_or_default();
+        body = Body::from(received);
+    }
+    let is_poll = path == "/v1/cluster/erase" && arguments.get("id").is_some_and(|id| !id.is_null());
+    let changes_nothing = is_poll || arguments.get("dry_run") == Some(&Value::Bool(true));
+    arguments.retain(|name, _| !SECRETS.contains(&name.as_str()));
+    let mut line = (!changes_nothing).then(|| Line {
+        login: (parts.extensions.get::<Login>().and_then(Login::name))
+            .unwrap_or("anonymous")
+            .to_owned(),
+        method: parts.method.to_string(),
+        path,
+        arguments: Value::Object(arguments).to_string(),
+        status: None,
+    });
+    let response = next.run(Request::from_parts(parts, body)).await;
+    line.iter_mut()
+        .for_each(|line| line.status = Some(response.status().as_u16()));
+    Ok(response)
+}

@@ -1,0 +1,192 @@
+//! The last hour of the whole cluster's load, for the console's charts. Each node samples its own metrics.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use axum::routing::get;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::Admin;
+use super::cluster::{node, response};
+use super::problem::{Code, Problem};
+use crate::telemetry::Metrics;
+
+const INTERVAL_MS: u64 = 10_000;
+const KEPT: usize = 360;
+
+/// How long after its time every node has taken a sample.
+const SETTLED_MS: u64 = 1000;
+
+pub(super) fn routes() -> Router<Admin> {
+    Router::new().route("/v1/cluster/history", get(history))
+}
+
+/// Counts since the start of the process, or within one interval.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Sample {
+    /// Successful appends, failed ones, catch-up reads and live reads.
+    requests: [u64; 4],
+    /// By upper bound in microseconds, how many took at most that long.
+    append_times: BTreeMap<u64, u64>,
+    read_times: BTreeMap<u64, u64>,
+    /// Of the stores and of the journal.
+    bytes: [u64; 2],
+}
+
+impl Sample {
+    /// From Prometheus' text format.
+    fn parse(text: &str) -> Self {
+        let mut sample = Self::default();
+        for (series, value) in text.lines().filter_map(|line| line.rsplit_once(' ')) {
+            let label = |name: &str| series.split_once(name).and_then(|(_, rest)| rest.split('"').next());
+            let (Some(operation), Ok(count)) = (label("operation=\""), value.parse::<u64>()) else {
+                continue;
+            };
+            if series.starts_with("weir_http_requests_total{") {
+                match (operation, label("status=\"").and_then(|status| status.bytes().next())) {
+                    ("append", Some(b'2')) => sample.requests[0] += count,
+                    ("append", _) => sample.requests[1] += count,
+                    ("read", Some(b'2' | b'3')) => sample.requests[2] += count,
+                    ("long-poll" | "sse", Some(b'2' | b'3')) => sample.requests[3] += count,
+                    _ => {}
+                }
+            } else if series.starts_with("weir_http_request_duration_seconds_bucket{")
+                && let Some(seconds) = label("le=\"").and_then(|bound| bound.parse::<f64>().ok())
+            {
+                match operation {
+                    "append" => drop(sample.append_times.insert((seconds * 1e6) as u64, count)),
+                    "read" => drop(sample.read_times.insert((seconds * 1e6) as u64, count)),
+                    _ => {}
+                }
+            }
+        }
+        sample
+    }
+
+    fn combine(mut self, other: &Self, operator: fn(u64, u64) -> u64) -> Self {
+        let counts = self.requests.iter_mut().chain(&mut self.bytes);
+        (counts.zip(other.requests.iter().chain(&other.bytes))).for_each(|(own, other)| *own = operator(*own, *other));
+        for (own, other) in [
+            (&mut self.append_times, &other.append_times),
+            (&mut self.read_times, &other.read_times),
+        ] {
+            for (bound, count) in other {
+                let own = own.entry(*bound).or_default();
+                *own = operator(*own, *count);
+            }
+        }
+        self
+    }
+
+    fn render(&self, at: u64, nodes: usize) -> Value {
+        let [appends, failed_appends, reads, live_reads] =
+            self.requests.map(|count| count as f64 * 1e3 / INTERVAL_MS as f64);
+        json!({
+            "at": at / 1000,
+            "nodes": nodes,
+            "appends": appends,
+            "failed_appends": failed_appends,
+            "reads": reads,
+            "live_reads": live_reads,
+            "append_p50": quantile(&self.append_times, 0.5),
+            "append_p99": quantile(&self.append_times, 0.99),
+            "read_p99": quantile(&self.read_times, 0.99),
+            "store_bytes": self.bytes[0],
+            "journal_bytes": self.bytes[1],
+        })
+    }
+}
+
+/// In seconds, interpolated within its bucket as Prometheus does.
+fn quantile(times: &BTreeMap<u64, u64>, part: f64) -> Option<f64> {
+    let (rank, mut below) = (
+        *times.values().last().filter(|total| **total > 0)? as f64 * part,
+        (0.0, 0.0),
+    );
+    for (bound, count) in times {
+        let (seconds, count) = (*bound as f64 / 1e6, *count as f64);
+        if count >= rank && *bound < u64::MAX {
+            return Some(below.0 + (seconds - below.0) * (rank - below.1) / (count - below.1));
+        } else if *bound < u64::MAX {
+            below = (seconds, count);
+        }
+    }
+    Some(below.0)
+}
+
+/// Takes a sample whenever the time of day is a multiple of the interval, so that those of all nodes line up.
+pub(crate) async fn sample((node, metrics): (weir_cluster::Admin, Metrics)) {
+    let mut before = Sample::default();
+    loop {
+        tokio::time::sleep(Duration::from_millis(INTERVAL_MS - node.time_of_day_ms() % INTERVAL_MS)).await;
+        let (totals, report) = (Sample::parse(&metrics.render()), node.report());
+        let mut sample = totals.clone().combine(&before, u64::saturating_sub);
+        sample.bytes = [
+            report.stores.live_bytes + report.stores.reusable_bytes,
+            report.journal.disk_bytes,
+        ];
+        let at = (node.time_of_day_ms() + INTERVAL_MS / 2) / INTERVAL_MS * INTERVAL_MS;
+        node.record_sample(at, serde_json::to_vec(&sample).unwrap_or_default().into(), KEPT);
+        before = totals;
+        // A timer may fire just before the time of day has reached the multiple.
+        tokio::time::sleep(Duration::from_millis(SETTLED_MS)).await;
+    }
+}
+
+async fn history(State(admin): State<Admin>, uri: Uri) -> Result<Response, Problem> {
+    let after = uri
+        .query()
+        .unwrap_or_default()
+        .split('&')
+        .find_map(|pair| pair.strip_prefix("after="));
+    let after = after.map_or(Ok(0), str::parse::<u64>);
+    let after = after.map_err(|_| Problem::new(Code::InvalidRequest, "after must be a time in seconds since 1970"))?;
+    let (node, mut sums) = (node(&admin)?, BTreeMap::<u64, (Sample, usize)>::new());
+    let settled = node.time_of_day_ms().saturating_sub(SETTLED_MS);
+    let found = node.samples(after.saturating_mul(1000)).await;
+    for (at, value) in found.values().flatten().flatten().filter(|(at, _)| *at <= settled) {
+        let (sum, nodes) = sums.entry(*at).or_default();
+        *sum = std::mem::take(sum).combine(&serde_json::from_slice(value).unwrap_or_default(), u64::saturating_add);
+        *nodes += 1;
+    }
+    let missing = found
+        .iter()
+        .filter_map(|(node, samples)| samples.is_none().then_some(node));
+    let document = json!({
+        "interval_seconds": INTERVAL_MS / 1000,
+        "missing_nodes": Vec::from_iter(missing),
+        "samples": Vec::from_iter(sums.iter().map(|(at, (sum, nodes))| sum.render(*at, *nodes))),
+    });
+    Ok(response(StatusCode::OK, &document))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sample_has_what_happened_since_the_one_before() {
+        let totals = |fast: u64, slow: u64| {
+            let all = fast + slow;
+            Sample::parse(&format!(
+                "# TYPE weir_http_requests_total counter\n\
+                 weir_http_requests_total{{operation=\"append\",status=\"204\"}} {fast}\n\
+                 weir_http_requests_total{{operation=\"append\",status=\"503\"}} {slow}\n\
+                 weir_http_request_duration_seconds_bucket{{operation=\"append\",le=\"0.01\"}} {fast}\n\
+                 weir_http_request_duration_seconds_bucket{{operation=\"append\",le=\"+Inf\"}} {all}\n"
+            ))
+        };
+        let shown = totals(105, 25)
+            .combine(&totals(25, 5), u64::saturating_sub)
+            .render(0, 1);
+        let values =
+            ["appends", "failed_appends", "append_p50", "append_p99"].map(|name| shown[name].as_f64().unwrap());
+        assert_eq!((values, &shown["read_p99"]), ([8.0, 2.0, 0.00625, 0.01], &Value::Null));
+    }
+}
