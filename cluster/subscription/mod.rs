@@ -9,6 +9,7 @@
 //! | `relay` | round: delivers change notifications to subscriptions |
 //! | `upkeep` | round: sets watches, announces wakes, ends leases |
 //! | `webhook`, `in_flight` | round: posts webhooks; limits on concurrent ones |
+//! | `answers` | the last responses of webhooks, from all nodes |
 //! | `watch`, `pattern` | watches and patterns in the groups of streams |
 //! | `announce` | appends events to wake streams |
 //! | `positions`, `recheck` | fetches the positions of streams; updates them during a wake |

@@ -72,7 +72,11 @@ pub(super) fn unexpected(response: &Response) -> Refusal {
 }
 
 fn missing(id: &str) -> Refusal {
-    Refusal::new(Code::NotFound, format!("there is no subscription '{id}'"))
+    let text = match weir_subscription::Root::of_id(id) {
+        Some((root, id)) => format!("there is no subscription '{id}' below the root '{}'", root.path()),
+        None => format!("there is no subscription '{id}'"),
+    };
+    Refusal::new(Code::NotFound, text)
 }
 
 impl Service {

@@ -28,12 +28,24 @@ struct Usage {
     #[serde(flatten)]
     total: Total,
     prefixes: Vec<Total>,
+    /// Only an administrator gets these two, and `quota`. Others get its limits beside the totals.
+    #[serde(default)]
     largest: Vec<Stream>,
+    #[serde(default)]
     busiest: Vec<Stream>,
     #[serde(default)]
     truncated: bool,
     #[serde(default)]
     tiered_bytes: u64,
+    quota: Option<Quota>,
+    #[serde(flatten)]
+    own_quota: Quota,
+}
+
+#[derive(Deserialize)]
+struct Quota {
+    max_bytes: Option<u64>,
+    max_streams: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -64,12 +76,20 @@ impl UsageArgs {
 fn describe(usage: &Usage) -> String {
     let total = &usage.total;
     let tiered = (usage.tiered_bytes > 0).then(|| format!(", {} of it in the cold tier", size(usage.tiered_bytes)));
+    let quota = usage.quota.as_ref().unwrap_or(&usage.own_quota);
+    let limits = [
+        quota.max_bytes.map(size),
+        quota.max_streams.map(|most| count(most, "stream")),
+    ];
+    let limits = Vec::from_iter(limits.into_iter().flatten());
+    let quota = (!limits.is_empty()).then(|| format!("\nquota: {}", limits.join(", ")));
     let mut parts = vec![format!(
-        "{}: {} in {}{}",
+        "{}: {} in {}{}{}",
         total.prefix,
         size(total.bytes),
         count(total.streams, "stream"),
-        tiered.unwrap_or_default()
+        tiered.unwrap_or_default(),
+        quota.unwrap_or_default()
     )];
     if !usage.prefixes.is_empty() {
         let row = |below: &Total| [below.prefix.clone(), size(below.bytes), below.streams.to_string()];

@@ -16,7 +16,7 @@
 //! | `token_lease` | bounds how stale the simple tokens may be |
 //! | `admission` | counts bodies and JSON responses against limits and budgets |
 //! | `guard`, `subscription_guard` | check the rights of every operation, below all handlers |
-//! | `create`, `append`, `trim`, `delete`, `head`, `read`, `list` | one file per operation |
+//! | `create`, `append`, `trim`, `delete`, `head`, `read`, `list`, `usage` | one file per operation |
 //! | `retention` | the headers with a stream's own limits |
 //! | `catch_up/` | streams stored messages to a reader |
 //! | `compat` | what `--compat reference` changes in readers' bytes |
@@ -38,6 +38,7 @@
 //! | `problem` | every error answer: status, stable type, headers |
 //! | `refusal` | which of them an operation's error is, and its words |
 //! | `control` | the `__ds` control paths: subscriptions |
+//! | `roots` | the paths that have a `__ds` of their own |
 //! | `envelope` | their responses and errors |
 //! | `subscription_list` | their list |
 //! | `reserved` | the same where they are not served |

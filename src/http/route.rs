@@ -83,15 +83,19 @@ impl Route {
                 _ => Self::WrongMethod(STREAM_METHODS),
             },
             None if path == STREAM_ROOT => Self::NoName,
-            None if path == list::PATH || path == usage::PATH => match *request.method() {
-                Method::GET | Method::HEAD if path == list::PATH => Self::List,
-                Method::GET | Method::HEAD => Self::Usage,
-                _ => Self::WrongMethod("GET, HEAD, OPTIONS"),
-            },
+            None if path == list::PATH => Self::List.if_read(request.method()),
+            None if path == usage::PATH => Self::Usage.if_read(request.method()),
             None if path == subscription_list::PATH => Self::Control(Resource::List, None),
             None if path == openapi::PATH => Self::OpenApi,
             None if welcome::is_requested(request) => Self::Welcome,
             None => Self::UnknownPath,
+        }
+    }
+
+    fn if_read(self, method: &Method) -> Self {
+        match *method {
+            Method::GET | Method::HEAD => self,
+            _ => Self::WrongMethod("GET, HEAD, OPTIONS"),
         }
     }
 

@@ -12,6 +12,9 @@ use crate::request::Query;
 
 pub(crate) const PATH: &str = "/v1/usage";
 
+/// How many of the largest prefixes a response has.
+const MAX_PREFIXES: usize = 1000;
+
 pub(crate) async fn handle(app: &App, request: Request) -> Result<Response, Problem> {
     let (parts, _) = request.into_parts();
     let query = Query::of(&parts.uri);
@@ -19,8 +22,15 @@ pub(crate) async fn handle(app: &App, request: Request) -> Result<Response, Prob
     let path = path
         .map_err(|error| Problem::new(Code::InvalidQuery, format!("prefix: {error}")))?
         .value;
+    let limit = query.one("limit")?.map_or(Some(MAX_PREFIXES), |text| text.parse().ok());
+    let limit = limit.filter(|limit| (1..=MAX_PREFIXES).contains(limit));
+    let limit =
+        limit.ok_or_else(|| Problem::new(Code::InvalidQuery, format!("limit must be from 1 to {MAX_PREFIXES}")))?;
     app.check_bytes()?;
-    let usage = app.streams.usage(&path).await?;
+    let mut usage = app.streams.usage(&path).await?;
+    usage.prefixes.sort_by_key(|(_, bytes, _)| std::cmp::Reverse(*bytes));
+    usage.truncated |= usage.prefixes.len() > limit;
+    usage.prefixes.truncate(limit);
     let line = |(prefix, bytes, streams)| json!({ "prefix": prefix, "bytes": bytes, "streams": streams });
     let document = json!({
         "prefix": if path.is_empty() { "/" } else { &path },

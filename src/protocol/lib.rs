@@ -7,6 +7,8 @@
 //! | `operation`, `error` | its requests, results and errors |
 //! | `precondition` | conditional writes |
 //! | `retention` | the readable part of a trimmed stream, and its limits |
+//! | `described` | a result with the stream's window and snapshot |
+//! | `usage` | what the streams below a prefix store |
 //! | `name` | stream names: what a path may be |
 //! | `slot` | the hash that spreads names over a cluster |
 //! | `offset` | offsets and the `-1` / `now` sentinels (protocol section 8) |

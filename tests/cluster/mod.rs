@@ -18,6 +18,7 @@
 //! | `tier_loss`, `tier_location` | Objects that are lost, damaged or stalled; a wrong `tier_url`, and a forced new cluster |
 //! | `erasure` | Deleted data leaves all files, objects and new backups |
 //! | `splits` | Splits with a tier, backups, kills and a forced new cluster |
+//! | `applications` | Snapshots, lists by last update, policies for each child, roots |
 //! | `operator` | Commands and requests that those share |
 //! | `full_disk` | A disk that fills up under a node |
 //! | `quorum` | The loss of two of three nodes |
@@ -27,6 +28,7 @@
 //! | `ends` | Start and shutdown of nodes, as clients see them |
 
 mod alone;
+mod applications;
 mod backup;
 mod bad_network;
 mod bucket_backup;

@@ -9,15 +9,15 @@ use crate::harness::cluster::{Cluster, NODES};
 use crate::harness::process::{eventually, program};
 use crate::harness::scratch;
 
-const JSON: (&str, &str) = ("content-type", "application/json");
-const TEXT: (&str, &str) = ("content-type", "text/plain");
+pub(super) const JSON: (&str, &str) = ("content-type", "application/json");
+pub(super) const TEXT: (&str, &str) = ("content-type", "text/plain");
 const EARLIEST: &str = "stream-earliest-offset";
 
-fn offset(position: usize) -> String {
+pub(super) fn offset(position: usize) -> String {
     format!("0000000000000000_{position:016}")
 }
 
-fn send(method: Method, url: &str, headers: &[(&str, &str)], body: &str) -> Response {
+pub(super) fn send(method: Method, url: &str, headers: &[(&str, &str)], body: &str) -> Response {
     let request = client().request(method, url).body(body.to_owned());
     headers
         .iter()
@@ -26,15 +26,15 @@ fn send(method: Method, url: &str, headers: &[(&str, &str)], body: &str) -> Resp
         .unwrap()
 }
 
-fn get(url: &str, query: &str) -> Response {
+pub(super) fn get(url: &str, query: &str) -> Response {
     send(Method::GET, &format!("{url}?{query}"), &[], "")
 }
 
-fn trim(url: &str, before: &str) -> Response {
+pub(super) fn trim(url: &str, before: &str) -> Response {
     send(Method::POST, url, &[("weir-trim-before", before)], "")
 }
 
-fn document(response: Response) -> Value {
+pub(super) fn document(response: Response) -> Value {
     serde_json::from_str(&response.text().unwrap()).unwrap()
 }
 
@@ -45,17 +45,17 @@ fn assert_earliest(response: &Response, status: u16, position: usize) {
 }
 
 #[track_caller]
-fn assert_problem(response: Response, slug: &str) {
+pub(super) fn assert_problem(response: Response, slug: &str) {
     assert_eq!(document(response)["type"], format!("urn:weir:problem:{slug}"));
 }
 
-fn post_policy(cluster: &Cluster, path: &str, body: &Value) -> Response {
+pub(super) fn post_policy(cluster: &Cluster, path: &str, body: &Value) -> Response {
     let url = format!("{}/v1/policies{path}", cluster.admin_urls()[0]);
     send(Method::POST, &url, &[JSON], &body.to_string())
 }
 
 #[track_caller]
-fn set_policy(cluster: &Cluster, body: &Value) {
+pub(super) fn set_policy(cluster: &Cluster, body: &Value) {
     let response = post_policy(cluster, "", body);
     assert_eq!(response.status(), 200, "{:?}", response.text());
 }

@@ -9,6 +9,7 @@ use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use weir_protocol::{StreamName, headers};
 use weir_server::is_this_machine;
 use weir_server::text::{self, Place};
+use weir_subscription::Root;
 
 use crate::client::error::ClientError;
 use crate::client::problem::{self, Requested};
@@ -158,7 +159,18 @@ impl Client {
 
     /// A request for a subscription, or for something below it. Each part is one segment of the path.
     pub(crate) fn subscription(&self, method: Method, parts: &[&str]) -> RequestBuilder {
-        let mut url = self.resource(&format!("{}/__ds/subscriptions", weir_http::STREAM_ROOT));
+        self.subscription_below("", method, parts)
+    }
+
+    /// The same for a client of the root that the id begins with, if it has one. Names in it are relative to that root.
+    pub(crate) fn subscription_in_root(&self, method: Method, id: &str, action: Option<&str>) -> RequestBuilder {
+        let (root, id) =
+            Root::of_id(id).map_or((String::new(), id), |(root, id)| (root.path().to_url_path() + "/", id));
+        self.subscription_below(&root, method, &Vec::from_iter([id].into_iter().chain(action)))
+    }
+
+    fn subscription_below(&self, root: &str, method: Method, parts: &[&str]) -> RequestBuilder {
+        let mut url = self.resource(&format!("{}/{root}__ds/subscriptions", weir_http::STREAM_ROOT));
         // An HTTP address always has segments.
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.extend(parts);

@@ -5,6 +5,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use weir_protocol::StreamName;
+use weir_subscription::Root;
 
 use crate::client::{Client, ClientError};
 
@@ -119,6 +120,14 @@ impl Subscription {
 /// Decodes a stream's name, which servers send as a URL path.
 pub(super) fn name(path: &str) -> Result<StreamName, ClientError> {
     StreamName::from_url_path(path).map_err(|_| ClientError::NoStreamServer("valid name of a stream"))
+}
+
+/// Like [`name`], for a name that is relative to the root of the subscription `id`.
+pub(super) fn whole_name(id: &str, path: &str) -> Result<StreamName, ClientError> {
+    Root::of_id(id).map_or_else(
+        || name(path),
+        |(root, _)| name(&format!("{}/{path}", root.path().to_url_path())),
+    )
 }
 
 /// Like [`name`], for messages.

@@ -63,7 +63,7 @@ struct Acknowledged {
 
 /// Claims the wake. Also returns the response as JSON.
 pub(super) async fn claim(client: &Client, id: &str, worker: &WorkerArgs) -> Result<(Value, HeldWake), ClientError> {
-    let request = client.subscription(Method::POST, &[id, "claim"]);
+    let request = client.subscription_in_root(Method::POST, id, Some("claim"));
     api::request_json(client, request.body(json!({ "worker": worker.name }).to_string())).await
 }
 
@@ -79,7 +79,7 @@ impl HeldWake {
             .map(|(stream, offset)| json!({"stream": stream, "offset": offset}))
             .collect();
         let body = json!({"wake_id": self.wake_id, "generation": self.generation, "acks": acks, "done": done});
-        let request = client.subscription(Method::POST, &[id, action]);
+        let request = client.subscription_in_root(Method::POST, id, Some(action));
         let request = request.header(AUTHORIZATION, format!("Bearer {}", self.token));
         Ok(client.send(request.body(body.to_string())).await?.body)
     }

@@ -7,7 +7,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 use weir_server::config;
 use weir_server::exit::Exit;
-use weir_subscription::Headers;
+use weir_subscription::{Headers, Root};
 
 use super::api::{self, Subscription};
 use super::update::headers_file;
@@ -21,7 +21,7 @@ use crate::client::{Client, ClientError, Named, existing_stream, print_stderr, r
 #[command(group = clap::ArgGroup::new("source").args(["pattern", "streams"]).multiple(true).required(true))]
 #[command(group = clap::ArgGroup::new("target").args(["webhook", "wake_stream"]).required(true))]
 pub(super) struct CreateArgs {
-    /// Its id
+    /// Its id; with ROOT//ID, it and all names are below that root
     id: String,
     /// Link all streams that match, including later ones: * is one segment, ** any number of them
     #[arg(long, value_name = "GLOB")]
@@ -83,7 +83,19 @@ impl CreateArgs {
 }
 
 pub(super) async fn run(client: &Client, args: &CreateArgs) -> Result<(), ClientError> {
-    let request = client.subscription(Method::PUT, &[&args.id]);
+    if Root::of_id(&args.id).is_some() {
+        // Below a path that is no root, the request would create a stream.
+        let probe = client
+            .send(client.subscription_in_root(Method::GET, &args.id, None))
+            .await;
+        if probe.is_err_and(|error| error.exit() == Exit::NotFound && error.code().is_none()) {
+            return Err(ClientError::BadInput(format!(
+                "{}: the server's stream_roots lack this root",
+                args.id
+            )));
+        }
+    }
+    let request = client.subscription_in_root(Method::PUT, &args.id, None);
     let response = client.send(request.body(args.body().to_string())).await?;
     let (value, subscription): (_, Subscription) = api::parse(&response.body)?;
     let verb = match response.status {
@@ -99,7 +111,8 @@ pub(super) async fn run(client: &Client, args: &CreateArgs) -> Result<(), Client
     let Some(stream) = &args.wake_stream else {
         return Ok(());
     };
-    if let Err(error) = client.send(client.stream(Method::HEAD, stream)).await
+    let stream = api::whole_name(&args.id, &stream.to_url_path())?;
+    if let Err(error) = client.send(client.stream(Method::HEAD, &stream)).await
         && matches!(error.exit(), Exit::NotFound)
     {
         print_stderr(format!(

@@ -7,6 +7,7 @@ use serde_json::Value;
 use tokio::time::sleep;
 use weir_protocol::{StreamName, headers};
 use weir_server::exit::Exit;
+use weir_subscription::Root;
 
 use super::api;
 use super::claim::{self, HeldWake, WorkerArgs};
@@ -98,6 +99,7 @@ impl Wakes {
 
 /// Whether any of the events is for the subscription. Events that cannot be parsed count as a match.
 fn announces(events: &[u8], id: &str) -> bool {
+    let id = Root::of_id(id).map_or(id, |(_, id)| id);
     match serde_json::from_slice(events) {
         Ok(Value::Array(events)) => events.iter().any(|event| event["subscription_id"] == id),
         _ => true,
@@ -164,7 +166,7 @@ impl Worker<'_> {
             if !held.streams[at].has_pending {
                 continue;
             }
-            let name = api::name(&held.streams[at].path)?;
+            let name = api::whole_name(id, &held.streams[at].path)?;
             let offset = held.streams[at].acked_offset.clone();
             let mut pages = Pages::new(client, &name, &offset);
             loop {

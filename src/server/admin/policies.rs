@@ -116,6 +116,13 @@ async fn set(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Resu
         }
     }
     if literal.advice.is_some() && node(&admin)?.usage(&literal.value, 1).await?.total.streams == 0 {
+        if literal.value.contains('*') {
+            let before = literal.value.split('*').next().unwrap_or_default();
+            let text = format!(
+                "a policy takes * only as the last segment, as in 'users/*'; for all names that begin with '{before}', leave it out"
+            );
+            return Err(Problem::new(Code::InvalidRequest, text));
+        }
         refuse_mistake(&prefix)?;
     }
     if request.dry_run {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `create`, `append`, `trim`, `delete`, `touch`, `expire` | writes |
 //! | `precondition` | conditional writes |
+//! | `snapshot` | the pointer to a stream's snapshot |
 //! | `producers` | which producers a stream remembers |
 //! | `read`, `head`, `list` | reads |
 //! | `fork` | where a fork leaves its source |

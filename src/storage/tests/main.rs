@@ -16,6 +16,8 @@
 //! | `subscription_rules` | random histories of subscriptions, by the rules of each version |
 //! | `keeping` | persistence, and concurrent readers |
 //! | `between` | forks between groups |
+//! | `splits` | a store that is split, compared with one that is not |
+//! | `applications` | snapshots, lists by last update and policies for each child, compared with a model |
 //! | `recovery` | the file backend with damaged files |
 //! | `damage` | the redb backend with flipped bits; scrubs, exports and patches |
 //! | `healthy` | no report of damage without a fault |

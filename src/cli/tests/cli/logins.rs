@@ -23,7 +23,7 @@ pub(crate) fn token_file(dir: &Path) -> PathBuf {
 }
 
 /// Runs a `weir` command with this token.
-fn with_token(token: &str, args: &[&str]) -> Done {
+pub(crate) fn with_token(token: &str, args: &[&str]) -> Done {
     let mut command = weir(args);
     Done::of(command.env("WEIR_TOKEN", token).output().unwrap())
 }

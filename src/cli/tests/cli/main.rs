@@ -39,6 +39,7 @@ mod serve;
 mod subscription;
 mod support;
 mod tail;
+mod tenants;
 mod traces;
 mod typed;
 mod workspace;

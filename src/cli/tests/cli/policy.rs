@@ -147,7 +147,7 @@ fn a_prefix_that_covers_nothing_by_mistake_is_refused() {
     let url = format!("{}/v1/stream/chat", server.url);
     for (prefix, advice) in [
         ("users/{sub}", "'users/'"),
-        ("chat/*", "'chat/'"),
+        ("chat/*/1", "'chat/'"),
         ("v1/stream/chat", "'chat'"),
         (&url, "'chat'"),
     ] {
