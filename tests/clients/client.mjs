@@ -143,6 +143,57 @@ for (const live of ["long-poll", "sse"]) {
   done(`resume ${live}`)
 }
 
+// offset=snapshot is the beginning until there is a snapshot. Live reads continue from real offsets.
+for (const live of [false, "long-poll", "sse"]) {
+  const target = { url: url(`snapshot-${live}`), ...json }
+  const handle = await DurableStream.create(target)
+  await append(handle, range(0, 3))
+  assert.deepEqual(await (await handle.stream({ offset: "snapshot", live: false })).json(), range(0, 3))
+  const { offset } = await handle.head()
+  const marking = new DurableStream({ ...target, headers: { "Weir-Snapshot": "true" } })
+  await append(marking, range(3, 4))
+  await append(handle, range(4, 5))
+  const session = await handle.stream({ offset: "snapshot", live })
+  assert.equal(session.headers.get("Stream-Snapshot-Offset"), offset)
+  const items = []
+  session.subscribeJson((received) => void items.push(...received.items))
+  await until(() => items.length >= 2)
+  await append(handle, range(5, 6))
+  await append(marking, range(6, 7))
+  await handle.close()
+  await session.closed
+  await until(() => !live || items.length >= 4)
+  assert.deepEqual(items, range(3, live ? 7 : 5))
+}
+done("snapshot")
+
+// Heartbeats arrive on the wire, and the client neither shows them nor reconnects.
+const quiet = await DurableStream.create({ url: url("quiet"), ...json })
+const wires = []
+async function tapped(...request) {
+  const response = await fetch(...request)
+  if (response.headers.get("Content-Type") !== "text/event-stream") return response
+  const wire = wires.push("") - 1
+  const tap = new TransformStream({
+    transform(chunk, output) {
+      wires[wire] += Buffer.from(chunk)
+      output.enqueue(chunk)
+    },
+  })
+  return new Response(response.body.pipeThrough(tap), response)
+}
+const beating = await stream({ url: url("quiet"), live: "sse", params: { heartbeat: "1" }, fetch: tapped })
+const heard = []
+beating.subscribeJson((received) => void heard.push(...received.items))
+await until(() => wires[0]?.includes("event: heartbeat\n"))
+await append(quiet, range(0, 2))
+await until(() => heard.length >= 2)
+assert.deepEqual(heard, range(0, 2))
+assert.equal(wires.length, 1)
+await quiet.close()
+await beating.closed
+done("heartbeat")
+
 await text.delete()
 assert.deepEqual(await text.head(), { exists: false })
 done("delete")

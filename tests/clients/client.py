@@ -4,7 +4,9 @@ import asyncio
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from itertools import islice
 
+import httpx
 from durable_streams import (
     AsyncDurableStream,
     DurableStream,
@@ -126,6 +128,49 @@ def live_and_resume(live):
     done(f"resume {live}")
 
 
+def snapshot():
+    """offset=snapshot is the beginning until there is a snapshot. Live reads continue from real offsets."""
+    for live in [False, "long-poll", "sse"]:
+        name = f"snapshot-{live}"
+        with (
+            DurableStream.create(url(name), content_type=JSON) as handle,
+            DurableStream(url(name), content_type=JSON, headers={"Weir-Snapshot": "true"}) as marking,
+        ):
+            append_all(handle, numbers(0, 3))
+            assert collect(name, live, "snapshot", 3)[0] == numbers(0, 3)
+            offset = handle.head().offset
+            marking.append({"n": 3})
+            handle.append({"n": 4})
+            with stream(url(name), offset="snapshot", live=live) as response:
+                assert response.headers["stream-snapshot-offset"] == offset
+                items = response.iter_json()
+                assert list(islice(items, 2)) == numbers(3, 5)
+                handle.append({"n": 5})
+                marking.append({"n": 6})
+                assert list(islice(items, 2)) == (numbers(5, 7) if live else [])
+    done("snapshot")
+
+
+def heartbeat():
+    """The client skips heartbeats. A second reader appends once it has seen two, so the first has been sent one."""
+
+    def append_after_heartbeats():
+        with httpx.stream("GET", url("quiet"), params={"offset": "now", "live": "sse", "heartbeat": 1}) as raw:
+            beats = (line for line in raw.iter_lines() if line == "event: heartbeat")
+            assert len(list(islice(beats, 2))) == 2
+        append_all(handle, numbers(0, 2))
+
+    with (
+        DurableStream.create(url("quiet"), content_type=JSON) as handle,
+        stream(url("quiet"), offset="-1", live="sse", params={"heartbeat": "1"}) as response,
+        ThreadPoolExecutor(1) as pool,
+    ):
+        appended = pool.submit(append_after_heartbeats)
+        assert list(islice(response.iter_json(), 2)) == numbers(0, 2)
+        appended.result()
+    done("heartbeat")
+
+
 async def asynchronous():
     handle = await AsyncDurableStream.create(url("async"), content_type=JSON)
     async with handle:
@@ -141,6 +186,8 @@ json_batch()
 idempotent_producer()
 live_and_resume("long-poll")
 live_and_resume("sse")
+snapshot()
+heartbeat()
 asyncio.run(asynchronous())
 DurableStream.delete_static(url("text"))
 raises(StreamNotFoundError, lambda: DurableStream.connect(url("text")))

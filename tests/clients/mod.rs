@@ -21,7 +21,7 @@ use crate::harness::{Storage, Weir, packages};
 const STEP_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// What the official clients do, step by step.
-const NPM_STEPS: [&str; 11] = [
+const NPM_STEPS: [&str; 13] = [
     "create and append",
     "json batch",
     "idempotent producer",
@@ -32,10 +32,12 @@ const NPM_STEPS: [&str; 11] = [
     "live sse",
     "live sse goes on after restarts",
     "resume sse",
+    "snapshot",
+    "heartbeat",
     "delete",
 ];
 
-const PYPI_STEPS: [&str; 9] = [
+const PYPI_STEPS: [&str; 11] = [
     "create and append",
     "json batch",
     "idempotent producer",
@@ -43,6 +45,8 @@ const PYPI_STEPS: [&str; 9] = [
     "resume long-poll",
     "live sse",
     "resume sse",
+    "snapshot",
+    "heartbeat",
     "async client",
     "delete",
 ];
