@@ -31,16 +31,26 @@ def subscribe(weir: httpx.Client) -> None:
     weir.put(SUBSCRIPTION, json=settings).raise_for_status()
 
 
+def wait_for_wake(weir: httpx.Client, offset: str) -> None:
+    """Heartbeats keep a quiet stream within the client's timeout, so only a dead connection exceeds it."""
+    with weir.stream("GET", WAKES, params={"offset": offset, "live": "sse", "heartbeat": 2}) as response:
+        if response.is_error:
+            response.read()
+        for line in response.raise_for_status().iter_lines():
+            if line == "event: data":
+                return
+
+
 def claim(weir: httpx.Client) -> dict[str, Any]:
     """Waits until this worker holds a wake."""
     while True:
-        # Taken before the claim, so that the long-poll misses no wake in between.
+        # Taken before the claim, so that the live read misses no wake in between.
         tail = weir.head(WAKES).raise_for_status().headers["Stream-Next-Offset"]
         response = weir.post(f"{SUBSCRIPTION}/claim", json={"worker": WORKER})
         if response.status_code != httpx.codes.CONFLICT:
             return dict(response.raise_for_status().json())
         # Nothing is pending, or another worker holds the lease.
-        weir.get(WAKES, params={"offset": tail, "live": "long-poll"}).raise_for_status()
+        wait_for_wake(weir, tail)
 
 
 def work(weir: httpx.Client, wake: dict[str, Any]) -> None:
@@ -71,8 +81,8 @@ def main() -> None:
     for node in itertools.cycle(sys.argv[1:] or ["http://127.0.0.1:4437"]):
         root = httpx.URL(node).join("/v1/stream/")
         try:
-            # The timeout must exceed the server's long_poll_timeout.
-            with httpx.Client(base_url=root, headers=headers, verify=tls, timeout=30) as weir:
+            # A new client has new connections, for which a Kubernetes Service chooses a pod again.
+            with httpx.Client(base_url=root, headers=headers, verify=tls, timeout=5) as weir:
                 subscribe(weir)
                 print(f"Waiting for orders on {node}", flush=True)
                 while True:

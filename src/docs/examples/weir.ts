@@ -2,9 +2,10 @@
 import { createHash, createHmac } from "node:crypto"
 import { readFileSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
+import { Agent, fetch as pooledFetch, type RequestInit } from "undici"
 
 const MAX_ATTEMPTS = 30
-const ATTEMPT_TIMEOUT_MS = 20_000
+const TIMEOUT_MS = 5000
 
 /** The origins of the nodes, or that of a load balancer, from the command line. */
 export const nodes = process.argv.slice(2).map((node) => new URL(node).origin)
@@ -17,18 +18,26 @@ if (tokenFile && !tokenName) throw new Error(`${tokenFile} must contain a token 
 
 export const headers: Record<string, string> = token ? { Authorization: `Bearer ${token}` } : {}
 
-let current = 0
+/** A node, and a pool of connections that gives up on it after 5 s of silence. */
+function routeTo(node: number) {
+  const timeouts = { connectTimeout: TIMEOUT_MS, headersTimeout: TIMEOUT_MS, bodyTimeout: TIMEOUT_MS }
+  return { node, pool: new Agent(timeouts) }
+}
 
-/** A `fetch` that retries on the next node. Use it for appends only if they have producer headers. */
+let route = routeTo(0)
+
+/**
+ * A `fetch` that retries on the next node. Use it for appends only if they have producer headers or an expected offset.
+ * A long-poll outlasts its timeout: for live reads, use SSE with `heartbeat=2`.
+ */
 export const failover: typeof fetch = async (url, request) => {
   const { pathname, search } = new URL(String(url))
   for (let attempt = 1; ; attempt++) {
-    const node = current
-    const timeout = AbortSignal.timeout(ATTEMPT_TIMEOUT_MS)
-    const signal = request?.signal ? AbortSignal.any([request.signal, timeout]) : timeout
+    const { node, pool } = route
     let pauseMs = 100 * attempt
     try {
-      const response = await fetch(nodes[node] + pathname + search, { ...request, signal })
+      const init = { ...(request as RequestInit), dispatcher: pool }
+      const response = (await pooledFetch(nodes[node] + pathname + search, init)) as unknown as Response
       if (![429, 502, 503, 504].includes(response.status) || attempt === MAX_ATTEMPTS) return response
       pauseMs = 1000 * Number(response.headers.get("Retry-After")) || pauseMs
       await response.body?.cancel()
@@ -36,7 +45,11 @@ export const failover: typeof fetch = async (url, request) => {
       if (request?.signal?.aborted || attempt === MAX_ATTEMPTS) throw error
       console.warn(`${nodes[node]}: ${(error as Error).cause ?? error}`)
     }
-    current = (node + 1) % nodes.length
+    // A Kubernetes Service chooses a pod per connection, so the retry needs a new one.
+    if (route.pool === pool) {
+      route = routeTo((node + 1) % nodes.length)
+      void pool.close()
+    }
     await sleep(pauseMs)
   }
 }
