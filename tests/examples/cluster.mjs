@@ -6,7 +6,7 @@ import { createServer } from "node:http"
 import { join } from "node:path"
 import { text } from "node:stream/consumers"
 import { before, test } from "node:test"
-import { args, ask, basePort, blocks, home, openChat, run, start, until } from "./reader.mjs"
+import { args, ask, basePort, blocks, followLinks, home, openChat, run, start, until } from "./reader.mjs"
 
 const [, startNodes, startChat, killNode] = blocks("getting-started.md", "sh")
 const [, , , firstOrder, createTokens] = blocks("examples/README.md", "sh")
@@ -72,7 +72,7 @@ async function replyGrows() {
 
 before(async () => {
   writeFileSync(join(home, "chat/model.ts"), COUNTING_MODEL)
-  await start(`${startNodes} --base-port ${basePort}`).prints(`weir: listening on ${nodes[2]}`)
+  await start(`${startNodes} --base-port ${basePort} --auth-jwt-leeway 0s`).prints(`weir: listening on ${nodes[2]}`)
   await operator(createTokens)
   workers = [webhookWorker(), pullWorker()]
   page = await openChat(start(startChat, { PORT: 0 }))
@@ -144,19 +144,23 @@ test("the workers continue without that node, and past a stream that is not JSON
   await workersPrint(/^orders\/7 3$/m)
 })
 
-test("the page and the manual's EventSource renew expired links", async () => {
-  const variables = { ...trust, WEIR_TOKEN_FILE: "chat.token", PORT: 0, LINK_SECONDS: 3 }
+test("with TLS, a page holds more than six live reads", async () => {
+  const [link] = (await operator(`weir token link ${nodes[2]}/v1/stream/orders/7 --token-file audit.token`)).split("\n")
+  await page.evaluate((url) => {
+    window.sources = Array.from({ length: 8 }, (_, n) => new EventSource(`${url}&live=sse&offset=now&n=${n}`))
+  }, link)
+  await until(() => page.evaluate("sources.every((source) => source.readyState === EventSource.OPEN)"))
+})
+
+test("the page renews expired JWTs, and the manual's EventSource expired links", async () => {
+  const variables = { ...trust, WEIR_TOKEN_FILE: "chat.token", JWT_SECRET_FILE: "jwt.secret", PORT: 0, JWT_SECONDS: 3 }
   const page = await openChat(start(`npm run chat ${nodes[2]}`, variables))
   await ask(page, "first")
   await page.locator(".reply:not(.writing)").waitFor()
-  await page.addScriptTag({ content: blocks("application.md", "javascript")[0] })
-  await page.evaluate(`
-    var texts = [], renewed = false
-    follow(async () => {
-      renewed = texts.length > 0
-      return (await (await fetch(location + "/links", { method: "POST" })).json())[0]
-    }, (message) => texts.push(message.text))`)
-  await until(() => page.evaluate("renewed"))
+  const refused = page.waitForResponse((response) => response.status() === 401 && !response.url().includes("link="))
+  await followLinks(page, nodes[2], 3)
+  await until(() => page.evaluate("renewals > 0"))
+  await refused
 
   await ask(page, "fail")
   await page.getByText("[interrupted]").waitFor()

@@ -32,3 +32,8 @@ fn the_examples_run_on_three_nodes_with_tls_and_authentication() {
 fn the_snippets_and_the_chat_run_on_a_plain_server() {
     node_test("single.mjs", "clients");
 }
+
+#[test]
+fn the_chat_serves_many_users_and_the_examples_survive_a_cut_off_machine() {
+    node_test("users.mjs", EXAMPLES);
+}

@@ -3,7 +3,7 @@ import assert from "node:assert/strict"
 import { spawn } from "node:child_process"
 import { randomInt } from "node:crypto"
 import { once } from "node:events"
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs"
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
 import { createRequire } from "node:module"
 import { createServer } from "node:net"
 import { tmpdir } from "node:os"
@@ -99,7 +99,7 @@ export async function until(condition) {
 
 let browser
 
-/** Opens the address that a chat's backend prints. */
+/** Opens, in a browser profile of its own, the address that a chat's backend prints. */
 export async function openChat(backend) {
   const { chromium } = createRequire(join(args.playwright, "package.json"))("playwright-core")
   browser ??= await chromium.launch({ executablePath: args.chromium, timeout: TIMEOUT_MS })
@@ -111,7 +111,28 @@ export async function openChat(backend) {
 
 export async function ask(page, question) {
   await page.getByLabel("Question").fill(question)
-  await page.getByRole("button").click()
+  await page.getByRole("button", { name: "Send" }).click()
+}
+
+/**
+ * Runs the manual's `EventSource` on the open chat, with links that weir.ts signs. In the page, `texts` has the messages,
+ * and `renewals` counts the links that were requested after the first message.
+ */
+export async function followLinks(page, node, seconds) {
+  const name = `users/${await page.getByLabel("User").inputValue()}${new URL(page.url()).pathname}`
+  const code = `import { links } from "./weir.ts"
+    setInterval(() => console.log(links("${name}", ${seconds})[0]), 200)`
+  writeFileSync(join(home, "sign.ts"), code)
+  const signer = start(`node --import tsx sign.ts ${node}`, { WEIR_TOKEN_FILE: "chat.token" })
+  await page.exposeFunction("newLink", async () => (await signer.prints(/(http\S+)\n$/))[1])
+  await page.addScriptTag({ content: blocks("application.md", "javascript")[0] })
+  await page.evaluate(`
+    var texts = [], renewals = 0
+    follow(() => {
+      if (texts.length > 0) renewals++
+      return newLink()
+    }, (message) => texts.push(message.text))`)
+  await until(() => page.evaluate("texts.length > 0"))
 }
 
 after(() => Promise.all([browser?.close(), ...terminals.map((terminal) => terminal.kill())]))

@@ -2,33 +2,48 @@
 import { randomUUID } from "node:crypto"
 import { readFileSync } from "node:fs"
 import { fileURLToPath } from "node:url"
-import { DurableStream, IdempotentProducer } from "@durable-streams/client"
+import { DurableStream, IdempotentProducer, stream } from "@durable-streams/client"
 import { serve } from "@hono/node-server"
 import { buildSync } from "esbuild"
-import { Hono } from "hono"
+import { Hono, type Context } from "hono"
 import { bodyLimit } from "hono/body-limit"
-import { failover, links, options } from "../weir.ts"
+import { getCookie, setCookie } from "hono/cookie"
+import { sign } from "hono/jwt"
+import { failover, headers, nodes, options } from "../weir.ts"
+import { turnsOf, type ChatEvent, type TurnEvent } from "./events.ts"
 import { reply } from "./model.ts"
 
-/** A message in the stream. `turn` ties a reply to its question, as several replies may be written at once. */
-export type ChatEvent = { turn: string; type: "question" | "token" | "end"; text: string }
+const SNAPSHOT_AFTER_EVENTS = 200
+const SNAPSHOT_TURNS = 10
+const JWT_SECONDS = Number(process.env.JWT_SECONDS ?? 600)
+const secretFile = process.env.JWT_SECRET_FILE
+const secret = secretFile && readFileSync(secretFile, "utf8").trim()
 
-const LINK_SECONDS = Number(process.env.LINK_SECONDS ?? 600)
-const IDLE_SECONDS = 7 * 24 * 3600
-
-/** Creates the conversation's stream, or confirms that it exists. */
-function open(id: string): Promise<DurableStream> {
-  return DurableStream.create({ ...options(`chat/${id}`), contentType: "application/json", ttlSeconds: IDLE_SECONDS })
+/** Appends the latest turns as one message, once enough events have followed the previous snapshot. */
+async function snapshot(name: string): Promise<void> {
+  const { url } = options(name)
+  const read = await stream<ChatEvent>({ ...options(name), offset: "snapshot", live: false })
+  const events = await read.json()
+  if (events.length < SNAPSHOT_AFTER_EVENTS) return
+  const marks = { "Weir-Snapshot": "true", "Stream-Expected-Offset": read.offset }
+  const response = await failover(url, {
+    method: "POST",
+    headers: { ...headers, ...marks, "Content-Type": "application/json" },
+    body: JSON.stringify({ type: "snapshot", turns: turnsOf(events).slice(-SNAPSHOT_TURNS) } satisfies ChatEvent),
+  })
+  // After 409, another reply is being written, and takes the snapshot when it ends.
+  if (!response.ok && response.status !== 409) throw new Error(await response.text())
 }
 
 /** Resolves when the question is stored. The reply continues in the background, even if the page is closed. */
-async function ask(stream: DurableStream, question: string): Promise<void> {
+async function ask(name: string, question: string): Promise<void> {
+  const handle = await DurableStream.create({ ...options(name), contentType: "application/json" })
   const turn = randomUUID()
   // flush() resolves even after a failed append: only onError reports it.
   let failure: Error | undefined
-  const producer = new IdempotentProducer(stream, turn, { fetch: failover, onError: (error) => (failure ??= error) })
+  const producer = new IdempotentProducer(handle, turn, { fetch: failover, onError: (error) => (failure ??= error) })
 
-  function append(type: ChatEvent["type"], text: string): void {
+  function append(type: TurnEvent["type"], text: string): void {
     if (failure) throw failure
     producer.append(JSON.stringify({ turn, type, text } satisfies ChatEvent))
   }
@@ -45,6 +60,7 @@ async function ask(stream: DurableStream, question: string): Promise<void> {
       append("end", ending)
       await flush()
     }
+    await snapshot(name)
   }
 
   append("question", question)
@@ -56,21 +72,40 @@ const file = (name: string) => fileURLToPath(new URL(name, import.meta.url))
 const html = readFileSync(file("index.html"), "utf8")
 const [script] = buildSync({ entryPoints: [file("page.ts")], bundle: true, format: "esm", write: false }).outputFiles
 
-const app = new Hono()
+// A user's id is one segment of a stream's name.
+const USER_ID = /^[\w-]{1,40}$/
+
+/** Anyone can claim any id here. Replace this and /login with your own sessions. */
+function userOf(c: Context): string {
+  return getCookie(c, "user")?.match(USER_ID)?.[0] ?? "guest"
+}
+
+const app = new Hono().use(bodyLimit({ maxSize: 16_384 }))
 app.get("/", (c) => c.redirect(`/chats/${randomUUID()}`))
 app.get("/page.js", (c) => c.body(script.text, 200, { "Content-Type": "text/javascript" }))
+app.post("/login", async (c) => {
+  const { user } = await c.req.parseBody()
+  if (typeof user !== "string" || !USER_ID.test(user)) return c.text("Use up to 40 letters, digits, - and _", 400)
+  setCookie(c, "user", user, { httpOnly: true, sameSite: "Lax" })
+  return c.redirect("/", 303)
+})
+app.post("/session", async (c) => {
+  const user = userOf(c)
+  const jwt = secret && (await sign({ sub: user, exp: Math.floor(Date.now() / 1000) + JWT_SECONDS }, secret))
+  return c.json({ user, jwt, nodes })
+})
 
-// Anyone who knows a conversation's id may use it. Check your user's session here.
 const chat = app.basePath("/chats/:id{[0-9a-f-]{36}}")
 chat.get("/", (c) => c.html(html))
-chat.post("/links", async (c) => {
-  await open(c.req.param("id"))
-  return c.json(links(`chat/${c.req.param("id")}`, LINK_SECONDS))
-})
-chat.post("/questions", bodyLimit({ maxSize: 16_384 }), async (c) => {
+chat.post("/questions", async (c) => {
   const question = (await c.req.text()).trim()
   if (!question) return c.text("The question is empty", 400)
-  await ask(await open(c.req.param("id")), question)
+  try {
+    await ask(`users/${userOf(c)}/chats/${c.req.param("id")}`, question)
+  } catch (error) {
+    if ((error as { status?: number }).status === 413) return c.text("Your storage is full. Delete a chat.", 413)
+    throw error
+  }
   return c.body(null, 202)
 })
 

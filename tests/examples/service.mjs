@@ -1,0 +1,28 @@
+// A stand-in for a Kubernetes Service: it chooses a pod for each connection, and keeps that choice.
+import { once } from "node:events"
+import { connect, createServer } from "node:net"
+
+const UNAVAILABLE = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n"
+
+/** Forwards connections from `port` to `target`. The first `unavailable` ones reach a pod without a majority instead. */
+export async function startService(port, target, { unavailable = 0 } = {}) {
+  const open = new Set()
+  const server = createServer((client) => {
+    client.unref().on("error", () => {})
+    if (unavailable-- > 0) return client.on("data", (bytes) => bytes.includes(" HTTP/1.1\r\n") && client.write(UNAVAILABLE))
+    const upstream = connect(target, "127.0.0.1").unref()
+    upstream.on("error", () => client.destroy())
+    client.pipe(upstream).pipe(client)
+    open.add(upstream)
+    client.on("close", () => {
+      open.delete(upstream)
+      upstream.destroy()
+    })
+  })
+  await once(server.listen(port, "127.0.0.1").unref(), "listening")
+  return {
+    url: `http://127.0.0.1:${port}`,
+    /** Silences the open connections. They still deliver requests, so a retry repeats what is already stored. */
+    cutOff: () => open.forEach((upstream) => upstream.unpipe().resume()),
+  }
+}
