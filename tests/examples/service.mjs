@@ -6,14 +6,15 @@ const UNAVAILABLE = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r
 
 /** Forwards connections from `port` to `target`. The first `unavailable` ones reach a pod without a majority instead. */
 export async function startService(port, target, { unavailable = 0 } = {}) {
-  const open = new Set()
+  /** The connections to `target`, each with its last request. */
+  const open = new Map()
   const server = createServer((client) => {
     client.unref().on("error", () => {})
     if (unavailable-- > 0) return client.on("data", (bytes) => bytes.includes(" HTTP/1.1\r\n") && client.write(UNAVAILABLE))
     const upstream = connect(target, "127.0.0.1").unref()
     upstream.on("error", () => client.destroy())
     client.pipe(upstream).pipe(client)
-    open.add(upstream)
+    client.on("data", (bytes) => open.set(upstream, String(bytes)))
     client.on("close", () => {
       open.delete(upstream)
       upstream.destroy()
@@ -23,6 +24,12 @@ export async function startService(port, target, { unavailable = 0 } = {}) {
   return {
     url: `http://127.0.0.1:${port}`,
     /** Silences the open connections. They still deliver requests, so a retry repeats what is already stored. */
-    cutOff: () => open.forEach((upstream) => upstream.unpipe().resume()),
+    cutOff() {
+      for (const [upstream, request] of open) {
+        // A browser would try its spare connections in turn, which only adds a timeout for each.
+        if (request.includes("\r\nOrigin: ") && !request.includes("live=sse")) upstream.end()
+        else upstream.unpipe().resume()
+      }
+    },
   }
 }
