@@ -40,7 +40,7 @@ pub(super) const NO_MAJORITY: Fault =
 
 impl Group {
     /// Whether no replica can lead: the nodes of a majority have been silent for a while.
-    pub(super) fn lacks_majority(&self) -> bool {
+    pub(crate) fn lacks_majority(&self) -> bool {
         let leads = |local: &LocalReplica| local.replica.is_leader() && local.replica.is_acknowledged();
         let view = self.context.routing.now();
         let nodes = || view.replicas(self.id).iter().map(|(_, node)| *node);

@@ -116,6 +116,10 @@ impl StreamService for EpochStreams {
         self.streams.usage(path).await
     }
 
+    fn is_cut_off(&self, name: &StreamName) -> bool {
+        self.streams.is_cut_off(name)
+    }
+
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
         self.streams.watch(name).await
     }

@@ -225,6 +225,10 @@ impl StreamService for ClusterStreams {
         usage::of_path(self, path).await
     }
 
+    fn is_cut_off(&self, name: &StreamName) -> bool {
+        self.router.group(name).is_ok_and(|group| group.lacks_majority())
+    }
+
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
         let slot = weir_protocol::slot::of_name(name.as_str());
         let watch = |group: Arc<Group>| {

@@ -109,6 +109,10 @@ impl StreamService for Guard {
         self.streams.usage(path).await
     }
 
+    fn is_cut_off(&self, name: &StreamName) -> bool {
+        self.streams.is_cut_off(name)
+    }
+
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
         self.session.require(Right::Read, name.as_str())?;
         let session = Arc::clone(&self.session);

@@ -83,6 +83,9 @@ pub trait StreamService: Send + Sync + 'static {
     /// See [`Streams::usage`].
     fn usage(&self, path: &str) -> impl Future<Output = Result<PrefixUsage, Fault>> + Send;
 
+    /// See [`Streams::is_cut_off`].
+    fn is_cut_off(&self, name: &StreamName) -> bool;
+
     /// See [`Streams::local_boundary`].
     fn local_boundary(
         &self,
@@ -204,6 +207,10 @@ impl<S: StreamService> Streams for S {
 
     async fn usage(&self, path: &str) -> Result<PrefixUsage, Fault> {
         StreamService::usage(self, path).await
+    }
+
+    fn is_cut_off(&self, name: &StreamName) -> bool {
+        StreamService::is_cut_off(self, name)
     }
 
     async fn local_boundary(

@@ -129,6 +129,11 @@ pub trait Streams: Send + Sync + 'static {
         Err(Fault::Unsupported("this server does not report usage"))
     }
 
+    /// Whether this server would not learn of changes to a stream now, as it cannot reach most of its replicas.
+    fn is_cut_off(&self, _name: &StreamName) -> bool {
+        false
+    }
+
     /// The first message boundary in `range` from which the rest of `range` can be read without object storage. With it, a
     /// reader that looks back touches tiered bytes only if it needs them.
     ///

@@ -1,7 +1,7 @@
 //! What an application with many users needs: snapshots, lists by last update, policies for each child, and roots.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Read as _};
 
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -189,7 +189,14 @@ fn empty_streams_are_deleted(cluster: &Cluster) {
 
 #[test]
 fn each_root_has_its_own_subscriptions_and_every_node_knows_the_clusters_recent_past() {
-    let cluster = Cluster::start(&["--stream-roots", "teams/*", "--webhook-networks", "loopback"]);
+    let mut cluster = Cluster::start(&[
+        "--sse-max-duration",
+        "12s",
+        "--stream-roots",
+        "teams/*",
+        "--webhook-networks",
+        "loopback",
+    ]);
     let call = |method: Method, node: usize, path: &str, body: Value| {
         let response = send(method, &stream(&cluster, node, path), &[JSON], &body.to_string());
         (response.status().as_u16(), response.text().unwrap())
@@ -274,4 +281,13 @@ fn each_root_has_its_own_subscriptions_and_every_node_knows_the_clusters_recent_
             },
         );
     }
+
+    let mut events = get(&stream(&cluster, 0, "orders/1"), "offset=now&live=sse&heartbeat=1");
+    (1..NODES).for_each(|node| cluster.kill(node));
+    let mut text = String::new();
+    events.read_to_string(&mut text).unwrap();
+    assert!(
+        text.matches("event: heartbeat").count() < 10,
+        "a node without a majority sent {text}"
+    );
 }

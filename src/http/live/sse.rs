@@ -390,7 +390,10 @@ impl Subscriber {
             return;
         }
         if now >= self.sent_at + keep_alive {
-            self.outbox.push_back(self.keep_alive.1.clone());
+            // A heartbeat says that nothing was missed. Without one, the client looks for a better node.
+            if self.keep_alive.1 != HEARTBEAT || !self.app.streams.is_cut_off(&self.name) {
+                self.outbox.push_back(self.keep_alive.1.clone());
+            }
             self.sent_at = now;
         }
         let next = (self.sent_at + keep_alive).min(self.deadline);
