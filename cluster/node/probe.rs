@@ -226,8 +226,12 @@ fn done(command: Bytes, outcomes: Vec<Option<Outcome>>) -> io::Result<Vec<Done>>
     for (proposal, outcome) in proposals {
         let id = proposal.id;
         let op = proposal_from_pb(proposal).map_err(|_| invalid())?;
-        // Later operations do not concern streams.
-        done.extend(op.into_basic().map(|op| Done {
+        let op = match op {
+            weir_storage::ExtendedOp::Snapshot(_, op) => Some(*op),
+            // The other later operations change no stream.
+            op => op.into_basic(),
+        };
+        done.extend(op.map(|op| Done {
             origin: batch.client,
             id,
             op,

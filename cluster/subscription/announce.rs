@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use weir_protocol::{Append, AppendError, ContentType, Payload, Precondition, ProducerHeaders, json};
 use weir_storage::Op;
-use weir_subscription::{Action, Deliver, Delivery, Refusal, Subscription, Wake, event};
+use weir_subscription::{Action, Deliver, Delivery, PRODUCER_PREFIX, Refusal, Subscription, Wake, event};
 
 use super::positions::name_of;
 use super::{Service, counters};
@@ -62,7 +62,7 @@ impl Service {
                 close: false,
                 stream_seq: None,
                 producer: Some(ProducerHeaders {
-                    id: format!("subscription-{:016x}", subscription.number).into(),
+                    id: format!("{PRODUCER_PREFIX}{:016x}", subscription.number).into(),
                     epoch: subscription.generation,
                     seq,
                 }),

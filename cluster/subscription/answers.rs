@@ -30,12 +30,10 @@ impl Service {
         let found = self.router().context().gather(nodes, &Query { topic, after: 0 }).await;
         let entries = found.into_values().flatten();
         let mut answers = Vec::from_iter(entries.filter_map(|entry| Answer::decode(entry.value).ok()));
+        // Its node may be down.
+        answers.extend((subscription.last_answer).filter(|last| answers.iter().all(|answer| answer.at < last.at)));
         answers.sort_by_key(|answer| std::cmp::Reverse(answer.at));
         answers.truncate(KEPT);
-        Ok(if answers.is_empty() {
-            Vec::from_iter(subscription.last_answer)
-        } else {
-            answers
-        })
+        Ok(answers)
     }
 }

@@ -62,7 +62,7 @@ pub(crate) async fn handle(app: &App, (root, resource): (Option<&Root>, &Resourc
     };
     let result = match call.response(resource, &mut body).await {
         Ok(response) => admission::respond(app, &parts, response).await.map_err(Into::into),
-        Err(error) => Err(error),
+        Err(error) => Err(error.below(root)),
     };
     body.linger();
     result.into_response()

@@ -5,7 +5,7 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::Value;
 use weir_protocol::Fault;
-use weir_subscription::{Code, Refusal, refused};
+use weir_subscription::{Code, Refusal, Root, refused};
 
 use crate::bearer::Challenge;
 use crate::limits::RETRY_AFTER_SECONDS;
@@ -15,6 +15,16 @@ use crate::problem::Problem;
 pub(crate) struct ControlError {
     refusal: Refusal,
     headers: Vec<(HeaderName, HeaderValue)>,
+}
+
+impl ControlError {
+    /// See [`Root::advise`].
+    pub(crate) fn below(mut self, root: Option<&Root>) -> Self {
+        if let Some(root) = root {
+            self.refusal = root.advise(self.refusal);
+        }
+        self
+    }
 }
 
 impl From<Refusal> for ControlError {

@@ -82,3 +82,6 @@ pub type SeenStreams = StreamPositions;
 pub type Note = Notification;
 /// The former name of [`Notifications`].
 pub type Notes = Notifications;
+
+/// Begins the id of the producer with which a subscription appends to its wake stream.
+pub const PRODUCER_PREFIX: &str = "subscription-";

@@ -226,16 +226,21 @@ fn streams(subscription: &Subscription, mut tail: impl FnMut(&Linked) -> Option<
 /// The body of a webhook: the same for all attempts to deliver one wake.
 #[must_use]
 pub fn webhook_body(subscription: &Subscription, wake: &Wake, token: &str) -> Value {
-    let subscription = &*subscription.relative();
+    let (root, subscription) = (crate::Root::of_id(&subscription.id), &*subscription.relative());
     let id = encoded(&subscription.id);
-    json!({
+    let mut body = json!({
         "subscription_id": subscription.id,
         "wake_id": wake.id,
         "generation": subscription.generation,
         "streams": streams(subscription, |link| link.sent),
         "callback_url": format!("{}/__ds/subscriptions/{id}/callback", subscription.base_url),
         "callback_token": token,
-    })
+    });
+    // All roots share the signing keys, and their ids may be equal.
+    if let Some((root, _)) = root {
+        body["root"] = json!(root.path().as_str());
+    }
+    body
 }
 
 /// The response to a claim.

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use weir_protocol::StreamName;
+use weir_protocol::name::STREAM_ROOT;
 
 use crate::command::StreamPositions;
 use crate::config::Config;
@@ -92,6 +93,18 @@ impl Root {
             Glob::parse(pattern)?;
         }
         Ok(config)
+    }
+
+    /// Corrects a refusal's advice to leave out the URL's beginning, which here includes the root.
+    #[must_use]
+    pub fn advise(&self, mut refusal: Refusal) -> Refusal {
+        let root = self.0.to_url_path();
+        let (top, own) = (
+            format!("relative to {STREAM_ROOT}: "),
+            format!("relative to {STREAM_ROOT}/{root}: "),
+        );
+        refusal.message = (refusal.message.replace(&top, &own)).replace(&format!("write \"{root}/"), "write \"");
+        refusal
     }
 
     /// A name, a URL path or a pattern without the root's segments.

@@ -174,6 +174,17 @@ fn empty_streams_are_deleted(cluster: &Cluster) {
     assert_eq!(post_policy(cluster, "", &policy).status(), 400);
     let unused = stream(cluster, 0, "users/new/unused");
     create(&unused, "");
+    let wakes = stream(cluster, 0, "users/new/wakes");
+    create(&wakes, "");
+    let config = json!({"type": "pull-wake", "streams": ["log"], "wake_stream": "users/new/wakes"});
+    send(
+        Method::PUT,
+        &stream(cluster, 0, "__ds/subscriptions/s"),
+        &[JSON],
+        &config.to_string(),
+    );
+    append(&stream(cluster, 0, "log"), "more");
+    eventually("the wake is announced", || !read_from(&wakes, "-1").0.is_empty());
     fork(&stream(cluster, 0, "kept"), "users/ann/0", 0, 2);
     set_policy(
         cluster,
@@ -181,7 +192,7 @@ fn empty_streams_are_deleted(cluster: &Cluster) {
     );
     eventually("the chats are deleted", || {
         let page = document(get(&format!("{}/v1/streams", cluster.url(1)), "prefix=users/"));
-        page["streams"].as_array().unwrap().len() == 1
+        page["streams"].as_array().unwrap().len() == 2 && read_from(&wakes, "-1") == (String::new(), None)
     });
     assert_eq!(pointer(&unused), None);
     assert_eq!(read_from(&stream(cluster, 2, "kept"), "-1").0, "hi");
@@ -263,6 +274,10 @@ fn each_root_has_its_own_subscriptions_and_every_node_knows_the_clusters_recent_
         ["/v1/stream/orders/1", "../redder/orders/1", "/orders/1"].map(fork),
         [400, 400, 201]
     );
+
+    let config = json!({"type": "pull-wake", "pattern": "/v1/stream/teams/red/orders/*", "wake_stream": "wakes"});
+    let (_, advice) = call(Method::PUT, 0, "teams/red/__ds/subscriptions/url", config);
+    assert!(advice.contains(r#"write \"orders/*"#), "{advice}");
 
     let receiver = Proxy::start("", |_: &str| Fate::Refused(503, "Busy"));
     let config = json!({"type": "webhook", "streams": ["orders/1"], "webhook": {"url": receiver.url}});

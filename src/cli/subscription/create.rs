@@ -88,7 +88,7 @@ pub(super) async fn run(client: &Client, args: &CreateArgs) -> Result<(), Client
         let probe = client
             .send(client.subscription_in_root(Method::GET, &args.id, None))
             .await;
-        if probe.is_err_and(|error| error.exit() == Exit::NotFound && error.code().is_none()) {
+        if probe.is_err_and(|error| error.exit() == Exit::NotFound && error.code() != Some("SUBSCRIPTION_NOT_FOUND")) {
             return Err(ClientError::BadInput(format!(
                 "{}: the server's stream_roots lack this root",
                 args.id

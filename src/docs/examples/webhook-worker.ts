@@ -10,6 +10,7 @@ const SUBSCRIPTION = "audit"
 const MAX_SKEW_SECONDS = 300
 
 type Wake = {
+  root?: string
   subscription_id: string
   wake_id: string
   generation: number
@@ -77,8 +78,8 @@ const app = new Hono().post("/", bodyLimit({ maxSize: 1 << 20 }), async (c) => {
   const body = Buffer.from(await c.req.arrayBuffer())
   if (!(await isSigned(c.req.header("Webhook-Signature") ?? "", body))) return c.text("Invalid signature", 401)
   const wake: Wake = JSON.parse(body.toString())
-  // One key signs for all subscriptions of a cluster.
-  if (wake.subscription_id !== SUBSCRIPTION) return c.text("Unknown subscription", 403)
+  // One key signs for all subscriptions of a cluster, also for those of tenants' roots.
+  if (wake.root || wake.subscription_id !== SUBSCRIPTION) return c.text("Unknown subscription", 403)
   work(wake).catch(console.error)
   return c.body(null, 202)
 })

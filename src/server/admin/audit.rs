@@ -1,9 +1,13 @@
 //! A line in the log for every request that changes the cluster, with its login. No filter turns it off.
 
+use std::collections::VecDeque;
+use std::sync::Arc;
+
 use axum::body::Body;
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
+use parking_lot::Mutex;
 use serde_json::Value;
 use weir_auth::Login;
 
@@ -39,7 +43,30 @@ impl Drop for Line {
     }
 }
 
-pub(super) async fn record(request: Request, next: Next) -> Result<Response, Problem> {
+/// The ids of the last erasures that were asked for. A request with an id begins that erasure or polls it.
+#[derive(Clone, Default)]
+pub(super) struct Erasures(Arc<Mutex<VecDeque<u64>>>);
+
+impl Erasures {
+    const KEPT: usize = 16;
+
+    /// Returns whether it is known already.
+    fn note(&self, id: u64) -> bool {
+        let mut ids = self.0.lock();
+        let is_known = ids.contains(&id);
+        if !is_known {
+            ids.push_front(id);
+            ids.truncate(Self::KEPT);
+        }
+        is_known
+    }
+}
+
+pub(super) async fn record(
+    State(erasures): State<Erasures>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
     let path = request.uri().path().to_owned();
     // Neither the client API nor the end of a download is administration.
     if request.method().is_safe() || streams::serves(&path) || path.starts_with("/v1/cluster/backup/downloads/") {
@@ -53,7 +80,11 @@ pub(super) async fn record(request: Request, next: Next) -> Result<Response, Pro
         arguments = serde_json::from_slice(&received).unwrap_or_default();
         body = Body::from(received);
     }
-    let is_poll = path == "/v1/cluster/erase" && arguments.get("id").is_some_and(|id| !id.is_null());
+    let is_poll = path == "/v1/cluster/erase"
+        && arguments
+            .get("id")
+            .and_then(Value::as_u64)
+            .is_some_and(|id| erasures.note(id));
     let changes_nothing = is_poll || arguments.get("dry_run") == Some(&Value::Bool(true));
     arguments.retain(|name, _| !SECRETS.contains(&name.as_str()));
     let mut line = (!changes_nothing).then(|| Line {

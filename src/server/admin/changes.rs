@@ -255,6 +255,10 @@ pub(super) async fn parse<T: DeserializeOwned>(headers: &HeaderMap, body: Body) 
     }
     let received = receive(body).await?;
     let text: &[u8] = if received.is_empty() { b"{}" } else { &received };
+    // Serde would take an array for the fields in their order.
+    if text.trim_ascii_start().starts_with(b"[") {
+        return Err(Problem::new(Code::InvalidRequest, "the body must be a JSON object"));
+    }
     serde_json::from_slice(text).map_err(|error| Problem::new(Code::InvalidRequest, error.to_string()))
 }
 

@@ -46,7 +46,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use axum::middleware::{from_fn, from_fn_with_state};
+use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
@@ -183,7 +183,7 @@ pub(crate) fn router(
             )
         })
         .fallback(async move || Problem::new(Code::UnknownPath, paths))
-        .route_layer(from_fn(audit::record))
+        .route_layer(from_fn_with_state(audit::Erasures::default(), audit::record))
         .layer(from_fn_with_state(admin.clone(), streams::divert))
         .layer(from_fn_with_state(logins, login::check))
         .layer(from_fn_with_state(hosts, browser::guard))

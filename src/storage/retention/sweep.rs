@@ -57,8 +57,11 @@ pub(super) fn sweep(overlay: &mut Overlay<'_, impl Rows>, sweep: &Sweep, now: u6
     }
     policy::refresh(overlay, &name, &mut record, now)?;
     if record.state == State::Live && (record.history.deleted_at(record.tail)).is_some_and(|at| at < now) {
-        overlay.begin_command();
-        return rules::delete_live(overlay, &name, record);
+        if !is_wake_stream(overlay, &record)? {
+            overlay.begin_command();
+            return rules::delete_live(overlay, &name, record);
+        }
+        record.history.deletes_when_empty = false;
     }
     let limits = record.history.limits();
     let size_target = limits.size_target(record.tail);
@@ -90,6 +93,14 @@ pub(super) fn schedule(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, 
         };
         enqueue(overlay, name, record, now.saturating_add(delay));
     }
+}
+
+/// Whether a subscription has announced wakes in it. That would fail from now on if it were deleted.
+fn is_wake_stream(overlay: &Overlay<'_, impl Rows>, record: &StreamRecord) -> Result<bool, StorageError> {
+    let next = overlay.producers(record.id, weir_subscription::PRODUCER_PREFIX, 1)?;
+    Ok(next
+        .iter()
+        .any(|(id, _)| id.starts_with(weir_subscription::PRODUCER_PREFIX)))
 }
 
 fn schedule_by_age(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, record: &mut StreamRecord) {

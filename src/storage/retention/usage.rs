@@ -162,8 +162,8 @@ pub(crate) fn usage(
         .filter_map(|policy| Some((&*policy.prefix, policy.retention?)))
         .collect();
     let (mut page, mut visited, now) = (Usage::default(), 0, now.steady.as_millis());
-    view.streams(&query.prefix, query.after.as_deref(), &mut |name, record| {
-        if prefixes(name.as_str()).any(|prefix| prefix == query.prefix) && ownership.owns(name.as_str()) {
+    let mut visit = |name: StreamName, record: StreamRecord| {
+        if ownership.owns(name.as_str()) {
             page.add(&query.prefix, &name, &record, now);
             let shared = |path| previewed.get(pattern_of(path)?.as_str());
             let mut paths = prefixes(name.as_str()).filter(|_| !previewed.is_empty());
@@ -175,7 +175,19 @@ pub(crate) fn usage(
         visited += 1;
         page.next = (visited == USAGE_PAGE_STREAMS).then(|| name.to_string());
         continue_if(page.next.is_none())
-    })?;
+    };
+    // Other names that begin with the path may be many: `users/1` must not read those of `users/10`.
+    let mut below = query.prefix.clone();
+    if !below.is_empty() {
+        view.streams(&below, query.after.as_deref(), &mut |name, record| {
+            if name.as_str() == below {
+                let _ = visit(name, record);
+            }
+            continue_if(false)
+        })?;
+        below.push('/');
+    }
+    view.streams(&below, query.after.as_deref(), &mut visit)?;
     page.rank(query.ranked);
     Ok(page)
 }

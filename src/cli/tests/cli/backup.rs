@@ -170,7 +170,7 @@ fn a_new_cluster_has_all_that_was_acknowledged_before_the_backup_began() {
 fn what_is_no_whole_backup_is_refused_and_leaves_nothing() {
     let home = tempfile::tempdir().unwrap();
     let dir = |name: &str| home.path().join(name);
-    let server = Server::start_with(&dir("old"), &[]);
+    let server = Server::start_with(&dir("old"), &["--groups", "2"]);
     server
         .stream(&["create", "a", "--content-type", "text/plain", "--data", "one"])
         .ok();

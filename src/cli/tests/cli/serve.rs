@@ -80,7 +80,7 @@ fn a_node_that_is_not_listed_joins_those_that_are() {
     });
     let status = second.cluster(&["status"]).ok();
     assert!(status.contains("answered by   node 2\n"), "{status}");
-    assert!(status.contains("groups        16, "), "{status}");
+    assert!(status.contains("replicas      2 of each group"), "{status}");
 }
 
 #[test]

@@ -80,11 +80,18 @@ fn a_user_sees_only_their_own_and_every_administrative_change_is_logged() {
         assert!(text.contains("in 2 streams\nquota: 7 streams\n"), "{text}");
     }
 
+    for body in [r#"{"id": 7}"#, r#"{"id": 7}"#, "[8]"] {
+        let request = client().post(format!("{admin}/v1/cluster/erase")).bearer_auth(OPERATOR);
+        let response = request.header("content-type", "application/json").body(body).send();
+        assert_eq!(response.unwrap().status(), if body == "[8]" { 400 } else { 202 });
+    }
+
     server.signal(Signal::TERM);
     let log = server.wait(Duration::from_secs(60)).1;
     let lines = Vec::from_iter(log.lines().filter(|line| line.contains("administrative request")));
     let has = |parts: &[&str]| lines.iter().any(|line| parts.iter().all(|part| line.contains(part)));
     assert!(has(&["operator", "/v1/tokens", "all:users/ann", "200"]), "{log}");
     assert!(has(&["operator", "/v1/policies", "users/*", "200"]), "{log}");
-    assert!(lines.len() == 2 && !has(&["hash"]) && !log.contains(&ann), "{log}");
+    assert!(has(&["/v1/cluster/erase", "7", "202"]), "{log}");
+    assert!(lines.len() == 4 && !has(&["hash"]) && !log.contains(&ann), "{log}");
 }
