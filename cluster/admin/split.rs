@@ -117,7 +117,7 @@ impl Admin {
             ));
         }
         state.check_splittable(group).map_err(refused)?;
-        if self.manager.options().kind != crate::StorageKind::Redb {
+        if self.manager.options().kind != crate::replicas::StorageKind::Redb {
             return Err(AdminError::Impossible(
                 "only groups with the storage redb can be split".to_owned(),
             ));

@@ -94,7 +94,7 @@ impl Admin {
     }
 
     /// Compares a group's folder in the bucket with its index, and records what is lost or back. Verifies no checksums of other
-    /// objects. After a complete recall, it deletes the objects that were never published.
+    /// objects.
     ///
     /// # Errors
     /// Before cluster version 6, on a node without a replica or the bucket, and if either fails.
@@ -102,7 +102,6 @@ impl Admin {
         let (objects, known) = (self.group_tier(group)?, self.local_group(group)?);
         detached(group, async move {
             objects.check().await?;
-            objects.sweep_if_recalled().await?;
             let lost = losses(&known).await?;
             Ok(TierCheck {
                 lost_bytes: lost.bytes,
@@ -111,6 +110,15 @@ impl Admin {
             })
         })
         .await
+    }
+
+    /// Deletes the objects that a group or a split has stored but never published.
+    ///
+    /// # Errors
+    /// As [`Admin::check_tier`], during a split, and while they may have the last copy of something.
+    pub async fn sweep_tier(&self, group: u64) -> Result<(), AdminError> {
+        let objects = self.group_tier(group)?;
+        detached(group, async move { objects.sweep_all().await.map(drop) }).await
     }
 
     /// A page of a group's streams whose tiered data is recorded as lost.

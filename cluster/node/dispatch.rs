@@ -266,6 +266,7 @@ impl Dispatcher {
             | Method::List
             | Method::Fetch
             | Method::LocalBoundary
+            | Method::ConfirmIntact
             | Method::Policies
             | Method::Usage
             | Method::Ownership
@@ -325,6 +326,7 @@ impl Dispatcher {
             Method::Fetch => fork::serve_fetch(&group, frame.body, permit).await,
             Method::LocalBoundary => tier::serve_local_boundary(&group, frame.body).await,
             Method::Subscription => subscription::serve_subscription(&group, frame.body).await,
+            Method::ConfirmIntact => Ok(parts.tier.serve_confirm_intact(&group).await),
             Method::Policies => Ok(retention::serve_policies(&group).await),
             Method::Usage => crate::streams::serve_usage(&group, frame.body).await,
             Method::ChildTotals => retention::serve_child_totals(&group, frame.body).await,

@@ -211,14 +211,12 @@ impl GroupTier {
         Ok(foreign + strays::count(&self.adopted_strays().await?))
     }
 
-    /// Once a recall has left no object in the index, deletes those that were never in it: the bucket is about to be given up.
-    pub(crate) async fn sweep_if_recalled(&self) -> Result<(), TierError> {
-        let state = self.states().await?.0;
-        if state.recalls && state.objects == 0 {
-            self.sweep().await?;
+    /// Deletes all that was never published now, as before a bucket is given up.
+    pub(crate) async fn sweep_all(&self) -> Result<u64, TierError> {
+        if self.is_last() {
             self.sweep_strays().await?;
         }
-        Ok(())
+        self.sweep().await
     }
 
     /// Reads the epoch first, and both from one store: a repair may put an older one in its place.

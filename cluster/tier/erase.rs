@@ -58,9 +58,8 @@ impl GroupTier {
         if self.group.ownership(Consistency::Linearizable).await?.split.is_some() {
             return Err(BEING_SPLIT.into());
         }
-        self.sweep_strays().await?;
         // They may have erased bytes, and no scrub may have counted them yet.
-        let unknown = self.sweep().await?;
+        let unknown = self.sweep_all().await?;
         Ok(self
             .update(|update| (update.erased_at, update.unknown_objects) = (Some(began), Some(unknown)))
             .await?)

@@ -251,7 +251,11 @@ impl GroupTier {
     async fn stray_sources<'a>(&self, catalog: &'a mut Catalog) -> Result<&'a [(u64, Indexes)], TierError> {
         if catalog.strays.is_none() {
             let mut sources = Vec::new();
-            for (folder, objects) in self.foreign_strays().await?.into_iter().chain(self.own_strays().await?) {
+            let (state, bucket) = self.states().await?;
+            for (folder, objects) in self
+                .strays(|lineage| bucket.is_shared || lineage == state.lineage())
+                .await?
+            {
                 sources.push((folder, self.read_indexes(folder, objects).await?));
             }
             catalog.strays = Some(sources);

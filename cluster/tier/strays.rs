@@ -1,26 +1,31 @@
 //! Objects in folders that belong to no group: the copies of an aborted split, and groups that this cluster never heard of,
 //! as it was forced from an old one or started from old disks.
 //!
-//! The last group answers for those of other lineages, and is pruned last: until then, any group may find lost blocks in them.
+//! Any group may find lost blocks in them, and the last group deletes them. For those of other lineages, it is pruned last.
 //! No group is split meanwhile, so their folders stay beyond the last.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::{Instant, sleep};
+use weir_consensus::peer::{Method, Status};
 use weir_meta::{MetaState, SplitCommand};
-use weir_proto::control as pb;
 use weir_protocol::Fault;
-use weir_storage::tier::ObjectId;
+use weir_storage::tier::{self, ObjectId};
 
 use super::delete::IN_DOUBT;
-use super::{BEING_SPLIT, Cluster, GroupTier, TierError, newest};
+use super::{BEING_SPLIT, Cluster, GroupTier, Tier, TierError, newest};
+use crate::group::{Group, plain_reply};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::replicas::NO_GROUP;
 
 /// How long the reports may take to show that the other groups are pruned.
 const REPORT_PATIENCE: Duration = Duration::from_secs(10);
+
+/// For a listing of a group's folder.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(60);
 
 const NO_META_LEADER: Fault = Fault::Unavailable("the meta group has no leader");
 
@@ -29,6 +34,22 @@ pub(super) type Strays = BTreeMap<u64, Vec<ObjectId>>;
 
 pub(super) fn count(strays: &Strays) -> u64 {
     strays.values().map(|ids| ids.len() as u64).sum()
+}
+
+impl Tier {
+    /// Whether the bucket has all that a group needs, after taking from the strays what it can use.
+    async fn confirm_intact(&self, group: &Arc<Group>) -> Result<bool, Fault> {
+        let Some(tier) = self.of(Arc::clone(group)) else {
+            return Ok(false);
+        };
+        group.read_after_barrier(|_| Ok(())).await?;
+        let is_allowed = tier.allow_delete_unknown().await.is_ok();
+        Ok(is_allowed && group.read_after_barrier(tier::bucket_state).await?.lost_bytes == 0)
+    }
+
+    pub(crate) async fn serve_confirm_intact(&self, group: &Arc<Group>) -> (Status, Bytes) {
+        plain_reply(self.confirm_intact(group).await)
+    }
 }
 
 impl GroupTier {
@@ -40,24 +61,26 @@ impl GroupTier {
         Ok(self.cluster()?.states.borrow().groups().len() as u64)
     }
 
-    /// Those of other lineages, while this group shares the bucket with an old cluster.
-    pub(super) async fn foreign_strays(&self) -> Result<Strays, TierError> {
-        let ((state, bucket), mut strays) = (self.states().await?, Strays::new());
-        if bucket.is_shared {
-            let (last, mut listing) = (self.last_group()?, self.tier.client.list_all()?);
-            while let Some((folder, id)) = listing.next_with_folder().await? {
-                if folder > last && id.lineage() != state.lineage() {
-                    strays.entry(folder).or_default().push(id);
-                }
+    /// The objects beyond the last group's folder whose lineage is wanted. This lists the whole tier.
+    pub(super) async fn strays(&self, is_wanted: impl Fn(u32) -> bool) -> Result<Strays, TierError> {
+        let (last, mut listing, mut strays) = (self.last_group()?, self.tier.client.list_all()?, Strays::new());
+        while let Some((folder, id)) = listing.next_with_folder().await? {
+            if folder > last && is_wanted(id.lineage()) {
+                strays.entry(folder).or_default().push(id);
             }
         }
         Ok(strays)
     }
 
-    /// The same for the last group, and none for the others.
+    pub(super) fn is_last(&self) -> bool {
+        self.last_group() == Ok(self.id())
+    }
+
+    /// For the last group, those of other lineages, while it shares the bucket with an old cluster.
     pub(super) async fn adopted_strays(&self) -> Result<Strays, TierError> {
-        if self.id() == self.last_group()? {
-            self.foreign_strays().await
+        let (state, bucket) = self.states().await?;
+        if bucket.is_shared && self.is_last() {
+            self.strays(|lineage| lineage != state.lineage()).await
         } else {
             Ok(Strays::new())
         }
@@ -83,26 +106,14 @@ impl GroupTier {
         Ok(())
     }
 
-    /// Those of this group's lineage, in the folders that the next splits would use.
-    pub(super) async fn own_strays(&self) -> Result<Strays, TierError> {
-        let (lineage, mut strays) = (self.states().await?.0.lineage(), Strays::new());
-        if self.cluster()?.states.borrow().cluster_version() >= weir_meta::SPLIT_VERSION {
-            for folder in self.last_group()? + 1.. {
-                let mut ids = Vec::from_iter(self.list_folder(folder).await?);
-                ids.retain(|id| id.lineage() == lineage);
-                if ids.is_empty() {
-                    break;
-                }
-                strays.insert(folder, ids);
-            }
-        }
-        Ok(strays)
-    }
-
-    /// Deletes [`Self::own_strays`]. Fails during a split, and while they may have the last copy of something.
+    /// Deletes those of this group's lineage. Fails during a split, and while they may have the last copy of something.
     pub(super) async fn sweep_strays(&self) -> Result<(), TierError> {
+        if self.cluster()?.states.borrow().cluster_version() < weir_meta::SPLIT_VERSION {
+            return Ok(());
+        }
         self.tier.require_lineage()?;
-        let strays = self.own_strays().await?;
+        let own = self.states().await?.0.lineage();
+        let strays = self.strays(|lineage| lineage == own).await?;
         let Some(first) = strays.keys().next() else {
             return Ok(());
         };
@@ -111,14 +122,19 @@ impl GroupTier {
         if state.groups().len() as u64 >= *first || state.reserved().next().is_some() {
             return Err(BEING_SPLIT.into());
         }
-        self.allow_delete_unknown().await?;
         // They may be copies from any group.
-        let reports = self.tier.current_reports().await.0;
-        let has_losses = |group: &&pb::GroupTier| group.losses.as_ref().is_some_and(|losses| losses.bytes > 0);
-        if newest(reports.values()).values().any(has_losses) || self.states().await?.1.lost_bytes > 0 {
-            return Err(IN_DOUBT.into());
+        let manager = self.cluster()?.manager.upgrade().ok_or(NO_GROUP)?;
+        for id in state.groups().keys() {
+            let group = manager.group(id.0).ok_or(NO_GROUP)?;
+            let is_intact = match group.serving() {
+                Some(_) => self.tier.confirm_intact(&group).await?,
+                None => group.ask(Method::ConfirmIntact, &(), CONFIRM_TIMEOUT).await?,
+            };
+            if !is_intact {
+                return Err(IN_DOUBT.into());
+            }
         }
-        for (folder, ids) in strays.into_iter().rev() {
+        for (folder, ids) in strays {
             self.delete_all(folder, ids).await?;
         }
         Ok(())

@@ -304,7 +304,7 @@ fn limits_apply_by_precedence_and_outlive_a_node_and_a_restore() {
     assert_eq!(put("logs/own", unlimited), 200);
     for invalid in [
         json!({"prefix": "", "retain_bytes": 1}),
-        json!({"prefix": "logs/*", "retain_bytes": 1}),
+        json!({"prefix": "logs*", "retain_bytes": 1}),
         json!({"prefix": "logs", "retain_seconds": 0}),
         json!({"prefix": "logs", "retain_bytes": 1, "retain_all": true}),
         json!({"prefix": "logs"}),

@@ -228,7 +228,7 @@ fn a_split_that_waits_for_the_bucket_can_be_cancelled_and_its_copies_go_only_whe
     let (s3, hangs) = (S3::start(), Arc::new(AtomicBool::new(true)));
     let is_hanging = Arc::clone(&hangs);
     let (_proxy, variables) = s3.behind(move |head: &str| {
-        let is_copy = head.starts_with("PUT") && head.lines().next().unwrap().contains("/2/");
+        let is_copy = head.starts_with("PUT") && head.lines().next().unwrap().contains("/3/");
         if is_copy && is_hanging.load(Ordering::Relaxed) {
             thread::sleep(Duration::from_secs(60));
             return Fate::RequestLost;
@@ -236,7 +236,17 @@ fn a_split_that_waits_for_the_bucket_can_be_cancelled_and_its_copies_go_only_whe
         Fate::Passes
     });
     declare(Injected::Damage);
-    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    // The last group deletes the copies, and must ask the first, which is on another node.
+    let flags = [
+        "--groups",
+        "2",
+        "--replication-factor",
+        "1",
+        "--tier-url",
+        &s3.url("tier"),
+        "--tier-after",
+        "1s",
+    ];
     let cluster = Cluster::start_with_variables(&flags, variables);
     write(&cluster);
     wait_until_tiered(&cluster);
@@ -260,7 +270,7 @@ fn a_split_that_waits_for_the_bucket_can_be_cancelled_and_its_copies_go_only_whe
             .filter(|(key, _)| key.contains("/1/"))
         {
             let (folder, id) = key.rsplit_once("/1/").unwrap();
-            bucket.objects.insert(format!("{folder}/2/{id}"), object);
+            bucket.objects.insert(format!("{folder}/4/{id}"), object);
             bucket.objects.retain(|other, _| keeps || *other != key);
         }
     };
@@ -268,10 +278,10 @@ fn a_split_that_waits_for_the_bucket_can_be_cancelled_and_its_copies_go_only_whe
     eventually("the copies are erased", || {
         command(&cluster, 0, &["erase", "--wait"]).is_ok()
     });
-    assert!(!s3.keys("tier").iter().any(|key| key.contains("/2/")));
+    assert!(!s3.keys("tier").iter().any(|key| key.contains("/4/")));
     assert_written(&cluster, 2);
 
     copy_to_child(true);
     command(&cluster, 0, &["tier", "recall", "--wait"]).unwrap();
-    assert!(!s3.keys("tier").iter().any(|key| key.contains("/2/")));
+    assert!(!s3.keys("tier").iter().any(|key| key.contains("/4/")));
 }

@@ -71,6 +71,8 @@ pub enum Method {
     ChildTotals = 41,
     /// Get a short history from a node's memory. Needs cluster version 6.
     Recent = 42,
+    /// Ask whether the bucket has all objects of a group. Needs cluster version 6.
+    ConfirmIntact = 43,
     /// List one level of a group's streams. This and the next method need cluster version 5.
     ListLevel = 26,
     /// Get the names of a stream's forks.
@@ -114,6 +116,7 @@ impl Method {
             40 => Self::ListUpdated,
             41 => Self::ChildTotals,
             42 => Self::Recent,
+            43 => Self::ConfirmIntact,
             26 => Self::ListLevel,
             27 => Self::ForkNames,
             30 => Self::Rejoin,

@@ -11,8 +11,8 @@ use super::{split, tier_repair, wait};
 use crate::client::{Client, ClientError, report};
 use crate::format::{count, size};
 
-/// The first cluster version that compares the bucket with the index on request.
-const CHECK_VERSION: u32 = 6;
+/// The first cluster version that deletes unpublished objects on request.
+const SWEEP_VERSION: u32 = 6;
 
 /// Show or repair the cold tier, or bring its data back.
 #[derive(Debug, Args)]
@@ -110,8 +110,8 @@ pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result
         Some(Operation::Recall { wait: true }) => {
             switch(client, "recall").await?;
             let recalled = wait::until(ask, |(_, status)| pending(status)).await?;
-            if recalled.1.cluster_version >= Some(CHECK_VERSION) {
-                split::outlast(client, None, async || tier_repair::check(client).await).await?;
+            if recalled.1.cluster_version >= Some(SWEEP_VERSION) {
+                split::outlast(client, None, async || tier_repair::sweep(client).await).await?;
             }
             recalled
         }

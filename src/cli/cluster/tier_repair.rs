@@ -118,10 +118,13 @@ impl Check {
     }
 }
 
-/// After a recall, this also deletes the objects that were never published.
-pub(super) async fn check(client: &Client) -> Result<(), ClientError> {
+/// Deletes the objects that were never published.
+pub(super) async fn sweep(client: &Client) -> Result<(), ClientError> {
     let (mut replicas, groups) = Replicas::of(client).await?;
-    replicas.check(&groups).await.map(drop)
+    for group in &groups {
+        replicas.post::<Value>(group, "sweep").await?;
+    }
+    Ok(())
 }
 
 pub(super) async fn lost(client: &Client, json: bool) -> Result<(), ClientError> {
@@ -173,15 +176,16 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
     let manifest = Manifest::read_in(&backup)?;
     let (mut replicas, groups) = Replicas::of(client).await?;
     let (before, mut restored) = (replicas.check(&groups).await?, 0);
-    // A backup from before a split has the streams in the group that they came from. One from after a split that a forced
-    // new cluster never heard of has them in a group that only the backup knows.
+    // The likely file comes first: a backup from before a split has the streams in the group that they came from. After a
+    // restore or a forced new cluster, they may be in any.
     let (parent, last) = (
         |id: &u64| groups.iter().find(|group| group.id == *id)?.parent,
         manifest.groups.len() as u64,
     );
     let sources = |group: &Group| {
         let own = std::iter::successors(Some(group.id), parent).find(|id| *id <= last);
-        own.into_iter().chain(groups.len() as u64 + 1..=last)
+        own.into_iter()
+            .chain((1..=last).filter(move |other| Some(*other) != own))
     };
     let searches = groups
         .iter()
@@ -190,6 +194,7 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
     while let Some((group, source)) = unsearched.pop_front() {
         let (lost, restored_before) = (replicas.lost_blocks(group).await?, restored);
         if lost.is_empty() {
+            unsearched.retain(|(other, _)| other.id != group.id);
             continue;
         }
         let mut search = BlockSearch::new(&backup, &manifest, source, &lost)?;

@@ -150,6 +150,10 @@ fn injected<E>(slot: &Mutex<Option<E>>) -> Result<(), E> {
 
 #[async_trait]
 impl Streams for Fake {
+    async fn usage(&self, _: &str) -> Result<weir_protocol::usage::PrefixUsage, Fault> {
+        Ok(weir_protocol::usage::PrefixUsage::default())
+    }
+
     async fn create(&self, name: &StreamName, create: Create) -> Result<Created, CreateError> {
         *self.last_create.lock() = Some(create.clone());
         injected(&self.next_create)?;

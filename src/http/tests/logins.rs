@@ -68,12 +68,13 @@ fn routes() -> Vec<&'static str> {
         .0
         .lines();
     let variants = variants.filter(|line| line.ends_with(',') && !line.contains("///"));
-    assert_eq!(variants.count(), 12, "add the path of a new route here");
+    assert_eq!(variants.count(), 13, "add the path of a new route here");
     vec![
         "/v1/stream",
         "/v1/stream/",
         "/v1/stream/{*name}",
         "/v1/streams",
+        "/v1/usage",
         "/v1/stream/__ds",
         "/v1/stream/__ds/",
         "/v1/stream/__ds/{*rest}",
@@ -102,14 +103,14 @@ const REQUESTS: &[Sent] = &[
 fn needed(route: &str, method: &str, headers: &[(&str, &str)]) -> &'static [Right] {
     let is_fork = headers.iter().any(|(name, _)| *name == "stream-forked-from");
     match (route, method) {
-        ("/v1/stream/{*name}", "GET") | ("/v1/streams", "GET" | "HEAD") => &[Right::Read],
+        ("/v1/stream/{*name}", "GET") | ("/v1/streams" | "/v1/usage", "GET" | "HEAD") => &[Right::Read],
         ("/v1/stream/{*name}", "HEAD") => &[Right::Read, Right::Append, Right::Create],
         // A fork also needs the right to read its source, so no single right allows it.
         ("/v1/stream/{*name}", "PUT") if is_fork => &[],
         ("/v1/stream/{*name}", "PUT") => &[Right::Create],
         ("/v1/stream/{*name}", "POST") => &[Right::Append],
         ("/v1/stream/{*name}", "DELETE") => &[Right::Delete],
-        ("/v1/stream/{*name}" | "/v1/streams", "PATCH" | "PUT" | "POST" | "DELETE") => &[],
+        ("/v1/stream/{*name}" | "/v1/streams" | "/v1/usage", "PATCH" | "PUT" | "POST" | "DELETE") => &[],
         // Without subscriptions: `logins_of_subscriptions` has the others.
         ("/v1/subscriptions", _) => &[],
         ("/v1/stream" | "/v1/stream/" | "/v1/stream/__ds" | "/v1/stream/__ds/" | "/v1/stream/__ds/{*rest}", _) => &[],

@@ -32,6 +32,7 @@ pub(super) fn routes() -> Router<Admin> {
         .route("/v1/cluster/tier/resume", set(false))
         .route("/v1/cluster/tier/relocate", post(relocate))
         .route("/v1/cluster/groups/{group}/tier/check", post(check))
+        .route("/v1/cluster/groups/{group}/tier/sweep", post(sweep))
         .route("/v1/cluster/groups/{group}/tier/prune", post(prune))
         .route("/v1/cluster/groups/{group}/tier/lost", get(lost_streams))
         .route(
@@ -73,6 +74,17 @@ async fn check(
     let NoArguments {} = parse(&headers, body).await?;
     let checked = node(&admin)?.check_tier(number("group", &group)?).await?;
     Ok(response(StatusCode::OK, &checked))
+}
+
+async fn sweep(
+    State(admin): State<Admin>,
+    Path(group): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    let NoArguments {} = parse(&headers, body).await?;
+    node(&admin)?.sweep_tier(number("group", &group)?).await?;
+    Ok(response(StatusCode::OK, &json!({})))
 }
 
 async fn prune(

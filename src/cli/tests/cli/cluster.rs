@@ -106,7 +106,7 @@ fn orders_that_are_none_are_refused_and_change_nothing() {
 fn one_node_is_a_cluster() {
     // Only redb has more than one group.
     let home = tempfile::tempdir().unwrap();
-    let server = Server::start_with(home.path(), &["--storage", "redb"]);
+    let server = Server::start_with(home.path(), &["--storage", "redb", "--groups", "2"]);
     let status = server.cluster(&["status", "--wait"]).ok();
     for part in [
         "answered by   node 1\n",
