@@ -14,7 +14,7 @@ import {
   shows,
   showsMessages,
 } from "./support/browser.mjs"
-import { append, create, read } from "./support/cluster.mjs"
+import { append, create, encoded, read } from "./support/cluster.mjs"
 
 const range = (from, to) => Array.from({ length: to - from }, (_, index) => from + index)
 const TEXT = { "Content-Type": "text/plain" }
@@ -111,4 +111,26 @@ test("binary data is shown and typed as hex", async () => {
   assert.match(await read("binary", "hex"), /6600ff2500ff25$/)
   await jump("14")
   await shows(/^14 65 66 ef 16 00/, page.locator(".messages"))
+})
+
+test("a snapshot and a fork's inherited messages are marked", async () => {
+  const source = `marks/${MARKUP}`
+  await create(source, '["one ","two "]')
+  await open("stream", { name: source })
+  await button("Append").click()
+  await fill("Message", '"three "')
+  await page.getByLabel("Mark as a snapshot").check()
+  await confirm("Append")
+  await shows("Snapshot at 14")
+
+  await create("marks/fork", undefined, { "Stream-Forked-From": `/v1/stream/${encoded(source)}` })
+  await append("marks/fork", '"four"')
+  await open("stream", { name: "marks/fork" })
+  await shows(`The messages before offset 23 are inherited from ${source}`)
+  const list = page.locator(".messages")
+  await shows(/^0 "one " Inherited 7 "two " Inherited 14 "three " Inherited Snapshot 23 "four"$/, list)
+  await button("Snapshot").click()
+  await showsMessages(['"three "', '"four"'])
+  await button("Text").click()
+  await shows("Partly inherited Snapshot three four", list)
 })

@@ -3,7 +3,9 @@ import { before, describe } from "node:test"
 import "./support/browser.mjs"
 import { startCluster } from "./support/cluster.mjs"
 
+const ofStreams = ["streams", "messages", "text", "search", "retention"]
+
 before(() => startCluster())
-for (const name of ["streams", "messages", "retention", "subscriptions", "usability", "other_sites", "cluster"]) {
+for (const name of [...ofStreams, "subscriptions", "usability", "other_sites", "cluster"]) {
   describe(name, () => import(`./${name}.mjs`))
 }

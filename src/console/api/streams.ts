@@ -35,6 +35,8 @@ export interface StreamRef {
 export interface Stream extends StreamRef {
   earliest: number
   tail: number
+  /** Where the latest snapshot begins. */
+  snapshot?: number
   closed: boolean
   ttlSeconds?: number
   retainBytes?: number
@@ -78,12 +80,14 @@ export async function getStreamEntry(name: string, signal: AbortSignal): Promise
 export function headStream(name: string, signal: AbortSignal): Promise<MaybeStale<Stream>> {
   const parse = ({ headers }: ApiResponse): Stream => {
     const number = (header: string) => (headers.has(header) ? Number(headers.get(header)) : undefined)
+    const snapshot = headers.get("Stream-Snapshot-Offset")
     return {
       name,
       incarnation: headers.get("Stream-Incarnation") ?? undefined,
       contentType: headers.get("Content-Type") ?? "application/octet-stream",
       earliest: parseOffset(headers.get("Stream-Earliest-Offset") ?? "0"),
       tail: parseOffset(headers.get("Stream-Next-Offset") ?? ""),
+      snapshot: snapshot === null ? undefined : parseOffset(snapshot),
       closed: headers.has("Stream-Closed"),
       ttlSeconds: number("Stream-TTL"),
       retainBytes: number("Weir-Retain-Bytes"),
@@ -115,8 +119,8 @@ const write = (method: "POST" | "DELETE", stream: StreamRef, headers?: ApiReques
   headers: { ...headers, "Stream-Incarnation": stream.incarnation },
 })
 
-export const appendToStream = (stream: StreamRef, body: ApiRequest["body"]): ApiRequest => ({
-  ...write("POST", stream, { "Content-Type": stream.contentType }),
+export const appendToStream = (stream: StreamRef, body: ApiRequest["body"], isSnapshot: boolean): ApiRequest => ({
+  ...write("POST", stream, { "Content-Type": stream.contentType, "Weir-Snapshot": isSnapshot ? "true" : undefined }),
   body,
 })
 

@@ -33,7 +33,7 @@ export function Pages() {
 }
 
 function Page({ view, params }: Route) {
-  const { prefix = "", name = "", id = "", after, offset, before } = params
+  const { prefix = "", name = "", id = "", after } = params
   switch (view) {
     case "":
       return <OverviewPage />
@@ -44,7 +44,7 @@ function Page({ view, params }: Route) {
     case "policies":
       return <PoliciesPage />
     case "stream":
-      return <StreamPage name={name} anchor={{ offset, before }} />
+      return <StreamPage name={name} view={params} />
     case "subscriptions":
       return <SubscriptionsPage prefix={prefix} after={after} />
     case "subscription":

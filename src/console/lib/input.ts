@@ -57,8 +57,9 @@ export function prefixAdvice(prefix: string): string | undefined {
   return urlAdvice(prefix) ?? (mark && `There are no ${mark === "*" ? "wildcards" : "placeholders"} here${instead}.`)
 }
 
-/** The position of an offset, `-1` or `now`. */
-export function parsePosition(text: string, stream: { earliest: number; tail: number }): number {
+/** The position of an offset, `-1`, `now` or `snapshot`. */
+export function parsePosition(text: string, stream: { earliest: number; tail: number; snapshot?: number }): number {
+  if (text.trim() === "snapshot" && stream.snapshot !== undefined) return stream.snapshot
   if (text.trim() === "-1") return stream.earliest
   return text.trim() === "now" ? stream.tail : parseOffset(text)
 }

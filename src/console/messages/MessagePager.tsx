@@ -1,13 +1,19 @@
-import { ChevronLeft, ChevronRight, ChevronsLeft } from "lucide-preact"
+import { Camera, ChevronLeft, ChevronRight, ChevronsLeft } from "lucide-preact"
 import { useState } from "preact/hooks"
 import type { Stream } from "../api/streams"
-import { href } from "../lib/route"
 import { endOf, type Span } from "./rows"
-import type { Anchor } from "./useMessages"
+import { type Anchor, type View, viewHref } from "./view"
 
-export function MessagePager({ stream, span, live }: { stream: Stream; span?: Span; live: boolean }) {
+interface Props {
+  stream: Stream
+  view: View
+  span?: Span
+  live: boolean
+}
+
+export function MessagePager({ stream, view, span, live }: Props) {
   const [target, setTarget] = useState("")
-  const go = (anchor: Anchor) => location.assign(href("stream", { name: stream.name, ...anchor }))
+  const go = (anchor: Anchor) => location.assign(viewHref(stream, view, anchor))
   const jump = (event: Event) => {
     event.preventDefault()
     go(target.trim() === "now" ? {} : { offset: target.trim() })
@@ -29,6 +35,12 @@ export function MessagePager({ stream, span, live }: { stream: Stream; span?: Sp
           Later
           <ChevronRight />
         </button>
+        {stream.snapshot !== undefined && (
+          <button class="button small" onClick={() => go({ offset: "snapshot" })}>
+            <Camera />
+            Snapshot
+          </button>
+        )}
       </div>
       <form class="row" onSubmit={jump}>
         <input

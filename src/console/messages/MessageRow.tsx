@@ -1,31 +1,44 @@
 import { ChevronRight, GitFork, Scissors } from "lucide-preact"
+import type { ComponentChildren } from "preact"
 import { useMemo, useState } from "preact/hooks"
 import { formatOffset } from "../api/offset"
 import { formatBytes } from "../lib/format"
+import { Highlighted } from "../search/Highlighted"
+import { patternOf, unescaped } from "../search/match"
 import { CopyButton } from "../ui/CopyButton"
 import { JsonText } from "./JsonText"
 import { JsonTree } from "./JsonTree"
 import { type Format, HEX_ROW_BYTES, type Span } from "./rows"
+import type { RowAction } from "./view"
 
 const PREVIEW_CHARACTERS = 180
+const LINE_CHARACTERS = 2100
 const decoder = new TextDecoder()
-
-export type RowAction = (kind: "fork" | "trim", position: number) => void
 
 interface Props {
   row: Span
   format: Format
+  /** The text that was searched for. */
+  find?: string
   onAction: RowAction
+  /** Shown at the end of the row. */
+  children: ComponentChildren
 }
 
 export function MessageRow(props: Props) {
-  const { row, format } = props
+  const { row, format, find, children } = props
   if (format === "json") return <JsonRow {...props} />
+  const text = format === "binary" ? hexDump(row) : decoder.decode(row.bytes).replace(/\r?\n$/, "")
   return (
-    <li class="line">
-      <span class="offset">{row.start}</span>
-      <span class={format}>{format === "text" ? decoder.decode(row.bytes).replace(/\r?\n$/, "") : hexDump(row)}</span>
-    </li>
+    <div class="entry">
+      <div class="line">
+        <span class="offset">{row.start}</span>
+        <span class={format === "binary" ? "hex" : "plain"}>
+          <Highlighted text={text} find={find} limit={LINE_CHARACTERS} />
+        </span>
+      </div>
+      {children}
+    </div>
   )
 }
 
@@ -40,17 +53,27 @@ function reveal(details: HTMLElement | null): void {
   details?.parentElement?.scrollIntoView({ block: "nearest" })
 }
 
-function JsonRow({ row: { start, bytes }, onAction }: Props) {
+/** The message's beginning, or the surroundings of the match. */
+function Preview({ source, find }: { source: string; find?: string }) {
+  if (!find) return <JsonText source={source} limit={PREVIEW_CHARACTERS} />
+  const text = (patternOf(find).test(source) ? source : unescaped(source)).replace(/[\r\n]/g, " ")
+  return <Highlighted text={text} find={find} limit={PREVIEW_CHARACTERS} reach={PREVIEW_CHARACTERS / 3} />
+}
+
+function JsonRow({ row: { start, bytes }, find, onAction, children }: Props) {
   const [open, setOpen] = useState(false)
   const source = useMemo(() => decoder.decode(bytes.subarray(0, -1)), [bytes])
-  const preview = useMemo(() => <JsonText source={source} limit={PREVIEW_CHARACTERS} />, [source])
+  const preview = useMemo(() => <Preview source={source} find={find} />, [source, find])
   return (
-    <li>
-      <button class="line fold" tabindex={-1} aria-expanded={open} onClick={() => setOpen(!open)}>
-        <span class="offset">{start}</span>
-        <ChevronRight />
-        <span class="clipped">{preview}</span>
-      </button>
+    <>
+      <div class="entry">
+        <button class="line fold" tabindex={-1} aria-expanded={open} onClick={() => setOpen(!open)}>
+          <span class="offset">{start}</span>
+          <ChevronRight />
+          <span class="clipped">{preview}</span>
+        </button>
+        {children}
+      </div>
       {open && (
         <div class="unfolded" ref={reveal}>
           <JsonTree source={source} />
@@ -69,6 +92,6 @@ function JsonRow({ row: { start, bytes }, onAction }: Props) {
           </div>
         </div>
       )}
-    </li>
+    </>
   )
 }

@@ -4,30 +4,61 @@ import { formatOffset, parseOffset } from "../api/offset"
 import { streamPath, type StreamRef } from "../api/streams"
 import type { Params } from "../lib/url"
 import { concat, endOf, formatOf, HEX_ROW_BYTES, MAX_ROWS, rowsOf, slice, type Span } from "./rows"
+import { formatFor, type Selection } from "./view"
 
 /** How much one request asks for. The server exceeds it only for a single message. */
 const PAGE_BYTES = { json: 256 * 1024, text: 32 * 1024, binary: HEX_ROW_BYTES * (MAX_ROWS + 1) }
+/** The text view reads more, as a message may be a single word. */
+const JOINED_PAGE = { rows: 4000, bytes: 1024 * 1024 }
 /** Above the largest `long_poll_timeout`. */
 const LONG_POLL_TIMEOUT_MS = 3_700_000
 const COMMA = 44
 
-interface Page extends Span {
+export interface Page extends Span {
   earliest: number
   upToDate: boolean
   closed: boolean
 }
 
-/** Its reads are eventual, so that they work without a quorum. */
+/** The read is eventual, so that it works without a quorum. It fails if the stream was re-created. */
+export async function readPage(
+  stream: StreamRef,
+  query: Params,
+  signal: AbortSignal,
+  timeoutMs?: number,
+): Promise<Page> {
+  const request = {
+    path: streamPath(stream.name),
+    query,
+    headers: { "Stream-Incarnation": stream.incarnation },
+    timeoutMs,
+  }
+  const { headers, body } = await send(eventual(request), signal)
+  // A JSON response is the stored bytes after a `[`, with `]` in place of the last comma.
+  const isJson = formatOf(stream.contentType) === "json"
+  const bytes = isJson ? body.subarray(body.length > 2 ? 1 : 2).fill(COMMA, -1) : body
+  return {
+    start: parseOffset(headers.get("Stream-Next-Offset") ?? "") - bytes.length,
+    bytes,
+    earliest: parseOffset(headers.get("Stream-Earliest-Offset") ?? "0"),
+    upToDate: headers.has("Stream-Up-To-Date"),
+    closed: headers.has("Stream-Closed"),
+  }
+}
+
 export class Reader {
   private readonly format
   private readonly pageBytes
+  private readonly maxRows
 
   constructor(
     private readonly stream: StreamRef,
+    as: Selection["as"],
     private readonly signal: AbortSignal,
   ) {
-    this.format = formatOf(stream.contentType)
-    this.pageBytes = PAGE_BYTES[this.format]
+    this.format = formatFor(stream, { as })
+    this.pageBytes = as === "text" ? JOINED_PAGE.bytes : PAGE_BYTES[formatOf(stream.contentType)]
+    this.maxRows = as === "text" ? JOINED_PAGE.rows : MAX_ROWS
   }
 
   /** The first rows from a position, or from the beginning. */
@@ -38,7 +69,7 @@ export class Reader {
     const rows = rowsOf(span, this.format)
     // The last line of a page may be cut off. The next page then begins with it.
     const isCut = this.format !== "json" && rows.length > 1 && !(page.upToDate && endOf(span) === endOf(page))
-    return slice(span, start, rows[Math.min(MAX_ROWS, rows.length - Number(isCut))]?.start)
+    return slice(span, start, rows[Math.min(this.maxRows, rows.length - Number(isCut))]?.start)
   }
 
   /** The last rows before a position, or before the tail. */
@@ -57,7 +88,7 @@ export class Reader {
   /** Asks for fewer and fewer messages until they fit into a page. */
   private async messagesBefore(position?: number): Promise<Span> {
     const before = position === undefined ? undefined : formatOffset(position)
-    for (let tail = MAX_ROWS; ; tail = Math.ceil(tail / 3)) {
+    for (let tail = this.maxRows; ; tail = Math.ceil(tail / 3)) {
       const page = await this.read({ offset: "-1", tail, before })
       if (page.upToDate || endOf(page) === position || tail === 1) return page
     }
@@ -84,27 +115,12 @@ export class Reader {
     // Splitting all of a huge append into lines would block the page.
     const recent = this.format === "json" ? span : slice(span, limit - this.pageBytes)
     const first = rowsOf(recent, this.format)
-      .slice(-MAX_ROWS)
+      .slice(-this.maxRows)
       .find((row) => endOf(row) > limit)
     return slice(span, first?.start ?? span.start)
   }
 
-  private async read(query: Params, timeoutMs?: number): Promise<Page> {
-    const request = {
-      path: streamPath(this.stream.name),
-      query: { ...query, max_bytes: this.pageBytes },
-      headers: { "Stream-Incarnation": this.stream.incarnation },
-      timeoutMs,
-    }
-    const { headers, body } = await send(eventual(request), this.signal)
-    // A JSON response is the stored bytes after a `[`, with `]` in place of the last comma.
-    const bytes = this.format === "json" ? body.subarray(body.length > 2 ? 1 : 2).fill(COMMA, -1) : body
-    return {
-      start: parseOffset(headers.get("Stream-Next-Offset") ?? "") - bytes.length,
-      bytes,
-      earliest: parseOffset(headers.get("Stream-Earliest-Offset") ?? "0"),
-      upToDate: headers.has("Stream-Up-To-Date"),
-      closed: headers.has("Stream-Closed"),
-    }
+  private read(query: Params, timeoutMs?: number): Promise<Page> {
+    return readPage(this.stream, { ...query, max_bytes: this.pageBytes }, this.signal, timeoutMs)
   }
 }

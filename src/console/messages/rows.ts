@@ -1,11 +1,14 @@
-import { splitTopLevel } from "./json"
+import { Json, splitTopLevel } from "./json"
 
 export const MAX_ROWS = 100
 export const HEX_ROW_BYTES = 16
 const MAX_LINE_BYTES = 2048
-const LINE_FEED = 10
+const MAX_WHOLE_LINE_BYTES = 256 * 1024
+export const LINE_FEED = 10
+const decoder = new TextDecoder()
 
-export type Format = "json" | "text" | "binary"
+/** `lines` is text whose lines may hold JSON, and are therefore cut much later. */
+export type Format = "json" | "text" | "lines" | "binary"
 
 /** Stored bytes and the position of the first. A stored JSON message ends with a comma. */
 export interface Span {
@@ -28,7 +31,7 @@ export function concat(first: Span, second: Span): Span {
   return { start: first.start, bytes }
 }
 
-export function formatOf(contentType: string): Format {
+export function formatOf(contentType: string): Exclude<Format, "lines"> {
   const essence = contentType.replace(/;.*/, "").trim().toLowerCase()
   if (essence === "application/json") return "json"
   return /^text\/|[/+-](json|ndjson|jsonl|xml|yaml|javascript)$/.test(essence) ? "text" : "binary"
@@ -40,24 +43,37 @@ export function rowsOf(span: Span, format: Format): Span[] {
   return Array.from(ROW_LENGTHS[format](span), (length) => slice(span, start, (start += length)))
 }
 
+/** A JSON message, or the object on a line of NDJSON or server-sent events. */
+export function jsonIn({ bytes }: Span, format: Format): Json | undefined {
+  if (format === "json") return new Json(decoder.decode(bytes.subarray(0, -1)).trim())
+  const line = decoder
+    .decode(bytes)
+    .replace(/^data:/, "")
+    .trim()
+  return line.startsWith("{") && line.endsWith("}") ? new Json(line) : undefined
+}
+
 const ROW_LENGTHS: Record<Format, (span: Span) => Iterable<number>> = {
   *json({ bytes }) {
     // A single-byte encoding makes lengths count bytes. JSON's punctuation is the same in it.
     for (const message of splitTopLevel(new TextDecoder("latin1").decode(bytes), ",")) yield message.length + 1
   },
-  *text({ bytes }) {
-    while (bytes.length > 0) {
-      const line = bytes.subarray(0, MAX_LINE_BYTES)
-      const length = line.indexOf(LINE_FEED) + 1 || characterBoundary(bytes, line.length)
-      yield length
-      bytes = bytes.subarray(length)
-    }
-  },
+  text: ({ bytes }) => lineLengths(bytes, MAX_LINE_BYTES),
+  lines: ({ bytes }) => lineLengths(bytes, MAX_WHOLE_LINE_BYTES),
   *binary({ start, bytes }) {
     for (let index = -(start % HEX_ROW_BYTES); bytes.length > Math.max(index, 0); index += HEX_ROW_BYTES) {
       yield HEX_ROW_BYTES + Math.min(index, 0)
     }
   },
+}
+
+function* lineLengths(bytes: Uint8Array, limit: number): Iterable<number> {
+  while (bytes.length > 0) {
+    const line = bytes.subarray(0, limit)
+    const length = line.indexOf(LINE_FEED) + 1 || characterBoundary(bytes, line.length)
+    yield length
+    bytes = bytes.subarray(length)
+  }
 }
 
 /** The first index from `index` on that is not inside a UTF-8 character. */

@@ -6,20 +6,18 @@ import { useVisible } from "../lib/useVisible"
 import { wait } from "../lib/wait"
 import { Reader } from "./read"
 import { endOf, type Span } from "./rows"
+import type { View } from "./view"
 
 /** Bounds the rendering, however fast messages arrive. */
 const UPDATE_INTERVAL_MS = 250
 const RETRY_MS = 1000
-
-/** Where the view begins or ends, as in the URL. With neither, it follows the tail. */
-export type Anchor = { offset?: string; before?: string }
 
 interface Messages {
   span?: Span
   error?: ApiError
 }
 
-export function useMessages({ name, incarnation, contentType }: StreamRef, { offset, before }: Anchor): Messages {
+export function useMessages({ name, incarnation, contentType }: StreamRef, { as, offset, before }: View): Messages {
   const [state, setState] = useState<Messages>({})
   const shown = useRef<Span | null>(null)
   const live = !offset && !before
@@ -30,7 +28,7 @@ export function useMessages({ name, incarnation, contentType }: StreamRef, { off
     if (suspended) return
     const controller = new AbortController()
     const { signal } = controller
-    const reader = new Reader({ name, incarnation, contentType }, signal)
+    const reader = new Reader({ name, incarnation, contentType }, as, signal)
     const show = (span: Span) => {
       signal.throwIfAborted()
       shown.current = span
@@ -62,6 +60,6 @@ export function useMessages({ name, incarnation, contentType }: StreamRef, { off
     }
     void run()
     return () => controller.abort()
-  }, [name, incarnation, contentType, offset, before, live, suspended])
+  }, [name, incarnation, contentType, as, offset, before, live, suspended])
   return state
 }

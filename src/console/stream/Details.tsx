@@ -1,20 +1,22 @@
 import { parseOffset } from "../api/offset"
-import { getStreamEntry, type Stream } from "../api/streams"
+import type { Stream, StreamEntry } from "../api/streams"
 import { formatBytes, formatCount } from "../lib/format"
 import { formatQuantity, formatRetention, SECONDS } from "../lib/quantity"
-import { useQuery } from "../lib/useQuery"
+import { href } from "../lib/route"
 import { Card } from "../ui/Card"
 import { Facts } from "../ui/Facts"
 import { StreamLink } from "../ui/StreamLink"
 import { Time } from "../ui/Time"
 
-export function Details({ stream }: { stream: Stream }) {
-  const entry = useQuery(getStreamEntry, [stream.name], 2000).data
+export function Details({ stream, entry }: { stream: Stream; entry?: StreamEntry }) {
   const facts = {
     Type: stream.contentType,
     Size: formatBytes(stream.tail - stream.earliest),
     "Messages appended": entry && formatCount(entry.message_count),
     "Trimmed before": stream.earliest > 0 && stream.earliest,
+    "Snapshot at": stream.snapshot !== undefined && (
+      <a href={href("stream", { name: stream.name, offset: "snapshot" })}>{stream.snapshot}</a>
+    ),
     "Tail offset": stream.tail,
     Source: entry?.forked_from && <StreamLink name={entry.forked_from} />,
     "Forked at": entry?.fork_offset && parseOffset(entry.fork_offset),

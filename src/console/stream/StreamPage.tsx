@@ -1,10 +1,11 @@
 import { SearchX } from "lucide-preact"
 import { useRef, useState } from "preact/hooks"
-import { headStream } from "../api/streams"
+import { parseOffset } from "../api/offset"
+import { getStreamEntry, headStream, type Stream } from "../api/streams"
 import { href } from "../lib/route"
 import { useQuery } from "../lib/useQuery"
 import { Messages } from "../messages/Messages"
-import type { Anchor } from "../messages/useMessages"
+import { type View, viewOf } from "../messages/view"
 import { Badge } from "../ui/Badge"
 import { Breadcrumbs } from "../ui/Breadcrumbs"
 import { Empty } from "../ui/Empty"
@@ -16,7 +17,7 @@ import { Details } from "./Details"
 import { Forks, Subscribers } from "./relations"
 import { TtlGate } from "./TtlGate"
 
-export function StreamPage({ name, anchor }: { name: string; anchor: Anchor }) {
+export function StreamPage({ name, view }: { name: string; view: View }) {
   const query = useQuery(headStream, [name], 2000)
   const [action, setAction] = useState<Action | null>(null)
   const status = query.error?.status
@@ -37,26 +38,35 @@ export function StreamPage({ name, anchor }: { name: string; anchor: Anchor }) {
         <Missing name={name} hasForks={status === 410} />
       ) : (
         <Loaded query={query}>
-          {(stream) => (
-            <div key={stream.incarnation} class="with-details">
-              <TtlGate ttlSeconds={stream.ttlSeconds}>
-                <Messages
-                  stream={stream}
-                  anchor={anchor}
-                  onAction={(kind, position) => setAction({ kind, stream, position })}
-                />
-              </TtlGate>
-              <div class="stack">
-                <Details stream={stream} />
-                <Forks name={name} />
-                <Subscribers name={name} />
-              </div>
-            </div>
-          )}
+          {(stream) => <Content key={stream.incarnation} stream={stream} view={view} onAction={setAction} />}
         </Loaded>
       )}
       {action && <ActionDialog {...action} onClose={() => setAction(null)} />}
     </>
+  )
+}
+
+function Content({ stream, view, onAction }: { stream: Stream; view: View; onAction: (action: Action) => void }) {
+  const entry = useQuery(getStreamEntry, [stream.name], 2000).data
+  const fork = entry?.forked_from
+    ? { source: entry.forked_from, position: parseOffset(entry.fork_offset ?? "0") }
+    : undefined
+  return (
+    <div class="with-details">
+      <TtlGate ttlSeconds={stream.ttlSeconds}>
+        <Messages
+          stream={stream}
+          view={viewOf(stream, view)}
+          fork={fork}
+          onAction={(kind, position) => onAction({ kind, stream, position })}
+        />
+      </TtlGate>
+      <div class="stack">
+        <Details stream={stream} entry={entry} />
+        <Forks name={stream.name} />
+        <Subscribers name={stream.name} />
+      </div>
+    </div>
   )
 }
 

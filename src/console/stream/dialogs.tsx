@@ -2,9 +2,11 @@ import { useState } from "preact/hooks"
 import { appendToStream, closeStream, deleteStream, forkStream, type Stream, trimStream } from "../api/streams"
 import { formatBytes } from "../lib/format"
 import { nameIn, parseNewName, parsePosition } from "../lib/input"
-import { href } from "../lib/route"
+import { href, useRoute } from "../lib/route"
 import { parentOf } from "../lib/url"
 import { formatOf } from "../messages/rows"
+import { viewHref } from "../messages/view"
+import { Checkbox } from "../ui/Checkbox"
 import { Field } from "../ui/Field"
 import { RequestDialog } from "../ui/RequestDialog"
 
@@ -28,17 +30,20 @@ function parseHex(text: string): Uint8Array<ArrayBuffer> {
 
 export function AppendDialog({ stream, onClose }: Props) {
   const [text, setText] = useState("")
+  const [isSnapshot, setIsSnapshot] = useState(false)
+  const { as, field } = useRoute().params
   const format = formatOf(stream.contentType)
   return (
     <RequestDialog
       title="Append to the stream"
       action="Append"
       done="Appended"
-      next={href("stream", { name: stream.name })}
+      next={viewHref(stream, { as, field })}
       onClose={onClose}
-      request={() => appendToStream(stream, format === "binary" ? parseHex(text) : text)}
+      request={() => appendToStream(stream, format === "binary" ? parseHex(text) : text, isSnapshot)}
     >
       <Field label="Message" type="multiline" {...INPUTS[format]} required value={text} onValue={setText} />
+      <Checkbox label="Mark as a snapshot, from which readers can start" checked={isSnapshot} onValue={setIsSnapshot} />
     </RequestDialog>
   )
 }

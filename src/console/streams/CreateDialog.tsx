@@ -5,6 +5,7 @@ import { parseQuantity, SECONDS } from "../lib/quantity"
 import { href } from "../lib/route"
 import { Field } from "../ui/Field"
 import { RequestDialog } from "../ui/RequestDialog"
+import { Segments } from "../ui/Segments"
 
 const TYPES = { JSON: "application/json", Text: "text/plain", Binary: "application/octet-stream" }
 
@@ -24,13 +25,7 @@ export function CreateDialog({ prefix, onClose }: { prefix: string; onClose: () 
       <Field label="Name" placeholder="chat/lobby" required value={name} onValue={setName} />
       <div class="field-row">
         <Field label="Content type" required value={contentType} onValue={setContentType} />
-        <div class="segments" role="group" aria-label="Common types">
-          {Object.entries(TYPES).map(([label, type]) => (
-            <button key={type} type="button" aria-pressed={type === contentType} onClick={() => setContentType(type)}>
-              {label}
-            </button>
-          ))}
-        </div>
+        <Segments label="Common types" options={TYPES} value={contentType} onValue={setContentType} />
       </div>
       <Field
         label="TTL"

@@ -57,6 +57,13 @@ export const showsMessages = (expected) =>
     assert.deepEqual(await page.locator(".messages .line > :last-child").allTextContents(), expected.map(String)),
   )
 
+/** Waits until the text view has exactly these parts, each a title and a text. */
+export const showsText = (expected) =>
+  eventually(async () => {
+    const read = (parts) => parts.map((part) => ["strong", "p"].map((tag) => part.querySelector(tag).textContent))
+    assert.deepEqual(await page.locator(".part").evaluateAll(read), expected)
+  })
+
 /** Submits the dialog, and waits for its success. */
 export async function confirm(action) {
   await button(action, dialog).click()
