@@ -70,9 +70,17 @@ test("the operator signs in, uses every page and signs out", async () => {
 })
 
 test("a token sees and does only what its grants allow, until it is revoked", async () => {
+  await admin("policies", { prefix: "chat", max_bytes: 1e6 })
   await open("cluster")
   await signIn(reader)
   await shows("This page needs the permission administer")
+  await open("")
+  await shows(/By last update.* chat\/log application\/json/)
+  assert.equal(await row().count(), 1)
+  assert.doesNotMatch(await page.getByRole("navigation", { name: "Sections" }).innerText(), /Overview|Cluster/)
+  await link("Usage").click()
+  await link("chat").click()
+  await shows("Stored, per replica 2 B Streams 1 Size quota 2 B of 1 MB")
   for (const [view, name] of [
     ["subscriptions", "chat"],
     ["streams", "chat/"],
@@ -81,6 +89,7 @@ test("a token sees and does only what its grants allow, until it is revoked", as
     await link(name).waitFor()
     assert.equal(await row().count(), 1)
   }
+  await shows("chat/ Folder 1 stream 2 B")
   await open("stream", { name: "payroll/log" })
   await shows("a token that has this permission")
 

@@ -40,3 +40,40 @@ test("usage leads to a prefix, whose policy is previewed, set, edited and delete
   await confirm("Delete policy")
   await shows("No policies yet")
 })
+
+test("a policy for each child is set and edited, and shown as inherited where it applies", async (t) => {
+  const user = `users/${MARKUP}`
+  await create(`${user}/chat`, "1")
+  await create(`${user}/own`, "1", { "Weir-Retain-Bytes": "77" })
+  await admin("policies", { prefix: "users", retain_bytes: 9000 })
+  await admin("policies", { prefix: `${user}/chat`, max_bytes: 5000 })
+  const prefixes = ["users", "users/*", `${user}/chat`]
+  t.after(async () => {
+    for (const prefix of prefixes) await admin("policies/delete", { prefix })
+  })
+  await open("policies")
+  await shows("9 kB Inherited from users", row(user))
+  await button("New policy").click()
+  await fill("Prefix", "users/*")
+  await fill("Retain age", "30 d")
+  await page.getByLabel("Delete a stream once").check()
+  await button("Review").click()
+  await shows("Streams whose last message is older than that are deleted")
+  await confirm("Apply policy")
+  await button("Edit", row("Each child")).click()
+  await fill("Stream quota", "10")
+  await button("Review").click()
+  await shows("New retain 30 d, delete when empty, at most 10 streams each")
+  await confirm("Apply policy")
+  await shows("30 d, then deletes the stream – 10 each", row("Each child"))
+  await shows("30 d, then deletes the stream Inherited from users/*", row(user))
+
+  const inherited = "users/* Inherited Retain 30 d, delete when empty, at most 10 streams each."
+  await open("stream", { name: `${user}/chat` })
+  const all = `${user}/chat At most 5 kB. ${inherited} users Inherited Retain 9 kB. A closer policy overrides`
+  await shows(all, card("Policies"))
+  await open("stream", { name: `${user}/own` })
+  await shows(`${inherited} The stream has limits of its own.`, card("Policies"))
+  await open("usage", { prefix: `${user}/` })
+  await shows(`Stream quota 2 of 10 Policies ${inherited}`)
+})

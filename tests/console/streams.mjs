@@ -15,7 +15,8 @@ import {
   shows,
   showsMessages,
 } from "./support/browser.mjs"
-import { create, head, read, remove } from "./support/cluster.mjs"
+import { append, create, head, read, remove } from "./support/cluster.mjs"
+import { eventually } from "./support/options.mjs"
 
 test("empty and unknown pages say what to do", async () => {
   for (const [text, ...route] of [
@@ -85,7 +86,7 @@ test("streams are browsed by folder, page and prefix", async () => {
   await open("streams")
   await link("tree/").click()
   await link("Next page").click()
-  await shows("c application/json 2 4 B")
+  await shows("c application/json 2 messages 4 B")
   assert.equal(await row().count(), 1)
   await fill("Search by prefix", "tree/b")
   await link("b/").click()
@@ -106,6 +107,37 @@ test("streams are browsed by folder, page and prefix", async () => {
   await fill("Name", "/v1/stream/typed%20path")
   await confirm("Create")
   await page.getByRole("heading", { name: "typed path" }).waitFor()
+})
+
+test("folders have counts and sizes", async () => {
+  await Promise.all(["", "/a", "/b/c"].map((rest) => create(`sizes/${MARKUP}${rest}`, "[1,2]")))
+  await open("streams", { prefix: "sizes/" })
+  await shows(`${MARKUP}/ Folder 2 streams 8 B ${MARKUP} application/json 2 messages 4 B`)
+})
+
+test("streams are listed by last update, in pages, unless they are too many", async (t) => {
+  const names = () => page.locator("tbody .name").allTextContents()
+  await create(`tree/b/${MARKUP}`)
+  await open("streams", { prefix: "tree/" })
+  await button("By last update").click()
+  await eventually(async () => assert.equal((await names())[0], `b/${MARKUP}`))
+  await append("tree/a7", "3")
+  await button("Refresh").click()
+  await eventually(async () => assert.deepEqual((await names()).slice(0, 2), ["a7", `b/${MARKUP}`]))
+  const first = await names()
+  await link("Next page").click()
+  await eventually(async () => assert.equal((await names()).length, 3))
+  assert.equal(new Set([...first, ...(await names())]).size, 53)
+  await fill("Search by prefix", "tree/b/")
+  await eventually(async () => assert.equal((await names())[0], MARKUP))
+
+  // The server refuses beyond 100,000 streams.
+  const isByUpdate = ({ searchParams }) => searchParams.has("order")
+  const json = { type: "urn:weir:problem:too-many-streams", title: "Too many streams" }
+  await page.route(isByUpdate, (route) => route.fulfill({ status: 400, json }))
+  t.after(() => page.unroute(isByUpdate))
+  await link("tree").click()
+  await shows(/Too many streams lie below this prefix.*b\/ Folder 3 streams/)
 })
 
 test("a confirmation does not apply to a stream that was re-created meanwhile", async () => {

@@ -14,23 +14,31 @@ interface StreamUsage {
   bytes_per_minute: number
 }
 
+interface QuotaLimits {
+  max_bytes?: number | null
+  max_streams?: number | null
+}
+
+/** The optional fields are for administrators. */
 export interface Usage extends Totals {
   prefix: string
-  tiered_bytes: number
+  tiered_bytes?: number
   prefixes: (Totals & { prefix: string })[]
   truncated: boolean
-  largest: StreamUsage[]
-  busiest: StreamUsage[]
+  largest?: StreamUsage[]
+  busiest?: StreamUsage[]
+  quota?: QuotaLimits
   drops?: Totals
 }
 
-export interface Policy {
+export interface Policy extends QuotaLimits {
   prefix: string
   retain_bytes?: number | null
   retain_seconds?: number | null
   retain_all?: boolean
-  max_bytes?: number | null
-  max_streams?: number | null
+  delete_when_empty?: boolean
+  /** Set by the server for a prefix such as `users/*`. */
+  each_child?: boolean
 }
 
 export interface PolicyState extends Policy {
@@ -45,7 +53,10 @@ export interface PolicyChange {
 }
 
 export async function getUsage(prefix: string, signal: AbortSignal): Promise<Usage> {
-  return jsonOf(await send({ path: "v1/usage", query: { prefix, limit: 10 }, timeoutMs: SCAN_TIMEOUT_MS }, signal))
+  const response = await send({ path: "v1/usage", query: { prefix, limit: 10 }, timeoutMs: SCAN_TIMEOUT_MS }, signal)
+  // A client's own usage has its quota at the top level.
+  const { max_bytes, max_streams, ...usage } = jsonOf<Usage & QuotaLimits>(response)
+  return { quota: { max_bytes, max_streams }, ...usage }
 }
 
 export async function listPolicies(signal: AbortSignal): Promise<PolicyState[]> {

@@ -22,6 +22,8 @@ export interface StreamList {
   streams: StreamEntry[]
   prefixes?: string[]
   more: boolean
+  /** The `after` of the next page by last update. */
+  next?: string
 }
 
 /** One incarnation of a stream. */
@@ -66,6 +68,18 @@ export async function listStreams(
     if (ApiError.from(error).code !== "unsupported-feature") throw error
     return list()
   }
+}
+
+/** All streams below the prefix, the newest first. The server visits each of them, and refuses if they are too many. */
+export function listByUpdate(
+  query: { prefix: string; after?: string },
+  signal: AbortSignal,
+): Promise<MaybeStale<StreamList>> {
+  return readAvailable(
+    { path: "v1/streams", query: { ...query, order: "updated", limit: 50 } },
+    jsonOf<StreamList>,
+    signal,
+  )
 }
 
 export function listForks(name: string, signal: AbortSignal): Promise<MaybeStale<StreamList>> {

@@ -1,6 +1,7 @@
 import { Compass, Lock } from "lucide-preact"
-import { useLayoutEffect, useRef } from "preact/hooks"
+import { useEffect, useLayoutEffect, useRef } from "preact/hooks"
 import { ClusterPage } from "../cluster/ClusterPage"
+import { grantedPaths } from "../lib/grants"
 import { href, type Route, useRoute } from "../lib/route"
 import { useViewer } from "../lib/viewer"
 import { OverviewPage } from "../overview/OverviewPage"
@@ -13,7 +14,7 @@ import { SubscriptionsPage } from "../subscriptions/SubscriptionsPage"
 import { Empty } from "../ui/Empty"
 import { PageHeader } from "../ui/PageHeader"
 
-const ADMIN_VIEWS = ["", "usage", "policies", "cluster"]
+const ADMIN_VIEWS = ["policies", "cluster"]
 
 /** Shows the page that the URL names. A new page starts with fresh state and takes the focus. */
 export function Pages() {
@@ -36,9 +37,9 @@ function Page({ view, params }: Route) {
   const { prefix = "", name = "", id = "", after } = params
   switch (view) {
     case "":
-      return <OverviewPage />
+      return <Home />
     case "streams":
-      return <StreamsPage prefix={prefix} after={after} />
+      return <StreamsPage prefix={prefix} after={after} order={params.order === "updated" ? "updated" : undefined} />
     case "usage":
       return <UsagePage prefix={prefix} />
     case "policies":
@@ -54,6 +55,16 @@ function Page({ view, params }: Route) {
     default:
       return <NotFound />
   }
+}
+
+/** An application's token has no overview, and lands on what it may see. */
+function Home() {
+  const { administer, grants } = useViewer()
+  const onlySubscribes = grantedPaths(grants, "read").length === 0 && grantedPaths(grants, "subscribe").length > 0
+  useEffect(() => {
+    if (!administer) location.replace(onlySubscribes ? href("subscriptions") : href("streams", { order: "updated" }))
+  }, [administer, onlySubscribes])
+  return administer ? <OverviewPage /> : null
 }
 
 function OperatorsOnly() {

@@ -10,6 +10,8 @@ const SECTIONS = [
   { label: "Cluster", Icon: Server, views: ["cluster"] },
 ] as const
 
+const OPERATORS_SECTIONS = ["", "cluster"]
+
 export function Sidebar({ onSignOut }: { onSignOut: () => void }) {
   const { view } = useRoute()
   const viewer = useViewer()
@@ -20,12 +22,18 @@ export function Sidebar({ onSignOut }: { onSignOut: () => void }) {
         Weir
       </div>
       <nav aria-label="Sections">
-        {SECTIONS.map(({ label, Icon, views }) => (
-          <a key={label} href={href(views[0])} aria-current={views.some((each) => each === view) ? "page" : undefined}>
-            <Icon />
-            {label}
-          </a>
-        ))}
+        {SECTIONS.filter(({ views }) => viewer.administer || !OPERATORS_SECTIONS.includes(views[0])).map(
+          ({ label, Icon, views }) => (
+            <a
+              key={label}
+              href={href(views[0])}
+              aria-current={views.some((each) => each === view) ? "page" : undefined}
+            >
+              <Icon />
+              {label}
+            </a>
+          ),
+        )}
       </nav>
       <div class="session">
         <span class="muted viewer" title={viewer.grants.join("\n")}>

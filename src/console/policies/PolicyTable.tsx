@@ -4,6 +4,8 @@ import { formatRetention } from "../lib/quantity"
 import { href } from "../lib/route"
 import { Badge } from "../ui/Badge"
 import { type Column, Table } from "../ui/Table"
+import { hasRetention, inheritedRetention } from "./inheritance"
+import { Quota } from "./Quota"
 
 interface Props {
   policies: PolicyState[]
@@ -15,27 +17,30 @@ export function PolicyTable({ policies, onEdit, onDelete }: Props) {
   const columns: Column<PolicyState>[] = [
     {
       title: "Prefix",
-      cell: ({ prefix, pending }) => (
+      cell: ({ prefix, each_child, pending }) => (
         <div class="row">
-          <a class="name" href={href("usage", { prefix: prefix === "/" ? "" : `${prefix}/` })}>
+          <a
+            class="name"
+            href={href("usage", { prefix: each_child || prefix === "/" ? prefix.slice(0, -1) : `${prefix}/` })}
+          >
             {prefix}
           </a>
+          {each_child && <Badge>Each child</Badge>}
           {pending && <Badge tone="info">Applying</Badge>}
         </div>
       ),
     },
     {
       title: "Retains",
-      cell: (policy) =>
-        policy.retain_all ? "Everything" : formatRetention(policy.retain_bytes, policy.retain_seconds) || "–",
+      cell: (policy) => <Retention own={policy} policies={policies} />,
     },
     {
       title: "Size quota",
-      cell: (policy) => <Quota used={policy.used_bytes ?? 0} max={policy.max_bytes} format={formatBytes} />,
+      cell: (policy) => <Quota used={policy.used_bytes} max={policy.max_bytes} format={formatBytes} />,
     },
     {
       title: "Stream quota",
-      cell: (policy) => <Quota used={policy.used_streams ?? 0} max={policy.max_streams} format={formatCount} />,
+      cell: (policy) => <Quota used={policy.used_streams} max={policy.max_streams} format={formatCount} />,
     },
     {
       title: "Actions",
@@ -55,12 +60,18 @@ export function PolicyTable({ policies, onEdit, onDelete }: Props) {
   return <Table stacked label="Policies" columns={columns} rows={policies} rowKey={({ prefix }) => prefix} />
 }
 
-function Quota({ used, max, format }: { used: number; max?: number | null; format: (value: number) => string }) {
-  if (typeof max !== "number") return <>–</>
+function Retention({ own, policies }: { own: Policy; policies: Policy[] }) {
+  const policy = hasRetention(own) ? own : inheritedRetention(policies, own.prefix)
+  if (!policy) return <>–</>
   return (
-    <>
-      {format(used)} of {format(max)} {used >= max && <Badge tone="bad">Used up</Badge>}
-      <progress class={used >= max ? "bad" : "info"} value={used >= max ? 1 : used / max} aria-hidden="true" />
-    </>
+    <div>
+      {policy.retain_all ? "Everything" : formatRetention(policy.retain_bytes, policy.retain_seconds)}
+      {policy.delete_when_empty && ", then deletes the stream"}
+      {policy !== own && (
+        <small class="note">
+          Inherited from <span class="name">{policy.prefix}</span>
+        </small>
+      )}
+    </div>
   )
 }

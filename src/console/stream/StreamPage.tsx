@@ -6,6 +6,7 @@ import { href } from "../lib/route"
 import { useQuery } from "../lib/useQuery"
 import { Messages } from "../messages/Messages"
 import { type View, viewOf } from "../messages/view"
+import { AppliedPolicies } from "../policies/AppliedPolicies"
 import { Badge } from "../ui/Badge"
 import { Breadcrumbs } from "../ui/Breadcrumbs"
 import { Empty } from "../ui/Empty"
@@ -63,6 +64,7 @@ function Content({ stream, view, onAction }: { stream: Stream; view: View; onAct
       </TtlGate>
       <div class="stack">
         <Details stream={stream} entry={entry} />
+        <AppliedPolicies path={stream.name} stream={stream} />
         <Forks name={stream.name} />
         <Subscribers name={stream.name} />
       </div>

@@ -2,7 +2,7 @@ import { href, type View } from "../lib/route"
 import { useViewer } from "../lib/viewer"
 
 export function StreamTabs({ current, prefix }: { current: View; prefix?: string }) {
-  if (!useViewer().administer) return null
+  const { administer } = useViewer()
   const tab = (view: View, label: string, prefix?: string) => (
     <a href={href(view, { prefix })} aria-current={view === current ? "page" : undefined}>
       {label}
@@ -12,7 +12,7 @@ export function StreamTabs({ current, prefix }: { current: View; prefix?: string
     <nav class="tabs" aria-label="Streams">
       {tab("streams", "Browse", prefix)}
       {tab("usage", "Usage", prefix)}
-      {tab("policies", "Policies")}
+      {administer && tab("policies", "Policies")}
     </nav>
   )
 }

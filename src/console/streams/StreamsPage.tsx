@@ -1,15 +1,18 @@
-import { Plus, Rows3, SearchX } from "lucide-preact"
+import { Plus, RefreshCw, Rows3, SearchX } from "lucide-preact"
 import { useState } from "preact/hooks"
-import { listStreams, type StreamList } from "../api/streams"
+import { listByUpdate, listStreams, type StreamList } from "../api/streams"
 import { prefixAdvice } from "../lib/input"
+import { href } from "../lib/route"
 import { parentOf } from "../lib/url"
 import { useQuery } from "../lib/useQuery"
 import { Breadcrumbs } from "../ui/Breadcrumbs"
 import { Empty } from "../ui/Empty"
 import { Loaded } from "../ui/Loaded"
+import { Notice } from "../ui/Notice"
 import { PageHeader } from "../ui/PageHeader"
 import { Pager } from "../ui/Pager"
 import { PrefixSearch } from "../ui/PrefixSearch"
+import { Segments } from "../ui/Segments"
 import { CreateDialog } from "./CreateDialog"
 import { StreamTable } from "./StreamTable"
 import { StreamTabs } from "./StreamTabs"
@@ -21,8 +24,22 @@ function lastName({ streams, prefixes }: StreamList): string {
   return bytes(stream) > bytes(prefix) ? stream : prefix
 }
 
-export function StreamsPage({ prefix, after }: { prefix: string; after?: string }) {
-  const query = useQuery(listStreams, [{ prefix, after }], 3000)
+interface Props {
+  prefix: string
+  after?: string
+  order?: "updated"
+}
+
+export function StreamsPage({ prefix, after, order }: Props) {
+  // Not polled: the server visits every stream below the prefix.
+  const byUpdate = useQuery(listByUpdate, order ? [{ prefix, after }] : null)
+  const isTooMany = byUpdate.error?.code === "too-many-streams"
+  const byName = useQuery(
+    listStreams,
+    order && !isTooMany ? null : [{ prefix, after: order ? undefined : after }],
+    3000,
+  )
+  const shownOrder = isTooMany ? undefined : order
   const [creating, setCreating] = useState(false)
   const folder = parentOf(prefix)
   const empty =
@@ -38,6 +55,12 @@ export function StreamsPage({ prefix, after }: { prefix: string; after?: string 
   return (
     <>
       <PageHeader title="Streams">
+        {shownOrder && (
+          <button class="button" onClick={byUpdate.reload}>
+            <RefreshCw />
+            Refresh
+          </button>
+        )}
         <button class="button primary" onClick={() => setCreating(true)}>
           <Plus />
           New stream
@@ -45,14 +68,33 @@ export function StreamsPage({ prefix, after }: { prefix: string; after?: string 
       </PageHeader>
       <StreamTabs current="streams" prefix={folder} />
       <div class="spread">
-        <Breadcrumbs view="streams" path={prefix} />
-        <PrefixSearch view="streams" prefix={prefix} />
+        <Breadcrumbs view="streams" path={prefix} params={{ order }} />
+        <div class="row">
+          <Segments
+            label="Order"
+            options={{ "By name": undefined, "By last update": "updated" }}
+            value={order}
+            onValue={(order) => location.assign(href("streams", { prefix, order }))}
+          />
+          <PrefixSearch view="streams" prefix={prefix} params={{ order }} />
+        </div>
       </div>
-      <Loaded query={query}>
+      {isTooMany && (
+        <Notice tone="info">
+          Too many streams lie below this prefix to order them by last update, so they are listed by name. Choose a
+          longer prefix.
+        </Notice>
+      )}
+      <Loaded query={shownOrder ? byUpdate : byName}>
         {(list) => (
           <>
             {lastName(list) ? <StreamTable list={list} folder={folder} /> : empty}
-            <Pager view="streams" prefix={prefix} after={after} next={list.more ? lastName(list) : undefined} />
+            <Pager
+              view="streams"
+              params={{ prefix, order: shownOrder }}
+              after={after}
+              next={list.more ? (list.next ?? lastName(list)) : undefined}
+            />
           </>
         )}
       </Loaded>

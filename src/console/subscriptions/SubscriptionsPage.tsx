@@ -56,7 +56,7 @@ export function SubscriptionsPage({ prefix, after }: { prefix: string; after?: s
             )}
             <Pager
               view="subscriptions"
-              prefix={prefix}
+              params={{ prefix }}
               after={after}
               next={more ? subscriptions.at(-1)?.id : undefined}
             />

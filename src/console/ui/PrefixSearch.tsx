@@ -2,11 +2,12 @@ import { Search } from "lucide-preact"
 import { useLayoutEffect, useRef } from "preact/hooks"
 import { parsePrefix } from "../lib/input"
 import { href, type View } from "../lib/route"
+import type { Params } from "../lib/url"
 
 const DEBOUNCE_MS = 200
 
-/** Edits the URL's `prefix`. The key `/` focuses it. */
-export function PrefixSearch({ view, prefix }: { view: View; prefix: string }) {
+/** Edits the URL's `prefix`, and keeps `params`. The key `/` focuses it. */
+export function PrefixSearch({ view, prefix, params }: { view: View; prefix: string; params?: Params }) {
   const input = useRef<HTMLInputElement>(null)
   const timer = useRef(0)
   const searched = useRef<string | null>(null)
@@ -37,7 +38,7 @@ export function PrefixSearch({ view, prefix }: { view: View; prefix: string }) {
     clearTimeout(timer.current)
     timer.current = window.setTimeout(() => {
       searched.current = parsePrefix(text)
-      location.replace(href(view, { prefix: searched.current }))
+      location.replace(href(view, { ...params, prefix: searched.current }))
     }, DEBOUNCE_MS)
   }
   return (
