@@ -1,6 +1,20 @@
+import assert from "node:assert/strict"
 import { test } from "node:test"
-import { card, link, MARKUP, open, row, shows, showsMessages } from "./support/browser.mjs"
-import { append, claim, create, encoded, remove, serve, subscribe } from "./support/cluster.mjs"
+import {
+  button,
+  card,
+  confirm,
+  dialog,
+  fill,
+  link,
+  MARKUP,
+  open,
+  page,
+  row,
+  shows,
+  showsMessages,
+} from "./support/browser.mjs"
+import { admin, append, claim, create, encoded, remove, serve, subscribe } from "./support/cluster.mjs"
 import { eventually } from "./support/options.mjs"
 
 test("a claimed subscription shows its holder, and links to its pending messages", async () => {
@@ -39,4 +53,55 @@ test("a failing webhook shows the last response and the next attempt", async (t)
   await shows(/attempts? failed.*Last response 502/)
   await remove("__ds/subscriptions/hook")
   await shows("This subscription does not exist")
+})
+
+test("a webhook below a root is retried, edited and deleted, and lists its responses", async (t) => {
+  const requests = []
+  const port = await serve(t, (request, response) => {
+    requests.push(request)
+    if (request.url === "/new") response.writeHead(200).end('{"done":true}')
+    else response.writeHead(requests.length === 1 ? 413 : 503).end(MARKUP)
+  })
+  const webhook = { url: `http://127.0.0.1:${port}/old`, headers: { "X-Old": "secret" } }
+  await subscribe(MARKUP, { type: "webhook", pattern: "jobs/*", webhook }, "teams/a/")
+  await create("teams/a/jobs/1", "1")
+  const id = `teams/a//${MARKUP}`
+  const described = async () => (await admin("subscriptions?prefix=teams/")).subscriptions[0]
+  await open("subscriptions")
+  await link(id).click()
+  await shows("Root teams/a")
+  await shows(/503.*413/, card("Last responses"))
+
+  // A retry begins a new wake, which the backoff alone never does. The first follows a 413, and the second does not.
+  for (const shownAsPendingOnly of [true, undefined]) {
+    const before = await eventually(async () => {
+      const subscription = await described()
+      assert.ok(subscription.delivery)
+      return subscription
+    })
+    assert.equal(before.pending_only, shownAsPendingOnly)
+    await page.reload()
+    const [response] = await Promise.all([page.waitForResponse("**/update"), button("Retry now").click()])
+    const after = await response.json()
+    assert.ok(after.wake.generation > before.wake.generation)
+    assert.deepEqual([after.delivery, after.pending_only], [undefined, undefined])
+  }
+
+  await button("Edit").click()
+  await fill("URL", `http://127.0.0.1:${port}/new`)
+  await button("Save").click()
+  await shows("Stored headers are not sent to a new URL", dialog)
+  await page.getByLabel("Replace or remove the headers").check()
+  await fill("Headers", "X-New: a: b")
+  await page.getByLabel("Name only the streams").check()
+  await confirm("Save")
+  await shows(/^Last responses 200 .*503/, card("Last responses"))
+  await shows(/Headers x-new Wakes name Only pending streams/i)
+  const { headers } = requests.at(-1)
+  assert.deepEqual([headers["x-new"], headers["x-old"]], ["a: b", undefined])
+
+  await button("Delete").click()
+  await confirm("Delete subscription")
+  await shows("No subscriptions yet")
+  assert.equal(await described(), undefined)
 })

@@ -1,5 +1,5 @@
 import { ApiError } from "./error"
-import { jsonOf, type MaybeStale, readAvailable } from "./http"
+import { type ApiRequest, jsonOf, type MaybeStale, post, readAvailable, send } from "./http"
 
 export interface Link {
   /** Percent-encoded. */
@@ -11,13 +11,24 @@ export interface Link {
   trimmed_bytes?: number
 }
 
+/** A response of a webhook's receiver. */
+export interface Answer {
+  at: string
+  status?: number
+  failure?: string
+}
+
 export interface Subscription {
+  /** Below a declared root it is `root//id`. */
   id: string
   type: "webhook" | "pull-wake"
   condition: "idle" | "awake" | "unclaimed" | "failing"
   description?: string
   pattern?: string
-  webhook?: { url: string }
+  webhook?: { url: string; header_names?: string[] }
+  pending_only?: boolean
+  /** Set after the receiver has refused a wake as too large. */
+  wake_limit?: number
   wake_stream?: string
   lease_ttl_ms: number
   created_at: string
@@ -30,7 +41,7 @@ export interface Subscription {
   suspended?: string
   wake?: { holder?: string; lease_expires_at?: string }
   delivery?: { failures: number; last_failure: string | null; next_attempt_at?: string }
-  last_answer?: { at: string; status?: number; failure?: string }
+  last_answer?: Answer
 }
 
 export interface SubscriptionList {
@@ -61,3 +72,25 @@ export async function getSubscription(
   if (first?.id !== id) throw new ApiError(404, "SUBSCRIPTION_NOT_FOUND", "No subscription has this id.")
   return { ...first, stale: page.stale }
 }
+
+const pathOf = (id: string): string => `v1/stream/__ds/subscriptions/${encodeURIComponent(id)}`
+
+export async function listAnswers(id: string, signal: AbortSignal): Promise<Answer[]> {
+  return jsonOf<{ answers: Answer[] }>(await send({ path: `${pathOf(id)}/answers` }, signal)).answers
+}
+
+interface Update {
+  webhook?: { url?: string; headers?: Record<string, string> }
+  pending_only?: boolean
+}
+
+export const updateSubscription = (id: string, update: Update): ApiRequest => post(`${pathOf(id)}/update`, update)
+
+/**
+ * Any update ends the backoff, so this repeats a value. With a `wake_limit` the description says `pending_only`
+ * whatever was configured, and repeating that would make it permanent.
+ */
+export const retrySubscription = ({ id, webhook, pending_only = false, wake_limit }: Subscription): ApiRequest =>
+  updateSubscription(id, wake_limit === undefined ? { pending_only } : { webhook: { url: webhook?.url } })
+
+export const deleteSubscription = (id: string): ApiRequest => ({ method: "DELETE", path: pathOf(id) })

@@ -12,7 +12,9 @@ import { Notice } from "../ui/Notice"
 import { PageHeader } from "../ui/PageHeader"
 import { StreamLink } from "../ui/StreamLink"
 import { Time } from "../ui/Time"
+import { Actions } from "./Actions"
 import { Links } from "./Links"
+import { Responses } from "./Responses"
 import { Condition, Holder, Lag, LastResponse, NextAttempt } from "./status"
 
 export function SubscriptionPage({ id }: { id: string }) {
@@ -23,7 +25,9 @@ export function SubscriptionPage({ id }: { id: string }) {
       <nav class="breadcrumbs" aria-label="Path">
         <a href={href("subscriptions")}>All subscriptions</a>
       </nav>
-      <PageHeader title={id} badges={!missing && query.data && <Condition of={query.data} />} />
+      <PageHeader title={id} badges={!missing && query.data && <Condition of={query.data} />}>
+        {!missing && query.data && <Actions subscription={query.data} />}
+      </PageHeader>
       {missing ? (
         <Empty icon={SearchX} title="This subscription does not exist">
           It may have been deleted, or lie outside of your grants.
@@ -43,7 +47,10 @@ export function SubscriptionPage({ id }: { id: string }) {
                 }}
               />
               <div class="with-details">
-                <Links {...subscription} />
+                <div class="stack">
+                  <Links {...subscription} />
+                  {subscription.webhook && <Responses id={id} />}
+                </div>
                 <Details {...subscription} />
               </div>
             </>
@@ -76,7 +83,9 @@ function Problems({ suspended, delivery, condition, streams_left_out }: Subscrip
 }
 
 function Details({
+  id,
   type,
+  pending_only,
   description,
   pattern,
   webhook,
@@ -88,9 +97,12 @@ function Details({
 }: Subscription) {
   const facts = {
     Type: type,
+    Root: id.includes("//") && <span class="name">{id.split("//")[0]}</span>,
     Description: description,
     Pattern: pattern && <code>{pattern}</code>,
     URL: webhook?.url,
+    Headers: webhook?.header_names?.join(", "),
+    "Wakes name": pending_only && "Only pending streams",
     "Wake stream": wake_stream && <StreamLink name={decodeURIComponent(wake_stream)} />,
     Lease: formatDuration(lease_ttl_ms / 1000),
     "Lease ends": wake?.lease_expires_at && <Time at={wake.lease_expires_at} />,

@@ -10,7 +10,7 @@ import { args, eventually, TIMEOUT_MS } from "./options.mjs"
 
 const root = mkdtempSync(join(tmpdir(), "weir-console-"))
 const addresses = args.ports.split(",").map((port) => `127.0.0.1:${port}`)
-const flags = ["--groups=3", "--webhook-networks=loopback", "--log-filter=error"]
+const flags = ["--groups=3", "--webhook-networks=loopback", "--stream-roots=teams/*", "--log-filter=error"]
 const credentials = {}
 
 class Node {
@@ -89,7 +89,8 @@ export const append = (name, body, headers) => succeeded(request(streamUrl(name)
 export const remove = (name) => succeeded(request(streamUrl(name), "DELETE"))
 export const read = async (name, encoding) =>
   Buffer.from(await (await succeeded(request(streamUrl(name)))).arrayBuffer()).toString(encoding)
-export const subscribe = (id, settings) => create(`__ds/subscriptions/${id}`, JSON.stringify(settings))
+export const subscribe = (id, settings, root = "") =>
+  create(`${root}__ds/subscriptions/${id}`, JSON.stringify(settings))
 export const claim = (id, worker) => append(`__ds/subscriptions/${id}/claim`, JSON.stringify({ worker }))
 
 /** Serves `respond` on a loopback port until the test ends, and returns the port. */
