@@ -6,9 +6,12 @@ import {
   button,
   confirm,
   context,
+  copied,
   dialog,
   fill,
   link,
+  main,
+  MARKUP,
   open,
   page,
   row,
@@ -16,7 +19,8 @@ import {
   shows,
   showsMessages,
 } from "./support/browser.mjs"
-import { admin, create, nodes, read, startCluster, subscribe } from "./support/cluster.mjs"
+import { admin, create, encoded, nodes, read, startCluster, subscribe } from "./support/cluster.mjs"
+import { eventually } from "./support/options.mjs"
 
 const operator = randomBytes(32).toString("hex")
 const reader = `weir_reader_${randomBytes(32).toString("base64url")}`
@@ -102,6 +106,54 @@ test("a token sees and does only what its grants allow, until it is revoked", as
 
   await admin("tokens/reader/revoke", {})
   await shows("Sign in to Weir")
+})
+
+test("a token is created, signs links, and is revoked", async () => {
+  const name = `shared/${MARKUP}`
+  await create(name, "7")
+  await open("tokens")
+  await signIn(operator)
+  await button("New token").click()
+  await fill("Name", "web")
+  await fill("Grants", "read:shared/*")
+  await button("Create").click()
+  await shows("A grant covers all streams below its path: write read:shared", dialog)
+  await fill("Grants", `read:${name}\n\nappend:chat`)
+  await fill("Expires after", "3 d")
+  const [request] = await Promise.all([page.waitForRequest((each) => each.method() === "POST"), confirm("Create")])
+  await shows(`web read:${name} append:chat in 3 days`, row("web"))
+  const token = await copied("Copy token", main)
+  assert.match(token, /^weir_web_[\w-]{43}$/)
+  assert.ok(!request.postData().includes(token.slice(-43)))
+
+  await fill("Stream", "chat/log")
+  for (const [signer, refusal] of [
+    [operator, "cannot sign links"],
+    [token, "The token web may not read this stream"],
+  ]) {
+    await fill("Signing token", signer)
+    await button("Sign link").click()
+    await shows(refusal)
+  }
+
+  // The token's own holder needs to type nothing, and sees no other tokens.
+  await button("Sign out").click()
+  await signIn(token)
+  await open("stream", { name })
+  await link("Link").click()
+  await button("Sign link").click()
+  const url = await copied("Copy link", main)
+  assert.equal(await row().count(), 0)
+  assert.ok(url.startsWith(`http://${nodes[0].client}/v1/stream/${encoded(name)}?link=web_`), url)
+  assert.equal(await (await fetch(url)).text(), "[7]")
+
+  await button("Sign out").click()
+  await signIn(operator)
+  await button("Revoke", row("web")).click()
+  await confirm("Revoke token")
+  await shows("None yet")
+  await eventually(async () => assert.equal((await fetch(url)).status, 401))
+  await button("Sign out").click()
 })
 
 test("the operator can sign in without a quorum", async () => {

@@ -23,6 +23,7 @@ test("empty and unknown pages say what to do", async () => {
     ["No streams yet", "streams"],
     ["No policies yet", "policies"],
     ["No subscriptions yet", "subscriptions"],
+    ["For tokens and signed links, start the nodes", "tokens"],
     ["This stream does not exist", "stream", { name: "missing" }],
     ["This subscription does not exist", "subscription", { id: "missing" }],
     ["name cannot have", "stream", { name: "../cluster" }],

@@ -11,6 +11,7 @@ import { StreamsPage } from "../streams/StreamsPage"
 import { UsagePage } from "../streams/UsagePage"
 import { SubscriptionPage } from "../subscriptions/SubscriptionPage"
 import { SubscriptionsPage } from "../subscriptions/SubscriptionsPage"
+import { TokensPage } from "../tokens/TokensPage"
 import { Empty } from "../ui/Empty"
 import { PageHeader } from "../ui/PageHeader"
 
@@ -50,6 +51,8 @@ function Page({ view, params }: Route) {
       return <SubscriptionsPage prefix={prefix} after={after} />
     case "subscription":
       return <SubscriptionPage id={id} />
+    case "tokens":
+      return <TokensPage stream={params.stream ?? ""} />
     case "cluster":
       return <ClusterPage />
     default:

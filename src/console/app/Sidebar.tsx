@@ -1,4 +1,4 @@
-import { Activity, LogOut, Server, Rows3, Webhook } from "lucide-preact"
+import { Activity, KeyRound, LogOut, Server, Rows3, Webhook } from "lucide-preact"
 import { href, useRoute } from "../lib/route"
 import { useViewer } from "../lib/viewer"
 import { ThemeSwitch } from "./ThemeSwitch"
@@ -7,6 +7,7 @@ const SECTIONS = [
   { label: "Overview", Icon: Activity, views: [""] },
   { label: "Streams", Icon: Rows3, views: ["streams", "stream", "usage", "policies"] },
   { label: "Subscriptions", Icon: Webhook, views: ["subscriptions", "subscription"] },
+  { label: "Tokens", Icon: KeyRound, views: ["tokens"] },
   { label: "Cluster", Icon: Server, views: ["cluster"] },
 ] as const
 

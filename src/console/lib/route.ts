@@ -1,7 +1,8 @@
 import { useLayoutEffect, useState } from "preact/hooks"
 import { type Params, queryString } from "./url"
 
-export type View = "" | "streams" | "stream" | "usage" | "policies" | "subscriptions" | "subscription" | "cluster"
+export type View =
+  "" | "streams" | "stream" | "usage" | "policies" | "subscriptions" | "subscription" | "tokens" | "cluster"
 
 export interface Route {
   view: string

@@ -1,5 +1,7 @@
-import { GitFork, Lock, Plus, Scissors, Trash2 } from "lucide-preact"
+import { GitFork, Link, Lock, Plus, Scissors, Trash2 } from "lucide-preact"
 import type { Stream } from "../api/streams"
+import { href } from "../lib/route"
+import { useViewer } from "../lib/viewer"
 import { AppendDialog, CloseDialog, DeleteDialog, ForkDialog, TrimDialog } from "./dialogs"
 
 const DIALOGS = { append: AppendDialog, fork: ForkDialog, trim: TrimDialog, close: CloseDialog, delete: DeleteDialog }
@@ -12,6 +14,7 @@ export interface Action {
 }
 
 export function ActionButtons({ stream, onAction }: { stream: Stream; onAction: (action: Action) => void }) {
+  const { auth } = useViewer()
   const choose = (kind: Action["kind"]) => () => onAction({ kind, stream })
   return (
     <>
@@ -23,6 +26,12 @@ export function ActionButtons({ stream, onAction }: { stream: Stream; onAction: 
         <GitFork />
         Fork
       </button>
+      {auth && (
+        <a class="button" href={href("tokens", { stream: stream.name })}>
+          <Link />
+          Link
+        </a>
+      )}
       <button class="button" onClick={choose("trim")}>
         <Scissors />
         Trim
