@@ -13,18 +13,20 @@ import {
   shows,
   showsMessages,
 } from "./support/browser.mjs"
-import { admin, append, create, nodes, read, subscribe } from "./support/cluster.mjs"
+import { admin, append, create, nodes, subscribe } from "./support/cluster.mjs"
 import { eventually } from "./support/options.mjs"
 
 const groups = async () => (await admin("cluster/groups")).groups
 const nodeRow = ({ id }) => row(`Node ${id}`, card("Nodes"))
 
-test("the overview charts traffic", async () => {
+test("the overview charts the traffic of the whole cluster", async () => {
   await create("traffic")
   await open("")
+  // The console is that of another node.
+  const url = `http://${nodes[1].client}/v1/stream/traffic`
   await eventually(async () => {
-    await append("traffic", "1")
-    await read("traffic")
+    await fetch(url, { method: "POST", body: "1", headers: { "Content-Type": "application/json" } })
+    await (await fetch(url)).text()
     const legends = (await page.locator(".legend").allTextContents()).join()
     assert.match(legends, /Accepted [0.]*[1-9].*Catch-up [0.]*[1-9].*p50 \d.*Read p99 \d.*Journal [1-9]/)
   })
@@ -33,6 +35,21 @@ test("the overview charts traffic", async () => {
     return data.filter((red, index) => index % 4 === 0 && data[index + 2] - red > 100 && data[index + 3] > 200).length
   }
   assert.ok((await card("Appends").locator("canvas").evaluate(colouredPixels)) > 0)
+})
+
+test("the charts have the last hour on opening, and say which node they lack", async (t) => {
+  const sample = (step) => ({ at: 1_800_000_000 + step * 10, appends: step < 180 ? 7 : 9, append_p50: null })
+  const samples = Array.from({ length: 360 }, (_, step) => sample(step))
+  const url = "**/v1/cluster/history*"
+  await page.route(url, (route) => route.fulfill({ json: { interval_seconds: 10, missing_nodes: [3], samples } }))
+  t.after(() => page.unroute(url))
+  await open("policies")
+  await open("")
+  await shows(/The charts lack node 3.*Accepted 9\/s/)
+  await card("Appends")
+    .locator(".u-over")
+    .hover({ position: { x: 5, y: 50 } })
+  await shows("Accepted 7/s")
 })
 
 test("the overview shows a cold tier, its problem and the last backup", async (t) => {
@@ -53,6 +70,7 @@ test("the overview shows a cold tier, its problem and the last backup", async (t
 test("the cluster page transfers a group and decommissions a node", async () => {
   await open("cluster")
   await shows("zone-a zone-b zone-c", card("Groups"))
+  await shows(/^(?!.*one more failure)/, card("Groups"))
   const [before] = await groups()
   const { id } = nodes.find(({ id }) => id !== before.leader_node)
   await page.getByTitle(`Transfer group 1 to node ${id}`).click()
@@ -113,9 +131,11 @@ test("the console works through a killed leader, a lost quorum and a restart of 
   await showsMessages([0, 1])
   await open("")
   await shows(new RegExp(`serving, but node ${leader.id} does not respond.*Start it`))
+  await shows("One more failure stops 3 of 3 groups They have only 2 of 3 replicas.")
   await open("cluster")
   await shows("Unreachable", nodeRow(leader))
-  await shows(/Down.*Available/, row("Group 1"))
+  await shows(/Down.*Available 2 of 3 replicas: one more failure stops it/, row("Group 1"))
+  await shows("2 of 3 replicas: one more failure stops it", row("Meta"))
 
   await third.kill()
   await page.reload()

@@ -34,6 +34,16 @@ test("empty and unknown pages say what to do", async () => {
   }
 })
 
+test("a first visit shows a first step, and charts once that is done", async () => {
+  await open("")
+  await shows("Create your first stream")
+  assert.equal(await page.locator("canvas").count(), 0)
+  await runCurl(card("Create your first stream"))
+  assert.equal(await read("hello"), '[{"hello": "world"}]')
+  await page.reload()
+  await shows("Activity of the cluster")
+})
+
 test("a stream with markup is created, appended to, forked, trimmed, closed and deleted", async () => {
   const name = `odd/${MARKUP}`
   const message = JSON.stringify(MARKUP)

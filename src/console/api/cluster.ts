@@ -85,13 +85,20 @@ export interface Group {
 }
 
 /** The cluster, without its removed nodes. */
-export async function getCluster(signal: AbortSignal): Promise<Cluster> {
+async function getCluster(signal: AbortSignal): Promise<Cluster> {
   const cluster = jsonOf<Cluster>(await send({ path: "v1/cluster", timeoutMs: 15_000 }, signal))
   return { ...cluster, nodes: cluster.nodes.filter((node) => node.state !== "removed") }
 }
 
-export async function listGroups(signal: AbortSignal): Promise<Group[]> {
+async function listGroups(signal: AbortSignal): Promise<Group[]> {
   return jsonOf<{ groups: Group[] }>(await send({ path: "v1/cluster/groups" }, signal)).groups
+}
+
+/** The cluster with its nodes ordered by zone, and its groups. */
+export async function getLayout(signal: AbortSignal): Promise<{ cluster: Cluster; groups: Group[] }> {
+  const [cluster, groups] = await Promise.all([getCluster(signal), listGroups(signal)])
+  cluster.nodes.sort((a, b) => a.zone.localeCompare(b.zone) || a.id - b.id)
+  return { cluster, groups }
 }
 
 export const transferLeadership = (group: number, node: number): ApiRequest =>

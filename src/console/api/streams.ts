@@ -57,11 +57,11 @@ export function streamPath(name: string): string {
 
 /** Lists one level of names. Before cluster version 5 the server knows no levels, and the list is flat. */
 export async function listStreams(
-  query: { prefix: string; after?: string },
+  query: { prefix: string; after?: string; limit?: number },
   signal: AbortSignal,
 ): Promise<MaybeStale<StreamList>> {
   const list = (delimiter?: string) =>
-    readAvailable({ path: "v1/streams", query: { ...query, delimiter, limit: 50 } }, jsonOf<StreamList>, signal)
+    readAvailable({ path: "v1/streams", query: { limit: 50, ...query, delimiter } }, jsonOf<StreamList>, signal)
   try {
     return await list("/")
   } catch (error) {

@@ -3,7 +3,6 @@ import { getViewer } from "../api/viewer"
 import { currentToken, setToken } from "../api/token"
 import { useQuery } from "../lib/useQuery"
 import { ViewerContext } from "../lib/viewer"
-import { MetricsProvider } from "../overview/MetricsProvider"
 import { Loaded } from "../ui/Loaded"
 import { Toast } from "../ui/Toast"
 import { Pages } from "./Pages"
@@ -37,9 +36,8 @@ export function App() {
     <ViewerContext.Provider value={viewer}>
       <div class="shell">
         <Sidebar onSignOut={() => changeToken(null)} />
-        <MetricsProvider>
-          <Pages />
-        </MetricsProvider>
+
+        <Pages />
       </div>
       <Toast />
     </ViewerContext.Provider>

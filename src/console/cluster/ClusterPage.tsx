@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks"
-import { type Cluster, type ClusterNode, getCluster, type Group, listGroups } from "../api/cluster"
+import { type ClusterNode, getLayout } from "../api/cluster"
 import { plural, sentence } from "../lib/format"
 import { useQuery } from "../lib/useQuery"
 import { Badge } from "../ui/Badge"
@@ -9,13 +9,6 @@ import { PageHeader } from "../ui/PageHeader"
 import { ActivateDialog, DecommissionDialog, SplitDialog, type Transfer, TransferDialog } from "./dialogs"
 import { GroupMatrix } from "./GroupMatrix"
 import { NodeTable } from "./NodeTable"
-
-/** The cluster with its nodes ordered by zone, and its groups. */
-async function getLayout(signal: AbortSignal): Promise<{ cluster: Cluster; groups: Group[] }> {
-  const [cluster, groups] = await Promise.all([getCluster(signal), listGroups(signal)])
-  cluster.nodes.sort((a, b) => a.zone.localeCompare(b.zone) || a.id - b.id)
-  return { cluster, groups }
-}
 
 export function ClusterPage() {
   const query = useQuery(getLayout, [], 2000)

@@ -3,6 +3,7 @@ import { formatBytes, formatCount } from "../lib/format"
 import { Badge } from "../ui/Badge"
 import { Card } from "../ui/Card"
 import type { Transfer } from "./dialogs"
+import { bareMajority, bareMetaMajority } from "./margin"
 import { MetaReplica, Replica } from "./Replica"
 
 interface Props {
@@ -59,28 +60,34 @@ export function GroupMatrix({ cluster, groups, onTransfer, onSplit }: Props) {
             <tr>
               <th scope="row">Meta</th>
               {nodes.map((node) => (
-                <td key={node.id} class="node">
+                <td key={node.id} class="node" data-title={`Node ${node.id}`}>
                   <MetaReplica node={node} leads={node.id === cluster.meta_leader} />
                 </td>
               ))}
-              <td colspan={5}>
-                <State leader_node={cluster.meta_leader} />
+              <td colspan={5} class="state">
+                <State leader_node={cluster.meta_leader} margin={bareMetaMajority(cluster)} />
               </td>
             </tr>
             {groups.map((group) => (
               <tr key={group.id}>
                 <th scope="row">Group {group.id}</th>
                 {nodes.map(({ id }) => (
-                  <td key={id} class="node">
+                  <td key={id} class="node" data-title={`Node ${id}`}>
                     <Replica group={group} node={id} problem={problemOf(group.id, id)} onTransfer={onTransfer} />
                   </td>
                 ))}
-                <td>
-                  <State {...group} splits={cluster.splits} />
+                <td class="state">
+                  <State {...group} splits={cluster.splits} margin={bareMajority(group, cluster)} />
                 </td>
-                <td class="end">{group.leader_node === null ? "–" : group.term}</td>
-                <td class="end">{group.leader_node === null ? "–" : formatCount(group.applied)}</td>
-                <td class="end">{formatCount(group.slots)}</td>
+                <td class="end" data-title="Term">
+                  {group.leader_node === null ? "–" : group.term}
+                </td>
+                <td class="end" data-title="Applied">
+                  {group.leader_node === null ? "–" : formatCount(group.applied)}
+                </td>
+                <td class="end" data-title="Slots">
+                  {formatCount(group.slots)}
+                </td>
                 <td class="end">
                   <button class="button small" title={`Split group ${group.id}`} onClick={() => onSplit(group.id)}>
                     Split
@@ -105,21 +112,23 @@ function describeSplit(id: number | undefined, { current, next, waiting_for }: S
   return next === id ? `Waiting to be split${waiting_for ? `: ${waiting_for}` : ""}` : undefined
 }
 
-function State({
-  id,
-  leader_node,
-  move,
-  splits,
-}: Pick<Group, "leader_node" | "move"> & { id?: number; splits?: Splits }) {
+interface StateProps extends Pick<Group, "leader_node" | "move"> {
+  id?: number
+  splits?: Splits
+  /** How many replicas respond, if they are only just a majority. */
+  margin?: string
+}
+
+function State({ id, leader_node, move, splits, margin }: StateProps) {
   if (leader_node === null) return <Badge tone="bad">No leader</Badge>
-  const split = splits && describeSplit(id, splits)
-  if (split && !move) return <Badge tone="info">{split}</Badge>
-  if (!move) return <span class="muted">Available</span>
-  const { from_node: from, to_node: to } = move
+  const moving =
+    move &&
+    `Moving${move.from_node === null ? "" : ` from node ${move.from_node}`}${move.to_node === null ? "" : ` to node ${move.to_node}`}`
+  const change = moving ?? (splits && describeSplit(id, splits))
   return (
-    <Badge tone="info">
-      Moving{from !== null && ` from node ${from}`}
-      {to !== null && ` to node ${to}`}
-    </Badge>
+    <>
+      {change ? <Badge tone="info">{change}</Badge> : <span class="muted">Available</span>}
+      {margin && <small class="note warning">{margin}: one more failure stops it</small>}
+    </>
   )
 }

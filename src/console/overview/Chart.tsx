@@ -1,8 +1,8 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks"
 import type uPlot from "uplot"
+import type { Sample } from "../api/history"
 import { Card } from "../ui/Card"
 import { type ChartSpec, createPlot } from "./plot"
-import type { Sample } from "./samples"
 
 /** A line chart whose legend has the latest values, or those under the pointer. */
 export function Chart({ spec, samples }: { spec: ChartSpec; samples: Sample[] }) {
@@ -15,14 +15,14 @@ export function Chart({ spec, samples }: { spec: ChartSpec; samples: Sample[] })
   }, [spec])
   useLayoutEffect(() => {
     const values = spec.series.map(({ measure }) => samples.map((sample) => sample[measure] ?? null))
-    plot.current?.setData([samples.map(({ atSeconds }) => atSeconds), ...values])
+    plot.current?.setData([samples.map(({ at }) => at), ...values])
   }, [spec, samples])
 
   const legend = spec.series.map(({ label, measure, color }) => {
     const value = samples.at(hovered ?? -1)?.[measure]
     return (
       <li key={label} class={color}>
-        {label} <strong>{value === undefined ? "–" : spec.format(value)}</strong>
+        {label} <strong>{typeof value === "number" ? spec.format(value) : "–"}</strong>
       </li>
     )
   })

@@ -1,30 +1,33 @@
-import { getCluster } from "../api/cluster"
+import { getLayout } from "../api/cluster"
+import { getMetrics } from "../api/metrics"
 import { listSubscriptions } from "../api/subscriptions"
 import { formatBytes, formatCount, formatDuration } from "../lib/format"
 import { useQuery } from "../lib/useQuery"
 import { Facts } from "../ui/Facts"
 import { Loaded } from "../ui/Loaded"
 import { PageHeader } from "../ui/PageHeader"
-import { Chart } from "./Chart"
-import { CHARTS } from "./charts"
+import { Activity } from "./Activity"
 import { ColdTier } from "./ColdTier"
 import { diagnose } from "./findings"
 import { Health } from "./Health"
-import { useMetrics } from "./MetricsProvider"
 
 export function OverviewPage() {
-  const query = useQuery(getCluster, [], 2000)
+  const query = useQuery(getLayout, [], 2000)
   const subscriptions = useQuery(listSubscriptions, [true, {}], 10_000).data?.subscriptions
-  const { metrics, samples } = useMetrics()
+  const metrics = useQuery(getMetrics, [], 2000).data
   const freeBytes = metrics?.series("weir_disk_free_bytes")[0]?.value
-  const node = query.data ? `node ${query.data.answered_by}` : "this node"
+  const node = query.data ? `node ${query.data.cluster.answered_by}` : "this node"
   return (
     <>
       <PageHeader title="Overview" />
       <Loaded query={query}>
-        {(cluster) => (
+        {({ cluster, groups }) => (
           <>
-            <Health cluster={cluster} findings={diagnose(cluster, metrics, subscriptions)} outdated={!!query.error} />
+            <Health
+              cluster={cluster}
+              findings={diagnose(cluster, groups, metrics, subscriptions)}
+              outdated={!!query.error}
+            />
             <Facts
               layout="tiles"
               facts={{
@@ -42,15 +45,7 @@ export function OverviewPage() {
           </>
         )}
       </Loaded>
-      <div class="spread">
-        <h2>Activity on {node}</h2>
-        <small>Recorded while the console is open</small>
-      </div>
-      <div class="columns">
-        {CHARTS.map((spec) => (
-          <Chart key={spec.title} spec={spec} samples={samples} />
-        ))}
-      </div>
+      <Activity />
     </>
   )
 }

@@ -8,7 +8,7 @@ export const CHARTS: ChartSpec[] = [
     minTop: 4,
     series: [
       { label: "Accepted", measure: "appends", color: "teal" },
-      { label: "Failed", measure: "failedAppends", color: "red" },
+      { label: "Failed", measure: "failed_appends", color: "red" },
     ],
   },
   {
@@ -17,7 +17,7 @@ export const CHARTS: ChartSpec[] = [
     minTop: 4,
     series: [
       { label: "Catch-up", measure: "reads", color: "teal" },
-      { label: "Live", measure: "liveReads", color: "violet" },
+      { label: "Live", measure: "live_reads", color: "violet" },
     ],
   },
   {
@@ -25,18 +25,18 @@ export const CHARTS: ChartSpec[] = [
     format: formatLatency,
     minTop: 0.004,
     series: [
-      { label: "Append p50", measure: "appendP50", color: "teal" },
-      { label: "p99", measure: "appendP99", color: "amber" },
-      { label: "Read p99", measure: "readP99", color: "violet" },
+      { label: "Append p50", measure: "append_p50", color: "teal" },
+      { label: "p99", measure: "append_p99", color: "amber" },
+      { label: "Read p99", measure: "read_p99", color: "violet" },
     ],
   },
   {
-    title: "Disk",
+    title: "Disk, all nodes",
     format: formatBytes,
     minTop: 1e6,
     series: [
-      { label: "Stores", measure: "stores", color: "teal" },
-      { label: "Journal", measure: "journal", color: "violet" },
+      { label: "Stores", measure: "store_bytes", color: "teal" },
+      { label: "Journal", measure: "journal_bytes", color: "violet" },
     ],
   },
 ]

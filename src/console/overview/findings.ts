@@ -1,7 +1,8 @@
 // Turns the cluster's status and the node's metrics into problems with advice. The advice follows src/docs/failures.md.
-import type { Cluster, ClusterNode, ReplicaProblem } from "../api/cluster"
+import type { Cluster, ClusterNode, Group, ReplicaProblem } from "../api/cluster"
 import type { Metrics } from "../api/metrics"
 import type { Subscription } from "../api/subscriptions"
+import { bareMajority } from "../cluster/margin"
 import { formatDuration, formatReasons, plural, sentence } from "../lib/format"
 import type { View } from "../lib/route"
 
@@ -20,11 +21,17 @@ export interface Finding {
 }
 
 /** All findings, the most severe first. */
-export function diagnose(cluster: Cluster, metrics?: Metrics, subscriptions: Subscription[] = []): Finding[] {
+export function diagnose(
+  cluster: Cluster,
+  groups: Group[],
+  metrics?: Metrics,
+  subscriptions: Subscription[] = [],
+): Finding[] {
   const ofCluster = [
     ...quorumFindings(cluster),
     ...cluster.nodes.flatMap((node) => [...nodeFindings(cluster, node)]),
     ...cluster.problems.map(replicaFinding),
+    ...marginFindings(cluster, groups),
   ]
   const findings: Finding[] = [
     ...[...ofCluster, ...layoutFindings(cluster, ofCluster.length > 0)].map((finding) => ({
@@ -62,6 +69,17 @@ function* quorumFindings({ groups, groups_without_leader: { length }, meta_leade
       title: "the meta group has no leader",
       advice: "Nodes cannot join or leave, and revocable tokens stop working. Bring back a majority of its voters.",
     }
+  }
+}
+
+function* marginFindings(cluster: Cluster, groups: Group[]): Iterable<Finding> {
+  const margins = groups.flatMap((group) => bareMajority(group, cluster) ?? [])
+  if (margins.length === 0) return
+  yield {
+    tone: "warning",
+    title: `one more failure stops ${margins.length} of ${plural(groups.length, "group")}`,
+    detail: `${margins.length === 1 ? "It has" : "They have"} only ${[...new Set(margins)].join(" or ")}.`,
+    advice: "Stop no other node until the missing replicas are back.",
   }
 }
 

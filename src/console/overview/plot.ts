@@ -1,9 +1,9 @@
 import uPlot from "uplot"
-import type { Measure } from "./samples"
+import type { Measure } from "../api/history"
 
 const HEIGHT = 160
-const MIN_SPAN_SECONDS = 30
-const clock = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" })
+const MIN_SPAN_SECONDS = 600
+const clock = new Intl.DateTimeFormat("en-GB", { timeStyle: "short" })
 
 export interface ChartSpec {
   title: string
@@ -33,7 +33,8 @@ export function createPlot(element: HTMLElement, spec: ChartSpec, onHover: (inde
       {
         ...axis,
         size: 30,
-        space: 90,
+        space: 70,
+        incrs: [60, 120, 300, 600, 900, 1800],
         grid: { show: false },
         values: (_, ticks) => ticks.map((at) => clock.format(at * 1000)),
       },
