@@ -82,6 +82,7 @@ test("a token sees and does only what its grants allow, until it is revoked", as
   await shows(/By last update.* chat\/log application\/json/)
   assert.equal(await row().count(), 1)
   assert.doesNotMatch(await page.getByRole("navigation", { name: "Sections" }).innerText(), /Overview|Cluster/)
+  await eventually(async () => assert.ok((await admin("usage?prefix=chat")).quota))
   await link("Usage").click()
   await link("chat").click()
   await shows("Stored, per replica 2 B Streams 1 Size quota 2 B of 1 MB")

@@ -2,6 +2,7 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import { button, card, confirm, dialog, fill, link, MARKUP, open, row, shows } from "./support/browser.mjs"
 import { admin, create } from "./support/cluster.mjs"
+import { eventually } from "./support/options.mjs"
 
 test("usage leads to a prefix, whose policy is previewed, set, edited and deleted", async () => {
   const prefix = `tenants/${MARKUP}`
@@ -74,6 +75,20 @@ test("a policy for each child is set and edited, and shown as inherited where it
   await shows(all, card("Policies"))
   await open("stream", { name: `${user}/own` })
   await shows(`${inherited} The stream has limits of its own.`, card("Policies"))
+  // The node learns of a quota within a second, and the page of usage is not polled.
+  await eventually(async () => assert.ok((await admin(`usage?prefix=${encodeURIComponent(user)}`)).quota))
   await open("usage", { prefix: `${user}/` })
-  await shows(`Stream quota 2 of 10 Policies ${inherited}`)
+  await shows(`Streams 2 Stream quota 2 of 10 Policies ${inherited}`)
+
+  await admin("policies", { prefix: user, retain_all: true })
+  prefixes.push(user)
+  await open("policies")
+  await shows("Everything – 10 Inherited from users/*")
+  await button("Edit", row("Everything")).click()
+  await fill("Size quota", "1 MB")
+  await button("Review").click()
+  await shows("This ends: the quota of users/*.")
+  await confirm("Apply policy")
+  await open("usage", { prefix: `${user}/` })
+  await shows("The child’s own quota replaces this one.", card("Policies"))
 })

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { button, dialog, link, MARKUP, open, page, shows, showsMessages } from "./support/browser.mjs"
-import { create, read, remove, subscribe } from "./support/cluster.mjs"
+import { admin, create, read, remove, subscribe } from "./support/cluster.mjs"
+import { eventually } from "./support/options.mjs"
 
 const hasFocus = (locator) => locator.evaluate((element) => element === document.activeElement)
 
@@ -37,28 +38,52 @@ test("the keyboard finds a stream, cancels its deletion and unfolds a message", 
   await shows('"a": 1', page.locator(".unfolded"))
 })
 
-test("no page is wider than a narrow window", async (t) => {
+/** The elements that cut their text or scroll sideways, and the cells that are hidden although they have text. */
+function cutText() {
+  const isCut = (element) =>
+    element.scrollWidth > element.clientWidth + 1 && getComputedStyle(element).overflowX !== "visible"
+  const shown = [...document.querySelectorAll("main :not(input, .visually-hidden)")]
+  const hidden = [...document.querySelectorAll("td, .viewer")].filter((cell) => !cell.checkVisibility())
+  return [...shown.filter(isCut), ...hidden].map((element) => element.textContent.slice(0, 200)).filter(Boolean)
+}
+
+test("no page is wider than a narrow window, or cuts its text", async (t) => {
   const word = "w".repeat(200)
   const name = `wide/${word}/${word}`
   await create(name, JSON.stringify([word, MARKUP]))
   await create("wakes")
   await subscribe(word, { type: "pull-wake", streams: [name], wake_stream: "wakes" })
+  await admin("policies", { prefix: `wide/${word}`, retain_seconds: 86_400, max_bytes: 1e9 })
   const size = page.viewportSize()
-  t.after(() => Promise.all([page.setViewportSize(size), remove(`__ds/subscriptions/${word}`)]))
-  await page.setViewportSize({ width: 360, height: 700 })
+  t.after(() =>
+    Promise.all([
+      page.setViewportSize(size),
+      remove(`__ds/subscriptions/${word}`),
+      admin("policies/delete", { prefix: `wide/${word}` }),
+    ]),
+  )
   for (const [text, ...route] of [
     ["Nodes responding", ""],
-    ["Updated", "streams", { prefix: name }],
+    ["2 messages", "streams", { prefix: name }],
     [MARKUP.slice(0, 10), "stream", { name }],
+    [word + MARKUP, "stream", { name, as: "text" }],
+    ["In context", "stream", { name, find: "img" }],
     ["Largest streams", "usage", { prefix: "wide/" }],
-    ["No policies", "policies"],
+    [word, "policies"],
     [word, "subscriptions"],
     [name, "subscription", { id: word }],
     ["Group 3", "cluster"],
   ]) {
     await open(...route)
     await shows(text)
-    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360, page.url())
+    for (const width of [360, 1000]) {
+      await page.setViewportSize({ width, height: 700 })
+      // Charts follow their container a frame later.
+      await eventually(async () => {
+        assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), width, page.url())
+        assert.deepEqual(await page.evaluate(cutText), [], `${page.url()} at ${width}`)
+      })
+    }
   }
 })
 

@@ -67,7 +67,7 @@ export function NodeTable({ cluster, groups, onChange }: Props) {
   ]
   return (
     <Card title="Nodes">
-      <Table stacked label="Nodes" columns={columns} rows={cluster.nodes} rowKey={({ id }) => String(id)} />
+      <Table label="Nodes" columns={columns} rows={cluster.nodes} rowKey={({ id }) => String(id)} />
     </Card>
   )
 }

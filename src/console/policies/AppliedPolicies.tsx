@@ -7,7 +7,7 @@ import { useViewer } from "../lib/viewer"
 import { Badge } from "../ui/Badge"
 import { Card } from "../ui/Card"
 import { describe } from "./describe"
-import { covering, hasRetention } from "./inheritance"
+import { covering, hasQuota, hasRetention, inheritedQuota } from "./inheritance"
 
 /** HEAD does not say where a stream's limits come from. If they differ from the policy's, they are its own. */
 const isOverriddenBy = (stream: Stream, { retain_bytes, retain_seconds }: Policy): boolean =>
@@ -18,6 +18,7 @@ export function AppliedPolicies({ path, stream }: { path: string; stream?: Strea
   const policies = covering(useQuery(listPolicies, useViewer().administer ? [] : null).data ?? [], path)
   if (policies.length === 0) return null
   const retaining = policies.find(hasRetention)
+  const replacedQuotas = policies.filter(hasQuota).map(({ prefix }) => inheritedQuota(policies, prefix))
   return (
     <Card title="Policies">
       <ul class="list">
@@ -32,6 +33,7 @@ export function AppliedPolicies({ path, stream }: { path: string; stream?: Strea
             <small>
               {sentence(describe(policy))}
               {hasRetention(policy) && policy !== retaining && " A closer policy overrides this retention."}
+              {replacedQuotas.includes(policy) && " The child’s own quota replaces this one."}
               {policy === retaining && stream && isOverriddenBy(stream, policy) && " The stream has limits of its own."}
             </small>
           </li>

@@ -2,7 +2,7 @@ import type { Policy } from "../api/retention"
 import { Facts } from "../ui/Facts"
 import { Notice } from "../ui/Notice"
 import { describe, effects } from "./describe"
-import { hasRetention, inheritedRetention } from "./inheritance"
+import { hasQuota, hasRetention, inheritedQuota, inheritedRetention } from "./inheritance"
 
 interface Props {
   /** As the server has parsed it. */
@@ -21,6 +21,8 @@ export function PolicyDiff({ prefix, policies, next }: Props) {
   if (above?.retain_all && !hasRetention(old) && hasRetention(next) && !next?.retain_all) {
     ended.unshift(`retain everything (from ${above.prefix})`)
   }
+  const shared = inheritedQuota(policies, prefix)
+  if (shared && !hasQuota(old) && hasQuota(next)) ended.push(`the quota of ${shared.prefix}`)
   return (
     <>
       <Facts

@@ -4,7 +4,7 @@ import { formatRetention } from "../lib/quantity"
 import { href } from "../lib/route"
 import { Badge } from "../ui/Badge"
 import { type Column, Table } from "../ui/Table"
-import { hasRetention, inheritedRetention } from "./inheritance"
+import { hasQuota, hasRetention, inheritedQuota, inheritedRetention } from "./inheritance"
 import { Quota } from "./Quota"
 
 interface Props {
@@ -14,6 +14,17 @@ interface Props {
 }
 
 export function PolicyTable({ policies, onEdit, onDelete }: Props) {
+  const quota = (own: PolicyState, unit: "bytes" | "streams", format: (value: number) => string) => {
+    const inherited = hasQuota(own) ? undefined : inheritedQuota(policies, own.prefix)
+    const max = inherited?.[`max_${unit}`]
+    if (!inherited || typeof max !== "number")
+      return <Quota used={own[`used_${unit}`]} max={own[`max_${unit}`]} format={format} />
+    return (
+      <div>
+        {format(max)} <InheritedFrom {...inherited} />
+      </div>
+    )
+  }
   const columns: Column<PolicyState>[] = [
     {
       title: "Prefix",
@@ -36,11 +47,11 @@ export function PolicyTable({ policies, onEdit, onDelete }: Props) {
     },
     {
       title: "Size quota",
-      cell: (policy) => <Quota used={policy.used_bytes} max={policy.max_bytes} format={formatBytes} />,
+      cell: (policy) => quota(policy, "bytes", formatBytes),
     },
     {
       title: "Stream quota",
-      cell: (policy) => <Quota used={policy.used_streams} max={policy.max_streams} format={formatCount} />,
+      cell: (policy) => quota(policy, "streams", formatCount),
     },
     {
       title: "Actions",
@@ -57,7 +68,7 @@ export function PolicyTable({ policies, onEdit, onDelete }: Props) {
       ),
     },
   ]
-  return <Table stacked label="Policies" columns={columns} rows={policies} rowKey={({ prefix }) => prefix} />
+  return <Table label="Policies" columns={columns} rows={policies} rowKey={({ prefix }) => prefix} />
 }
 
 function Retention({ own, policies }: { own: Policy; policies: Policy[] }) {
@@ -67,11 +78,15 @@ function Retention({ own, policies }: { own: Policy; policies: Policy[] }) {
     <div>
       {policy.retain_all ? "Everything" : formatRetention(policy.retain_bytes, policy.retain_seconds)}
       {policy.delete_when_empty && ", then deletes the stream"}
-      {policy !== own && (
-        <small class="note">
-          Inherited from <span class="name">{policy.prefix}</span>
-        </small>
-      )}
+      {policy !== own && <InheritedFrom {...policy} />}
     </div>
+  )
+}
+
+function InheritedFrom({ prefix }: Policy) {
+  return (
+    <small class="note">
+      Inherited from <span class="name">{prefix}</span>
+    </small>
   )
 }

@@ -17,3 +17,15 @@ export function covering<P extends Policy>(policies: P[], path: string): P[] {
 /** The policy whose retention a prefix has unless its own policy has one. */
 export const inheritedRetention = <P extends Policy>(policies: P[], prefix: string): P | undefined =>
   covering(policies, prefix).find((policy) => policy.prefix !== prefix && hasRetention(policy))
+
+export const hasQuota = (policy?: Policy): boolean => typeof (policy?.max_bytes ?? policy?.max_streams) === "number"
+
+/** The policy for each child whose quota a prefix has unless its own policy has one. Those of parents apply besides. */
+export const inheritedQuota = <P extends Policy>(policies: P[], prefix: string): P | undefined =>
+  policies.find(
+    (policy) =>
+      policy.each_child &&
+      hasQuota(policy) &&
+      policy.prefix === `${parentOf(prefix)}*` &&
+      ![policy.prefix, "/"].includes(prefix),
+  )

@@ -27,8 +27,8 @@ export function SearchForm({ stream, view }: { stream: StreamRef; view: View }) 
   return (
     <form class="bar row" role="search" onSubmit={submit}>
       {input("find", "Search the stream", "Search")}
-      {formatOf(stream.contentType) !== "binary" && input("where", "Filter", "Filter, such as type=error")}
-      {view.as === "text" && input("field", "Field with the text", "Field, such as data.text")}
+      {formatOf(stream.contentType) !== "binary" && input("where", "Filter", "Filter: type=error")}
+      {view.as === "text" && input("field", "Field with the text", "Field: data.text")}
       <button class="button small">Apply</button>
       {isSearch(view) && (
         <a class="button small" href={viewHref(stream, { as: view.as, field })}>

@@ -49,7 +49,7 @@ export function EditDialog({ subscription, onClose }: { subscription: Subscripti
       {webhook && <Field label="URL" required value={url} onValue={setUrl} />}
       {stored.length > 0 && (
         <Checkbox
-          label={`Replace or remove the headers ${stored.join(", ")}`}
+          label={`Replace or remove the headers (${stored.join(", ")})`}
           checked={replaces}
           onValue={setReplaces}
         />

@@ -21,9 +21,9 @@ const COLUMNS: Column<Link>[] = [
       </div>
     ),
   },
-  { title: "Linked by", class: "secondary", cell: ({ link_type }) => (link_type === "glob" ? "Pattern" : "Name") },
-  { title: "Acknowledged", class: "end secondary", cell: ({ acked_offset }) => position(acked_offset) },
-  { title: "Tail", class: "end secondary", cell: ({ tail_offset }) => (tail_offset ? position(tail_offset) : "–") },
+  { title: "Linked by", cell: ({ link_type }) => (link_type === "glob" ? "Pattern" : "Name") },
+  { title: "Acknowledged", class: "end", cell: ({ acked_offset }) => position(acked_offset) },
+  { title: "Tail", class: "end", cell: ({ tail_offset }) => (tail_offset ? position(tail_offset) : "–") },
   {
     title: "Lag",
     class: "end",

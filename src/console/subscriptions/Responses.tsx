@@ -15,14 +15,14 @@ export function Responses({ id }: { id: string }) {
         {(answers) => (
           <ol class="list">
             {answers.map(({ at, status, failure }, index) => (
-              <li key={index}>
-                <div class="spread">
+              <li key={index} class="spread">
+                <div class="row">
                   <Badge tone={failure ? "bad" : "good"}>{status ?? "No response"}</Badge>
-                  <small>
-                    <Time at={at} />
-                  </small>
+                  {failure && <p class="muted">{sentence(failure)}</p>}
                 </div>
-                {failure && <p class="muted">{sentence(failure)}</p>}
+                <small>
+                  <Time at={at} />
+                </small>
               </li>
             ))}
             {answers.length === 0 && <li class="muted">Nothing has been sent yet.</li>}

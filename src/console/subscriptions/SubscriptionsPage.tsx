@@ -20,12 +20,12 @@ const COLUMNS: Column<Subscription>[] = [
       </a>
     ),
   },
-  { title: "Type", class: "secondary", cell: ({ type }) => <span class="muted">{type}</span> },
+  { title: "Type", cell: ({ type }) => <span class="muted">{type}</span> },
   { title: "State", cell: (row) => <Condition of={row} /> },
   { title: "Lag", cell: (row) => <Lag of={row} /> },
-  { title: "Holder", class: "secondary", cell: (row) => <Holder of={row} /> },
-  { title: "Last response", class: "secondary", cell: (row) => <LastResponse of={row} /> },
-  { title: "Next attempt", class: "end secondary", cell: (row) => <NextAttempt of={row} /> },
+  { title: "Holder", cell: (row) => <Holder of={row} /> },
+  { title: "Last response", cell: (row) => <LastResponse of={row} /> },
+  { title: "Next attempt", class: "end", cell: (row) => <NextAttempt of={row} /> },
 ]
 
 export function SubscriptionsPage({ prefix, after }: { prefix: string; after?: string }) {

@@ -3,23 +3,22 @@ import type { ComponentChildren } from "preact"
 export interface Column<Row> {
   title: string
   cell: (row: Row) => ComponentChildren
-  /** `end` aligns to the right, and `secondary` hides the column in narrow windows. */
-  class?: "end" | "secondary" | "end secondary"
+  /** `end` aligns to the right. */
+  class?: "end"
 }
 
 interface Props<Row> {
   label: string
   columns: Column<Row>[]
   rows: Row[]
-  /** Whether narrow windows show each row as a list of its cells. */
-  stacked?: boolean
   rowKey: (row: Row) => string
 }
 
-export function Table<Row>({ label, columns, rows, stacked, rowKey }: Props<Row>) {
+/** Where its columns do not fit, each row is a block of labelled cells. */
+export function Table<Row>({ label, columns, rows, rowKey }: Props<Row>) {
   return (
     <div class="table">
-      <table class={stacked ? "stacked" : undefined} aria-label={label}>
+      <table aria-label={label}>
         <thead>
           <tr>
             {columns.map((column) => (
@@ -32,8 +31,12 @@ export function Table<Row>({ label, columns, rows, stacked, rowKey }: Props<Row>
         <tbody>
           {rows.map((row) => (
             <tr key={rowKey(row)}>
-              {columns.map((column) => (
-                <td key={column.title} data-title={column.title} class={column.class}>
+              {columns.map((column, index) => (
+                <td
+                  key={column.title}
+                  data-title={index > 0 && column.title !== "Actions" ? column.title : undefined}
+                  class={column.class}
+                >
                   {column.cell(row)}
                 </td>
               ))}
