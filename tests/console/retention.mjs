@@ -1,6 +1,6 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { button, card, confirm, dialog, fill, link, MARKUP, open, row, shows } from "./support/browser.mjs"
+import { button, card, confirm, dialog, fill, link, MARKUP, open, page, row, shows } from "./support/browser.mjs"
 import { admin, create } from "./support/cluster.mjs"
 import { eventually } from "./support/options.mjs"
 
@@ -84,7 +84,7 @@ test("a policy for each child is set and edited, and shown as inherited where it
   prefixes.push(user)
   await open("policies")
   await shows("Everything – 10 Inherited from users/*")
-  await button("Edit", row("Everything")).click()
+  await button("Edit", row("Everything").first()).click()
   await fill("Size quota", "1 MB")
   await button("Review").click()
   await shows("This ends: the quota of users/*.")

@@ -43,8 +43,8 @@ function Charts({ samples, interval_seconds, missing_nodes }: History) {
       </div>
       {missing_nodes.length > 0 && (
         <Notice tone="info">
-          The charts lack {missing_nodes.length === 1 ? "node" : "nodes"} {missing_nodes.join(", ")}, which did not
-          respond.
+          The charts lack {missing_nodes.length === 1 ? "node" : "nodes"} {missing_nodes.join(", ")}, whose samples are
+          unavailable.
         </Notice>
       )}
       <div class="columns">

@@ -26,6 +26,8 @@ export class Selector {
 
   /** The items that the next span completes. */
   add(span: Span): Item[] {
+    // Most pages have no match, and splitting them into messages costs more than searching them.
+    if (this.format === "json" && !this.joiner && !this.hasMatch(span)) return []
     return rowsOf(span, this.format).flatMap((row): Item[] => {
       const json = this.filter || this.joiner ? jsonIn(row, this.format) : undefined
       if (this.filter && !(json && this.filter(json))) return []

@@ -24,6 +24,11 @@ function lastName({ streams, prefixes }: StreamList): string {
   return bytes(stream) > bytes(prefix) ? stream : prefix
 }
 
+const ORDER_REFUSALS: Record<string, string> = {
+  "too-many-streams": "Too many streams lie below this prefix to order them by last update.",
+  "unsupported-feature": "Ordering streams by last update needs cluster version 6.",
+}
+
 interface Props {
   prefix: string
   after?: string
@@ -33,13 +38,9 @@ interface Props {
 export function StreamsPage({ prefix, after, order }: Props) {
   // Not polled: the server visits every stream below the prefix.
   const byUpdate = useQuery(listByUpdate, order ? [{ prefix, after }] : null)
-  const isTooMany = byUpdate.error?.code === "too-many-streams"
-  const byName = useQuery(
-    listStreams,
-    order && !isTooMany ? null : [{ prefix, after: order ? undefined : after }],
-    3000,
-  )
-  const shownOrder = isTooMany ? undefined : order
+  const refusal = ORDER_REFUSALS[byUpdate.error?.code ?? ""]
+  const byName = useQuery(listStreams, order && !refusal ? null : [{ prefix, after: order ? undefined : after }], 3000)
+  const shownOrder = refusal ? undefined : order
   const [creating, setCreating] = useState(false)
   const folder = parentOf(prefix)
   const empty =
@@ -79,12 +80,7 @@ export function StreamsPage({ prefix, after, order }: Props) {
           <PrefixSearch view="streams" prefix={prefix} params={{ order }} />
         </div>
       </div>
-      {isTooMany && (
-        <Notice tone="info">
-          Too many streams lie below this prefix to order them by last update, so they are listed by name. Choose a
-          longer prefix.
-        </Notice>
-      )}
+      {refusal && <Notice tone="info">{refusal} They are listed by name.</Notice>}
       <Loaded query={shownOrder ? byUpdate : byName}>
         {(list) => (
           <>

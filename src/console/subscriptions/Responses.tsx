@@ -15,11 +15,9 @@ export function Responses({ id }: { id: string }) {
         {(answers) => (
           <ol class="list">
             {answers.map(({ at, status, failure }, index) => (
-              <li key={index} class="spread">
-                <div class="row">
-                  <Badge tone={failure ? "bad" : "good"}>{status ?? "No response"}</Badge>
-                  {failure && <p class="muted">{sentence(failure)}</p>}
-                </div>
+              <li key={index} class="response">
+                <Badge tone={failure ? "bad" : "good"}>{status ?? "No response"}</Badge>
+                <p class="muted">{failure && sentence(failure)}</p>
                 <small>
                   <Time at={at} />
                 </small>
