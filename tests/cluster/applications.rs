@@ -82,8 +82,8 @@ fn write_snapshots(cluster: &Cluster) {
     assert_eq!(mark(), 204);
     // Enough that some lie in other groups than their source.
     for number in 0..FORKS {
-        fork(&stream(cluster, 1, &format!("late/{number}")), "log", 0, 10);
-        fork(&stream(cluster, 1, &format!("early/{number}")), "log", 0, 4);
+        fork(&stream(cluster, 1, &format!("late/{number}")), "log", 10, 0);
+        fork(&stream(cluster, 1, &format!("early/{number}")), "log", 4, 0);
     }
 }
 

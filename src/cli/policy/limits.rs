@@ -25,6 +25,10 @@ impl Limits {
         self.retain_all || self.retain_bytes.is_some() || self.retain_seconds.is_some()
     }
 
+    pub(super) fn has_quota(&self) -> bool {
+        self.max_bytes.is_some() || self.max_streams.is_some()
+    }
+
     /// Each flag of `weir policy set`, with its effect if this policy has it.
     fn flags(&self) -> [(&'static str, Option<String>); 6] {
         [

@@ -191,6 +191,8 @@ struct Current {
     own: Option<Limits>,
     /// The longest shorter prefix with a retention. It applies unless the prefix has its own.
     above: Option<(String, Limits)>,
+    /// The policy for all siblings. Its quota applies unless the prefix has its own.
+    shared: Option<Limits>,
 }
 
 impl Current {
@@ -216,12 +218,17 @@ impl Current {
         Ok(Self {
             own: limits(prefix),
             above,
+            shared: pattern(prefix).and_then(|pattern| limits(&pattern)),
         })
     }
 
     fn removed_by(&self, new: &Limits) -> Vec<&'static str> {
         let above = self.above.as_ref().map(|(_, limits)| limits);
-        self.own.clone().unwrap_or_default().removed_by(new, above)
+        let mut old = self.own.clone().unwrap_or_default();
+        if let Some(shared) = self.shared.as_ref().filter(|_| new.has_quota() && !old.has_quota()) {
+            (old.max_bytes, old.max_streams) = (shared.max_bytes, shared.max_streams);
+        }
+        old.removed_by(new, above)
     }
 
     fn describe(&self, new: &Limits) -> String {

@@ -130,7 +130,7 @@ async fn send(front: &Front, method: &str, rest: &str, authorization: &str, body
         .await
 }
 
-const PATHS: [&str; 10] = [
+const PATHS: [&str; 11] = [
     "jwks.json",
     "subscriptions",
     "subscriptions/s",
@@ -141,6 +141,7 @@ const PATHS: [&str; 10] = [
     "subscriptions/s/ack",
     "subscriptions/s/callback",
     "subscriptions/s/release",
+    "subscriptions/s/answers",
 ];
 
 /// How many kinds of paths the handler tells apart.
@@ -158,9 +159,10 @@ fn needed(path: &str, method: &str) -> Option<(&'static [Right], bool)> {
         ("jwks.json", "GET") | ("/ack" | "/callback" | "/release", "POST") => (&[], false),
         ("", "PUT") => (&[Right::Subscribe, Right::Read, Right::Append], true),
         ("/streams" | "/update", "POST") => (&[Right::Subscribe, Right::Read], true),
-        ("subscriptions", "GET") | ("", "GET" | "DELETE") | ("/streams/x", "DELETE") | ("/claim", "POST") => {
-            (&[Right::Subscribe], true)
-        }
+        ("subscriptions" | "/answers", "GET")
+        | ("", "GET" | "DELETE")
+        | ("/streams/x", "DELETE")
+        | ("/claim", "POST") => (&[Right::Subscribe], true),
         _ => return None,
     })
 }
@@ -210,7 +212,7 @@ async fn every_operation_on_subscriptions_needs_its_rights() {
             match needed {
                 Some((_, false)) => assert!(response.status.is_success(), "{method} {path}"),
                 // The path itself needs no login.
-                None if matches!(PATHS.iter().position(|each| *each == path), Some(0 | 7..)) => {
+                None if matches!(PATHS.iter().position(|each| *each == path), Some(0 | 7..10)) => {
                     assert_eq!(response.status, 405, "{method} {path}");
                 }
                 _ => {

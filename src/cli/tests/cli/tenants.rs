@@ -12,13 +12,18 @@ fn a_user_sees_only_their_own_and_every_administrative_change_is_logged() {
     let home = tempfile::tempdir().unwrap();
     let file = token_file(home.path());
     let flags = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
-    let more = ["--stream-roots", "users/*", "--log-level", "error"];
+    let more = ["--stream-roots", "users/*", "--log-filter", "error"];
     let mut server = Server::start_with(&home.path().join("data"), &[&flags[..], &more].concat());
     let (url, admin) = (server.url.clone(), server.admin.clone());
     let ann = create(&admin, "ann", "all:users/ann");
     let on_admin = |token: &str, args: &[&str]| with_token(token, &[args, &["--admin-url", &admin]].concat());
     let on_client = |token: &str, args: &[&str]| with_token(token, &[args, &["--url", &url]].concat());
     on_admin(OPERATOR, &["policy", "set", "users/*", "--max-streams", "7"]).ok();
+    let own = on_admin(
+        OPERATOR,
+        &["policy", "set", "users/ann", "--max-bytes", "1MB", "--dry-run"],
+    );
+    assert!(own.ok().contains("This ends --max-streams"));
     let refused = on_admin(OPERATOR, &["policy", "set", "users/*/chats", "--max-streams", "7"]);
     assert!(refused.err.contains("only as the last segment"), "{}", refused.err);
 
