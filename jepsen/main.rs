@@ -7,7 +7,7 @@ use weir_jepsen::cli::{CheckOptions, CliError, ExportOptions};
 use weir_jepsen::doctor;
 use weir_jepsen::mutants::{self, MutantsOptions};
 use weir_jepsen::profile::{self, TestAllOptions};
-use weir_jepsen::run::{self, RunOptions};
+use weir_jepsen::run::{self, RunOptions, SoakOptions};
 
 /// Fault tests for Weir, in the manner of Jepsen (not Jepsen, and not by its authors).
 #[derive(Debug, Parser)]
@@ -23,6 +23,8 @@ enum Command {
     Run(RunOptions),
     /// Do many runs in a row
     TestAll(TestAllOptions),
+    /// Use all features of one cluster for hours; needs minio and prometheus, which jepsen/soak installs
+    Soak(SoakOptions),
     /// Plant bugs in Weir, one at a time, and say which run finds each
     Mutants(MutantsOptions),
     /// Say what this machine can do, and what will be skipped
@@ -41,6 +43,7 @@ fn main() -> ExitCode {
     let ended = match command {
         Command::Run(options) => run::main(&options),
         Command::TestAll(options) => profile::main(&options),
+        Command::Soak(options) => run::soak(&options),
         Command::Mutants(options) => mutants::main(&options),
         Command::Doctor => doctor::main(),
         Command::Check(options) => return history_command(options.run()),

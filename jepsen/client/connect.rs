@@ -20,6 +20,24 @@ pub type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn Connection>
 pub trait Connect: Send + Sync + 'static {
     /// Connects to a node. Nodes are numbered from 1.
     fn connect(&self, node: u32) -> Connecting;
+
+    /// What precedes all names: nothing, or a root and a slash.
+    fn root(&self) -> &str {
+        ""
+    }
+}
+
+/// Clients of a root.
+pub(crate) struct Below(pub(crate) String, pub(crate) Tcp);
+
+impl Connect for Below {
+    fn connect(&self, node: u32) -> Connecting {
+        self.1.connect(node)
+    }
+
+    fn root(&self) -> &str {
+        &self.0
+    }
 }
 
 /// TCP connections to nodes at these addresses.

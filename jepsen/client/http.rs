@@ -20,6 +20,8 @@ use crate::history::Failure;
 /// Upper limit for a response body. No response comes near it.
 const MAX_BODY_BYTES: usize = 64 << 20;
 
+const STREAMS: &str = "/v1/stream/";
+
 /// A complete response.
 #[derive(Debug)]
 pub(crate) struct Whole {
@@ -57,6 +59,11 @@ impl Http {
             self.node = node;
             self.sender = None;
         }
+    }
+
+    /// See [`Connect::root`].
+    pub(crate) fn root(&self) -> &str {
+        self.network.root()
     }
 
     /// The time limit of a request.
@@ -106,7 +113,16 @@ impl Http {
         response
     }
 
-    async fn start(&mut self, request: Request<Full<Bytes>>, deadline: Instant) -> Result<Response<Incoming>, Failure> {
+    async fn start(
+        &mut self,
+        mut request: Request<Full<Bytes>>,
+        deadline: Instant,
+    ) -> Result<Response<Incoming>, Failure> {
+        let below = request
+            .uri()
+            .to_string()
+            .replacen(STREAMS, &format!("{STREAMS}{}", self.root()), 1);
+        *request.uri_mut() = below.parse().map_err(|_| Failure::transport("not-a-request"))?;
         let mut sender = match self.sender.take() {
             Some(sender) if sender.is_ready() => sender,
             _ => self.connect(deadline).await?,

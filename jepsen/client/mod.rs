@@ -20,6 +20,6 @@ pub(crate) mod perform;
 mod policy;
 pub(crate) mod subscription;
 
-pub(crate) use connect::Tcp;
+pub(crate) use connect::{Below, Tcp};
 pub use connect::{Connect, Connecting, Connection};
 pub use final_reads::read_all;

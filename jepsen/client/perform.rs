@@ -75,7 +75,10 @@ pub(crate) async fn perform(http: &mut Http, op: &Op) -> Result<Answer, Failure>
             ttl_ms,
             ..
         } => {
-            let mut request = put(op.stream()).header(headers::STREAM_FORKED_FROM, path(source));
+            let mut request = put(op.stream()).header(
+                headers::STREAM_FORKED_FROM,
+                format!("/v1/stream/{}{source}", http.root()),
+            );
             if let Some(at) = at {
                 request = request.header(headers::STREAM_FORK_OFFSET, offset(*at));
             }
@@ -145,15 +148,11 @@ pub(crate) async fn perform(http: &mut Http, op: &Op) -> Result<Answer, Failure>
 type Builder = http::request::Builder;
 
 /// The path of a stream whose name needs no encoding.
-fn path(stream: &str) -> String {
-    format!("/v1/stream/{stream}")
-}
-
-/// A request to a stream; `query` follows the path.
+/// A request for a stream.
 pub(super) fn request(method: Method, stream: &str, query: &str) -> Builder {
     Request::builder()
         .method(method)
-        .uri(format!("{}{query}", path(stream)))
+        .uri(format!("/v1/stream/{stream}{query}"))
         .header("host", "weir")
 }
 

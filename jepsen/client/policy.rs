@@ -37,18 +37,24 @@ struct Quota {
 }
 
 pub(super) async fn set(http: &mut Http, policy: &Policy) -> Result<Answer, Failure> {
-    post(http, "/v1/policies", policy).await
+    let mut whole = policy.clone();
+    whole.prefix.insert_str(0, http.root());
+    post(http, "/v1/policies", &whole).await
 }
 
 pub(super) async fn delete(http: &mut Http, prefix: &str) -> Result<Answer, Failure> {
+    let prefix = format!("{}{prefix}", http.root());
     post(http, "/v1/policies/delete", &serde_json::json!({ "prefix": prefix })).await
 }
 
 /// Gets the running totals of every quota, and a recount of its prefix.
 pub(super) async fn usage(http: &mut Http) -> Result<Answer, Failure> {
     let Policies { policies } = get(http, "/v1/policies").await?;
-    let mut usage = Vec::new();
-    for policy in policies.into_iter().filter(|policy| policy.max_bytes.is_some()) {
+    let (mut usage, root) = (Vec::new(), http.root().to_owned());
+    for policy in policies
+        .into_iter()
+        .filter(|policy| policy.max_bytes.is_some() && policy.prefix.starts_with(&root))
+    {
         if let Some(parent) = policy.prefix.strip_suffix("/*") {
             for prefix in ["a", "ab", "b"].map(|child| format!("{parent}/{child}")) {
                 let Recount { bytes, streams, quota } = get(http, &format!("/v1/usage?prefix={prefix}")).await?;
@@ -71,6 +77,9 @@ pub(super) async fn usage(http: &mut Http) -> Result<Answer, Failure> {
             prefix: policy.prefix,
         });
     }
+    usage
+        .iter_mut()
+        .for_each(|usage| drop(usage.prefix.drain(..root.len())));
     Ok(Answer {
         status: 200,
         usage,

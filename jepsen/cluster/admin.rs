@@ -87,6 +87,20 @@ impl Admin {
         self.call(Method::GET, "/readyz", None).await.map(drop)
     }
 
+    /// Waits until a server that has just been started responds to a path with success.
+    ///
+    /// # Errors
+    /// The last failure, after `limit`.
+    pub(crate) async fn wait_for(&self, path: &str, limit: Duration) -> Result<(), Error> {
+        let began = tokio::time::Instant::now();
+        loop {
+            match self.call(Method::GET, path, None).await {
+                Err(_) if began.elapsed() < limit => tokio::time::sleep(Duration::from_millis(100)).await,
+                result => return result.map(drop),
+            }
+        }
+    }
+
     /// An overview of the cluster.
     ///
     /// # Errors

@@ -55,6 +55,9 @@ use node::{Addresses, Ended, Launch, Node};
 /// Time limit for the cluster to form, on a busy machine.
 const FORM_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Of the bucket.
+pub(crate) const TIER_FOLDER: &str = "tier";
+
 /// Where the nodes run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Place {
@@ -101,6 +104,8 @@ pub(crate) struct Setup {
     pub(crate) has_disks: bool,
     /// Whether the nodes have a cold tier.
     pub(crate) has_tier: bool,
+    /// The folder for MinIO, if that is to serve the bucket.
+    pub(crate) minio: Option<PathBuf>,
     /// Seed for all randomness in the network.
     pub(crate) seed: u64,
 }
@@ -129,10 +134,14 @@ impl Cluster {
             Place::Namespaces => Some(wire::join(&setup.scratch, count as usize, &rules).await?),
             Place::Loopback => None,
         };
-        let bucket = match (setup.has_tier, setup.place) {
-            (false, _) => None,
-            (true, Place::Namespaces) => Some(Bucket::start(wire::address(CLIENTS)).await?),
-            (true, Place::Loopback) => Some(Bucket::start(Ipv4Addr::LOCALHOST).await?),
+        let address = match setup.place {
+            Place::Namespaces => wire::address(CLIENTS),
+            Place::Loopback => Ipv4Addr::LOCALHOST,
+        };
+        let bucket = match &setup.minio {
+            _ if !setup.has_tier => None,
+            Some(dir) => Some(Bucket::start_minio(address, dir, &setup.logs.join("minio.log")).await?),
+            None => Some(Bucket::start(address).await?),
         };
         let mut cluster = Self {
             bucket,
@@ -172,7 +181,7 @@ impl Cluster {
             namespace: None,
         };
         if self.bucket.is_some() {
-            launch.flags.extend(["--tier-url".to_owned(), Bucket::url()]);
+            launch.flags.extend(["--tier-url".to_owned(), Bucket::url(TIER_FOLDER)]);
         }
         launch.flags.extend(["--groups".to_owned(), setup.groups.to_string()]);
         let mut clock = None;

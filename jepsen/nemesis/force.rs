@@ -96,7 +96,7 @@ pub(crate) async fn strike(stage: &mut Stage, streams: &[String]) -> Result<(), 
 
 /// The keys of the objects that `is_wanted` accepts.
 fn keys(cluster: &Cluster, is_wanted: impl Fn(&[u8]) -> bool) -> Result<BTreeSet<String>, Error> {
-    let bucket = cluster.bucket()?.lock();
+    let bucket = cluster.bucket()?.lock()?;
     let wanted = bucket.objects.iter().filter(|(_, object)| is_wanted(object));
     Ok(wanted.map(|(key, _)| key.clone()).collect())
 }

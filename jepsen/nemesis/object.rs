@@ -34,7 +34,7 @@ pub(super) async fn strike(stage: &mut Stage) -> Result<(), Error> {
     let open = stage.begin(if removes { "object-loss" } else { "object-damage" }, Vec::new());
     // An interrupted upload may have left a second object with the same bytes.
     let mut originals = Vec::new();
-    stage.cluster.bucket()?.lock().objects.retain(|key, object| {
+    stage.cluster.bucket()?.lock()?.objects.retain(|key, object| {
         let Some(at) = canary.find_in(object) else {
             return true;
         };
@@ -55,7 +55,7 @@ pub(super) async fn strike(stage: &mut Stage) -> Result<(), Error> {
         operator::demand(stage, id, &["tier", "repair", "--from", &backup]).await;
         "repaired from a backup"
     } else {
-        stage.cluster.bucket()?.lock().objects.extend(originals);
+        stage.cluster.bucket()?.lock()?.objects.extend(originals);
         "put back"
     };
     operator::demand(stage, id, &["scrub"]).await;

@@ -19,8 +19,6 @@ use plan::Plan;
 pub enum Profile {
     /// A few short runs, for every change
     Ci,
-    /// Ten minutes of retention, scrubs and a cold tier, without a fault and so without an alarm
-    Soak,
     /// Every workload with every fault, pairs of faults, and all faults at once, for as long as there is time
     Night,
 }

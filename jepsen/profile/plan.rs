@@ -85,7 +85,6 @@ impl Plan {
 pub(super) fn plans(profile: Profile, seed: u64) -> Box<dyn Iterator<Item = Plan>> {
     match profile {
         Profile::Ci => Box::new(ci(seed).into_iter()),
-        Profile::Soak => Box::new(std::iter::once(soak(600, seed))),
         Profile::Night => Box::new((0..).flat_map(move |round| night(seed + 1000 * round))),
     }
 }
@@ -107,16 +106,12 @@ fn ci(seed: u64) -> Vec<Plan> {
         Plan::new(Workload::Producer, &[BitRot], 25, seed + 5),
         Plan::new(Workload::Retention, &[Partition], 12, seed + 6),
         Plan::new(Workload::Retention, &[Object, Rejoin, Journals, Force], 20, seed + 7),
-        soak(20, seed + 8),
+        Plan {
+            tier: true,
+            splits: true,
+            ..Plan::new(Workload::Retention, &[], 20, seed + 8)
+        },
     ]
-}
-
-fn soak(time_s: u64, seed: u64) -> Plan {
-    Plan {
-        tier: true,
-        splits: true,
-        ..Plan::new(Workload::Retention, &[], time_s, seed)
-    }
 }
 
 /// Every workload with every fault alone, and with a second one; every third of these pairs uses five nodes, half of

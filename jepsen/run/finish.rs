@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::check::Verdict;
 use crate::cli;
-use crate::client::{self, Tcp};
+use crate::client::{self, Below, Tcp};
 use crate::cluster::command::run;
 use crate::cluster::{Cluster, Error, View};
 use crate::history::{Mark, Recorder, StateHash};
@@ -80,7 +80,7 @@ async fn hashes(cluster: &Cluster, recorder: &Recorder, view: &View) -> bool {
 }
 
 /// Reads every stream from every node's own replica.
-pub(super) async fn read_all(cluster: &Arc<Cluster>, recorder: &Recorder, streams: &[String]) {
+pub(super) async fn read_all((cluster, root): (&Cluster, &str), recorder: &Recorder, streams: &[String]) {
     let members: Vec<_> = cluster.members().collect();
     let highest = members.iter().map(|node| node.id).max().unwrap_or(0);
     let mut addresses = vec![SocketAddr::from(([127, 0, 0, 1], 0)); highest as usize];
@@ -88,7 +88,13 @@ pub(super) async fn read_all(cluster: &Arc<Cluster>, recorder: &Recorder, stream
         addresses[node.id as usize - 1] = node.addresses.client;
     }
     let nodes = members.iter().map(|node| node.id).collect();
-    client::read_all(Arc::new(Tcp(addresses)), nodes, recorder, streams).await;
+    client::read_all(
+        Arc::new(Below(root.to_owned(), Tcp(addresses))),
+        nodes,
+        recorder,
+        streams,
+    )
+    .await;
 }
 
 /// Judges the history in this folder, and writes the report.

@@ -44,6 +44,11 @@ impl Logs {
         }
     }
 
+    /// Goes on where it is, for another history.
+    pub(super) fn record_in(&mut self, recorder: &Recorder) {
+        self.recorder = recorder.clone();
+    }
+
     pub(super) async fn follow(&mut self) -> Infallible {
         loop {
             self.poll();
@@ -52,7 +57,7 @@ impl Logs {
     }
 
     /// Call this before the nodes are killed: the last ones may notice the end of the first.
-    pub(super) fn finish(mut self) {
+    pub(super) fn finish(&mut self) {
         self.poll();
         for tail in &self.tails {
             let read = Observation::LogRead { lines: tail.lines };

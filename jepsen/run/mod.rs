@@ -4,21 +4,27 @@
 //! |---|---|
 //! | `options` | The command line |
 //! | `phases` | The run from start to end |
+//! | `clients` | The clients of one workload |
+//! | `soak/` | Many runs on one cluster, with all workloads at once |
 //! | `logs` | Records the alarms in the nodes' logs |
 //! | `tier` | What a run with a cold tier adds |
 //! | `splits` | What a run with splits adds |
 //! | `finish` | Waits until all replicas agree, and records their states |
 
+mod clients;
 mod finish;
 mod logs;
 mod options;
 mod phases;
+mod soak;
 mod splits;
 mod tier;
 
+use std::path::Path;
 use std::process::ExitCode;
 
 pub use options::RunOptions;
+pub use soak::SoakOptions;
 
 pub use crate::cluster::Error;
 use crate::cluster::{Place, binary, sandbox};
@@ -29,8 +35,27 @@ use crate::doctor;
 /// # Errors
 /// When the harness itself fails. This says nothing about the system under test.
 pub fn main(options: &RunOptions) -> Result<ExitCode, Error> {
+    in_place(options, async |place, scratch| {
+        phases::run(options, place, scratch).await
+    })
+}
+
+/// Does a soak.
+///
+/// # Errors
+/// As [`main`].
+pub fn soak(options: &SoakOptions) -> Result<ExitCode, Error> {
+    in_place(&options.of_run(), async |place, scratch| {
+        soak::run(options, place, scratch).await
+    })
+}
+
+fn in_place(
+    options: &RunOptions,
+    run: impl AsyncFnOnce(Place, &Path) -> Result<ExitCode, Error>,
+) -> Result<ExitCode, Error> {
     if let Some(scratch) = sandbox::inside() {
-        return in_runtime(async { phases::run(options, Place::Namespaces, &scratch).await });
+        return in_runtime(run(Place::Namespaces, &scratch));
     }
     // The program is found or built outside, because only there is a network.
     let binary = binary::find(options.binary.as_deref())?;
@@ -41,7 +66,7 @@ pub fn main(options: &RunOptions) -> Result<ExitCode, Error> {
                 eprintln!("jepsen: no namespaces here ({why}); nodes run on loopback, with fewer faults");
             }
             let scratch = sandbox::scratch_outside()?;
-            in_runtime(async { phases::run(options, Place::Loopback, scratch.path()).await })
+            in_runtime(run(Place::Loopback, scratch.path()))
         }
     }
 }

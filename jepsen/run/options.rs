@@ -49,7 +49,7 @@ pub struct RunOptions {
     pub(crate) encrypted: bool,
     /// Give the nodes a cold tier, and scrub every two seconds; the nemeses object and force imply it
     #[arg(long)]
-    tier: bool,
+    pub(super) tier: bool,
     /// Split one group after the other, beside the faults
     #[arg(long)]
     pub(crate) splits: bool,

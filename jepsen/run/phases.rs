@@ -1,39 +1,33 @@
 //! The run from start to end.
 
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::AsyncReadExt as _;
-use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use super::clients::Clients;
 use super::logs::Logs;
 use super::options::RunOptions;
 use super::{finish, splits, tier};
 use crate::check::{self, Verdict};
 use crate::cli;
-use crate::client::Tcp;
 use crate::cluster::{Cluster, Error, Place, Setup, binary, certificates, sandbox};
 use crate::doctor::Machine;
 use crate::history::{self, CRASH, Fault, Limits, LogFile, Mark, Recorder, Run};
 use crate::nemesis::{self, Kind, Stage};
-use crate::net::{CLIENTS, wire};
-use crate::workload::{Load, LoadOptions, Workload, receive};
+use crate::workload::Workload;
 
 /// Duration of the load after healing, which shows that everything works again.
-const AFTERGLOW: Duration = Duration::from_secs(3);
+pub(super) const AFTERGLOW: Duration = Duration::from_secs(3);
 
 /// How long a stopped run may continue its current step.
 const STOP_GRACE: Duration = Duration::from_secs(5);
-
-/// How long a client waits for a response. The server may try for 15 s, so some outcomes that it knows stay unknown here.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Crashes are numbered from here, and faults from 1.
 const FIRST_CRASH: u64 = 1_000_000;
@@ -44,13 +38,7 @@ const FIRST_CRASH: u64 = 1_000_000;
 /// When the harness itself fails.
 pub(super) async fn run(options: &RunOptions, place: Place, scratch: &Path) -> Result<ExitCode, Error> {
     let stop = watch_for_stop(place)?;
-    let machine = match place {
-        Place::Namespaces => {
-            sandbox::furnish(scratch).await?;
-            Machine::inside(scratch).await
-        }
-        Place::Loopback => Machine::outside("there are no namespaces").await,
-    };
+    let machine = examine(place, scratch).await?;
     let (kinds, skipped) = possible(options, &machine);
     for line in &skipped {
         eprintln!("jepsen: skipped {line}");
@@ -70,7 +58,7 @@ pub(super) async fn run(options: &RunOptions, place: Place, scratch: &Path) -> R
     let recorder = recorder.map_err(Error::io("the history"))?;
     let cluster = unless_stopped(&stop, Cluster::start(&setup)).await?;
     let cluster = Arc::new(cluster);
-    let driven = drive(options, &cluster, (&recorder, head.began_ms), &kinds, stop.clone());
+    let driven = drive(options, &cluster, (&recorder, &head), &kinds, stop.clone());
     let mut logs = Logs::new(&cluster, &recorder);
     let ended = tokio::select! {
         ended = unless_stopped(&stop, driven) => ended,
@@ -88,8 +76,19 @@ pub(super) async fn run(options: &RunOptions, place: Place, scratch: &Path) -> R
     Ok(cli::exit_code(verdict))
 }
 
+/// Prepares the place, and finds out which faults it supports.
+pub(super) async fn examine(place: Place, scratch: &Path) -> Result<Machine, Error> {
+    Ok(match place {
+        Place::Namespaces => {
+            sandbox::furnish(scratch).await?;
+            Machine::inside(scratch).await
+        }
+        Place::Loopback => Machine::outside("there are no namespaces").await,
+    })
+}
+
 /// Runs a future, but gives up shortly after a request to stop. The sandbox then cleans up whatever is left.
-async fn unless_stopped<T>(
+pub(super) async fn unless_stopped<T>(
     stop: &watch::Receiver<bool>,
     work: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
@@ -108,7 +107,7 @@ async fn unless_stopped<T>(
 }
 
 /// Records the processes that ended by themselves, on undamaged files.
-async fn crashes(cluster: &Cluster, recorder: &Recorder) {
+pub(super) async fn crashes(cluster: &Cluster, recorder: &Recorder) {
     for (number, ended) in cluster.take_ends().await.into_iter().enumerate() {
         println!("jepsen: {ended}");
         recorder.fault(Fault {
@@ -126,35 +125,19 @@ async fn crashes(cluster: &Cluster, recorder: &Recorder) {
 async fn drive(
     options: &RunOptions,
     cluster: &Arc<Cluster>,
-    (recorder, began_ms): (&Recorder, u64),
+    (recorder, head): (&Recorder, &Run),
     kinds: &[Kind],
     stop: watch::Receiver<bool>,
 ) -> Result<(), Error> {
-    let (end_load, load_ended) = watch::channel(false);
-    let addresses: Vec<_> = cluster.members().map(|node| node.addresses.client).collect();
-    let workload = options.workload;
-    let receivers = match workload {
-        Workload::Subscriptions => Some(receivers(addresses[0].ip()).await?),
-        _ => None,
-    };
-    let load = Load::new(LoadOptions {
-        recorder: recorder.clone(),
-        nodes: u32::try_from(addresses.len()).unwrap_or(1),
-        network: Arc::new(Tcp(addresses)),
-        admin: Arc::new(Tcp(cluster.members().map(|node| node.addresses.admin).collect())),
-        began_ms: Some(began_ms),
-        receiver: receivers.as_ref().map(|(_, url)| url.clone()),
-        seed: options.seed,
-        interval: Duration::from_secs_f64(f64::from(workload.clients()) / options.rate.max(1) as f64),
-        request_timeout: REQUEST_TIMEOUT,
-        stop: load_ended,
-    });
-    if let Some((listener, _)) = receivers {
-        tokio::spawn(receive_all(listener, Arc::clone(&load)));
-    }
-    workload.prepare(&load).await;
+    let mut clients = Clients::prepare(
+        (cluster, ""),
+        (recorder, head),
+        options.workload,
+        options.workload.clients(),
+    )
+    .await?;
     recorder.mark(Mark::Started);
-    let mut clients = workload.start(&load, workload.clients());
+    clients.start();
     let mut bulk_load = JoinSet::new();
     if options.has_tier() {
         bulk_load.spawn(tier::bulk_load(Arc::clone(cluster)));
@@ -164,6 +147,39 @@ async fn drive(
         splitting.spawn(splits::keep_splitting(Arc::clone(cluster)));
     }
 
+    let mut stage = strike(options, cluster, recorder, kinds, stop).await?;
+    splitting.shutdown().await;
+    heal(&mut stage, recorder).await?;
+    if options.splits {
+        splits::finish(&stage, options.groups).await;
+    }
+    sleep(AFTERGLOW).await;
+    bulk_load.shutdown().await;
+    clients.end().await;
+    finish::converge(cluster, recorder).await;
+    clients.settle().await;
+    let streams = clients.load.streams();
+    finish::read_all((cluster, ""), recorder, &streams).await;
+    if options.has_tier() {
+        if kinds.is_empty() {
+            tier::observe_background(&stage).await?;
+        }
+        tier::scrub(&stage).await;
+    }
+    if kinds.contains(&Kind::Force) {
+        nemesis::force::strike(&mut stage, &streams).await?;
+    }
+    Ok(())
+}
+
+/// Injects faults until the run's time is over.
+pub(super) async fn strike(
+    options: &RunOptions,
+    cluster: &Arc<Cluster>,
+    recorder: &Recorder,
+    kinds: &[Kind],
+    stop: watch::Receiver<bool>,
+) -> Result<Stage, Error> {
     let deadline = Instant::now() + Duration::from_secs(options.time);
     let seed = options.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let mut stage = Stage::new(
@@ -181,60 +197,23 @@ async fn drive(
     if *stop.borrow() {
         return Err(Error::Stopped);
     }
+    Ok(stage)
+}
 
-    splitting.shutdown().await;
-    cluster.rules.heal();
-    for node in cluster.members() {
-        cluster.restore(node.id).await?;
+/// Undoes all faults, and waits until the cluster has settled.
+pub(super) async fn heal(stage: &mut Stage, recorder: &Recorder) -> Result<(), Error> {
+    stage.cluster.rules.heal();
+    for node in stage.cluster.members() {
+        stage.cluster.restore(node.id).await?;
     }
-    nemesis::mend(&mut stage).await?;
+    nemesis::mend(stage).await?;
     recorder.mark(Mark::Healed);
-    finish::settle(cluster).await;
-    if options.splits {
-        splits::finish(&stage, options.groups).await;
-    }
-    sleep(AFTERGLOW).await;
-    // Sending fails if all clients have already ended.
-    let _ = end_load.send(true);
-    bulk_load.shutdown().await;
-    while clients.join_next().await.is_some() {}
-    finish::converge(cluster, recorder).await;
-    workload.settle(&load).await;
-    finish::read_all(cluster, recorder, &load.streams()).await;
-    if options.has_tier() {
-        if kinds.is_empty() {
-            tier::observe_background(&stage).await?;
-        }
-        tier::scrub(&stage).await;
-    }
-    if kinds.contains(&Kind::Force) {
-        nemesis::force::strike(&mut stage, &load.streams()).await?;
-    }
+    finish::settle(&stage.cluster).await;
     Ok(())
 }
 
-/// Listens for webhooks where the nodes reach this process. Returns the URL as well.
-async fn receivers(node: IpAddr) -> Result<(TcpListener, String), Error> {
-    let address = match node.is_loopback() {
-        true => node,
-        false => wire::address(CLIENTS).into(),
-    };
-    let listener = TcpListener::bind((address, 0)).await;
-    let listener = listener.map_err(Error::io("a port for webhooks"))?;
-    let address = listener.local_addr().map_err(Error::io("a port for webhooks"))?;
-    Ok((listener, format!("http://{address}")))
-}
-
-async fn receive_all(listener: TcpListener, load: Arc<Load>) {
-    loop {
-        if let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(receive(Arc::clone(&load), Box::new(stream)));
-        }
-    }
-}
-
 /// Splits the requested faults into those that this machine and this cluster support, and the reasons against the others.
-fn possible(options: &RunOptions, machine: &Machine) -> (Vec<Kind>, Vec<String>) {
+pub(super) fn possible(options: &RunOptions, machine: &Machine) -> (Vec<Kind>, Vec<String>) {
     let mut kinds = Vec::new();
     let mut skipped = Vec::new();
     for kind in &options.nemesis {
@@ -248,7 +227,7 @@ fn possible(options: &RunOptions, machine: &Machine) -> (Vec<Kind>, Vec<String>)
     (kinds, skipped)
 }
 
-fn store(options: &RunOptions) -> Result<PathBuf, Error> {
+pub(super) fn store(options: &RunOptions) -> Result<PathBuf, Error> {
     let store = options.store.clone().unwrap_or_else(|| {
         let now = chrono::Utc::now().format("%Y%m%dT%H%M%S");
         let what = [&[options.workload.name().to_owned()], options.nemeses().as_slice()]
@@ -260,7 +239,7 @@ fn store(options: &RunOptions) -> Result<PathBuf, Error> {
     std::fs::canonicalize(&store).map_err(Error::io(store.display()))
 }
 
-fn setup(
+pub(super) fn setup(
     options: &RunOptions,
     machine: &Machine,
     place: Place,
@@ -316,11 +295,12 @@ fn setup(
             .filter(|_| kinds.iter().any(|kind| kind.needs_clocks())),
         has_disks: machine.disks.works(),
         has_tier: options.has_tier(),
+        minio: None,
         seed: options.seed,
     })
 }
 
-fn head(options: &RunOptions, place: Place, setup: &Setup, kinds: &[Kind], skipped: Vec<String>) -> Run {
+pub(super) fn head(options: &RunOptions, place: Place, setup: &Setup, kinds: &[Kind], skipped: Vec<String>) -> Run {
     let mut notes: Vec<String> = skipped.into_iter().map(|line| format!("skipped {line}")).collect();
     if place == Place::Loopback {
         notes.push("nodes ran on loopback, behind proxies that cut and delay what is between them".to_owned());
@@ -369,7 +349,7 @@ fn clock_error_ms(options: &RunOptions) -> u64 {
 }
 
 /// Becomes true when the run is to stop: after a signal or, in a sandbox, when standard input closes.
-fn watch_for_stop(place: Place) -> Result<watch::Receiver<bool>, Error> {
+pub(super) fn watch_for_stop(place: Place) -> Result<watch::Receiver<bool>, Error> {
     let (asked, stop) = watch::channel(false);
     let handler = |kind| signal(kind).map_err(Error::io("a signal handler"));
     let (mut interrupt, mut terminate) = (handler(SignalKind::interrupt())?, handler(SignalKind::terminate())?);

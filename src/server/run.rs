@@ -306,6 +306,7 @@ impl<'a> Process<'a> {
             self.logins.clone(),
             Hosts::new(self.config, &advertised.admin),
             &self.config.client_url(advertised),
+            self.config.shown.clone(),
         );
         let router = self
             .observer("admin", admin::POLLED_PATHS)

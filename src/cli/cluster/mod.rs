@@ -15,6 +15,7 @@
 //! | `split` | splitting groups |
 //! | `erase` | erasing deleted data now |
 //! | `scrub`, `verify` | verifying the cluster's stores, and a backup |
+//! | `report` | one file about all nodes, for a bug report |
 //! | `wait` | `--wait` |
 
 mod admin_url;
@@ -25,6 +26,7 @@ mod changes;
 mod download;
 mod erase;
 mod hash;
+mod report;
 mod restore;
 mod scrub;
 mod show;
@@ -102,6 +104,8 @@ enum Operation {
     Restore(RestoreArgs),
     /// Show or repair the cold tier, or bring its data back from the bucket
     Tier(TierArgs),
+    /// Write the status, settings, metrics and versions of all nodes into one file, without secrets or payload
+    Report(report::ReportArgs),
 }
 
 impl ClusterArgs {
@@ -128,6 +132,7 @@ impl ClusterArgs {
             Operation::Split(args) => split::split(client, args, json).await,
             Operation::Erase(args) => erase::erase(client, args, json).await,
             Operation::Tier(args) => tier::tier(client, args, json).await,
+            Operation::Report(args) => report::report(client, args, json).await,
             Operation::Verify(args) => verify::verify(args, json),
             Operation::Restore(args) => restore::restore(args, json),
         }

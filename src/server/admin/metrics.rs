@@ -24,6 +24,8 @@ pub(super) async fn render(State(admin): State<Admin>, administrator: Option<Ext
         "1 while /readyz reports this node as ready",
         admin.is_ready(),
     );
+    let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    lines.gauge("weir_tasks", "Asynchronous tasks that have not ended.", tasks as u64);
     if let Some(node) = admin.readiness.node() {
         lines.report(&node.report());
         let mut repairs = node.repair_report();

@@ -16,6 +16,7 @@
 //! | `streams` | the client API, for the console |
 //! | `browser` | protection from other sites |
 //! | `login`, `whoami` | authentication on this port; the caller's permissions |
+//! | `node` | the version and the settings of this process |
 //! | `metrics` | `/metrics` |
 //! | `openapi.json` | the description of all routes |
 //! | `problem` | error responses of the admin API |
@@ -30,6 +31,7 @@ pub(crate) mod history;
 mod keys;
 mod login;
 mod metrics;
+mod node;
 mod object_storage;
 mod policies;
 mod problem;
@@ -53,6 +55,7 @@ use axum::routing::get;
 use weir_cluster::NotReady;
 use weir_http::FrontEnd;
 
+use crate::config::ShownSettings;
 use crate::logins::Logins;
 use crate::telemetry::Metrics;
 pub(crate) use browser::Hosts;
@@ -123,6 +126,7 @@ struct Admin {
     metrics: Metrics,
     /// Where clients reach this node.
     client_url: Arc<str>,
+    settings: Arc<ShownSettings>,
     downloads: downloads::Downloads,
 }
 
@@ -142,11 +146,13 @@ pub(crate) fn router(
     logins: Option<Arc<Logins>>,
     hosts: Hosts,
     client_url: &str,
+    settings: ShownSettings,
 ) -> Router {
     let admin = Admin {
         readiness,
         metrics,
         client_url: client_url.into(),
+        settings: settings.into(),
         downloads: downloads::Downloads::default(),
     };
     let (tokens, paths) = match logins {
@@ -166,6 +172,7 @@ pub(crate) fn router(
         .route("/metrics", get(metrics::render))
         .merge(cluster::routes())
         .merge(history::routes())
+        .merge(node::routes())
         .merge(downloads::routes())
         .merge(changes::routes())
         .merge(object_storage::routes())

@@ -138,10 +138,15 @@ pub(crate) enum LogFormat {
     Json,
 }
 
+/// The text of each key's value.
+pub(crate) type ShownSettings = std::collections::BTreeMap<&'static str, String>;
+
 /// The effective configuration. `keys` describes each field.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
+    #[serde(skip)]
+    pub(crate) shown: ShownSettings,
     pub(crate) listen: SocketAddr,
     pub(crate) admin_listen: SocketAddr,
     #[serde(deserialize_with = "optional")]
@@ -361,7 +366,8 @@ impl Config {
         for (name, setting) in settings {
             builder = builder.set_override(*name, setting.text.as_str())?;
         }
-        let config: Self = Layered::try_deserialize(builder.build()?)?;
+        let mut config: Self = Layered::try_deserialize(builder.build()?)?;
+        config.shown = print::without_secrets(settings);
         if let Err(error) = config.http().validate() {
             return Err(conflict(settings, error.key, error.allowed));
         }

@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::config::Settings;
 use crate::config::keys::KEYS;
 use crate::config::layers::Source;
+use crate::config::{Settings, ShownSettings};
 
 /// Formats the configuration as a valid file. Values that are not defaults have a comment with their source.
 pub fn to_toml(settings: &Settings) -> String {
@@ -43,4 +43,35 @@ pub fn to_json(settings: &Settings) -> String {
         })
         .collect();
     format!("{:#}\n", Value::Object(entries))
+}
+
+/// Secrets are in files, which settings only name. But the address of a key set may have a login or a key in it.
+pub(super) fn without_secrets(settings: &Settings) -> ShownSettings {
+    let shown = settings
+        .iter()
+        .map(|(name, setting)| (*name, without_login(&setting.text)));
+    shown.collect()
+}
+
+fn without_login(text: &str) -> String {
+    let Some((scheme, rest)) = text.split_once("://") else {
+        return text.to_owned();
+    };
+    let rest = rest.split(['?', '#']).next().unwrap_or_default();
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    format!("{scheme}://{}{path}", authority.rsplit('@').next().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_login;
+
+    #[test]
+    fn an_address_is_shown_without_its_login_and_query() {
+        assert_eq!(
+            without_login("https://a:b@example.org/k@1?key=c"),
+            "https://example.org/k@1"
+        );
+        assert_eq!(without_login("read:a?b@c"), "read:a?b@c");
+    }
 }

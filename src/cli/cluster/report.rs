@@ -1,0 +1,98 @@
+//! `report`: collects what a bug report needs from all nodes into one file.
+
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use clap::Args;
+use futures_util::future::join_all;
+use reqwest::Method;
+use serde_json::{Map, Value, json};
+use weir_server::data_dir::create_files_private;
+
+use super::api;
+use crate::client::{Client, ClientError, print_stderr};
+use crate::format::count;
+
+/// What each node is asked for. None of it has secrets or payload.
+const DOCUMENTS: [(&str, &str); 5] = [
+    ("node", "/v1/node"),
+    ("ready", "/readyz"),
+    ("status", "/v1/cluster"),
+    ("groups", "/v1/cluster/groups"),
+    ("metrics", "/metrics"),
+];
+
+/// The same, of only one node.
+const SHARED_DOCUMENTS: [(&str, &str); 2] = [("policies", "/v1/policies"), ("history", "/v1/cluster/history")];
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+#[derive(Debug, Args)]
+pub(super) struct ReportArgs {
+    /// The file to write, which must not exist; - for stdout
+    #[arg(default_value = "weir-report.json")]
+    file: PathBuf,
+}
+
+pub(super) async fn report(client: &Client, args: &ReportArgs, json: bool) -> Result<(), ClientError> {
+    // A node that is still starting knows no others, and is worth a report all the same.
+    let members = match api::nodes(client).await {
+        Ok((_, nodes)) => nodes,
+        Err(error) if error.is_transient() && error.status().is_some() => Vec::new(),
+        Err(error) => return Err(error),
+    };
+    let members = members.iter().filter(|node| node.state != "removed");
+    let others = members.map(|node| async {
+        let mut documents = collect(&client.beside(&node.admin_address)?, &DOCUMENTS).await;
+        documents.insert("id".to_owned(), json!(node.id));
+        Ok::<_, ClientError>(documents)
+    });
+    // The other nodes' addresses may be out of reach, as through a forwarded port.
+    let own = [&DOCUMENTS[..], &SHARED_DOCUMENTS].concat();
+    let (asked, nodes) = tokio::join!(collect(client, &own), join_all(others));
+    let nodes: Vec<_> = nodes.into_iter().collect::<Result<_, _>>()?;
+    let silent = nodes.iter().filter(|node| node["metrics"].get("error").is_some());
+    let silent = Vec::from_iter(silent.map(|node| node["id"].clone()));
+    let whole = json!({
+        "written_at": humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
+        "command_version": env!("CARGO_PKG_VERSION"),
+        "asked": asked,
+        "nodes": nodes,
+    });
+    for node in &silent {
+        print_stderr(format_args!(
+            "weir: node {node} did not respond; the report has the errors"
+        ));
+    }
+    if args.file.as_os_str() == "-" {
+        return crate::client::report(false, &whole, &format!("{whole:#}"));
+    }
+    create_files_private();
+    let written = std::fs::File::create_new(&args.file).and_then(|mut file| {
+        use std::io::Write as _;
+        file.write_all(format!("{whole:#}\n").as_bytes())?;
+        file.sync_all()
+    });
+    written.map_err(|cause| ClientError::File {
+        path: args.file.clone(),
+        cause,
+    })?;
+    let (file, all) = (args.file.to_string_lossy(), count(nodes.len() as u64, "node"));
+    let text = format!("{file} has a report on {} of {all}", nodes.len() - silent.len());
+    crate::client::report(json, &json!({ "file": file, "silent_nodes": silent }), &text)
+}
+
+/// Each document by its name, as JSON or as lines, or why it is missing.
+async fn collect(client: &Client, documents: &[(&str, &str)]) -> Map<String, Value> {
+    let fetch = async |(name, path): &(&str, &str)| {
+        let value = match client.send(client.admin(Method::GET, path).timeout(TIMEOUT)).await {
+            Ok(response) => serde_json::from_slice(&response.body).unwrap_or_else(|_| {
+                let text = String::from_utf8_lossy(&response.body);
+                Value::from_iter(text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')))
+            }),
+            Err(error) => json!({ "error": error.to_string() }),
+        };
+        ((*name).to_owned(), value)
+    };
+    join_all(documents.iter().map(fetch)).await.into_iter().collect()
+}

@@ -1,0 +1,68 @@
+//! `weir cluster report`.
+
+use serde_json::Value;
+
+use crate::logins::{OPERATOR, create, token_file, with_token};
+use crate::support::Server;
+
+#[test]
+fn a_report_has_settings_and_metrics_but_no_secrets_or_payload() {
+    let home = tempfile::tempdir().unwrap();
+    let (token, file) = (token_file(home.path()), home.path().join("report.json"));
+    let flags = [
+        "--auth",
+        "on",
+        "--auth-token-file",
+        token.to_str().unwrap(),
+        "--zone",
+        "north",
+    ];
+    let server = Server::start_with(&home.path().join("data"), &flags);
+    let user = create(&server.admin, "user", "all:chat");
+    with_token(
+        &user,
+        &[
+            "stream",
+            "--url",
+            &server.url,
+            "create",
+            "chat",
+            "--content-type",
+            "text/plain",
+        ],
+    )
+    .ok();
+    with_token(
+        &user,
+        &["stream", "--url", &server.url, "append", "chat", "confidential"],
+    )
+    .ok();
+    let report = |token: &str| {
+        with_token(
+            token,
+            &[
+                "cluster",
+                "--admin-url",
+                &server.admin,
+                "report",
+                file.to_str().unwrap(),
+            ],
+        )
+    };
+    report(&user).refused(5);
+    assert!(!file.exists());
+    assert!(report(OPERATOR).ok().ends_with("has a report on 1 of 1 node\n"));
+    let text = std::fs::read_to_string(&file).unwrap();
+    for secret in [OPERATOR, &user, "confidential", "\"error\""] {
+        assert!(!text.contains(secret), "{secret} in {text}");
+    }
+    let node = &serde_json::from_str::<Value>(&text).unwrap()["nodes"][0];
+    assert_eq!(
+        [&node["node"]["settings"]["zone"], &node["node"]["version"]],
+        ["north", env!("CARGO_PKG_VERSION")]
+    );
+    assert!(node["metrics"].as_array().unwrap().contains(&"weir_ready 1".into()));
+    assert_eq!(node["status"]["answered_by"], node["id"]);
+    report(OPERATOR).refused(1);
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
+}

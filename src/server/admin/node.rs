@@ -1,0 +1,26 @@
+//! `/v1/node`: what this process is, for bug reports.
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use axum::routing::get;
+use serde_json::json;
+
+use super::Admin;
+use super::cluster::response;
+
+pub(super) fn routes() -> Router<Admin> {
+    Router::new().route("/v1/node", get(node))
+}
+
+async fn node(State(admin): State<Admin>) -> Response {
+    let body = json!({
+        "version": env!("CARGO_PKG_VERSION"),
+        "os": std::env::consts::OS,
+        "arch": std::env::consts::ARCH,
+        "cpus": std::thread::available_parallelism().map_or(1, usize::from),
+        "settings": &*admin.settings,
+    });
+    response(StatusCode::OK, &body)
+}
