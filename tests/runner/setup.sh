@@ -51,14 +51,31 @@ install_system_packages() {
 
 is_installed() { [ -e "$target/tools/$1-$3/.installed" ]; }
 
+# unpack_from_apt PROGRAM PACKAGES PREFIX: takes a program out of the first of the comma-separated packages that has it.
+# This needs no root, and starts no service, as installing the package might.
+unpack_from_apt() (
+    has apt-get || exit
+    work=$(mktemp -d) && cd "$work" && mkdir -p lists/partial "$3" || exit
+    trap 'rm -rf "$work"' EXIT
+    apt=(apt-get -qq -o "Dir::State::Lists=$work/lists" -o "Dir::Cache=$work" -o APT::Sandbox::User=root)
+    "${apt[@]}" update || exit
+    for package in ${2//,/ }; do
+        "${apt[@]}" download "$package" 2>/dev/null &&
+            dpkg-deb --fsys-tarfile "$package"_*.deb | tar -C "$3" --no-same-owner -x "./usr/bin/$1" && exit
+    done
+)
+
 # install_tool PROGRAM PACKAGE VERSION URL: puts a pinned program on PATH. It is conda-forge's PACKAGE if micromamba is
-# installed, and otherwise its makers' release at URL, in which @ stands for the version.
+# installed, and otherwise its makers' release at URL, in which @ stands for the version. For a program that conda-forge
+# lacks, PACKAGE is apt:PACKAGES, and the distribution's version comes first.
 install_tool() {
     local prefix=$target/tools/$1-$3 url=${4//@/$3}
     if ! is_installed "$@"; then
         echo "installing $1 $3"
         rm -rf "$prefix"
-        if has micromamba; then
+        if [[ $2 == apt:* ]] && unpack_from_apt "$1" "${2#apt:}" "$prefix"; then
+            true
+        elif [[ $2 != apt:* ]] && has micromamba; then
             micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$2=$3"
         elif [[ $url == *.tar.gz ]]; then
             mkdir -p "$prefix"
@@ -84,6 +101,7 @@ set_up_tests() {
         "helm kubernetes-helm 4.2.0 https://get.helm.sh/helm-v@-linux-$go_arch.tar.gz"
         "kubectl kubernetes-client 1.34.3 https://dl.k8s.io/release/v@/bin/linux/$go_arch/kubectl"
         "docker-compose docker-compose 5.5.1 https://github.com/docker/compose/releases/download/v@/docker-compose-linux-$machine"
+        "promtool apt:promtool,prometheus 2.42.0 https://github.com/prometheus/prometheus/releases/download/v@/prometheus-@.linux-$go_arch.tar.gz"
     )
     # Debian 12 and Ubuntu 24.04 have Node.js 18.
     if ! { has npm && printf 'v20.19\n%s\n' "$(node --version)" | sort --version-sort --check=quiet; }; then
