@@ -115,6 +115,23 @@ serviceMonitor:
   # With tls.secretName: how Prometheus verifies your certificate, for example {serverName: streams.example.org}.
   tlsConfig: {}
 
+prometheusRule:
+  # Installs the alert rules, for serviceMonitor.job only. Needs the Prometheus Operator.
+  enabled: false
+  # The labels by which your Prometheus selects PrometheusRules.
+  labels: {}
+  # Where a browser finds the files of Weir's repository. Without it, an alert's runbook_url is only a path in there.
+  runbookBaseUrl: ""
+
+grafanaDashboard:
+  # Installs the dashboard as a ConfigMap, for Grafana's sidecar.
+  enabled: false
+  # The labels by which the sidecar selects ConfigMaps.
+  labels:
+    grafana_dashboard: "1"
+  # For example the sidecar's annotation for a folder.
+  annotations: {}
+
 # The rest is passed to the pods as written.
 podLabels: {}
 podAnnotations: {}

@@ -44,6 +44,9 @@
     {{- fail "serviceMonitor.tlsConfig is required with tls.secretName: set serverName to a name in your certificate, and ca unless the CA is public" }}
   {{- end }}
 {{- end }}
+{{- if and (.Values.grafanaDashboard).enabled (not .Values.grafanaDashboard.labels) }}
+  {{- fail "grafanaDashboard.labels is required: Grafana's sidecar finds the ConfigMap by a label" }}
+{{- end }}
 {{- with (.Values.backup).url }}
   {{- if eq (trimSuffix "/" .) (($.Values.config).tier_url | default "" | trimSuffix "/") }}
     {{- fail "backup.url must differ from config.tier_url: use another bucket, or another path" }}

@@ -16,6 +16,8 @@ spec:
       interval: {{ $monitor.interval }}
       relabelings:
         - {action: replace, targetLabel: job, replacement: {{ quote $monitor.job }}}
+        {{- /* The default is the pod's address. It changes with each restart, which resets the node's alerts. */}}
+        - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
       {{- if .Values.tls.enabled }}
       scheme: https
       tlsConfig:

@@ -1,4 +1,5 @@
 # Alert rules for Prometheus. They assume a job named weir, one target per node: port 4439, path /metrics.
+# Each runbook_url is relative to the repository's root. The tests are in tests/deploy/alert_cases.py.
 groups:
   - name: weir
     rules:
@@ -9,6 +10,35 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not respond"
           action: "A cluster of three works with two. Look at the last line of its log: a storage error ends the process."
+          runbook_url: src/docs/runbook.md#weirnodedown
+
+      # A pod that cannot be scheduled has no address, and so no target that could be down.
+      - alert: WeirNodeMissing
+        expr: max by (job) (weir_cluster_nodes{state="active"}) - count by (job) (up) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Prometheus has no target for {{ $value }} of the cluster's nodes"
+          action: "weir cluster status says which nodes do not respond. On Kubernetes, look for a Pending pod."
+          runbook_url: src/docs/runbook.md#weirnodemissing
+
+      - alert: WeirClusterDown
+        expr: max by (job) (up{job="weir"}) == 0 or absent(up{job="weir"})
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "no node of {{ $labels.job }} responds to Prometheus"
+          action: "If weir cluster status works, correct the scrape configuration: no other alert works without it."
+          runbook_url: src/docs/runbook.md#weirclusterdown
+
+      # Turning on TLS between nodes takes three restarts.
+      - alert: WeirNodeRestarts
+        expr: changes(process_start_time_seconds{job="weir"}[30m]) > 4
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has restarted {{ $value }} times in 30 minutes"
+          action: "Look at its exit code, and at the last lines that the previous process logged."
+          runbook_url: src/docs/runbook.md#weirnoderestarts
 
       - alert: WeirNotReady
         expr: weir_ready == 0
@@ -17,6 +47,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready"
           action: "GET /readyz says what is missing. Restart no other node until it is ready."
+          runbook_url: src/docs/runbook.md#weirnotready
 
       - alert: WeirGroupWithoutLeader
         expr: max by (job, group) (weir_group_has_leader) == 0
@@ -25,6 +56,7 @@ groups:
         annotations:
           summary: "group {{ $labels.group }} has no leader: its streams accept no writes and serve only eventual reads"
           action: "A majority of its replicas is needed: weir cluster groups. Group 0 is the meta group; without it nothing can be moved, but streams work."
+          runbook_url: src/docs/runbook.md#weirgroupwithoutleader
 
       - alert: WeirReplicaDamaged
         expr: weir_replica_problem{kind="damaged"} == 1
@@ -33,20 +65,31 @@ groups:
         annotations:
           summary: "group {{ $labels.group }} on {{ $labels.instance }} is damaged: file {{ $labels.file }}, stream '{{ $labels.stream }}'"
           action: "weir cluster status says why it is not repaired yet. Keep the node's files: they may have the last intact copy of other data."
+          runbook_url: src/docs/runbook.md#weirreplicadamaged
 
+      # increase() misses what a process counts before its first scrape.
       - alert: WeirReplicaRepaired
-        expr: increase(weir_repairs_total[1h]) > 0
+        expr: |
+          increase(weir_repairs_total[1h]) > 0
+            or (weir_repairs_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600)
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has rebuilt a replica that was damaged or out of space"
           action: "Its log names the group, file and stream. A disk that has damaged data once may do so again."
+          runbook_url: src/docs/runbook.md#weirreplicarepaired
 
+      # The counter is 1 from a process's first sample on. This fires until the same process has shown that for an hour.
       - alert: WeirNodeRejoined
-        expr: increase(weir_rejoins_total[1h]) > 0
+        expr: |
+          weir_rejoins_total > 0 unless (
+            max_over_time(weir_rejoins_total[1h] offset 1h) > 0
+              and on (job, instance) time() - process_start_time_seconds >= 3600
+          )
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} found its journal, identity or meta state damaged, and has rejoined as a new node"
           action: "Its log names the file. Wait for weir cluster status --wait before you restart another node, and check the disk."
+          runbook_url: src/docs/runbook.md#weirnoderejoined
 
       - alert: WeirNoRoom
         expr: weir_refuses_writes == 1
@@ -55,6 +98,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses writes for lack of disk space (507)"
           action: "Free space on its volume or enlarge it; writes resume automatically."
+          runbook_url: src/docs/runbook.md#weirnoroom
 
       - alert: WeirClockWrong
         expr: abs(weir_clock_offset_seconds) > 5
@@ -63,6 +107,7 @@ groups:
         annotations:
           summary: "the clock of {{ $labels.instance }} differs from most other nodes' by more than 5 s"
           action: "Correct it (NTP). Until then the node leads no groups; streams expire by the time that most nodes have."
+          runbook_url: src/docs/runbook.md#weirclockwrong
 
       - alert: WeirCertificateExpires
         expr: weir_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400 or weir_tls_files_refused == 1
@@ -71,6 +116,7 @@ groups:
         annotations:
           summary: "the certificate of {{ $labels.instance }} for {{ $labels.purpose }} expires within 14 days, or its new one cannot be used"
           action: "Replace the files; the server reads them again by itself. Its log says what is wrong with them."
+          runbook_url: src/docs/runbook.md#weircertificateexpires
 
       - alert: WeirLoginKeysRefused
         expr: weir_auth_source_refused == 1
@@ -79,13 +125,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use its {{ $labels.source }}, so authentication fails or uses outdated keys"
           action: "Its log says what is wrong with auth_token_file, auth_jwt_secret_file or auth_jwks. It reads them again by itself."
+          runbook_url: src/docs/runbook.md#weirloginkeysrefused
 
+      # Replicas that have moved to a node are a step, not a trend.
       - alert: WeirVolumeFillsUp
-        expr: predict_linear(weir_disk_free_bytes[6h], 86400) < 0
+        expr: |
+          predict_linear(weir_disk_free_bytes[6h], 86400) < 0 unless (
+            predict_linear(weir_disk_free_bytes[15m], 86400) > 0 and on (job) max_over_time(weir_cluster_moves[6h]) > 0
+          )
         for: 30m
         labels: { severity: warning }
         annotations:
           summary: "the volume of {{ $labels.instance }} will be full within a day at this rate"
+          action: "Enlarge it, or trim or delete streams. weir usage shows the largest ones."
+          runbook_url: src/docs/runbook.md#weirvolumefillsup
 
       - alert: WeirSlowDisk
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(weir_journal_write_seconds_bucket[5m]))) > 0.25
@@ -94,6 +147,7 @@ groups:
         annotations:
           summary: "one write in 100 of {{ $labels.instance }} takes more than 250 ms to sync"
           action: "Every append waits for a majority of such writes. At more than a second leaders change."
+          runbook_url: src/docs/runbook.md#weirslowdisk
 
       - alert: WeirReplicaLags
         expr: max by (job, group) (weir_group_worst_lag) > 50000
@@ -102,13 +156,18 @@ groups:
         annotations:
           summary: "a replica of group {{ $labels.group }} is more than 50,000 entries behind"
           action: "weir cluster groups says which. Until it has caught up, the group tolerates one failure fewer."
+          runbook_url: src/docs/runbook.md#weirreplicalags
 
+      # A restart transfers leaderships away and back, and each transfer begins a term.
       - alert: WeirLeadersChange
-        expr: max by (job, group) (weir_group_term) - max by (job, group) (weir_group_term offset 15m) > 5
+        expr: |
+          max by (job, group) (weir_group_term) - max by (job, group) (weir_group_term offset 15m) > 5
+            unless on (job) time() - process_start_time_seconds < 900
         labels: { severity: warning }
         annotations:
           summary: "group {{ $labels.group }} keeps electing new leaders"
           action: "Nodes that pause (CPU limits, slow disks) or a network that loses packets; else raise election_timeout."
+          runbook_url: src/docs/runbook.md#weirleaderschange
 
       - alert: WeirSubscriptionsStuck
         expr: |
@@ -119,6 +178,7 @@ groups:
         annotations:
           summary: "subscriptions are {{ $labels.condition }} ({{ $value }}): their wakes are not delivered, or not claimed"
           action: "weir subscription list says which, and their webhooks' last responses. If they are held up, weir cluster groups says which group does not respond. Nothing is lost: the wakes are repeated."
+          runbook_url: src/docs/runbook.md#weirsubscriptionsstuck
 
       - alert: WeirQuotaExceeded
         expr: max by (job) (weir_quotas_exceeded) > 0
@@ -127,6 +187,7 @@ groups:
         annotations:
           summary: "{{ $value }} quotas are used up: writes below their prefixes are refused"
           action: "weir policy list names them, and weir usage shows the largest streams. Trim or delete some, or raise the quota."
+          runbook_url: src/docs/runbook.md#weirquotaexceeded
 
       # 26 hours fit a daily backup. Change both rules for another schedule.
       - alert: WeirBackupTooOld
@@ -135,6 +196,7 @@ groups:
         annotations:
           summary: "the last complete backup is {{ $value | humanizeDuration }} old"
           action: "The log of the last weir cluster backup says why it failed. Older backups stay until one succeeds."
+          runbook_url: src/docs/runbook.md#weirbackuptooold
 
       - alert: WeirNeverBackedUp
         expr: max by (job) (weir_backup_completed_timestamp_seconds) == 0
@@ -143,6 +205,7 @@ groups:
         annotations:
           summary: "no backup of this cluster has been completed"
           action: "Schedule weir cluster backup, or read the log of the job that runs it."
+          runbook_url: src/docs/runbook.md#weirneverbackedup
 
       - alert: WeirErasureOverdue
         expr: weir_erasure_overdue == 1
@@ -151,6 +214,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not erased deleted data within erase_within"
           action: "weir cluster status gives the cause, such as a disk without room for a copy of a store."
+          runbook_url: src/docs/runbook.md#weirerasureoverdue
 
       - alert: WeirSplitFails
         expr: max by (job) (weir_split_failed) == 1
@@ -159,6 +223,7 @@ groups:
         annotations:
           summary: "a split of a group keeps failing"
           action: "weir cluster split gives the cause, such as a disk without room for half of the group."
+          runbook_url: src/docs/runbook.md#weirsplitfails
 
       - alert: WeirColdTierLostData
         expr: sum by (job) (weir_tier_lost_bytes) > 0
@@ -166,6 +231,7 @@ groups:
         annotations:
           summary: "the bucket has lost {{ $value | humanize1024 }}B of streams: reads of them get 500, and backups fail"
           action: "weir cluster tier lost names them. Run weir cluster tier repair --from BACKUP before that backup is pruned."
+          runbook_url: src/docs/runbook.md#weircoldtierlostdata
 
       - alert: WeirColdTierFails
         expr: weir_tier_problem == 1 unless weir_tier_lost_bytes > 0
@@ -174,13 +240,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use its bucket: reads of old data get 503, and its disk fills"
           action: "weir cluster tier gives the cause. Writes and reads of recent data go on."
+          runbook_url: src/docs/runbook.md#weircoldtierfails
 
       - alert: WeirTaskPanicked
-        expr: increase(weir_task_panics_total[30m]) > 0
+        expr: |
+          increase(weir_task_panics_total[30m]) > 0
+            or (weir_task_panics_total > 0 and on (job, instance) time() - process_start_time_seconds < 1800)
         labels: { severity: warning }
         annotations:
           summary: "the background task {{ $labels.task }} on {{ $labels.instance }} has panicked, and was restarted"
           action: "This is a bug in Weir. Report it with the node's log, which has the message and its source location."
+          runbook_url: src/docs/runbook.md#weirtaskpanicked
 
       - alert: WeirErrors
         expr: |
@@ -190,3 +260,5 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "more than one request in 100 gets a 5xx"
+          action: "The dashboard shows the operation and the status. Every 500 is logged with its cause."
+          runbook_url: src/docs/runbook.md#weirerrors
