@@ -31,6 +31,8 @@ CUSTOM = {
     "tls": {"enabled": True, "peerSecretName": "123", "dnsNames": ["*.example.org"]},
     "service": {"type": "LoadBalancer", "annotations": {"internal": "true"}},
     "serviceMonitor": SECURE["serviceMonitor"] | {"labels": {"release": "prometheus"}},
+    "prometheusRule": {"enabled": True},
+    "grafanaDashboard": {"enabled": True},
     "podLabels": {"team": "1"},
     "podAnnotations": {"note": "two\nlines"},
     "config": {

@@ -29,7 +29,7 @@ OVERLAYS = {"dev": 1, "cluster": 3, "tls": 3, "logins": 3}
 FOR_COMMANDS = {"WEIR_ADMIN_URL", "WEIR_CA"}
 # From the first with everything that the manifests use (preStop's sleep) to the newest that the validator knows.
 KUBERNETES = [f"1.{minor}" for minor in range(30, 38)]
-CUSTOM_RESOURCES = {"Certificate", "Issuer", "ServiceMonitor"}
+CUSTOM_RESOURCES = {"Certificate", "Issuer", "PrometheusRule", "ServiceMonitor"}
 # The validator would parse a version's whole schema again for every object.
 kubernetes_validate.utils.schema_contents = functools.cache(kubernetes_validate.utils.schema_contents)
 

@@ -6,6 +6,7 @@ use crate::harness::{announce, packages, tests_dir};
 
 #[test]
 fn the_manifests_hold_together() {
+    require(&["promtool"]);
     check("main.py");
 }
 

@@ -381,6 +381,7 @@ mod tests {
             "weir_subscription_steps_failing",
             "weir_disk_free_bytes",
             "weir_ready",
+            "weir_split_failed",
             "weir_task_panics_total",
             "weir_tls_certificate_expiry_timestamp_seconds",
             "weir_tls_files_refused",
