@@ -203,7 +203,8 @@ fn every_route_of_the_admin_port_needs_its_right() {
             let refused = ["", &others, &administer].map(|token| matches!(send(token), 401 | 403));
             let expected = match path.as_str() {
                 "/livez" | "/readyz" | "/openapi.json" | "/" | "/console/999" | "/v1/whoami" => [false, false, false],
-                "/metrics" => [true, false, false],
+                // Usage needs the right to read its prefix instead.
+                "/metrics" | "/v1/usage" => [true, false, false],
                 _ => [true, true, false],
             };
             assert_eq!(
