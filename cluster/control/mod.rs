@@ -56,6 +56,6 @@ pub(crate) use meta_group_state::{MetaGroupState, StateFile};
 pub(crate) use reconcile::{NodeHealth, Reconciler, run as reconcile};
 pub(crate) use reminder::Reminder;
 pub use splits::SplitOptions;
-pub(crate) use survey::{Survey, in_use, run as survey};
+pub(crate) use survey::{Survey, in_use, newest_tiers, run as survey};
 pub use upgrade::UpgradeError;
 pub(crate) use upgrade::Upgrader;

@@ -10,7 +10,7 @@ use weir_meta::{GroupId, MetaState, NodeState, SPLIT_VERSION, SplitCommand};
 use weir_proto::control::TierReport;
 
 use super::reconcile::Reconciler;
-use super::survey::{Surveyed, in_use};
+use super::survey::{Surveyed, in_use, newest_tiers};
 use crate::background::Backoff;
 
 /// A store of this size takes about two minutes to move.
@@ -184,7 +184,7 @@ impl Reconciler {
 }
 
 fn tier_obstacle(group: GroupId, reports: &[&TierReport]) -> Option<String> {
-    let groups = crate::tier::newest(reports.iter().copied());
+    let groups = newest_tiers(reports.iter().copied());
     if groups.values().any(|group| group.is_shared) {
         return Some(
             "the bucket is shared with the cluster that this one was forced from: see `weir cluster tier prune`"

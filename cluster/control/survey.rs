@@ -149,6 +149,13 @@ impl Survey {
     }
 }
 
+/// Each group as the replica that is furthest ahead reports it.
+pub(crate) fn newest_tiers<'a>(reports: impl Iterator<Item = &'a pb::TierReport>) -> BTreeMap<u64, &'a pb::GroupTier> {
+    let mut groups = Vec::from_iter(reports.flat_map(|report| &report.groups));
+    groups.sort_by_key(|group| group.applied);
+    groups.into_iter().map(|group| (group.group, group)).collect()
+}
+
 /// The nodes in use, with their peer addresses.
 pub(crate) fn in_use(state: &MetaState) -> impl Iterator<Item = (u64, String)> {
     let nodes = state.nodes().iter().filter(|(_, info)| info.state.in_use());

@@ -32,13 +32,6 @@ pub(crate) struct Cluster {
     pub(crate) commands: Weak<Commands>,
 }
 
-/// Each group as the replica that is furthest ahead reports it.
-pub(crate) fn newest<'a>(reports: impl Iterator<Item = &'a pb::TierReport>) -> BTreeMap<u64, &'a pb::GroupTier> {
-    let mut groups = Vec::from_iter(reports.flat_map(|report| &report.groups));
-    groups.sort_by_key(|group| group.applied);
-    groups.into_iter().map(|group| (group.group, group)).collect()
-}
-
 /// The right value of `tier_url`, by the nodes' reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Location {
@@ -52,7 +45,7 @@ pub(crate) enum Location {
 impl Location {
     /// `nodes` is how many there are, with those that have no report.
     pub(crate) fn of(reports: &BTreeMap<u64, pb::TierReport>, nodes: usize) -> Self {
-        let recorded = newest(reports.values())
+        let recorded = crate::control::newest_tiers(reports.values())
             .into_values()
             .map(|group| group.location.clone());
         let recorded: BTreeSet<String> = recorded.filter(|url| !url.is_empty()).collect();

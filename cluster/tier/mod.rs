@@ -69,7 +69,7 @@ pub(crate) use self::delete::begin_lineage;
 use self::examine::Examinations;
 pub(crate) use self::group::GroupTier;
 pub(crate) use self::lead::spawn;
-pub(crate) use self::location::{Cluster, Location, newest};
+pub(crate) use self::location::{Cluster, Location};
 pub(crate) use self::loss::LOSS_ADVICE;
 pub use self::loss::{LostRange, LostStream};
 pub(crate) use self::monitor::{losses, lost_to_pb};

@@ -16,7 +16,8 @@ use weir_protocol::Fault;
 use weir_storage::tier::{self, ObjectId};
 
 use super::delete::IN_DOUBT;
-use super::{BEING_SPLIT, Cluster, GroupTier, Tier, TierError, newest};
+use super::{BEING_SPLIT, Cluster, GroupTier, Tier, TierError};
+use crate::control::newest_tiers;
 use crate::group::{Group, plain_reply};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::replicas::NO_GROUP;
@@ -91,7 +92,7 @@ impl GroupTier {
         let began = Instant::now();
         while !strays.is_empty() {
             let reports = self.tier.current_reports().await.0;
-            let groups = newest(reports.values());
+            let groups = newest_tiers(reports.values());
             match (1..self.id()).find(|id| groups.get(id).is_none_or(|group| group.is_shared)) {
                 None => break,
                 Some(id) if began.elapsed() >= REPORT_PATIENCE => {

@@ -19,17 +19,7 @@ struct Api {
 
 fn start(dir: &std::path::Path) -> Server {
     let file = token_file(dir);
-    Server::start_with(
-        dir,
-        &[
-            "--auth",
-            "on",
-            "--auth-token-file",
-            file.to_str().unwrap(),
-            "--storage",
-            "memory",
-        ],
-    )
+    Server::start_with(dir, &["--auth", "on", "--auth-token-file", file.to_str().unwrap()])
 }
 
 impl Api {
