@@ -213,9 +213,7 @@ impl GroupTier {
 
     /// Deletes all that was never published now, as before a bucket is given up.
     pub(crate) async fn sweep_all(&self) -> Result<u64, TierError> {
-        if self.is_last() {
-            self.sweep_strays().await?;
-        }
+        self.sweep_strays().await?;
         self.sweep().await
     }
 

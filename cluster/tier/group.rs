@@ -113,8 +113,13 @@ impl GroupTier {
         };
         let stored = async {
             client.put(self.id(), id, data).await?;
-            let copy = client.get(self.id(), object).await?;
-            copy.map(drop).ok_or_else(|| client.note_wrong_copy())
+            if client.get(self.id(), object).await?.is_some() {
+                Ok(())
+            } else if self.states().await?.0.epoch > id.epoch {
+                Err(Fault::Unavailable("a sweep has taken the upload for an orphan").into())
+            } else {
+                Err(TierError::from(client.note_wrong_copy()))
+            }
         };
         weir_mutant::instead(Mutant::DropBeforePublishing, stored.await, || Ok(()))?;
         if self.has_bucket_state() {

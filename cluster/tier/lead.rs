@@ -70,8 +70,6 @@ pub(super) struct Leader {
     sweep_at: Instant,
     /// The group's last split at the last sweep.
     swept_split: Option<u64>,
-    /// Whether the copies of that split may be left.
-    may_have_strays: bool,
     /// The term of the last round.
     term: Option<u64>,
 }
@@ -94,7 +92,6 @@ impl Leader {
             scanned: None,
             term: None,
             swept_split: None,
-            may_have_strays: false,
             // The previous leader may have left orphans.
             sweep_at: now + tier.options.grace,
             tier,
@@ -152,17 +149,11 @@ impl Leader {
             self.swept_split.get_or_insert(0);
         } else if (self.swept_split.replace(ownership.last_split)).is_some_and(|id| id != ownership.last_split) {
             // It may have been aborted.
-            (self.sweep_at, self.may_have_strays) = (Instant::now(), true);
+            self.sweep_at = Instant::now();
         }
         if Instant::now() >= self.sweep_at {
             self.tier.sweep().await?;
-            let swept = if self.may_have_strays || self.tier.is_last() {
-                self.tier.sweep_strays().await
-            } else {
-                Ok(())
-            };
-            self.may_have_strays &= swept.is_err();
-            let pause = match swept {
+            let pause = match self.tier.sweep_strays().await {
                 Ok(()) => SWEEP_INTERVAL,
                 // Another group's split or loss must not delay this one's uploads.
                 Err(TierError::Group(_)) => self.tier.options.grace,

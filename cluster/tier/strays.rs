@@ -1,7 +1,7 @@
 //! Objects in folders that belong to no group: the copies of an aborted split, and groups that this cluster never heard of,
 //! as it was forced from an old one or started from old disks.
 //!
-//! Any group may find lost blocks in them, and the last group deletes them. For those of other lineages, it is pruned last.
+//! Any group may find lost blocks in them. The last group answers for those of other lineages, and is pruned last.
 //! No group is split meanwhile, so their folders stay beyond the last.
 
 use std::collections::BTreeMap;
@@ -73,7 +73,7 @@ impl GroupTier {
         Ok(strays)
     }
 
-    pub(super) fn is_last(&self) -> bool {
+    fn is_last(&self) -> bool {
         self.last_group() == Ok(self.id())
     }
 
@@ -113,6 +113,10 @@ impl GroupTier {
             return Ok(());
         }
         self.tier.require_lineage()?;
+        // Splits use only the next folder. One listing of the whole tier is enough for the others.
+        if !self.is_last() && self.list_folder(self.last_group()? + 1).await?.is_empty() {
+            return Ok(());
+        }
         let own = self.states().await?.0.lineage();
         let strays = self.strays(|lineage| lineage == own).await?;
         let Some(first) = strays.keys().next() else {

@@ -83,5 +83,6 @@ pub type Note = Notification;
 /// The former name of [`Notifications`].
 pub type Notes = Notifications;
 
-/// Begins the id of the producer with which a subscription appends to its wake stream.
+/// Begins the id of the producer with which a subscription appends to its wake stream. Its number follows, in 16
+/// hexadecimal digits.
 pub const PRODUCER_PREFIX: &str = "subscription-";

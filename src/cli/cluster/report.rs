@@ -44,6 +44,15 @@ pub(super) async fn report(client: &Client, args: &ReportArgs, json: bool) -> Re
     let members = members.iter().filter(|node| node.state != "removed");
     let others = members.map(|node| async {
         let mut documents = collect(&client.beside(&node.admin_address)?, &DOCUMENTS).await;
+        if let Some(other) = documents["status"]["answered_by"].as_u64().filter(|id| *id != node.id) {
+            let error = format!(
+                "node {other} responds at {}: check admin_listen and admin_advertise",
+                node.admin_address
+            );
+            documents
+                .values_mut()
+                .for_each(|document| *document = json!({ "error": error }));
+        }
         documents.insert("id".to_owned(), json!(node.id));
         Ok::<_, ClientError>(documents)
     });

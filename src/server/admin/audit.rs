@@ -50,15 +50,12 @@ pub(super) struct Erasures(Arc<Mutex<VecDeque<u64>>>);
 impl Erasures {
     const KEPT: usize = 16;
 
-    /// Returns whether it is known already.
-    fn note(&self, id: u64) -> bool {
+    fn note(&self, id: u64) {
         let mut ids = self.0.lock();
-        let is_known = ids.contains(&id);
-        if !is_known {
+        if !ids.contains(&id) {
             ids.push_front(id);
             ids.truncate(Self::KEPT);
         }
-        is_known
     }
 }
 
@@ -80,11 +77,8 @@ pub(super) async fn record(
         arguments = serde_json::from_slice(&received).unwrap_or_default();
         body = Body::from(received);
     }
-    let is_poll = path == "/v1/cluster/erase"
-        && arguments
-            .get("id")
-            .and_then(Value::as_u64)
-            .is_some_and(|id| erasures.note(id));
+    let erasure = (arguments.get("id").and_then(Value::as_u64)).filter(|_| path == "/v1/cluster/erase");
+    let is_poll = erasure.is_some_and(|id| erasures.0.lock().contains(&id));
     let changes_nothing = is_poll || arguments.get("dry_run") == Some(&Value::Bool(true));
     arguments.retain(|name, _| !SECRETS.contains(&name.as_str()));
     let mut line = (!changes_nothing).then(|| Line {
@@ -97,6 +91,9 @@ pub(super) async fn record(
         status: None,
     });
     let response = next.run(Request::from_parts(parts, body)).await;
+    if let Some(id) = erasure.filter(|_| response.status().is_success()) {
+        erasures.note(id);
+    }
     line.iter_mut()
         .for_each(|line| line.status = Some(response.status().as_u16()));
     Ok(response)

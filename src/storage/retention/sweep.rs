@@ -4,6 +4,7 @@
 //! reading, and applying the command only compares numbers.
 
 use weir_protocol::{StreamName, Timestamp};
+use weir_subscription::PRODUCER_PREFIX;
 
 use super::key::Key;
 use super::{pins, policy};
@@ -97,10 +98,11 @@ pub(super) fn schedule(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, 
 
 /// Whether a subscription has announced wakes in it. That would fail from now on if it were deleted.
 fn is_wake_stream(overlay: &Overlay<'_, impl Rows>, record: &StreamRecord) -> Result<bool, StorageError> {
-    let next = overlay.producers(record.id, weir_subscription::PRODUCER_PREFIX, 1)?;
-    Ok(next
-        .iter()
-        .any(|(id, _)| id.starts_with(weir_subscription::PRODUCER_PREFIX)))
+    /// Applications may have named some of their producers alike.
+    const CANDIDATES: usize = 16;
+    let is_subscription = |number: &str| number.len() == 16 && u64::from_str_radix(number, 16).is_ok();
+    let next = overlay.producers(record.id, PRODUCER_PREFIX, CANDIDATES)?;
+    Ok((next.iter()).any(|(id, _)| id.strip_prefix(PRODUCER_PREFIX).is_some_and(is_subscription)))
 }
 
 fn schedule_by_age(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, record: &mut StreamRecord) {

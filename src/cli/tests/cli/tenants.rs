@@ -85,10 +85,15 @@ fn a_user_sees_only_their_own_and_every_administrative_change_is_logged() {
         assert!(text.contains("in 2 streams\nquota: 7 streams\n"), "{text}");
     }
 
-    for body in [r#"{"id": 7}"#, r#"{"id": 7}"#, "[8]"] {
+    for (body, status) in [
+        (r#"{"id": 7, "dry_run": true}"#, 400),
+        (r#"{"id": 7}"#, 202),
+        (r#"{"id": 7}"#, 202),
+        ("[8]", 400),
+    ] {
         let request = client().post(format!("{admin}/v1/cluster/erase")).bearer_auth(OPERATOR);
         let response = request.header("content-type", "application/json").body(body).send();
-        assert_eq!(response.unwrap().status(), if body == "[8]" { 400 } else { 202 });
+        assert_eq!(response.unwrap().status(), status);
     }
 
     server.signal(Signal::TERM);
