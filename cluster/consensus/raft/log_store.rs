@@ -43,6 +43,8 @@ pub(super) struct LogStore {
     key: ReplicaKey,
     /// See [`LogStore::omit_commands`].
     omits_commands: Arc<AtomicBool>,
+    /// Set once its replica is closed.
+    pub(super) is_closed: Arc<AtomicBool>,
     standing: Arc<Standing>,
     backlog: Arc<Backlog>,
 }
@@ -53,6 +55,7 @@ impl LogStore {
             journal,
             key,
             omits_commands: Arc::default(),
+            is_closed: Arc::default(),
             standing: Arc::default(),
             backlog: Arc::default(),
         }

@@ -565,6 +565,7 @@ impl Replica {
     pub async fn close(&self) -> Result<(), WriteError> {
         self.gate.close().await;
         let _ = self.raft.shutdown().await;
+        self.log.is_closed.store(true, std::sync::atomic::Ordering::Release);
         // The last checkpoint comes after the last entry: what was applied since a checkpoint may lack the replicated state
         // that belongs to it. The log must be durable before a checkpoint.
         let stopped = |error: io::Error| WriteError::Stopped(error.to_string());

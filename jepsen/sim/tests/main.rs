@@ -154,6 +154,8 @@ fn planted_bugs_are_found() {
 fn seeds_that_once_failed_hold() {
     let text = must_hold(&["regressions"]);
     assert!(text.contains("seeds, 0 failed"), "{text}");
+    // A replica that was removed while it waited for disk space went on applying entries.
+    must_hold(&["run", "1020", "--splits"]);
 }
 
 /// From this seed on, the clock of one node is wrong.
