@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
+use weir_consensus::raft::next_round;
 
 use super::{Backoff, Supervisor, catch_panic, restart_delays};
 
@@ -26,6 +27,8 @@ pub(crate) trait Leadership: Send + Sync + 'static {
 pub(crate) struct Duty {
     name: &'static str,
     interval: Duration,
+    /// When an interval that begins now ends.
+    next_round: fn(Duration) -> Instant,
     triggered: Arc<Listener>,
 }
 
@@ -35,8 +38,14 @@ impl Duty {
         Self {
             name,
             interval,
+            next_round: |interval| Instant::now() + interval,
             triggered: Arc::default(),
         }
+    }
+
+    /// Intervals end at the node's ticks.
+    pub(crate) fn on_ticks(self) -> Self {
+        Self { next_round, ..self }
     }
 
     /// Rounds also begin when `trigger` is raised. If one is running then, another follows it.
@@ -122,7 +131,7 @@ type Round<G> = Box<dyn Fn(Arc<G>) -> Option<BoxFuture<'static, Duration>> + Sen
 async fn run<G: Leadership>(duty: &Duty, groups: &Groups<G>, round: &Round<G>) {
     let mut rounds: JoinSet<(u64, Option<Duration>)> = JoinSet::new();
     let mut schedules: BTreeMap<u64, Schedule> = BTreeMap::new();
-    let mut next_interval = Instant::now() + duty.interval;
+    let mut next_interval = (duty.next_round)(duty.interval);
     loop {
         let idle = schedules.values().filter(|schedule| !schedule.is_running);
         let wake_at = idle.filter_map(|schedule| schedule.due).fold(next_interval, Ord::min);
@@ -147,10 +156,7 @@ async fn run<G: Leadership>(duty: &Duty, groups: &Groups<G>, round: &Round<G>) {
         let now = Instant::now();
         let is_interval = now >= next_interval;
         if is_interval {
-            // Duties with the same interval stay in step, so that an idle node wakes once for all of them.
-            next_interval = Some(next_interval + duty.interval)
-                .filter(|next| *next > now)
-                .unwrap_or(now + duty.interval);
+            next_interval = (duty.next_round)(duty.interval);
         }
         let triggered = std::mem::take(&mut *duty.triggered.groups.lock());
         for group in groups() {

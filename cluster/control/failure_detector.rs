@@ -12,7 +12,7 @@ use prost::Message as _;
 use tokio::time::Instant;
 use weir_consensus::limits::RECONNECT_PAUSE;
 use weir_consensus::peer::{CallError, Health, Method, Peers};
-use weir_consensus::raft::Replica;
+use weir_consensus::raft::{Replica, next_round};
 use weir_meta::MetaState;
 use weir_proto::control as pb;
 use weir_protocol::Timestamp;
@@ -151,11 +151,11 @@ impl FailureDetector {
     /// Runs until the node is closed.
     pub(crate) async fn run(self) {
         let mut logged = Logged::default();
-        let mut next_round = Instant::now() + PING_INTERVAL;
+        let mut due = next_round(PING_INTERVAL);
         let broken = self.peers.reachability().broken();
         loop {
             let is_round = tokio::select! {
-                () = tokio::time::sleep_until(next_round) => true,
+                () = tokio::time::sleep_until(due) => true,
                 // The process at the other end may have ended. The link reports this only after its reconnect pause.
                 () = broken.notified() => {
                     tokio::time::sleep(RECONNECT_PAUSE * 3 / 2).await;
@@ -177,7 +177,7 @@ impl FailureDetector {
             if !is_round {
                 continue;
             }
-            next_round = Instant::now() + PING_INTERVAL;
+            due = next_round(PING_INTERVAL);
             let leader = |replica: &Arc<Replica>| (replica.group(), leading_node(replica, &self.peers));
             let leaders = replicas.iter().map(leader).collect();
             drop(replicas);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use weir_consensus::raft::Replica;
+use weir_consensus::raft::{Replica, rest};
 
 use super::survey::Survey;
 use crate::replicas::ReplicaManager;
@@ -69,7 +69,7 @@ pub(crate) async fn run(
     survey: Arc<Survey>,
 ) {
     loop {
-        tokio::time::sleep(PAUSE).await;
+        rest(PAUSE).await;
         let trouble = match (time.is_wrong(), manager.has_space()) {
             (true, _) => Some("its clock differs from the other nodes'"),
             (false, false) => Some("its disk is full"),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use weir_consensus::limits::CAUGHT_UP_ENTRIES;
 use weir_consensus::peer::Peers;
-use weir_consensus::raft::{ExpectedMembership, ReplicaStatus};
+use weir_consensus::raft::{ExpectedMembership, ReplicaStatus, rest};
 use weir_meta::plan::{feasible_moves, leader_balance, leader_exchange, may_remove, meta_voters, rebalance_moves};
 use weir_meta::{GroupId, MetaCommand, MetaState, NodeId, NodeState, ReplicaId};
 use weir_proto::control::{ReplicaProblem, TierReport};
@@ -65,7 +65,7 @@ pub(crate) struct Reconciler {
 pub(crate) async fn run(reconciler: Reconciler) {
     let (mut round, mut retries) = (0_u64, Retries::default());
     loop {
-        tokio::time::sleep(ROUND_PAUSE).await;
+        rest(ROUND_PAUSE).await;
         if !reconciler.commands.replica().is_leader() {
             continue;
         }

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use weir_consensus::raft::rest;
 use weir_journal::{Disk, DiskFile};
 
 /// The fraction of the disk that is reserved for writes accepted earlier, within bounds.
@@ -211,10 +212,13 @@ impl DiskSpace {
     /// Tends the reserve file periodically.
     pub(crate) async fn run(self: Arc<Self>) {
         while self.dir.is_some() {
-            let space = Arc::clone(&self);
-            // Fails only during shutdown of the runtime.
-            let _ = tokio::task::spawn_blocking(move || space.tend()).await;
-            tokio::time::sleep(INTERVAL).await;
+            let is_ample = self.room().is_some_and(|room| room.free_bytes >= AMPLE_BYTES);
+            if !is_ample {
+                let space = Arc::clone(&self);
+                // Fails only during shutdown of the runtime.
+                let _ = tokio::task::spawn_blocking(move || space.tend()).await;
+            }
+            rest(INTERVAL).await;
         }
     }
 }

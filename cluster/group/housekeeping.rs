@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use weir_consensus::blocking::blocking;
+use weir_consensus::raft::rest;
 use weir_protocol::Timestamp;
 use weir_storage::{Expired, Moment, Op, Outcome, StorageError, retention, subscriptions};
 
@@ -25,7 +26,7 @@ pub(super) async fn make_checkpoints(group: Weak<Group>) {
     let id = group.upgrade().map_or(0, |group| group.id);
     let mut pause = HOUSEKEEPING_INTERVAL - HOUSEKEEPING_INTERVAL / PHASES * (id as u32 % PHASES);
     for round in 1 + id / u64::from(PHASES).. {
-        tokio::time::sleep(std::mem::replace(&mut pause, HOUSEKEEPING_INTERVAL)).await;
+        rest(std::mem::replace(&mut pause, HOUSEKEEPING_INTERVAL)).await;
         let Some(group) = group.upgrade() else {
             return;
         };

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use weir_consensus::limits::LEADER_CHECK_INTERVAL;
 use weir_consensus::peer::Method;
+use weir_consensus::raft::rest;
 use weir_journal::Leader;
 use weir_proto::entry::proposal::Op as PbOp;
 use weir_proto::{entry as pb, raft};
@@ -113,7 +114,7 @@ fn limit_cutoffs(batch: &mut pb::Batch) {
 /// Gets a follower the time of each new leader, and corrects the drift between their machines, until the group is dropped.
 pub(super) async fn follow_leader(group: Weak<Group>) {
     loop {
-        tokio::time::sleep(HOUSEKEEPING_INTERVAL).await;
+        rest(HOUSEKEEPING_INTERVAL).await;
         let Some(group) = group.upgrade() else {
             return;
         };

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 use weir_consensus::blocking::blocking;
+use weir_consensus::raft::rest;
 use weir_journal::{Disk, Identity as Owner, Journal, Options};
 
 use super::Threads;
@@ -97,7 +98,7 @@ async fn size_segments(journal: Weak<Journal>, space: Arc<DiskSpace>) {
             journal.rest_if_quiet();
         }
         drop(journal);
-        tokio::time::sleep(SIZING_INTERVAL).await;
+        rest(SIZING_INTERVAL).await;
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch as signal;
 use weir_consensus::blocking::has_threads;
 use weir_consensus::peer::{Addresses, Peers};
-use weir_consensus::raft::Replica;
+use weir_consensus::raft::{Replica, rest};
 use weir_consensus::version::Compatibility;
 use weir_journal::Journal;
 use weir_meta::{MetaState, NewNode, NodeId};
@@ -216,7 +216,7 @@ pub(super) async fn watch_failures(
 ) {
     let mut checkpointed_at = None;
     for round in 1_u64.. {
-        tokio::time::sleep(WATCH_PAUSE).await;
+        rest(WATCH_PAUSE).await;
         let mut failure = failure_of(&journal, &meta);
         for group in manager.groups() {
             failure = failure.or_else(|| group.failure());

@@ -14,8 +14,9 @@ use futures_util::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 use weir_consensus::blocking::blocking;
+use weir_consensus::raft::next_round;
 use weir_proto::control as pb;
 use weir_storage::{Dropped, RulesVersion, tier};
 
@@ -155,7 +156,7 @@ impl Repairs {
                     self.fit_caches().await;
                     fitted_at = Instant::now() + began.elapsed();
                 }
-                let _ = timeout(POLL_INTERVAL, self.erasures.requested.notified()).await;
+                let _ = timeout_at(next_round(POLL_INTERVAL), self.erasures.requested.notified()).await;
                 continue;
             }
             let stamps = match &mut stamps {

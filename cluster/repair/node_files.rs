@@ -13,6 +13,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
+use weir_consensus::raft::rest;
 use weir_journal::{Disk, ScrubCursor};
 use weir_proto::control::{self as pb, replica_problem::Kind};
 
@@ -153,7 +154,7 @@ impl Repairs {
     async fn scrub_node_files_periodically(&self) {
         let mut scrubbed_at = Instant::now();
         loop {
-            sleep(ROUND_PAUSE * 2).await;
+            rest(ROUND_PAUSE * 2).await;
             let interval = self.options.lock().scrub_interval;
             if !interval.is_zero() && scrubbed_at.elapsed() >= interval {
                 self.scrub_node_files(|_| {}).await;
@@ -210,7 +211,7 @@ impl Repairs {
 
     async fn repair_node_files(&self, files: &Arc<NodeFiles>) {
         loop {
-            sleep(ROUND_PAUSE).await;
+            rest(ROUND_PAUSE).await;
             let parts: Vec<Part> = files.damaged.lock().keys().copied().collect();
             for part in parts {
                 let (own, meta) = (Arc::clone(files), Arc::clone(&self.meta));

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
+use weir_consensus::raft::rest;
 
 use super::source::Source;
 use super::{RepairError, Repairs};
@@ -38,7 +39,7 @@ impl Failures {
 impl Repairs {
     pub(super) async fn supervise(&self) {
         loop {
-            sleep(ROUND_PAUSE).await;
+            rest(ROUND_PAUSE).await;
             for group in self.manager.groups() {
                 let Some((replica, issue @ HealthIssue::Damaged(_))) = self.examine(&group).await else {
                     continue;
@@ -113,7 +114,7 @@ impl Repairs {
     /// Repairs one replica at a time, which bounds the disk space for copies.
     pub(super) async fn run_repairs(&self) {
         loop {
-            sleep(ROUND_PAUSE * 2).await;
+            rest(ROUND_PAUSE * 2).await;
             for group in self.manager.groups() {
                 let began = Instant::now();
                 let is_due = self

@@ -49,7 +49,7 @@ impl Router {
         round: impl Fn(Arc<Group>) -> Option<F> + Send + Sync + 'static,
     ) {
         let manager = Arc::clone(&self.manager);
-        supervisor.spawn_for_leaders(duty, move || manager.groups(), round);
+        supervisor.spawn_for_leaders(duty.on_ticks(), move || manager.groups(), round);
     }
 
     /// The group of a stream, as far as this node knows.

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use weir_consensus::raft::next_round;
 use weir_protocol::{Consistency, Fault};
 use weir_storage::retention::{GroupPolicies, PolicyState, Totals};
 
@@ -111,10 +112,10 @@ impl Copies {
 /// Keeps this node's view of the quotas current, and finishes changes that were interrupted.
 pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
     let (router, mut copies) = (&streams.router, Copies::default());
-    let mut rounds = interval(HOUSEKEEPING_INTERVAL);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut due = Instant::now();
     loop {
-        rounds.tick().await;
+        sleep_until(due).await;
+        due = next_round(HOUSEKEEPING_INTERVAL);
         let Ok(home) = router
             .require_retention()
             .and_then(|()| router.control_group(weir_meta::POLICIES_PATH))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use weir_consensus::raft::rest;
 
 use super::{Service, counters, ops};
 use crate::background::{Duty, Supervisor};
@@ -46,7 +46,7 @@ async fn count_failures(service: Arc<Service>) {
         // Counting also prunes old entries.
         service.position_backoffs.count();
         counters::failing(service.notify_backoffs.count() + service.upkeep_backoffs.count());
-        sleep(SUBSCRIPTION_INTERVAL).await;
+        rest(SUBSCRIPTION_INTERVAL).await;
     }
 }
 

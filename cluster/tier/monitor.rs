@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use weir_consensus::blocking::blocking;
+use weir_consensus::raft::rest;
 use weir_proto::control::{self as pb, tier_report::Disk};
 use weir_storage::tier::{self, LostStream};
 use weir_storage::{Storage, StorageError};
@@ -147,7 +148,7 @@ pub(super) async fn watch_node((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)
             *seen = report;
         }
         if tier.options.is_some() {
-            sleep(HOUSEKEEPING_INTERVAL).await;
+            rest(HOUSEKEEPING_INTERVAL).await;
         } else if timeout(UNTIERED_INTERVAL, tier.client.failed.notified()).await.is_ok() {
             // A read has needed the bucket. Many of them must not keep this busy.
             sleep(UNTIERED_PAUSE).await;

@@ -104,6 +104,11 @@ impl Metrics {
     /// All current metrics in Prometheus' text format.
     pub(crate) fn render(&self) -> String {
         self.process.collect();
+        self.render_recorded()
+    }
+
+    /// The same without reading those of the process anew.
+    pub(crate) fn render_recorded(&self) -> String {
         self.recorder.render()
     }
 

@@ -35,7 +35,7 @@ class Cluster(WeirServe):
         return json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
 
     def bench(self, *args: object) -> list[str]:
-        return [str(word) for word in (self.weir, "bench", *args, "--json", "--url", ",".join(self.urls[:3]))]
+        return [str(word) for word in (self.weir, "bench", *args, "--json", *(f"--url={url}" for url in self.urls[:3]))]
 
     def fill(self, streams: int, total_mb: int) -> None:
         command = self.bench("create", "--count", streams, "--size", total_mb * MB // streams)

@@ -62,6 +62,7 @@ pub use replicated_state::{
     StateHash,
 };
 pub use rounds::Rounds;
+pub use runtime::{next_round, rest};
 pub use serve::Appends;
 pub use settings::RaftSettings;
 pub use snapshot::{BYTES_PER_SECOND as SNAPSHOT_BYTES_PER_SECOND, CHUNK_BYTES as SNAPSHOT_CHUNK_BYTES};

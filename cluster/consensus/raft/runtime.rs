@@ -50,6 +50,32 @@ fn paced(wait: Duration, since_begin: Duration, pace: Duration) -> Duration {
     }
 }
 
+fn pace() -> Duration {
+    Duration::from_millis(PACE_MS.load(Ordering::Relaxed))
+}
+
+/// The first tick that is at least `wait` away.
+fn tick_after(wait: Duration) -> TokioInstant {
+    let now = TokioInstant::now();
+    now + paced(wait, now.saturating_duration_since(*BEGIN.get_or_init(|| now)), pace())
+}
+
+/// When periodic work should run next: at the tick that is nearest to the end of `interval`, unless ticks are rarer than that.
+/// Waking costs an idle node more than the work does, and so it wakes once for all of it.
+#[must_use]
+pub fn next_round(interval: Duration) -> TokioInstant {
+    if interval < pace() {
+        TokioInstant::now() + interval
+    } else {
+        tick_after(interval - pace() / 2)
+    }
+}
+
+/// Waits for [`next_round`].
+pub fn rest(interval: Duration) -> tokio::time::Sleep {
+    tokio::time::sleep_until(next_round(interval))
+}
+
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Runtime(TokioRuntime);
@@ -91,10 +117,7 @@ impl AsyncRuntime for Runtime {
                 Either::Left(tokio::time::sleep(wait))
             };
         }
-        let now = TokioInstant::now();
-        let since_begin = now.saturating_duration_since(*BEGIN.get_or_init(|| now));
-        let pace = Duration::from_millis(PACE_MS.load(Ordering::Relaxed));
-        Either::Left(tokio::time::sleep(paced(wait, since_begin, pace)))
+        Either::Left(tokio::time::sleep_until(tick_after(wait)))
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {

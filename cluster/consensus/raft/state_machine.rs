@@ -221,7 +221,9 @@ impl StateMachine {
             tokio::time::sleep(SPACE_PAUSE).await;
             // openraft lets this task go on. It would keep the files of a removed replica open, and so the disk full.
             if self.log.is_closed.load(Ordering::Acquire) {
-                return Err(io::Error::other("the replica was closed while it waited for disk space"));
+                return Err(io::Error::other(
+                    "the replica was closed while it waited for disk space",
+                ));
             }
         };
         let mut responses = responses.into_iter();

@@ -125,7 +125,7 @@ pub(crate) async fn sample((node, metrics): (weir_cluster::Admin, Metrics)) {
     let mut before = Sample::default();
     loop {
         tokio::time::sleep(Duration::from_millis(INTERVAL_MS - node.time_of_day_ms() % INTERVAL_MS)).await;
-        let (totals, report) = (Sample::parse(&metrics.render()), node.report());
+        let (totals, report) = (Sample::parse(&metrics.render_recorded()), node.report());
         let mut sample = totals.clone().combine(&before, u64::saturating_sub);
         sample.bytes = [
             report.stores.live_bytes + report.stores.reusable_bytes,
