@@ -38,7 +38,7 @@ class Line(NamedTuple):
     title: str
     nodes: int
     load: str
-    count: int
+    operations: int
     # How many of the line's units one operation of the load is.
     units: int = 1
 
@@ -135,12 +135,12 @@ def measure(options: argparse.Namespace, line: Line) -> None:
     with Home(options.directory) as home, Counted(options, home, line.nodes, line.nodes) as server:
         server.start().settle()
         server.control("--instr=on")
-        few = line.count // 5
+        few = line.operations // 5
         load(options, server, line.load, few)
         # The difference of two runs leaves out the creation of streams and connections.
-        counts = server.count(lambda: load(options, server, line.load, few + line.count), options.keep)
+        counts = server.count(lambda: load(options, server, line.load, few + line.operations), options.keep)
         counts -= server.count(lambda: load(options, server, line.load, few), None)
-        row(line.title, *(counts[name] / line.count / line.units for name in ("Ir", "sysCount", "allocations")))
+        row(line.title, *(counts[name] / line.operations / line.units for name in ("Ir", "sysCount", "allocations")))
 
 
 def grow(options: argparse.Namespace, nodes: int) -> None:
