@@ -82,7 +82,7 @@ def main() -> None:
         root = httpx.URL(node).join("/v1/stream/")
         try:
             # A new client has new connections, for which a Kubernetes Service chooses a pod again.
-            with httpx.Client(base_url=root, headers=headers, verify=tls, timeout=5) as weir:
+            with httpx.Client(base_url=root, headers=headers, verify=tls, timeout=httpx.Timeout(5, connect=1)) as weir:
                 subscribe(weir)
                 print(f"Waiting for orders on {node}", flush=True)
                 while True:

@@ -6,6 +6,8 @@ import { Agent, fetch as pooledFetch, type RequestInit } from "undici"
 
 const MAX_ATTEMPTS = 30
 const TIMEOUT_MS = 5000
+// A Kubernetes Service keeps sending new connections to a pod that is cut off, and each of them costs this much.
+const CONNECT_TIMEOUT_MS = 1000
 
 /** The origins of the nodes, or that of a load balancer, from the command line. */
 export const nodes = process.argv.slice(2).map((node) => new URL(node).origin)
@@ -20,7 +22,7 @@ export const headers: Record<string, string> = token ? { Authorization: `Bearer 
 
 /** A node, and a pool of connections that gives up on it after 5 s of silence. */
 function routeTo(node: number) {
-  const timeouts = { connectTimeout: TIMEOUT_MS, headersTimeout: TIMEOUT_MS, bodyTimeout: TIMEOUT_MS }
+  const timeouts = { connectTimeout: CONNECT_TIMEOUT_MS, headersTimeout: TIMEOUT_MS, bodyTimeout: TIMEOUT_MS }
   return { node, pool: new Agent(timeouts) }
 }
 
