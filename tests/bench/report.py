@@ -43,11 +43,17 @@ def check(result: Result) -> None:
                 say(f"warning: {result['line']}: other work disturbed {disturbed} of {len(runs)} runs of {side}")
 
 
+def without_earlier_build(result: Result) -> Result:
+    sides = {name: value for name, value in result["more"].items() if name in ("runs", "held")}
+    kept = {name: {side: value[side] for side in value if side != "before"} for name, value in sides.items()}
+    return result | {"more": result["more"] | kept} if result["line"] in LINES else result
+
+
 def merge(results: list[Result]) -> list[Result]:
-    """Keeps the last result of each line, with and without a memory limit."""
+    """Keeps the last result of each line, with and without a memory limit. An earlier build of Weir is not published."""
     order = [*LINES, *alone.LINES]
     last = {(is_limited(result), order.index(result["line"])): result for result in results}
-    return [last[key] for key in sorted(last)]
+    return [without_earlier_build(last[key]) for key in sorted(last)]
 
 
 def table(header: str, rows: list[list[str]]) -> str:
@@ -59,10 +65,6 @@ def counts(named: dict[str, int]) -> str:
     return ", ".join(f"{count:,} x {name}" for name, count in sorted(named.items())) or "none"
 
 
-def label(result: Result, side: str) -> str:
-    return f"Weir {result['conditions']['before']}" if side == "before" else SIDES[side]
-
-
 def cpu(runs: list[Run]) -> str:
     return f"{number(median(runs, lambda run: run['server_us']))} µs"
 
@@ -72,7 +74,7 @@ def comparisons(results: list[Result]) -> tuple[str, list[Panel]]:
     blocks: dict[tuple[Any, str], dict[str, list[Run]]] = {}
     for result in results:
         block = blocks.setdefault((LINES[result["line"]].workload, result["conditions"]["started"]), {})
-        block.update({label(result, side): runs for side, runs in result["more"]["runs"].items()})
+        block.update({SIDES[side]: runs for side, runs in result["more"]["runs"].items()})
     rows = []
     panels: list[Panel] = []
     for (workload, _), block in blocks.items():
@@ -105,8 +107,8 @@ def token_streams(result: Result) -> tuple[str, Panel]:
         if failed := runs_at(runs, step):
             beyond = f"{step:,}: " + ("errors" if errors(failed) else f"p99 {number(median(failed, p99_ms))} ms")
         cells = [spread([p99_ms(run) for run in held]), cpu(held)] if held else ["", ""]
-        rows.append([label(result, side), f"{streams:,}", *cells, beyond])
-        bars[label(result, side)] = [streams]
+        rows.append([SIDES[side], f"{streams:,}", *cells, beyond])
+        bars[SIDES[side]] = [streams]
     title = f"{TOKENS.heading()} with p99 under {LIMIT_MS} ms"
     return table(f"{title} | Streams | p99 in ms (range) | CPU per token | Next step", rows), Panel(title, bars)
 

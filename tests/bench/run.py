@@ -42,7 +42,6 @@ def arguments(args: list[str]) -> argparse.Namespace:
     add("--ursula-groups", type=positive, default=GROUPS, help="how many Raft groups Ursula has (default: %(default)s)")
     add("--weir-groups", type=positive, help="how many Weir has in comparisons (default: that of weir serve)")
     add("--before", type=program, help="an earlier build of Weir, as one more side")
-    add("--before-name", default="before", help="its name in the results, such as its commit")
     add("--memory-limit", type=positive, metavar="MIB", help="run Weir alone, each node in a cgroup with this limit")
     add("--token-streams", type=positive, default=100, help="streams of tokens under a limit (default: %(default)s)")
     add("--json", type=Path, help="write all runs and figures to this file, which report.py reads")
@@ -64,7 +63,6 @@ def conditions(options: argparse.Namespace) -> dict[str, object]:
         "runs": options.runs,
         "seconds": options.seconds,
         "default_groups": options.weir_groups is None and options.ursula_groups == GROUPS,
-        "before": options.before and options.before_name,
     }
 
 

@@ -55,7 +55,7 @@ class Scripts(unittest.TestCase):
 
     def test_ratios_stay_within_an_invocation_and_mark_overlaps(self) -> None:
         results = [
-            result("cluster-etcd", "1", weir=[10, 20, 30], etcd=[4, 5, 6]),
+            result("cluster-etcd", "1", weir=[10, 20, 30], before=[7, 8, 9], etcd=[4, 5, 6]),
             result("cluster-ursula", "1", weir=[10, 20, 30], ursula=[1, 1, 1]),
             result("cluster-ursula", "2", weir=[50, 60, 90], ursula=[20, 30, 55]),
         ]
@@ -63,6 +63,7 @@ class Scripts(unittest.TestCase):
         self.assertIn("| etcd | 5 (4 to 6) | 4.00 |", text)
         self.assertIn("| Ursula with fsync | 30 (20 to 55) | ~2.00 |", text)
         self.assertEqual(text.count("Ursula"), 1)
+        self.assertNotIn("before", text)
 
     def test_short_runs_and_other_settings_are_refused(self) -> None:
         full = result("sse", "1")
