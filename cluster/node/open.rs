@@ -27,7 +27,9 @@ use super::rejoin::{Intent, rejoin};
 use super::tasks::{Tasks, first_failure};
 use super::{Node, Threads, force_new_cluster};
 use crate::background::Supervisor;
-use crate::control::{Commands, Discovery, Introduced, Locator, Member, MetaGroupState, StateFile, Survey, in_use};
+use crate::control::{
+    Commands, Discovery, Introduced, Locator, Member, MetaGroupState, SplitOptions, StateFile, Survey, in_use,
+};
 use crate::disk::{DiskSpace, JOURNAL_DIR, META_DIR, is_damage, is_log_lost};
 use crate::group::{ColdTier, NodeContext, Routing, RoutingTable};
 use crate::limits::READS_UNDER_WAY;
@@ -120,7 +122,7 @@ struct Opening {
     threads: Threads,
     peer_address: String,
     upgrade_after: Duration,
-    splits: crate::SplitOptions,
+    splits: SplitOptions,
     /// Whether the node was a member before this start.
     comes_back: bool,
     forces_new_cluster: bool,

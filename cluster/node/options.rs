@@ -13,7 +13,7 @@ use weir_protocol::Clock;
 
 use super::Platform;
 use super::memory::MemoryBudget;
-use crate::control::{BootstrapError, DiskError, IdentityError};
+use crate::control::{BootstrapError, DiskError, IdentityError, SplitOptions};
 use crate::replicas::StorageKind;
 use crate::tier::TierOptions;
 
@@ -70,7 +70,7 @@ impl NodeOptions {
             memory,
             tier: None,
             restore: None,
-            splits: crate::SplitOptions::default(),
+            splits: SplitOptions::default(),
         }
     }
 }
@@ -81,7 +81,7 @@ pub struct NodeSetup {
     pub(super) memory: MemoryBudget,
     pub(super) tier: Option<TierOptions>,
     pub(super) restore: Option<RestoreHook>,
-    pub(super) splits: crate::SplitOptions,
+    pub(super) splits: SplitOptions,
 }
 
 /// Fills the data directory for the node with this UUID. It blocks.
@@ -94,9 +94,9 @@ impl NodeSetup {
         Self { tier, ..self }
     }
 
-    /// Replaces the default [`crate::SplitOptions`].
+    /// Replaces the default [`SplitOptions`].
     #[must_use]
-    pub fn with_splits(self, splits: crate::SplitOptions) -> Self {
+    pub fn with_splits(self, splits: SplitOptions) -> Self {
         Self { splits, ..self }
     }
 
