@@ -36,6 +36,7 @@ impl Prometheus {
         let log = File::create(logs.join("prometheus.log")).map_err(Error::io("prometheus.log"))?;
         let mut command = Command::new("prometheus");
         command.args([
+            "--config.file=prometheus.yml",
             "--storage.tsdb.path=prometheus",
             &format!("--web.listen-address={address}"),
         ]);
