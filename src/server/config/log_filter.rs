@@ -127,15 +127,22 @@ pub(crate) fn with_moved_modules(log_filter: &str) -> String {
 /// and `object_store` one for every retry.
 const NOISY: [(&str, &str); 2] = [("openraft", "error"), ("object_store", "warn")];
 
+/// Logs a membership change that an election interrupts as an error. The caller gets that error too, and tries again.
+const MEMBERSHIP_CHANGES: &str = "openraft::raft::api::management";
+
 /// The filter for this process. At the usual levels, it quiets the [`NOISY`] libraries that `log_filter` does not name.
 pub(crate) fn without_noise(log_filter: &str) -> Cow<'_, str> {
     let is_usual = log_filter
         .split(',')
         .any(|directive| matches!(directive, "info" | "warn"));
     let quieted = NOISY.iter().filter(|(name, _)| is_usual && !log_filter.contains(name));
-    quieted.fold(log_filter.into(), |filter, (name, level)| {
+    let filter: Cow<'_, str> = quieted.fold(log_filter.into(), |filter, (name, level)| {
         format!("{filter},{name}={level}").into()
-    })
+    });
+    if filter.contains("openraft=error") && !filter.contains("openraft::") {
+        return format!("{filter},{MEMBERSHIP_CHANGES}=off").into();
+    }
+    filter
 }
 
 #[cfg(test)]
@@ -210,7 +217,9 @@ mod tests {
             ("off", "off"),
             ("error", "error"),
         ] {
-            assert_eq!(without_noise(filter), expected);
+            let off = format!(",{MEMBERSHIP_CHANGES}=off");
+            let rest = if expected.contains("openraft=error") { &off } else { "" };
+            assert_eq!(without_noise(filter), format!("{expected}{rest}"));
         }
     }
 }
