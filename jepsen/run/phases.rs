@@ -200,13 +200,18 @@ pub(super) async fn strike(
     Ok(stage)
 }
 
-/// Undoes all faults, and waits until the cluster has settled.
-pub(super) async fn heal(stage: &mut Stage, recorder: &Recorder) -> Result<(), Error> {
+/// Undoes all faults.
+pub(super) async fn undo(stage: &mut Stage) -> Result<(), Error> {
     stage.cluster.rules.heal();
     for node in stage.cluster.members() {
         stage.cluster.restore(node.id).await?;
     }
-    nemesis::mend(stage).await?;
+    nemesis::mend(stage).await
+}
+
+/// Undoes all faults, and waits until the cluster has settled. The limits on liveness count from here.
+pub(super) async fn heal(stage: &mut Stage, recorder: &Recorder) -> Result<(), Error> {
+    undo(stage).await?;
     recorder.mark(Mark::Healed);
     finish::settle(&stage.cluster).await;
     Ok(())

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use serde_json::json;
 use tokio::sync::watch;
@@ -143,23 +144,23 @@ impl Rounds {
         let (end, ended) = watch::channel(false);
         let options = &self.options;
         let faults = async {
-            let healed = async {
-                let mut stage =
-                    phases::strike(options, &cluster, recorder, &options.nemesis, self.stop.clone()).await?;
-                phases::heal(&mut stage, recorder).await?;
-                sleep(phases::AFTERGLOW).await;
-                Ok::<_, Error>(stage)
-            };
-            let healed = healed.await;
-            end.send_replace(true);
-            healed
+            let mut stage = phases::strike(options, &cluster, recorder, &options.nemesis, self.stop.clone()).await?;
+            phases::undo(&mut stage).await?;
+            Ok::<_, Error>(stage)
         };
+        // The operator's commands take as long as they need, so the round counts as healed only after them.
+        let work = async {
+            let (stage, has_backup) = tokio::join!(faults, operate(&cluster, recorder, options, progress));
+            let mut stage = stage?;
+            operator::demand(&stage, 1, &["split", "--wait"]).await;
+            phases::heal(&mut stage, recorder).await?;
+            sleep(phases::AFTERGLOW).await;
+            Ok::<_, Error>((stage, has_backup))
+        };
+        let work = work.inspect(|_| _ = end.send_replace(true));
         let writers = self.keepers.iter_mut().map(|keeper| keeper.write(&cluster, &ended));
-        let operator = operate(&cluster, recorder, options, progress);
-        let (stage, has_backup, _) = tokio::join!(faults, operator, join_all(writers));
-        let stage = stage?;
+        let (stage, has_backup) = tokio::join!(work, join_all(writers)).0?;
         join_all(all.iter_mut().map(Clients::end)).await;
-        operator::demand(&stage, 1, &["split", "--wait"]).await;
         finish::converge(&cluster, recorder).await;
         join_all(all.iter().map(Clients::settle)).await;
         let streams = Vec::from_iter(all.iter().flat_map(|clients| clients.load.streams()));
