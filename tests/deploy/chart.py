@@ -8,7 +8,7 @@ import yaml
 
 import helm
 from helm import BACKED_UP, MONITORED, SECURE
-from rules_network import is_subset
+from rules import is_subset
 from world import variables
 
 PASSED_TO_THE_POD = {
@@ -117,6 +117,7 @@ def broken(chart, worlds):
         yield from differences(
             f"overlay {overlay}", essentials(worlds[f"chart-{overlay}"]), essentials(worlds[overlay])
         )
+    yield from differences("overlay dev", worlds["dev"].environment(0)["WEIR_NODES"], "weir-0.weir-peers:4436")
     yield from ignored_values(worlds["chart-custom"], helm.render(chart, RELAXED))
     yield from broken_backups(worlds["chart-custom"], worlds["chart-cluster"])
     yield from unsafe_upgrades(chart, worlds["chart-cluster"])
@@ -143,6 +144,10 @@ def essentials(world):
         return {key: normalize(value) for key, value in node.items() if key not in ignored}
 
     specs = {kind: normalize(world.all(kind)[0]["spec"]) for kind in ("StatefulSet", "PodDisruptionBudget")}
+    for service in world.all("Service"):
+        # The chart's headless Service also has the admin port, for the ServiceMonitor.
+        spec = {"type": "ClusterIP"} | service["spec"] | {"ports": service["spec"]["ports"][:1]}
+        specs[f"Service {service['metadata']['name']}"] = normalize(spec)
     return specs | {key: value for key, value in world.environment(1).items() if key.startswith("WEIR_")}
 
 

@@ -26,10 +26,10 @@ class Refused(Exception):
     """helm failed, with this message."""
 
 
-def run(arguments, values, kubeconfig=os.devnull):
+def run(arguments, values):
     """Passes the values as a file, in which helm reads numbers as floats, unlike those of --set."""
     program = shutil.which("helm") or sys.exit("deploy: FAILED: helm is not on PATH; tests/run fetches it")
-    command = [program, *arguments, "--kubeconfig", kubeconfig, "--values", "-"]
+    command = [program, *arguments, "--kubeconfig", os.devnull, "--values", "-"]
     done = subprocess.run(command, input=json.dumps(values), check=False, capture_output=True, text=True, timeout=600)
     if done.returncode:
         raise Refused(done.stdout + done.stderr)
@@ -45,7 +45,6 @@ def render(chart, values, image=None, release="weir", namespace="weir"):
     arguments = ["template", release, chart, "--namespace", namespace, "--kube-version", "1.30.4-gke.1"]
     objects = kubectl.parse(run(arguments, with_image(values)))
     world = World(objects, image, [], values.get("networkPolicy", {}).get("adminFrom", []))
-    world.bucket_keys = values.get("objectStorage", {}).get("secretName", "")
     if certificate := world.named("Certificate", world.name):
         world.certified = certificate["spec"]["dnsNames"]
     return world

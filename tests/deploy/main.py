@@ -17,11 +17,9 @@ import kubernetes_validate
 import chart
 import dockerfile
 import kubectl
-import manual
 import monitoring
 import mutations
-import rules_network  # noqa: F401 (its rules register themselves)
-import rules_workload  # noqa: F401
+import rules  # noqa: F401 (they register themselves)
 from world import RULES, World, broken
 
 OVERLAYS = {"dev": 1, "cluster": 3, "tls": 3, "logins": 3}
@@ -69,15 +67,13 @@ def run(root, work, weir):
         if weir:
             failures += [f"{name}: {sentence}" for sentence in refused(world, weir)]
     failures += [f"chart: {sentence}" for sentence in chart.broken(deploy / "chart", worlds)]
-    page, grace = (root / "src/docs/kubernetes.md").read_text(), worlds["cluster"].pod["terminationGracePeriodSeconds"]
-    failures += manual.broken(page, grace)
     if failures:
         return failures
-    failures = [*manual.unnoticed(page, grace), *unnoticed(worlds["cluster"])]
+    failures = unnoticed(worlds["cluster"])
     failures += unnoticed_in_the_image(root, docker_text, workspace, work)
     if not failures:
         lists = (mutations.MANIFESTS, mutations.SCHEMA, mutations.DOCKERFILE, mutations.CONTEXT)
-        count = sum(map(len, lists)) + len(manual.MUTATIONS) + 1
+        count = sum(map(len, lists)) + 1
         objects = sum(len(world.objects) for world in worlds.values())
         print(
             f"deploy: all passed: {len(worlds)} overlays and releases, {objects} objects valid for Kubernetes "
@@ -98,7 +94,7 @@ def check_dockerfile(root, text, workspace, work):
 
 
 def validate(world):
-    """What the strict schemas of each version say. Custom resources are validated by api_server.py."""
+    """What the strict schemas of each version say. They do not cover custom resources."""
     for item in world.objects:
         if item["kind"] in CUSTOM_RESOURCES:
             continue

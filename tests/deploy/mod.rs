@@ -6,23 +6,22 @@ use crate::harness::{announce, packages, tests_dir};
 
 #[test]
 fn the_manifests_hold_together() {
-    require(&["promtool"]);
+    for tool in ["helm", "kubectl", "promtool"] {
+        require(&[tool]);
+    }
     check("main.py");
 }
 
 #[test]
-fn the_chart_and_the_compose_file_start_working_clusters() {
+fn the_compose_file_starts_a_working_cluster() {
     require(&["docker-compose"]);
-    let output = check("processes.py");
+    let output = check("compose.py");
     if output.contains("SKIPPED") {
         announce(output.trim());
     }
 }
 
 fn check(script: &str) -> String {
-    for tool in ["helm", "kubectl"] {
-        require(&[tool]);
-    }
     let (directory, python) = packages::python("deploy");
     run(command(python)
         .arg("-B")

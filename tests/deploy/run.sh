@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks deploy/, as deploy/README.md describes: tests/deploy/run.sh [processes|api_server] [--weir PROGRAM]
+# Checks deploy/, as deploy/README.md describes: tests/deploy/run.sh [compose] [--weir PROGRAM]
 # Packages and what is rendered go to target/deploy.
 set -euo pipefail
 here="$(CDPATH='' cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
@@ -11,5 +11,5 @@ if ! cmp -s "$here/requirements.txt" "$work/requirements.txt"; then
     cp "$here/requirements.txt" "$work/requirements.txt"
 fi
 script=main
-case "${1:-}" in processes | api_server) script="$1" && shift ;; esac
+if [[ ${1:-} == compose ]]; then script=$1 && shift; fi
 exec "$work/venv/bin/python" -B "$here/$script.py" --root "$root" --work "$work" "$@"

@@ -76,18 +76,18 @@ def enter():
 class Sandbox:
     """The network and the files that containers share."""
 
-    def __init__(self, options, name):
+    def __init__(self, options):
         enter()
         self.weir = options.weir
         version = dockerfile.workspace(options.root)["workspace"]["package"]["version"]
         self.image = dockerfile.image((options.root / "deploy/Dockerfile").read_text(), version)
-        self.logs, self.scratch = options.work / name / "logs", options.work / name / "scratch"
+        self.logs, self.scratch = options.work / "compose" / "logs", options.work / "compose" / "scratch"
         shutil.rmtree(self.logs, ignore_errors=True)
         for directory in (self.logs, self.scratch):
             directory.mkdir(parents=True, exist_ok=True)
         print(f"deploy: logs are in {self.logs}")
         run("mount", "-t", "tmpfs", "scratch", self.scratch)
-        # Keeps the user's kubeconfig and Docker settings out of reach of the tools.
+        # Keeps the user's Docker settings out of reach of the tools.
         os.environ["HOME"] = str(self.directory("home"))
         bridge = f"link set lo up\nlink add hub address 02:00:00:00:00:01 up type bridge\naddr add {GATEWAY}/24 dev hub"
         run("ip", "-batch", "-", input=bridge + "\n")
@@ -134,9 +134,6 @@ class Container:
             run("mount", "--rbind", source, target)
         run("mount", "-o", "remount,bind,ro", root)
         self.prefix = [shutil.which("nsenter"), f"--net={network}", shutil.which("chroot"), root]
-        self.start()
-
-    def start(self):
         with self.log.open("a") as log:
             command = [*self.prefix, *self.entrypoint, *self.arguments]
             self.process = subprocess.Popen(command, env=self.environment, stdout=log, stderr=log)
@@ -146,7 +143,7 @@ class Container:
         self.process.wait()
 
     def execute(self, *command):
-        """As `kubectl exec` and `docker compose exec`."""
+        """As `docker compose exec`."""
         return run(*self.prefix, *command, env=self.environment)
 
     def weir(self, *arguments):

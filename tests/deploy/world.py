@@ -15,8 +15,6 @@ class World:
     certified: list
     # The NetworkPolicy peers that the user admits to the admin port.
     admitted: list = field(default_factory=list)
-    # The user's own Secret with the bucket's keys.
-    bucket_keys: str = ""
 
     def all(self, kind):
         return [item for item in self.objects if item["kind"] == kind]

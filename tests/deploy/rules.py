@@ -1,10 +1,9 @@
-"""Rules on the nodes themselves: membership, configuration, storage, life cycle, security."""
+"""Rules for what no run shows, such as security and time limits. tests/kubernetes shows that the manifests work."""
 
 import re
 from collections.abc import Iterator
 
-from rules_network import anti_affinity, is_subset, match_labels
-from world import World, rule
+from world import ZONE, World, rule
 
 # What the program needs after WEIR_DRAIN_TIMEOUT: to flush (src/docs/cluster.md, "Shut down"), and to hand over.
 FLUSH_SECONDS = 10
@@ -13,7 +12,6 @@ MAX_GRACE_SECONDS = 300
 # Opening the storage takes seconds; a slow disk and a large journal take longer, and being killed does not help.
 MIN_STARTUP_SECONDS = 300
 MIN_LIVENESS_SECONDS = 30
-ADVERTISED = {"WEIR_PEER_ADVERTISE": "peers", "WEIR_CLIENT_ADVERTISE": "clients", "WEIR_ADMIN_ADVERTISE": "admin"}
 
 
 def seconds(text):
@@ -24,34 +22,66 @@ def seconds(text):
     return sum(int(number) * units[unit] for number, unit in parts)
 
 
+def is_subset(selector, labels):
+    return bool(selector) and all(labels.get(key) == value for key, value in selector.items())
+
+
+def match_labels(selector):
+    """The labels of a selector; None when it has expressions, which these rules do not follow."""
+    return None if selector.get("matchExpressions") else selector.get("matchLabels", {})
+
+
 @rule
-def a_majority_survives_a_disruption(world):
-    budgets = world.all("PodDisruptionBudget")
-    if len(budgets) != 1 or not is_subset(match_labels(budgets[0]["spec"]["selector"]), world.labels):
-        yield "there should be one PodDisruptionBudget, and it should select the nodes"
+def everything_is_in_one_namespace(world):
+    for item in world.objects:
+        if item["kind"] == "Namespace":
+            yield "a Namespace is part of the overlay: `kubectl delete -k` would delete the volumes with it"
+        elif item["metadata"].get("namespace") != world.namespace:
+            yield f"{item['kind']} {item['metadata']['name']} is not in namespace {world.namespace}"
+
+
+@rule
+def clients_have_a_service(world):
+    services = [item for item in world.all("Service") if item["spec"].get("clusterIP") != "None"]
+    if len(services) != 1:
+        yield f"there should be one service for clients, not {len(services)}"
+    for service in services:
+        if [port.get("targetPort") for port in service["spec"]["ports"]] != ["clients"]:
+            yield f"service {service['metadata']['name']} should lead to the clients' port and to no other"
+        if service["spec"].get("publishNotReadyAddresses"):
+            yield f"service {service['metadata']['name']} sends clients to nodes that are not ready"
+
+
+@rule
+def only_nodes_reach_the_inner_ports(world):
+    policies = world.all("NetworkPolicy")
+    if len(policies) != 1:
+        yield f"there should be one NetworkPolicy, not {len(policies)}"
         return
-    allowed, replicas = budgets[0]["spec"].get("maxUnavailable"), world.replicas
-    if allowed != 1:
-        yield f"maxUnavailable is {allowed} and should be 1: at 0 no machine can be drained, above 1 a majority may go"
-    elif replicas > 1 and replicas - allowed < replicas // 2 + 1:
-        yield f"of {replicas} nodes one missing leaves no majority"
-
-
-@rule
-def nodes_find_each_other_by_name(world):
-    service, namespace = world.workload["spec"]["serviceName"], world.namespace
-    pods = [f"{world.name}-{ordinal}" for ordinal in range(world.replicas)]
-    for key, port in ADVERTISED.items():
-        for ordinal, pod in enumerate(pods):
-            names = {f"{pod}.{service}{rest}" for rest in ("", f".{namespace}.svc", f".{namespace}.svc.cluster.local")}
-            address = world.environment(ordinal)[key]
-            if address not in {f"{name}:{world.ports[port]}" for name in names}:
-                yield f"{key} of {pod} is {address}, which is not its name in DNS with port {port}"
-    advertised = [world.environment(ordinal)["WEIR_PEER_ADVERTISE"] for ordinal in range(world.replicas)]
-    nodes = world.environment(0)["WEIR_NODES"].split(",")
-    # Nodes beyond the third join through the listed ones.
-    if nodes not in (advertised, advertised[:3]):
-        yield f"WEIR_NODES is {nodes}, and the nodes advertise {advertised}"
+    spec = policies[0]["spec"]
+    if not is_subset(match_labels(spec["podSelector"]), world.labels):
+        yield "the NetworkPolicy does not select the nodes"
+    if spec.get("policyTypes") != ["Ingress"]:
+        yield "the NetworkPolicy should govern ingress and nothing else"
+    open_ports, inner_ports = [], []
+    backups = world.backup and [{"podSelector": {"matchLabels": world.backup["metadata"]["labels"]}}]
+    for entry in spec.get("ingress", []):
+        names = [port.get("port") for port in entry.get("ports", [])]
+        if not names:
+            yield "the NetworkPolicy opens every port"
+        sources = entry.get("from", [])
+        if sources and sources in (world.admitted, backups) and names == ["admin"]:
+            continue
+        (inner_ports if sources else open_ports).extend(names)
+        for source in sources:
+            if list(source) != ["podSelector"] or not is_subset(match_labels(source["podSelector"]), world.labels):
+                yield f"the NetworkPolicy lets {source} in, which are not the nodes"
+    if open_ports != ["clients"]:
+        yield f"open to everybody is {open_ports}, and should be the clients' port alone"
+    if sorted(inner_ports) != ["admin", "peers"]:
+        yield f"open to nodes is {inner_ports}, and should be admin and peers"
+    for name in {*open_ports, *inner_ports} - set(world.ports):
+        yield f"the NetworkPolicy names port {name}, which the container does not have"
 
 
 @rule
@@ -64,61 +94,6 @@ def certificates_have_the_advertised_names(world):
             # A wildcard stands for one label.
             if not {host, f"*.{host.partition('.')[2]}"} & set(world.certified):
                 yield f"{key} of node {ordinal} is {host}, and the certificate has {world.certified}"
-
-
-@rule
-def ports_are_listened_on(world):
-    keys = {"WEIR_LISTEN": "clients", "WEIR_PEER_LISTEN": "peers", "WEIR_ADMIN_LISTEN": "admin"}
-    for key, port in keys.items():
-        host, _, number = world.environment(0)[key].rpartition(":")
-        if host not in ("0.0.0.0", "[::]"):
-            yield f"{key} listens on {host}, which other machines do not reach"
-        if int(number) != world.ports[port]:
-            yield f"{key} is port {number}, and the container's port {port} is {world.ports[port]}"
-
-
-@rule
-def the_environment_exists(world):
-    for source in world.container.get("envFrom", []):
-        if source == {"secretRef": {"name": world.bucket_keys}}:
-            continue
-        reference = source.get("configMapRef", {})
-        if world.named("ConfigMap", reference.get("name")) is None:
-            yield f"envFrom names {source}, which is no ConfigMap of the overlay"
-        if reference.get("optional") or source.get("prefix"):
-            yield f"envFrom {reference.get('name')} should be neither optional nor prefixed"
-    known = set()
-    for entry in world.container.get("env", []):
-        for name in re.findall(r"\$\((\w+)\)", entry.get("value", "").replace("$$", "")):
-            if name not in known:
-                yield f"{entry['name']} uses $({name}), which is not set before it"
-        for kind, key in (("ConfigMap", "configMapKeyRef"), ("Secret", "secretKeyRef")):
-            reference = entry.get("valueFrom", {}).get(key)
-            if reference and reference["key"] not in (world.named(kind, reference["name"]) or {}).get("data", {}):
-                yield f"{entry['name']} takes {reference}, which does not exist"
-        known.add(entry["name"])
-    if world.pod.get("enableServiceLinks") is not False:
-        yield "enableServiceLinks adds variables that begin with WEIR_"
-
-
-@rule
-def data_is_on_a_claim(world):
-    spec = world.workload["spec"]
-    claims = {claim["metadata"]["name"] for claim in spec.get("volumeClaimTemplates", [])}
-    volumes = claims | {volume["name"] for volume in world.pod.get("volumes", [])}
-    mounts = world.container.get("volumeMounts", [])
-    for mount in mounts:
-        if mount["name"] not in volumes:
-            yield f"mount {mount['mountPath']} names volume {mount['name']}, which does not exist"
-    for unused in volumes - {mount["name"] for mount in mounts}:
-        yield f"volume {unused} is mounted nowhere"
-    data_dir = world.environment(0)["WEIR_DATA_DIR"]
-    held = [mount for mount in mounts if mount["name"] in claims and not mount.get("readOnly")]
-    if not any(data_dir == mount["mountPath"] or data_dir.startswith(mount["mountPath"] + "/") for mount in held):
-        yield f"WEIR_DATA_DIR {data_dir} is on no claimed volume that may be written to"
-    policy = spec.get("persistentVolumeClaimRetentionPolicy", {})
-    if policy != {"whenDeleted": "Retain", "whenScaled": "Retain"}:
-        yield f"claims are not retained: {policy}"
 
 
 @rule
@@ -137,24 +112,6 @@ def probes_mean_what_they_say(world):
         least = {"startupProbe": MIN_STARTUP_SECONDS, "livenessProbe": MIN_LIVENESS_SECONDS}.get(name, 0)
         if patience < least:
             yield f"{name} gives up after {patience} s, and should wait {least} s"
-
-
-@rule
-def probes_encrypt_where_the_admin_port_does(world):
-    scheme = "HTTPS" if world.environment(0).get("WEIR_TLS_CERT") else "HTTP"
-    for name in ("startupProbe", "livenessProbe", "readinessProbe"):
-        asked = world.container.get(name, {}).get("httpGet", {}).get("scheme", "HTTP")
-        if asked != scheme:
-            yield f"{name} speaks {asked}, and the admin port {scheme}"
-
-
-@rule
-def the_files_of_tls_and_logins_are_mounted(world):
-    mounts = [mount["mountPath"] + "/" for mount in world.container.get("volumeMounts", [])]
-    for key, value in world.environment(0).items():
-        is_file = key == "WEIR_CA" or key.endswith("_FILE") or "_TLS_" in key and not key.endswith("_NAME")
-        if is_file and not any(f"{value}/".startswith(mount) for mount in mounts):
-            yield f"{key} is {value}, where nothing is mounted"
 
 
 @rule
@@ -180,17 +137,15 @@ def the_end_is_graceful_and_bounded(world):
 
 
 @rule
-def nodes_are_apart_and_start_together(world):
-    spec = world.workload["spec"]
-    if spec.get("podManagementPolicy") != "Parallel":
-        yield "podManagementPolicy is not Parallel: a node that waits for its peers would keep them from starting"
-    if spec.get("updateStrategy", {}).get("type") != "RollingUpdate":
-        yield "updates do not go one by one"
-    if "kubernetes.io/hostname" not in [term.get("topologyKey") for term in anti_affinity(world)]:
-        yield "two nodes may run on one machine"
-    zones = [item for item in world.pod.get("topologySpreadConstraints", []) if "/zone" in item["topologyKey"]]
-    if not zones:
-        yield "the nodes are not spread over zones"
+def nodes_are_apart(world):
+    affinity = world.pod.get("affinity", {}).get("podAntiAffinity", {})
+    for key, terms in (
+        ("kubernetes.io/hostname", affinity.get("requiredDuringSchedulingIgnoredDuringExecution", [])),
+        (ZONE, world.pod.get("topologySpreadConstraints", [])),
+    ):
+        selectors = [match_labels(term["labelSelector"]) for term in terms if term["topologyKey"] == key]
+        if not any(is_subset(selector, world.labels) for selector in selectors):
+            yield f"the nodes are not spread by {key}"
 
 
 @rule
