@@ -1,0 +1,71 @@
+"""The code blocks of src/docs/kubernetes.md, and which of them have run."""
+
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import yaml  # type: ignore[import-untyped]
+
+from shell import ROOT, bash, expect
+
+Values = dict[str, Any]
+
+# By heading and position below it.
+NOT_RUN = {
+    ("TLS", 0): "cert-manager is not available without a registry",
+}
+
+
+@dataclass
+class Block:
+    """A code block. Comment lines split a script into parts, as they stand for something that the reader does."""
+
+    heading: str
+    index: int
+    text: str
+    parts_run: int = 0
+
+    @property
+    def parts(self) -> list[str]:
+        return [part for part in re.split(r"^#.*\n", self.text, flags=re.MULTILINE) if part]
+
+    def take(self) -> str:
+        """The next part, which the caller must carry out. After the last one, it begins again."""
+        self.parts_run += 1
+        return self.parts[(self.parts_run - 1) % len(self.parts)]
+
+    def values(self) -> Values:
+        return dict(yaml.safe_load(self.take()))
+
+    def run(self, placeholders: Mapping[str, str] | None = None) -> str:
+        """Runs the next part, with the functions that the block defines."""
+        script = "".join(re.findall(r"^\w+\(\) \{.*\n", self.text, re.MULTILINE)) + self.take()
+        for placeholder, value in (placeholders or {}).items():
+            expect(placeholder in script, f"{self.heading}: {placeholder} is not in {script}")
+            script = script.replace(placeholder, value)
+        return bash(script)
+
+
+def blocks(heading: str | None = None) -> list[Block]:
+    """Those below a heading, or all. Each call reads the page again, and `skipped` looks at what it returned."""
+    found: list[Block] = []
+    current = ""
+    page = (ROOT / "src/docs/kubernetes.md").read_text()
+    for title, text in re.findall(r"^#+ ([^\n]+)|^ *```\w*\n(.*?)^ *```", page, re.MULTILINE | re.DOTALL):
+        current = title or current
+        if text:
+            found.append(Block(current, sum(block.heading == current for block in found), text))
+    found = [block for block in found if heading in (None, block.heading)]
+    _returned.extend(found)
+    return found
+
+
+_returned: list[Block] = []
+
+
+def skipped(headings: Collection[str]) -> list[str]:
+    """The blocks below these headings that have not run to their end, and have no reason not to."""
+    done = {(block.heading, block.index) for block in _returned if block.parts_run >= len(block.parts)} | set(NOT_RUN)
+    left = [block for block in blocks() if block.heading in headings and (block.heading, block.index) not in done]
+    return [f"kubernetes.md, {block.heading}: nothing runs this block:\n{block.text}" for block in left]
