@@ -112,6 +112,9 @@ class Release:
     def weir(self, *arguments: object) -> str:
         return kubectl("exec", f"{self.statefulset}-0", "--", "/usr/local/bin/weir", *arguments)
 
+    def status(self) -> Any:
+        return json.loads(self.weir("cluster", "status", "--json"))
+
     def pods(self) -> dict[str, Any]:
         return {pod["metadata"]["name"]: pod for pod in get("pods", "-l", "app.kubernetes.io/name=weir")["items"]}
 
@@ -120,4 +123,4 @@ class Release:
         return {name: pod["metadata"]["uid"] for name, pod in self.pods().items()}
 
     def node_ids(self, pod: str) -> list[str]:
-        return [row.split()[0] for row in self.weir("cluster", "nodes").splitlines() if f"{pod}." in row]
+        return [str(node["id"]) for node in self.status()["nodes"] if node["peer_address"].startswith(f"{pod}.")]

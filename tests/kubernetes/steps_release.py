@@ -71,13 +71,11 @@ def mistakes(release: Release) -> None:
 
 
 def scale(release: Release) -> None:
-    def groups() -> int:
-        return len(json.loads(release.weir("cluster", "groups", "--json"))["groups"])
-
     with release.under_load("from 3 to 6 pods"):
-        uids, before = release.uids(), groups()
+        uids, before = release.uids(), release.status()["groups"]
         release.apply({"replicas": 6})
-    expect(before < 6 <= groups(), f"{before} groups have become {groups()}")
+    after = release.status()["groups"]
+    expect(before < 6 <= after, f"{before} groups have become {after}")
     (shrink,) = blocks("Scale")
     with release.under_load("from 6 to 3 pods"):
         for last in (5, 4, 3):
@@ -111,7 +109,7 @@ def move(release: Release) -> None:
 
 def upgrade(release: Release) -> None:
     def version() -> int:
-        return int(json.loads(release.weir("cluster", "status", "--json"))["version"])
+        return int(release.status()["cluster_version"])
 
     def runs(tag: str) -> bool:
         return all(pod["spec"]["containers"][0]["image"].endswith(f":{tag}") for pod in release.pods().values())
