@@ -35,7 +35,7 @@ class Timeouts:
 class Retries:
     """What the clients of one run share."""
 
-    # The cluster is stopped on purpose, so they do not give up.
+    # Lifts the limit on attempts.
     is_outage: bool = False
     is_cancelled: bool = False
     causes: Counter[str] = field(default_factory=Counter)

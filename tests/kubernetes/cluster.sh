@@ -32,7 +32,7 @@ kind: Config
 current-context: test
 contexts: [{name: test, context: {cluster: test, user: test}}]
 users: [{name: test, user: {token: "$token"}}]
-clusters: [{name: test, cluster: {server: "https://$host:6443", certificate-authority: "$PWD/certs/apiserver.crt"}}]
+clusters: [{name: test, cluster: {server: "https://$host:6443", certificate-authority: "$PWD/api/apiserver.crt"}}]
 END
     chmod 600 "$KUBECONFIG"
     cat >admission.yaml <<END
@@ -45,26 +45,25 @@ plugins:
       kind: PodSecurityConfiguration
       defaults: {enforce: restricted}
 END
-    # The times are those of kubeadm.
+    # Many clusters cache names for 30 s. Each restart of a pod would then take that much longer.
     cat >Corefile <<END
 .:53 {
     bind $host
     kubernetes cluster.local {
         kubeconfig $KUBECONFIG test
-        ttl 30
     }
-    cache 30
+    cache 5
 }
 END
     start etcd --data-dir etcd --unsafe-no-fsync
     start kube-apiserver --etcd-servers http://127.0.0.1:2379 --bind-address $host --advertise-address $host \
-        --cert-dir certs --token-auth-file tokens --authorization-mode RBAC --admission-control-config-file admission.yaml \
+        --cert-dir api --token-auth-file tokens --authorization-mode RBAC --admission-control-config-file admission.yaml \
         --service-account-key-file accounts.key --service-account-signing-key-file accounts.key \
         --service-account-issuer https://$host:6443 --service-cluster-ip-range 10.96.0.0/24 \
         --kubelet-preferred-address-types InternalIP
     wait_for kubectl get --raw /readyz
     local common=(--kubeconfig "$KUBECONFIG" --secure-port 0 --leader-elect=false)
-    start kube-controller-manager "${common[@]}" --root-ca-file certs/apiserver.crt
+    start kube-controller-manager "${common[@]}" --root-ca-file api/apiserver.crt
     start kube-scheduler "${common[@]}"
     start coredns -conf Corefile
 }

@@ -26,8 +26,8 @@ def push_weir(tag: str, dockerfile: Path, program: Path) -> None:
     for instruction, value in re.findall(r"^([A-Z]+) (.*)", last, re.MULTILINE):
         match instruction:
             case "FROM":
-                for library in re.findall(r"/\S+", run("ldd", program)):
-                    run("install", "-D", library, f"{root}{library}")
+                for file in [*re.findall(r"/\S+", run("ldd", program)), "/etc/ssl/certs/ca-certificates.crt"]:
+                    run("install", "-D", file, f"{root}{file}")
             case "COPY":
                 *options, source, target = value.split()
                 Path(f"{root}{target}").parent.mkdir(parents=True, exist_ok=True)

@@ -7,6 +7,7 @@ missing, repeated or out of order. Another reader keeps reading whole streams.
 import http.client
 import itertools
 import json
+import math
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -20,6 +21,10 @@ from shell import expect
 
 STREAMS = 12
 APPEND_INTERVAL_S = 0.25
+# How long an append may take, or a message on its way to the live reader, unless a step allows more.
+MAX_PAUSE_S = 15
+# For a cluster that is stopped on purpose: clients never give up.
+OUTAGE = math.inf
 JSON = {"Content-Type": "application/json"}
 
 
@@ -74,14 +79,15 @@ class Load:
             stream.delivered, stream.live_offset = [], "-1"
 
     @contextmanager
-    def running(self, title: str, is_outage: bool = False) -> Iterator[None]:
+    def running(self, title: str, max_pause_s: float = MAX_PAUSE_S) -> Iterator[None]:
         """Runs the clients during the block. Then every stream and its live reader must have what was acknowledged."""
-        run = _Run(self, Retries(is_outage))
+        run = _Run(self, Retries(is_outage=max_pause_s == OUTAGE))
         try:
             run.wait_for_progress()
             yield
             run.wait_for_progress()
-            print(f"    {title}: {run.finish()}")
+            pause_s = run.finish(title)
+            expect(pause_s <= max_pause_s, f"clients have paused for more than {max_pause_s} s")
         finally:
             run.retries.is_cancelled = True
         for stream in self.streams:
@@ -169,8 +175,8 @@ class _Run:
         counts = list(zip(self.load.streams, self.load.counts(), strict=True))
         self.wait_for(lambda: all(len(stream.delivered) > count + 2 for stream, count in counts), "new messages")
 
-    def finish(self) -> str:
-        """Stops the writers, lets the live readers catch up, and says how it went."""
+    def finish(self, title: str) -> float:
+        """Stops the writers, lets the live readers catch up, and prints how it went. Returns the longest pause."""
         streams = self.load.streams
         self.stop.set()
         self.wait_for(lambda: not any(writer.is_alive() for writer in self.writers), "the last appends")
@@ -181,7 +187,8 @@ class _Run:
             for delivered, acknowledged in zip(stream.delivered[first:], stream.acknowledged[first:], strict=True)
         ]
         causes = ", ".join(f"{count} {cause}" for cause, count in self.retries.causes.most_common()) or "none"
-        return (
-            f"{len(delays)} messages; longest append {self.longest_append_s:.1f} s, "
+        print(
+            f"    {title}: {len(delays)} messages; longest append {self.longest_append_s:.1f} s, "
             f"longest delay of a live reader {max(delays):.1f} s; failed attempts: {causes}"
         )
+        return max(self.longest_append_s, *delays)

@@ -12,7 +12,7 @@ import images
 import page
 import volumes
 from client import Access
-from load import Load
+from load import MAX_PAUSE_S, Load
 from page import Values
 from shell import ROOT, bash, expect, get, kubectl, run
 
@@ -81,9 +81,9 @@ class Release:
         return self._load
 
     @contextmanager
-    def under_load(self, title: str, is_outage: bool = False) -> Iterator[None]:
+    def under_load(self, title: str, max_pause_s: float = MAX_PAUSE_S) -> Iterator[None]:
         """After the block, the cluster must settle by itself, and its replicas must be equal."""
-        with self.load.running(title, is_outage):
+        with self.load.running(title, max_pause_s):
             yield
             self.settle()
         self.weir("cluster", "groups", "--hash")

@@ -54,10 +54,10 @@ def cut_off(release: Release) -> None:
         run(*iptables, action, "POSTROUTING", "-o", "eth0", "-j", "DROP")
 
     with ExitStack() as stack:
-        stack.enter_context(release.under_load(f"{release.load.timeouts}"))
-        for timeouts in (Timeouts(1, 5), Timeouts(20, 20)):
-            load = Load(release.access, f"chat/{timeouts.connect_s}", timeouts)
-            stack.enter_context(load.running(f"{timeouts}"))
+        stack.enter_context(release.under_load(str(release.load.timeouts), max_pause_s=CUT_S))
+        for timeouts, max_pause_s in ((Timeouts(1, 5), 20), (Timeouts(20, 20), CUT_S + 20)):
+            load = Load(release.access, f"chat/timeout-{timeouts.connect_s}", timeouts)
+            stack.enter_context(load.running(str(timeouts), max_pause_s))
         machine = next(machine for machine in machines(release).values() if machine != GATEWAY)
         filter_packets("--insert")
         try:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import images
 import volumes
+from load import OUTAGE
 from page import blocks
 from release import Release, check_out
 from shell import eventually, expect, get, kubectl, refused, run
@@ -15,7 +16,7 @@ OLD_COMMIT = "a78b4d9"
 
 def install(release: Release) -> None:
     release.install()
-    with release.under_load("uninstall and install", is_outage=True):
+    with release.under_load("uninstall and install", OUTAGE):
         release.uninstall()
         expect("http://weir.weir.svc:4437" in release.apply({}), "the notes lack the clients' address")
 
@@ -96,7 +97,7 @@ def expand(release: Release) -> None:
 
 
 def move(release: Release) -> None:
-    with release.under_load("to another release", is_outage=True):
+    with release.under_load("to another release", OUTAGE):
         blocks("Move a cluster")[0].run()
         release.uninstall()
         release.name, release.statefulset = "moved", "moved-weir"
@@ -141,7 +142,7 @@ def one_node(release: Release) -> None:
     release.remove()
     notes = release.install_with(blocks("Configure")[0].values() | {"replicas": 1})
     expect("single copy" in notes, "the notes do not warn of a single node")
-    with release.under_load("from 1 to 3 pods", is_outage=True):
+    with release.under_load("from 1 to 3 pods", OUTAGE):
         release.apply({"replicas": 3})
     zones = {re.sub("-.*", "", claim["spec"]["volumeName"]) for claim in get("pvc")["items"]}
     expect(zones == set(volumes.ZONES), f"the pods are in {zones}")

@@ -12,7 +12,7 @@ from pathlib import Path
 import yaml  # type: ignore[import-untyped]
 
 from client import Access, Client
-from load import Load
+from load import OUTAGE, Load
 from page import blocks
 from release import Release, merged
 from shell import bash, eventually, expect, get, kubectl, refused, run
@@ -40,11 +40,14 @@ def create_certificates() -> None:
 
 
 def tls(release: Release) -> None:
-    with release.under_load("accept, use, require"):
+    # Until the first pods have restarted, a client that has switched finds none that it can use.
+    with release.under_load("accept", OUTAGE):
         create_certificates()
         release.access.tls = trusting("ca.crt")
-        for step in ("accept", "use", "require"):
-            release.apply(merged(blocks("TLS")[3].values(), {"tls": {"peers": step}}))
+        release.apply(merged(blocks("TLS")[3].values(), {"tls": {"peers": "accept"}}))
+    with release.under_load("use, require"):
+        for step in ("use", "require"):
+            release.apply({"tls": {"peers": step}})
     with refused(": 400 "):
         Client(replace(release.access, tls=None)).request("GET", release.load.streams[0].path)
     pem = ssl.get_server_certificate((release.access.host, release.access.port))
