@@ -123,4 +123,5 @@ class Release:
         return {name: pod["metadata"]["uid"] for name, pod in self.pods().items()}
 
     def node_ids(self, pod: str) -> list[str]:
-        return [str(node["id"]) for node in self.status()["nodes"] if node["peer_address"].startswith(f"{pod}.")]
+        nodes = [node for node in self.status()["nodes"] if node["state"] != "removed"]
+        return [str(node["id"]) for node in nodes if node["peer_address"].startswith(f"{pod}.")]
