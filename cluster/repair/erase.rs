@@ -170,9 +170,14 @@ impl Repairs {
     /// For a group that this node leads.
     pub(super) async fn erase_objects(&self, group: &Arc<Group>) -> Result<(), EraseError> {
         catch_up(group).await?;
+        let is_untiered = group.read_after_barrier(tier::state).await?.objects == 0;
+        if is_untiered {
+            // Its folder may still have orphans, such as the copies that its split did not need.
+            self.tier.require_cluster_url().await?;
+        }
         match self.tier.of(Arc::clone(group)) {
             Some(objects) => Ok(objects.erase(&|bytes| self.erasures.count(bytes)).await?),
-            None if group.read_after_barrier(tier::state).await?.objects == 0 => Ok(()),
+            None if is_untiered => Ok(()),
             None => Err(EraseError::Prevented("this node has no tier_url")),
         }
     }

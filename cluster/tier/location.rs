@@ -118,6 +118,16 @@ impl Tier {
         self.reports()
     }
 
+    /// Fails if the cluster has a bucket, and this node has another or none.
+    pub(crate) async fn require_cluster_url(&self) -> Result<(), TierError> {
+        let ((reports, nodes), url) = (self.current_reports().await, self.client.url());
+        let location = Location::of(&reports, nodes);
+        match location.url() {
+            Some(right) if !location.allows(&url) => Err(TierError::Location(wrong_url(&url, right))),
+            _ => Ok(()),
+        }
+    }
+
     /// The groups that have a replica on this node.
     fn hosted(&self) -> Vec<GroupTier> {
         let manager = self.cluster.get().and_then(|cluster| cluster.manager.upgrade());

@@ -112,6 +112,20 @@ fn a_node_with_another_url_uploads_nothing_and_names_the_right_one() {
 }
 
 #[test]
+fn a_leader_without_the_url_does_not_confirm_an_erasure_of_a_group_without_objects() {
+    let s3 = S3::start();
+    let url = ["--tier-url", &s3.url("tier")];
+    let mut cluster = Cluster::start_with_variables(&["--groups", "1"], s3.variables());
+    lead_with(&mut cluster, 0, &url);
+    lead_with(&mut cluster, 1, &url);
+    lead_with(&mut cluster, 2, &[]);
+    let refusal = command(&cluster, 0, &["erase", "--wait"]).unwrap_err();
+    assert!(refusal.contains("has no tier_url"), "{refusal}");
+    lead_with(&mut cluster, 2, &url);
+    command(&cluster, 0, &["erase", "--wait"]).unwrap();
+}
+
+#[test]
 fn a_server_that_responds_404_to_everything_is_reported() {
     let s3 = S3::start();
     s3.bucket().fault = Fault::NotFound;
