@@ -153,8 +153,9 @@ impl PolicyArgs {
         let effect = format!("{prefix}: {}\n{}", preview.describe(&new), current.describe(&new));
         if !args.dry_run {
             print_stderr(&effect);
-            let deleted_before = current.own.as_ref().is_some_and(|old| old.delete_when_empty);
-            let may_delete = new.delete_when_empty && !deleted_before && preview.used.streams > 0;
+            let deleted_as_soon = (current.own.as_ref())
+                .is_some_and(|old| old.delete_when_empty && old.retain_seconds <= new.retain_seconds);
+            let may_delete = new.delete_when_empty && !deleted_as_soon && preview.used.streams > 0;
             if !args.yes && (preview.drops.bytes > 0 || may_delete || !removed.is_empty()) {
                 confirm(if preview.drops.bytes > 0 {
                     "Drop these messages permanently?"

@@ -93,6 +93,16 @@ fn a_policy_drops_messages_only_with_consent() {
     admin(&server, "policy delete chat/legal --yes").ok();
     eventually("the shorter prefix applies", || server.text("chat/legal/1") == "[5]");
     admin(&server, "policy delete chat/legal").refused(4);
+
+    // A stream that is empty already has no bytes to show in the preview.
+    server.stream(&["trim", "chat/legal/1", "--before", "now"]).ok();
+    admin(
+        &server,
+        "policy set chat/legal --retain-age 9d --delete-when-empty --yes",
+    )
+    .ok();
+    admin(&server, "policy set chat/legal --retain-age 90d --delete-when-empty").ok();
+    admin(&server, "policy set chat/legal --retain-age 1d --delete-when-empty").refused(2);
 }
 
 #[test]
