@@ -170,14 +170,12 @@ impl Repairs {
     /// For a group that this node leads.
     pub(super) async fn erase_objects(&self, group: &Arc<Group>) -> Result<(), EraseError> {
         catch_up(group).await?;
-        let is_untiered = group.read_after_barrier(tier::state).await?.objects == 0;
-        if is_untiered {
-            // Its folder may still have orphans, such as the copies that its split did not need.
-            self.tier.require_cluster_url().await?;
-        }
         match self.tier.of(Arc::clone(group)) {
             Some(objects) => Ok(objects.erase(&|bytes| self.erasures.count(bytes)).await?),
-            None if is_untiered => Ok(()),
+            // Its folder may still have orphans.
+            None if group.read_after_barrier(tier::state).await?.objects == 0 => {
+                Ok(self.tier.require_cluster_url().await?)
+            }
             None => Err(EraseError::Prevented("this node has no tier_url")),
         }
     }

@@ -213,6 +213,12 @@ impl GroupTier {
 
     /// Deletes all that was never published now, as before a bucket is given up.
     pub(crate) async fn sweep_all(&self) -> Result<u64, TierError> {
+        // Without objects, nothing else shows that this is the right bucket. A group may have orphans all the same, such as the
+        // copies that its split did not need.
+        if self.has_bucket_state() && self.states().await?.0.objects == 0 {
+            self.tier.require_cluster_url().await?;
+            self.tier.require_one_server(self.group.context()).await?;
+        }
         self.sweep_strays().await?;
         self.sweep().await
     }

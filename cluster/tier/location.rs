@@ -118,14 +118,16 @@ impl Tier {
         self.reports()
     }
 
-    /// Fails if the cluster has a bucket, and this node has another or none.
+    /// Fails if the cluster may have objects at another URL than this node's. While that is undecided, any node's may be right.
     pub(crate) async fn require_cluster_url(&self) -> Result<(), TierError> {
         let ((reports, nodes), url) = (self.current_reports().await, self.client.url());
-        let location = Location::of(&reports, nodes);
-        match location.url() {
-            Some(right) if !location.allows(&url) => Err(TierError::Location(wrong_url(&url, right))),
-            _ => Ok(()),
-        }
+        let candidates = match Location::of(&reports, nodes) {
+            Location::Recorded(urls) => urls,
+            Location::Majority(url) => BTreeSet::from([url]),
+            Location::Undecided => reports.into_values().map(|report| report.url).collect(),
+        };
+        let other = candidates.iter().find(|other| !other.is_empty() && **other != url);
+        other.map_or(Ok(()), |other| Err(TierError::Location(wrong_url(&url, other))))
     }
 
     /// The groups that have a replica on this node.

@@ -112,15 +112,24 @@ fn a_node_with_another_url_uploads_nothing_and_names_the_right_one() {
 }
 
 #[test]
-fn a_leader_without_the_url_does_not_confirm_an_erasure_of_a_group_without_objects() {
+fn a_leader_without_the_bucket_does_not_confirm_an_erasure_of_a_group_without_objects() {
     let s3 = S3::start();
     let url = ["--tier-url", &s3.url("tier")];
     let mut cluster = Cluster::start_with_variables(&["--groups", "1"], s3.variables());
-    lead_with(&mut cluster, 0, &url);
-    lead_with(&mut cluster, 1, &url);
-    lead_with(&mut cluster, 2, &[]);
+    // First without a majority for the URL, then with one.
+    for node in 0..2 {
+        lead_with(&mut cluster, node, &url);
+        lead_with(&mut cluster, 2, &[]);
+        let refusal = command(&cluster, 0, &["erase", "--wait"]).unwrap_err();
+        assert!(refusal.contains("has no tier_url"), "{refusal}");
+    }
+    declare(Injected::Fault);
+    let other = S3::start();
+    cluster.variables = other.variables();
+    lead_with(&mut cluster, 2, &url);
     let refusal = command(&cluster, 0, &["erase", "--wait"]).unwrap_err();
-    assert!(refusal.contains("has no tier_url"), "{refusal}");
+    assert!(refusal.contains("the same AWS_ENDPOINT_URL"), "{refusal}");
+    cluster.variables = s3.variables();
     lead_with(&mut cluster, 2, &url);
     command(&cluster, 0, &["erase", "--wait"]).unwrap();
 }
