@@ -65,8 +65,9 @@ pub(super) async fn record(
     next: Next,
 ) -> Result<Response, Problem> {
     let path = request.uri().path().to_owned();
-    // Neither the client API nor the end of a download is administration.
-    if request.method().is_safe() || streams::serves(&path) || path.starts_with("/v1/cluster/backup/downloads/") {
+    // A backup hands out all data, whatever its method. Neither the client API nor the rest of a download is administration.
+    let is_read = request.method().is_safe() && !path.ends_with("/backup");
+    if is_read || streams::serves(&path) || path.starts_with("/v1/cluster/backup/downloads/") {
         return Ok(next.run(request).await);
     }
     let (parts, mut body) = request.into_parts();
