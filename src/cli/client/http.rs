@@ -186,7 +186,9 @@ impl Client {
     }
 
     fn stream_url(&self, name: &StreamName) -> Url {
-        self.resource(&format!("{}/{}", weir_http::STREAM_ROOT, name.to_url_path()))
+        // Below a root, a plain `__ds` would address its subscriptions instead.
+        let path = name.to_url_path().replace("/__ds", "/%5F_ds");
+        self.resource(&format!("{}/{path}", weir_http::STREAM_ROOT))
     }
 
     /// The stream that a request is for, if any.

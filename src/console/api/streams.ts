@@ -52,7 +52,8 @@ export function streamPath(name: string): string {
     throw new Error("A stream’s name cannot have an empty, “.” or “..” segment.")
   }
   if (segments[0] === "__ds") throw new Error("Names below __ds are reserved.")
-  return `v1/stream/${encodePath(name)}`
+  // Below a root, a plain `__ds` would address its subscriptions instead.
+  return `v1/stream/${encodePath(name).replaceAll("/__ds", "/%5F_ds")}`
 }
 
 /** Lists one level of names. Before cluster version 5 the server knows no levels, and the list is flat. */

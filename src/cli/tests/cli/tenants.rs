@@ -54,6 +54,10 @@ fn a_user_sees_only_their_own_and_every_administrative_change_is_logged() {
         )
         .ok();
     }
+    // As from a node without the root. The subscription of the same path must outlive it.
+    let namesake = "users/ann/__ds/subscriptions/s";
+    on_client(&ann, &["stream", "create", namesake]).ok();
+    on_client(&ann, &["stream", "delete", namesake]).ok();
     on_client(&ann, &["stream", "append", "users/ann/chats/1", "1"]).ok();
     crate::support::eventually("the wake is claimed", || {
         subscription(&["claim", "users/ann//s", "--ack"])
@@ -96,6 +100,9 @@ fn a_user_sees_only_their_own_and_every_administrative_change_is_logged() {
         assert_eq!(response.unwrap().status(), status);
     }
 
+    let backup = client().get(format!("{admin}/v1/cluster/groups/1/backup"));
+    assert!(!backup.bearer_auth(OPERATOR).send().unwrap().bytes().unwrap().is_empty());
+
     server.signal(Signal::TERM);
     let log = server.wait(Duration::from_secs(60)).1;
     let lines = Vec::from_iter(log.lines().filter(|line| line.contains("administrative request")));
@@ -103,5 +110,6 @@ fn a_user_sees_only_their_own_and_every_administrative_change_is_logged() {
     assert!(has(&["operator", "/v1/tokens", "all:users/ann", "200"]), "{log}");
     assert!(has(&["operator", "/v1/policies", "users/*", "200"]), "{log}");
     assert!(has(&["/v1/cluster/erase", "7", "202"]), "{log}");
-    assert!(lines.len() == 4 && !has(&["hash"]) && !log.contains(&ann), "{log}");
+    assert!(has(&["GET", "/v1/cluster/groups/1/backup", "200"]), "{log}");
+    assert!(lines.len() == 5 && !has(&["hash"]) && !log.contains(&ann), "{log}");
 }
