@@ -27,6 +27,8 @@ const PAUSE: Duration = Duration::from_millis(15);
 /// Long enough for everything that nodes do periodically.
 const SECONDS: u64 = 10;
 
+const FORM_LIMIT: Duration = Duration::from_secs(120);
+
 /// The size of the cluster.
 #[derive(Debug, Clone, Args)]
 pub struct CostOptions {
@@ -82,10 +84,15 @@ fn measure(nodes: usize) -> Result<String, Box<dyn Error>> {
             async move { both.await.0 }
         });
     }
-    pass(&mut sim, 3 * SECONDS)?;
-    if clients.ready.get() < nodes {
-        return Err("the cluster has not formed".into());
+    while clients.ready.get() < nodes {
+        if sim.elapsed() > FORM_LIMIT {
+            return Err(format!("only {} nodes have begun to serve", clients.ready.get()).into());
+        }
+        pass(&mut sim, 1)?;
     }
+    let formed = sim.elapsed().as_secs();
+    // Leaders are balanced meanwhile.
+    pass(&mut sim, 2 * SECONDS)?;
     let idle = pass(&mut sim, SECONDS)?;
     clients.appends.set(Some(0));
     pass(&mut sim, 1)?;
@@ -96,7 +103,7 @@ fn measure(nodes: usize) -> Result<String, Box<dyn Error>> {
         (nodes as u64 * SECONDS) as f64,
     );
     Ok(format!(
-        "{nodes} nodes: {:.1} packets and {:.0} bytes per append; {:.0} packets and {:.0} bytes per idle node and second",
+        "{nodes} nodes, formed in {formed} s: {:.1} packets and {:.0} bytes per append; {:.0} packets and {:.0} bytes per idle node and second",
         (busy.0 - idle.0) / appends,
         (busy.1 - idle.1) / appends,
         idle.0 / node_seconds,
