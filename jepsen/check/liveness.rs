@@ -29,8 +29,9 @@ pub(crate) fn check(view: &View<'_>) -> Check {
         converged(view, stream, &mut findings);
     }
     written(view, &after, healed_ns, &mut findings);
+    let splitting_ns = (history.marked(Mark::SplitsEnded)).map_or(0, |ended_ns| ended_ns.saturating_sub(healed_ns));
     match history.marked(Mark::Converged) {
-        Some(converged_ns) if converged_ns > limit_ns => {
+        Some(converged_ns) if converged_ns > limit_ns + splitting_ns => {
             findings.error("slow-convergence", &[], || {
                 format!(
                     "the replicas agreed only {} ms after healing",

@@ -43,6 +43,8 @@ pub enum Mark {
     Started,
     /// Every fault is undone and every node runs. The liveness limit counts from here.
     Healed,
+    /// The splits that were asked for have ended. The load has waited for that, so the replicas' time to agree counts from here.
+    SplitsEnded,
     /// Every replica has reached the same state.
     Converged,
     /// The replicas did not reach the same state, though they had more time than the limit allows.

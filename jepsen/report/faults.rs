@@ -78,6 +78,7 @@ fn marks(canvas: &mut Canvas, history: &History, rows: usize) {
         let text = match mark {
             Mark::Started => "load",
             Mark::Healed => "healed",
+            Mark::SplitsEnded => "splits ended",
             Mark::Converged => "converged",
             Mark::NotConverged => "not converged",
             Mark::Ended => "end",

@@ -240,6 +240,9 @@ impl World {
         self.until("splits end by themselves", END_LIMIT_MS, |world| {
             (world.splits.as_ref()).is_none_or(|splits| splits.have_ended(&world.machines))
         })?;
+        if self.splits.is_some() {
+            self.script.recorder.mark(Mark::SplitsEnded);
+        }
         self.pass(AFTERGLOW_MS)?;
         self.script.set_phase(Phase::Stop);
         self.until("the last operations end", END_LIMIT_MS, |world| {
