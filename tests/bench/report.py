@@ -82,7 +82,7 @@ def comparisons(results: list[Result]) -> tuple[str, list[Panel]]:
         weir = values[SIDES["weir"]]
         title = f"{workload.heading()} ({workload.unit}{', lower is better' if workload.pick is p99_ms else ''})"
         if any(panel.title == title for panel in panels):
-            title += ", in another session"
+            title += ", in other runs"
         panels.append(Panel(title, values))
         for side, runs in block.items():
             own = values[side]
@@ -144,7 +144,7 @@ def render(results: list[Result]) -> tuple[str, str]:
     """Returns the Markdown and the chart."""
     free = {result["line"]: result for result in results if not is_limited(result)}
     compared, panels = comparisons([result for name, result in free.items() if name in LINES and name != "tokens"])
-    parts = [provenance(results), "![The results below as a bar chart](results.svg)", compared]
+    parts = [provenance(results), compared]
     if "tokens" in free:
         text, panel = token_streams(free["tokens"])
         parts.append(text)
@@ -153,6 +153,7 @@ def render(results: list[Result]) -> tuple[str, str]:
     parts.append(table("Workload | Limit per node | Peak memory | Refusals | Other errors | Survived", rows))
     rows = [[f"`{name}`", f"{number(each['weir'])} {each['unit']}"] for name, each in free.items() if name not in LINES]
     parts.append(table("Weir alone | Result", rows))
+    parts.append("![The comparisons above as a bar chart](results.svg)")
     return "\n\n".join(filter(None, parts)), draw(panels)
 
 
