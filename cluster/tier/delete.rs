@@ -217,7 +217,10 @@ impl GroupTier {
         // copies that its split did not need.
         if self.has_bucket_state() && self.states().await?.0.objects == 0 {
             self.tier.require_cluster_url().await?;
-            self.tier.require_one_server(self.group.context()).await?;
+            self.tier
+                .compare_server(self.group.context())
+                .await?
+                .require_one_server()?;
         }
         self.sweep_strays().await?;
         self.sweep().await

@@ -28,7 +28,10 @@ impl GroupTier {
         let began = self.group.now().wall.as_millis();
         if self.states().await?.0.objects > 0 {
             // Deletes from a copy of the bucket would prove nothing.
-            self.tier.require_one_server(self.group.context()).await?;
+            self.tier
+                .compare_server(self.group.context())
+                .await?
+                .require_one_server()?;
         }
         let ((mut left, rest), mut progressed_at) = (self.evacuate(on_upload).await?, Instant::now());
         while !left.is_empty() {

@@ -194,15 +194,6 @@ impl Tier {
         Err(UNDECIDED.into())
     }
 
-    /// Fails if another node has this `tier_url` on another server. A bucket that refuses writes, as one over its quota, can
-    /// still be emptied if an earlier comparison has confirmed it.
-    pub(super) async fn require_one_server(&self, context: &NodeContext) -> Result<(), TierError> {
-        match self.compare_server(context).await {
-            Err(_) if *self.server.lock() == Server::Confirmed => Ok(()),
-            comparison => comparison?.require_one_server(),
-        }
-    }
-
     /// Has the next upload compare the servers again.
     pub(super) fn doubt_server(&self) {
         let mut server = self.server.lock();
