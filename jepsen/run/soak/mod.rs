@@ -149,9 +149,10 @@ pub(super) async fn run(soak: &SoakOptions, place: Place, scratch: &Path) -> Res
     }
     let (alerts, (table, grown)) = (prometheus.alerts().await?, gauges.compare());
     cluster.kill_all().await?;
+    let is_steady = alerts.is_empty() && grown.is_empty();
     if verdict == Verdict::Invalid {
         finish::keep_data(&cluster, &store).await?;
-    } else if !soak.faults && !(alerts.is_empty() && grown.is_empty()) {
+    } else if !soak.faults && !is_steady {
         verdict = Verdict::Invalid;
     }
     let summary = format!(
