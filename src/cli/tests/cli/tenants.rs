@@ -85,8 +85,10 @@ fn a_user_sees_only_their_own_and_every_administrative_change_is_logged() {
     ];
     assert_eq!(queries.map(usage), [200, 403, 403, 400]);
     for token in [&*ann, OPERATOR] {
-        let text = on_admin(token, &["usage", "users/ann"]).ok();
-        assert!(text.contains("in 2 streams\nquota: 7 streams\n"), "{text}");
+        crate::support::eventually("the node has read the quota, as it does once a second", || {
+            let text = on_admin(token, &["usage", "users/ann"]).ok();
+            text.contains("in 2 streams\nquota: 7 streams\n")
+        });
     }
 
     for (body, status) in [
