@@ -298,7 +298,7 @@ impl StateMachine {
             }
             result => result?,
         };
-        self.checkpoint_index = position.index();
+        // `checkpoint_index` stays: the log is purged only behind checkpoints that `begin_checkpoint` has reported.
         outgoing(&position, source)
     }
 }

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use openraft::storage::RaftStateMachine as _;
 use tokio::time::{sleep, timeout};
 
 use super::confirmation::{KEY, PATIENCE};
 use super::full_disk::{Counter, write};
 use super::initial_members::open_journal;
 use super::no_peers;
+use super::trio::{Trio, soon};
 use crate::raft::{RaftSettings, Replica, ReplicaOptions};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,4 +53,20 @@ async fn a_resting_journal_has_the_log_purged_up_to_the_checkpoint() {
     timeout(PATIENCE, purged).await.unwrap();
     assert_eq!(replica.log().bounds().0, durable);
     replica.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_replica_that_has_sent_a_snapshot_purges_its_whole_log_on_request() {
+    let trio = Trio::start().await;
+    let leader = &trio.replicas[0];
+    let sent = (leader.raft()).with_state_machine(|state| Box::pin(async { drop(state.get_snapshot_builder().await) }));
+    sent.await.unwrap();
+    soon(async {
+        while !leader.purge_until(2) {
+            leader.checkpoint(true).await.unwrap();
+            sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+    trio.close().await;
 }

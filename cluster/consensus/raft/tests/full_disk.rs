@@ -77,7 +77,7 @@ impl ReplicatedState for Counter {
     }
 
     fn snapshot(&self) -> io::Result<(Position, Arc<dyn SnapshotSource>)> {
-        never()
+        Ok((self.position()?, Arc::new(super::skipped_snapshot::OneChunk)))
     }
 
     fn came_by_snapshot(&self) -> bool {

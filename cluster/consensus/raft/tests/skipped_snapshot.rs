@@ -31,7 +31,7 @@ fn log_id(index: u64) -> Option<pb::LogId> {
     Some(pb::LogId { leader, index })
 }
 
-struct OneChunk;
+pub(super) struct OneChunk;
 
 impl SnapshotSource for OneChunk {
     fn chunk(&self, _cursor: &Bytes, _max_bytes: usize) -> io::Result<(Bytes, Option<Bytes>)> {
