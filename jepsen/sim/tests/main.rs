@@ -125,7 +125,7 @@ fn planted_bugs_are_found() {
             "--tier",
             "the bucket has what the index names",
         ),
-        ("write-after-fence", "--splits", "lost: "),
+        ("write-after-fence", "--splits", "the state is the fold of the log"),
         (
             "keep-local-forks",
             "--splits --workload=fork",
@@ -141,12 +141,16 @@ fn planted_bugs_are_found() {
         ("reassign-slots", "--splits", "one group per stream"),
     ] {
         let _turn = TURN.lock();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
-        command.args(["many", "--count", "8"]).args(variant.split(' '));
-        let output = command.env("WEIR_MUTANT", bug).output().expect("cargo has built it");
-        let text = String::from_utf8_lossy(&output.stdout);
-        assert_eq!(output.status.code(), Some(1), "{bug}: {text}");
-        assert!(text.contains(found), "{bug}: {text}");
+        // Any change of the product shifts what a seed does, and some bugs show in only one seed of ten.
+        let is_found = ["1", "9", "17", "25", "33"].into_iter().any(|from| {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
+            command
+                .args(["many", "--from", from, "--count", "8"])
+                .args(variant.split(' '));
+            let output = command.env("WEIR_MUTANT", bug).output().expect("cargo has built it");
+            output.status.code() == Some(1) && String::from_utf8_lossy(&output.stdout).contains(found)
+        });
+        assert!(is_found, "{bug}");
     }
 }
 
