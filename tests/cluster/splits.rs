@@ -99,6 +99,10 @@ fn tiered_streams_quotas_and_backups_follow_their_slots() {
         }
     });
     assert_eq!(metric(&cluster, 2, "weir_splits_total"), 4);
+    assert_eq!(
+        metric(&cluster, 2, "weir_cluster_groups"),
+        cluster.groups().len() as u64
+    );
     assert_written(&cluster, 2);
     cluster.assert_replicas_equal();
 

@@ -25,6 +25,7 @@ HEALTHY: dict[str, Value] = {
     "weir_refuses_writes": 0,
     "weir_disk_free_bytes": lambda minute: 50 * GB - minute * 10**6,
     'weir_cluster_nodes{state="active"}': 3,
+    "weir_cluster_groups": 1,
     "weir_cluster_moves": 0,
     "weir_clock_offset_seconds": 0.002,
     'weir_group_has_leader{group="1"}': 1,
@@ -39,6 +40,8 @@ HEALTHY: dict[str, Value] = {
     'weir_subscriptions{condition="failing"}': 0,
     'weir_subscriptions{condition="unclaimed"}': 0,
     "weir_subscription_steps_failing": 0,
+    'weir_subscription_wakes_total{type="webhook"}': counter(10),
+    "weir_subscription_leases_expired_total": counter(4),
     'weir_tls_certificate_expiry_timestamp_seconds{purpose="nodes"}': 30 * 86400,
     'weir_tls_files_refused{purpose="nodes"}': 0,
     'weir_auth_source_refused{source="jwks"}': 0,
@@ -134,7 +137,8 @@ def ordinary_events() -> Iterator[Case]:
     case = Case("an election, during which requests fail").set('weir_group_has_leader{group="1"}', 0, end=11)
     yield case.set('weir_group_term{group="1"}', 3).set(UNAVAILABLE, 0, start=0).set(UNAVAILABLE, 500)
 
-    yield Case("one replica that knows no leader").set('weir_group_has_leader{group="1"}', 0, "weir-1")
+    case = Case("one replica that knows no leader").set('weir_group_has_leader{group="0"}', 1, start=0)
+    yield case.set('weir_group_has_leader{group="1"}', 0, "weir-1")
 
     case = Case("values just within the limits").set("weir_clock_offset_seconds", -5, "weir-1")
     case.set('weir_group_worst_lag{group="1"}', 50_000).set('weir_group_term{group="1"}', 7, start=20)
@@ -161,6 +165,9 @@ def nodes() -> Iterator[Case]:
         case.restart("weir-1", minute)
     yield case.fires("WeirNodeRestarts", 23, "weir-1 has restarted 5 times in 30 minutes", instance="weir-1")
 
+    case = Case("a node is cut off from its peers").set('weir_group_has_leader{group="1"}', 0, "weir-1")
+    yield case.fires("WeirNodeCutOff", 12, "weir-1 reaches no leader, although other nodes do", instance="weir-1")
+
     case = Case("a node never catches up").set("weir_ready", 0, "weir-1")
     yield case.fires("WeirNotReady", 20, "weir-1 is not ready", instance="weir-1")
 
@@ -183,6 +190,12 @@ def groups() -> Iterator[Case]:
     case.set('weir_group_has_leader{group="2"}', 1)
     summary = "group 1 has no leader: its streams accept no writes and serve only eventual reads"
     yield case.fires("WeirGroupWithoutLeader", 11, summary, group="1")
+
+    summary = "1 groups have no replica on any node that responds"
+    case = Case("nobody reports on one of two groups").set("weir_cluster_groups", 2)
+    yield case.fires("WeirGroupMissing", 12, summary)
+    case = Case("nobody reports on the only group").set('weir_group_has_leader{group="1"}', None)
+    yield case.set('weir_group_has_leader{group="0"}', 1).fires("WeirGroupMissing", 12, summary)
 
     case = Case("a replica stays behind").set('weir_group_worst_lag{group="1"}', 50_001, "weir-0")
     yield case.fires("WeirReplicaLags", 20, "a replica of group 1 is more than 50,000 entries behind", group="1")
@@ -273,6 +286,9 @@ def clients() -> Iterator[Case]:
         case = Case(f"subscriptions are {condition}").set(series, 1)
         summary = f"subscriptions are {condition} (3): their wakes are not delivered, or not claimed"
         yield case.fires("WeirSubscriptionsStuck", 25, summary, condition=condition)
+
+    case = Case("workers never report").set("weir_subscription_leases_expired_total", counter(10), start=0)
+    yield case.fires("WeirLeasesExpire", 16, "most wakes end because their worker is silent")
 
     summary = "the certificate of weir-1 for nodes expires within 14 days, or its new one cannot be used"
     for name, series, value in [

@@ -58,6 +58,28 @@ groups:
           action: "A majority of its replicas is needed: weir cluster groups. Group 0 is the meta group; without it nothing can be moved, but streams work."
           runbook_url: src/docs/runbook.md#weirgroupwithoutleader
 
+      # Only its replicas report on a group.
+      - alert: WeirGroupMissing
+        expr: |
+          max by (job) (weir_cluster_groups)
+            - (count by (job) (count by (job, group) (weir_group_has_leader{group!="0"})) or 0 * max by (job) (weir_cluster_groups)) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} groups have no replica on any node that responds"
+          action: "weir cluster groups names their nodes. Start them with their data directories."
+          runbook_url: src/docs/runbook.md#weirgroupmissing
+
+      # Such a node stays ready, and may still be scraped.
+      - alert: WeirNodeCutOff
+        expr: max by (job, instance) (weir_group_has_leader) == 0 and on (job) max by (job) (weir_group_has_leader) == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reaches no leader, although other nodes do"
+          action: "Check the network to the other nodes' peer ports, and its log for refused certificates."
+          runbook_url: src/docs/runbook.md#weirnodecutoff
+
       - alert: WeirReplicaDamaged
         expr: weir_replica_problem{kind="damaged"} == 1
         for: 5m
@@ -179,6 +201,17 @@ groups:
           summary: "subscriptions are {{ $labels.condition }} ({{ $value }}): their wakes are not delivered, or not claimed"
           action: "weir subscription list says which, and their webhooks' last responses. If they are held up, weir cluster groups says which group does not respond. Nothing is lost: the wakes are repeated."
           runbook_url: src/docs/runbook.md#weirsubscriptionsstuck
+
+      - alert: WeirLeasesExpire
+        expr: |
+          sum by (job) (rate(weir_subscription_leases_expired_total[15m]))
+            > 0.5 * sum by (job) (rate(weir_subscription_wakes_total[15m]))
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "most wakes end because their worker is silent"
+          action: "weir subscription list shows which subscriptions stay behind. Their workers must send heartbeats and done."
+          runbook_url: src/docs/runbook.md#weirleasesexpire
 
       - alert: WeirQuotaExceeded
         expr: max by (job) (weir_quotas_exceeded) > 0

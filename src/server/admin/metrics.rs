@@ -102,6 +102,11 @@ impl Lines {
 
     fn splits(&mut self, state: &weir_cluster::meta::MetaState, is_splitting: bool) {
         let splits = state.splits();
+        self.gauge(
+            "weir_cluster_groups",
+            "Groups that store streams.",
+            state.groups().len() as u64,
+        );
         self.counter(
             "weir_splits_total",
             "Groups that splits have made.",
@@ -378,7 +383,9 @@ mod tests {
             "weir_http_request_duration_seconds_bucket",
             "weir_http_live_subscribers",
             "weir_subscription_deliveries_total",
+            "weir_subscription_leases_expired_total",
             "weir_subscription_steps_failing",
+            "weir_subscription_wakes_total",
             "weir_disk_free_bytes",
             "weir_ready",
             "weir_split_failed",
@@ -389,6 +396,8 @@ mod tests {
             // tests/cluster/repair.rs checks these.
             "weir_replica_problem",
             "weir_repairs_total",
+            // tests/cluster/splits.rs checks this.
+            "weir_cluster_groups",
             // tests/cluster/rejoin.rs checks this.
             "weir_rejoins_total",
             // tests/cluster/erasure.rs checks this.
