@@ -208,6 +208,12 @@ fn state(node: &Node) -> String {
 pub(super) async fn groups(client: &Client, json: bool) -> Result<(), ClientError> {
     let (value, groups) = api::groups(client).await?;
     let row = |group: &Group| {
+        // Only a leader reports these, and a 0 would look like lost data.
+        let known = |number: u64| {
+            group
+                .leader_node
+                .map_or_else(|| "unknown".to_owned(), |_| number.to_string())
+        };
         let leader = group
             .leader_node
             .map_or_else(|| "none".to_owned(), |node| node.to_string());
@@ -223,8 +229,8 @@ pub(super) async fn groups(client: &Client, json: bool) -> Result<(), ClientErro
         [
             group.id.to_string(),
             leader,
-            group.term.to_string(),
-            group.applied.to_string(),
+            known(group.term),
+            known(group.applied),
             replicas.collect::<Vec<_>>().join(", "),
             Some(group.slots.to_string())
                 .filter(|_| group.slots > 0)
