@@ -27,7 +27,7 @@ class Access:
 
 @dataclass(frozen=True)
 class Timeouts:
-    connect_s: float = 5
+    connect_s: float = 1
     silence_s: float = 5
 
 

@@ -115,7 +115,7 @@ def scrape(release: Release) -> None:
     expect(len(targets["endpoints"]) == 3, f"Prometheus would scrape {targets['endpoints']}")
     for target in targets["endpoints"]:
         _, metrics = Client(Access(target["addresses"][0], port, context, token)).request("GET", endpoint["path"])
-        expect(b"weir_ready 1" in metrics, f"{target['addresses']} does not report that it is ready")
+        expect(b"weir_ready 1" in metrics.splitlines(), f"{target['addresses']} does not report that it is ready")
 
 
 def kustomize(release: Release) -> None:
