@@ -93,6 +93,10 @@ impl Keeper {
         response.is_ok_and(|response| response.head.status.is_success())
     }
 
+    pub(super) fn has_grown_since(&self, earlier: &Self) -> bool {
+        self.acknowledged > earlier.acknowledged
+    }
+
     /// The node must have the stream as it was at some time since `earliest`.
     pub(super) async fn check(&self, stage: &Stage, node: &Node, earliest: &Self) {
         let is_right = |state: Option<&State>| {

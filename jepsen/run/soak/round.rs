@@ -142,7 +142,7 @@ impl Rounds {
         all.iter_mut().for_each(Clients::start);
         let backed_up = self.keepers.clone();
         let (end, ended) = watch::channel(false);
-        let options = &self.options;
+        let (options, groups) = (&self.options, wanted_groups(&self.options, progress));
         let faults = async {
             let mut stage = phases::strike(options, &cluster, recorder, &options.nemesis, self.stop.clone()).await?;
             phases::undo(&mut stage).await?;
@@ -150,9 +150,9 @@ impl Rounds {
         };
         // The operator's commands take as long as they need, so the round counts as healed only after them.
         let work = async {
-            let (stage, has_backup) = tokio::join!(faults, operate(&cluster, recorder, options, progress));
+            let (stage, has_backup) = tokio::join!(faults, operate(&cluster, recorder, options, groups));
             let mut stage = stage?;
-            operator::demand(&stage, 1, &["split", "--wait"]).await;
+            operator::demand(&stage, 1, &["split", "--to", &groups.to_string(), "--wait"]).await;
             phases::heal(&mut stage, recorder).await?;
             sleep(phases::AFTERGLOW).await;
             Ok::<_, Error>((stage, has_backup))
@@ -160,6 +160,11 @@ impl Rounds {
         let work = work.inspect(|_| _ = end.send_replace(true));
         let writers = self.keepers.iter_mut().map(|keeper| keeper.write(&cluster, &ended));
         let (stage, has_backup) = tokio::join!(work, join_all(writers)).0?;
+        if !(self.keepers.iter().zip(&backed_up)).all(|(keeper, before)| keeper.has_grown_since(before)) {
+            return Err(Error::state(
+                "a long-lived stream has taken no append for a whole round",
+            ));
+        }
         join_all(all.iter_mut().map(Clients::end)).await;
         finish::converge(&cluster, recorder).await;
         join_all(all.iter().map(Clients::settle)).await;
@@ -210,18 +215,21 @@ impl Rounds {
     }
 }
 
-/// Splits, backs up, erases and scrubs under load. Only without faults must all of it succeed. Returns whether the backup has.
-async fn operate(cluster: &Cluster, recorder: &Recorder, options: &RunOptions, progress: f64) -> bool {
-    let faults = &options.nemesis;
-    let part = if faults.is_empty() {
+fn wanted_groups(options: &RunOptions, progress: f64) -> u32 {
+    let part = if options.nemesis.is_empty() {
         progress / SPLITTING_PART
     } else {
         progress
     };
-    let groups = options.groups + (SPLITS * part.min(1.0)).ceil() as u32;
+    options.groups + (SPLITS * part.min(1.0)).ceil() as u32
+}
+
+/// Splits, backs up, erases and scrubs under load. Only without faults must all of it succeed. Returns whether the backup has.
+async fn operate(cluster: &Cluster, recorder: &Recorder, options: &RunOptions, groups: u32) -> bool {
+    let faults = &options.nemesis;
     let pause = Duration::from_secs(options.time) / 8;
     sleep(pause).await;
-    // It is refused during some faults. A later round asks again.
+    // It is refused during some faults. The round asks again once the cluster has healed.
     let _ = cluster
         .admin(1)
         .order("/v1/cluster/split", &json!({ "groups": groups }))
