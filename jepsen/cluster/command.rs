@@ -12,6 +12,9 @@ use super::error::Error;
 /// None of them should take longer than a moment.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// For `weir` with `--wait`. An erasure, for example, waits for splits and for the grace period of objects.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// Runs a program to its end and returns what it printed.
 ///
 /// # Errors
@@ -37,8 +40,10 @@ pub(crate) async fn run_with<S: AsRef<OsStr>>(
     let mut command = Command::new(program);
     command.envs(variables.iter().cloned());
     command.args(args).stdin(Stdio::null()).kill_on_drop(true);
-    let output = timeout(COMMAND_TIMEOUT, command.output()).await;
-    let output = output.map_err(|_| failed(format!("no end within {COMMAND_TIMEOUT:?}")))?;
+    let waits = args.iter().any(|arg| arg.as_ref() == "--wait");
+    let limit = if waits { WAIT_TIMEOUT } else { COMMAND_TIMEOUT };
+    let output = timeout(limit, command.output()).await;
+    let output = output.map_err(|_| failed(format!("no end within {limit:?}")))?;
     let Output { status, stdout, stderr } = output.map_err(|cause| failed(cause.to_string()))?;
     if !status.success() {
         return Err(failed(format!("{status}: {}", String::from_utf8_lossy(&stderr).trim())));
