@@ -13,9 +13,18 @@ pub const MAX_CONTENT_TYPE_BYTES: usize = 255;
 ///
 /// [`ContentType::same_media_type`] ignores parameters, as the protocol's comparison does. `==` compares them as well.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct ContentType(Arc<str>);
+pub struct ContentType(Text);
+
+/// Every append has a content type, and most have a common one, which is neither allocated nor counted.
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Text {
+    Common(&'static str),
+    /// Never a common one, so that equal texts are equal values.
+    Other(Arc<str>),
+}
 
 const JSON: &str = "application/json";
+const OCTET_STREAM: &str = "application/octet-stream";
 
 const WHITE_SPACE: [char; 2] = [' ', '\t'];
 
@@ -31,9 +40,8 @@ impl ContentType {
     /// [`ContentTypeError`] if type or subtype is missing or no token, if a parameter is not `name=token` or
     /// `name="text"`, on characters outside printable ASCII, or beyond [`MAX_CONTENT_TYPE_BYTES`].
     pub fn parse(text: &str) -> Result<Self, ContentTypeError> {
-        // Every append has a content type, and most have one of these.
-        if let JSON | "application/octet-stream" | "text/plain" = text {
-            return Ok(Self(text.into()));
+        if let Some(common) = Self::common(text) {
+            return Ok(common);
         }
         let text = text.trim_matches(WHITE_SPACE);
         if text.len() > MAX_CONTENT_TYPE_BYTES || !text.bytes().all(|byte| matches!(byte, b' '..=b'~' | b'\t')) {
@@ -43,32 +51,43 @@ impl ContentType {
         let (kind, subtype) = essence.split_once('/').ok_or(ContentTypeError)?;
         let parameters = text.get(essence.len()..).unwrap_or_default();
         if is_token(kind) && is_token(subtype) && are_parameters(parameters) {
-            Ok(Self(if essence.bytes().any(|byte| byte.is_ascii_uppercase()) {
+            let text: Arc<str> = if essence.bytes().any(|byte| byte.is_ascii_uppercase()) {
                 format!("{}{parameters}", essence.to_ascii_lowercase()).into()
             } else {
                 text.into()
-            }))
+            };
+            Ok(Self::common(&text).unwrap_or(Self(Text::Other(text))))
         } else {
             Err(ContentTypeError)
         }
     }
 
+    fn common(text: &str) -> Option<Self> {
+        let common = [JSON, OCTET_STREAM, "text/plain"]
+            .into_iter()
+            .find(|common| *common == text)?;
+        Some(Self(Text::Common(common)))
+    }
+
     /// `application/octet-stream`, the type of a stream whose creator named none.
     #[must_use]
     pub fn octet_stream() -> Self {
-        Self("application/octet-stream".into())
+        Self(Text::Common(OCTET_STREAM))
     }
 
     /// The type as text, with its parameters.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        match &self.0 {
+            Text::Common(text) => text,
+            Text::Other(text) => text,
+        }
     }
 
     /// The media type without parameters, lower-case.
     #[must_use]
     pub fn essence(&self) -> &str {
-        essence(&self.0)
+        essence(self.as_str())
     }
 
     /// Whether both are the same media type, ignoring parameters.
@@ -80,7 +99,7 @@ impl ContentType {
     /// Whether the stream is in JSON mode (protocol section 9.1).
     #[must_use]
     pub fn is_json(&self) -> bool {
-        self.0.starts_with(JSON) && self.essence() == JSON
+        self.as_str().starts_with(JSON) && self.essence() == JSON
     }
 
     /// Whether SSE sends this type as text. Every other type is base64-encoded (protocol section 5.8).
@@ -148,12 +167,12 @@ fn after_quoted(text: &str) -> Option<&str> {
 
 impl fmt::Display for ContentType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(self.as_str())
     }
 }
 
 impl fmt::Debug for ContentType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&*self.0, f)
+        fmt::Debug::fmt(self.as_str(), f)
     }
 }

@@ -61,16 +61,8 @@ impl StreamName {
         if name.len() > MAX_NAME_BYTES {
             return Err(NameError::TooLong);
         }
-        let is_printable_ascii = name.bytes().all(|byte| matches!(byte, b' '..=b'~'));
-        if !is_printable_ascii && name.chars().any(char::is_control) {
-            return Err(NameError::ControlCharacter);
-        }
-        for segment in name.as_bytes().split(|byte| *byte == b'/') {
-            match segment {
-                b"" => return Err(NameError::EmptySegment),
-                b"." | b".." => return Err(NameError::DotSegment),
-                _ => {}
-            }
+        if !is_plain(name.as_bytes()) {
+            check_segments(name)?;
         }
         if (name.strip_prefix(RESERVED_SEGMENT)).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
             return Err(NameError::Reserved);
@@ -86,7 +78,7 @@ impl StreamName {
         if raw.len() > MAX_NAME_BYTES * 3 {
             return Err(NameError::TooLong);
         }
-        if !raw.bytes().any(|byte| matches!(byte, b'%' | b'?' | b'#')) {
+        if memchr::memchr3(b'%', b'?', b'#', raw.as_bytes()).is_none() {
             return Self::new(raw);
         }
         if raw.contains(['?', '#']) {
@@ -137,6 +129,26 @@ impl StreamName {
         }
         out
     }
+}
+
+/// Whether a name is printable ASCII, and no segment is empty or begins with a dot. Every replica checks the name of every
+/// write, so this loop has no early exit, which lets it use vector instructions.
+fn is_plain(name: &[u8]) -> bool {
+    let fits = |before: u8, byte: u8| matches!(byte, b' '..=b'~') & !((before == b'/') & matches!(byte, b'.' | b'/'));
+    let [first, rest @ ..] = name else { return false };
+    let ends_fit = fits(b'/', *first) && !name.ends_with(b"/");
+    (name.iter().zip(rest)).fold(ends_fit, |all, (before, byte)| all & fits(*before, *byte))
+}
+
+fn check_segments(name: &str) -> Result<(), NameError> {
+    if name.chars().any(char::is_control) {
+        return Err(NameError::ControlCharacter);
+    }
+    name.split('/').try_for_each(|segment| match segment {
+        "" => Err(NameError::EmptySegment),
+        "." | ".." => Err(NameError::DotSegment),
+        _ => Ok(()),
+    })
 }
 
 const HEX: &[u8; 16] = b"0123456789ABCDEF";
