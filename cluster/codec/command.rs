@@ -26,7 +26,7 @@ pub(crate) fn proposal_to_pb(op: &ExtendedOp, rules: RulesVersion) -> pb::Propos
             op: Some(basic_to_pb(op)),
             ..pb::Proposal::default()
         },
-        ExtendedOp::Basic(Op::If(precondition, op)) if rules.has_flat_preconditions() => pb::Proposal {
+        ExtendedOp::If(precondition, op) if rules.has_flat_preconditions() => pb::Proposal {
             precondition: Some(precondition_to_pb(*precondition)),
             op: Some(basic_to_pb(op)),
             ..pb::Proposal::default()
@@ -48,6 +48,7 @@ fn precondition_to_pb(precondition: Precondition) -> pb::Precondition {
 fn op_to_pb(op: &ExtendedOp) -> Option<PbOp> {
     match op {
         ExtendedOp::Basic(op) => Some(basic_to_pb(op)),
+        ExtendedOp::If(precondition, op) => Some(conditional_to_pb(*precondition, op)),
         ExtendedOp::Bucket(update) => Some(PbOp::Bucket(update.encode_to_vec().into())),
         ExtendedOp::Split(command) => Some(PbOp::Split(command.encode_to_vec().into())),
         ExtendedOp::Install(policies, scan) => Some(PbOp::Install(pb::Install {
@@ -65,8 +66,8 @@ fn op_to_pb(op: &ExtendedOp) -> Option<PbOp> {
 
 fn basic_to_pb(op: &Op) -> PbOp {
     match op {
-        Op::Create(name, create) => PbOp::Create(create_to_pb(name, create, None)),
-        Op::Fork(name, create, given) => PbOp::Create(create_to_pb(name, create, Some(given))),
+        Op::Create(name, create) => PbOp::Create(create_to_pb(name, create, None).into()),
+        Op::Fork(name, create, given) => PbOp::Create(create_to_pb(name, create, Some(given)).into()),
         Op::Append(name, append) => PbOp::Append(pb::Append {
             name: name.as_str().to_owned(),
             content_type: (append.content_type.as_ref()).map(|content_type| content_type.as_str().to_owned()),
@@ -87,24 +88,13 @@ fn basic_to_pb(op: &Op) -> PbOp {
         Op::Retention(command) => PbOp::Retention(command.encode_to_vec().into()),
         Op::Tier(command) => PbOp::Tier(command.encode_to_vec().into()),
         Op::Windowed(window, op) => match basic_to_pb(op) {
-            PbOp::Create(create) => PbOp::Create(pb::Create {
-                window: window_to_pb(*window),
-                ..create
-            }),
+            PbOp::Create(mut create) => {
+                create.window = window_to_pb(*window);
+                PbOp::Create(create)
+            }
             other => other,
         },
-        Op::If(precondition, op) => {
-            let pb::Precondition { incarnation, tail } = precondition_to_pb(*precondition);
-            let write = Some(Box::new(pb::Proposal {
-                op: Some(basic_to_pb(op)),
-                ..pb::Proposal::default()
-            }));
-            PbOp::Conditional(Box::new(pb::Conditional {
-                incarnation,
-                tail,
-                write,
-            }))
-        }
+        Op::If(precondition, op) => conditional_to_pb(*precondition, op),
         Op::Touch(name) => PbOp::Touch(pb::Touch { name: name.to_string() }),
         Op::Expire { cutoff, limit } => PbOp::Expire(pb::Expire {
             cutoff: cutoff.steady.as_millis(),
@@ -124,6 +114,19 @@ fn basic_to_pb(op: &Op) -> PbOp {
             version: rules.number(),
         }),
     }
+}
+
+fn conditional_to_pb(precondition: Precondition, op: &Op) -> PbOp {
+    let pb::Precondition { incarnation, tail } = precondition_to_pb(precondition);
+    let write = Some(Box::new(pb::Proposal {
+        op: Some(basic_to_pb(op)),
+        ..pb::Proposal::default()
+    }));
+    PbOp::Conditional(Box::new(pb::Conditional {
+        incarnation,
+        tail,
+        write,
+    }))
 }
 
 fn create_to_pb(name: &StreamName, create: &Create, given: Option<&ResolvedOrigin>) -> pb::Create {
@@ -150,13 +153,13 @@ pub(crate) fn proposal_from_pb(proposal: pb::Proposal) -> Result<ExtendedOp, Mal
                 Box::new(op),
             ))
         }
-        Some(precondition) => conditional_from_pb(precondition, op).map(ExtendedOp::Basic),
+        Some(precondition) => conditional_from_pb(precondition, op),
         None => op_from_pb(op),
     }
 }
 
 fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
-    Ok(ExtendedOp::Basic(match op {
+    Ok(ExtendedOp::from(match op {
         PbOp::Bucket(update) => return Ok(ExtendedOp::Bucket(Box::new(tier::Update::decode(update)?))),
         PbOp::Install(install) => {
             let policies = retention::GroupPolicies::decode(install.policies)?;
@@ -171,7 +174,7 @@ fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
             let given = create.fork.as_ref().map(resolved_origin_from_pb).transpose()?.flatten();
             let name = name(&create.name)?;
             let window = window_from_pb(create.window)?;
-            let create = create_from_pb(create)?;
+            let create = create_from_pb(*create)?;
             let op = match given {
                 Some(given) => Op::Fork(name, create, given),
                 None => Op::Create(name, create),
@@ -190,7 +193,7 @@ fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
                 write,
             } = *conditional;
             let op = write.and_then(|write| write.op).ok_or(Malformed)?;
-            conditional_from_pb(pb::Precondition { incarnation, tail }, op)?
+            return conditional_from_pb(pb::Precondition { incarnation, tail }, op);
         }
         PbOp::Touch(touch) => Op::Touch(name(&touch.name)?),
         PbOp::Expire(expire) => {
@@ -205,7 +208,7 @@ fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
             }
         }
         PbOp::Retain(retain) => match retain.fork_time.map(Timestamp::from_millis) {
-            Some(fork_time) => return Ok(ExtendedOp::Retain(retain_from_pb(retain)?, fork_time)),
+            Some(fork_time) => return Ok(ExtendedOp::Retain(Box::new(retain_from_pb(retain)?), fork_time)),
             None => Op::Retain(retain_from_pb(retain)?),
         },
         PbOp::Release(release) => Op::Release(reference_from_pb(release.reference)?),
@@ -228,7 +231,7 @@ fn subscription(command: Bytes) -> Result<weir_subscription::Command, Malformed>
     }
 }
 
-fn conditional_from_pb(precondition: pb::Precondition, op: PbOp) -> Result<Op, Malformed> {
+fn conditional_from_pb(precondition: pb::Precondition, op: PbOp) -> Result<ExtendedOp, Malformed> {
     let precondition = Precondition {
         incarnation: precondition.incarnation.map(incarnation_from_pb),
         tail: maybe_offset(precondition.tail)?,
@@ -238,7 +241,7 @@ fn conditional_from_pb(precondition: pb::Precondition, op: PbOp) -> Result<Op, M
         PbOp::Create(_) | PbOp::Trim(_) | PbOp::Delete(_) => Box::new(op_from_pb(op)?.into_basic().ok_or(Malformed)?),
         _ => return Err(Malformed),
     };
-    Ok(Op::If(precondition, op))
+    Ok(ExtendedOp::If(precondition, op))
 }
 
 fn create_from_pb(create: pb::Create) -> Result<Create, Malformed> {

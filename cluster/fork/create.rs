@@ -172,7 +172,9 @@ impl Forks {
         let retained = if version.is_ok_and(RulesVersion::has_clock_per_group) {
             // The fork's group checks the time limit, by its own clock.
             let at = self.router.group(&retain.fork)?.ask_steady().await?;
-            self.router.propose(&source, ExtendedOp::Retain(retain, at)).await
+            self.router
+                .propose(&source, ExtendedOp::Retain(Box::new(retain), at))
+                .await
         } else {
             self.router.propose(&source, Op::Retain(retain).into()).await
         };

@@ -49,14 +49,14 @@ impl Router {
         precondition: Precondition,
         unpack: fn(Outcome) -> Result<T, E>,
     ) -> impl Future<Output = WriteResult<T, E>> {
-        let (op, supported) = if self.rules().has_preconditions() {
-            (Op::If(precondition, Box::new(op)), Ok(()))
-        } else {
-            (op, precondition.require_none())
-        };
-        let op = match snapshot {
-            Some(inherited) => ExtendedOp::Snapshot(inherited, Box::new(op)),
-            None => ExtendedOp::Basic(op),
+        let op = Box::new(op);
+        let (op, supported) = match snapshot {
+            Some(inherited) => (
+                ExtendedOp::Snapshot(inherited, Box::new(Op::If(precondition, op))),
+                Ok(()),
+            ),
+            None if self.rules().has_preconditions() => (ExtendedOp::If(precondition, op), Ok(())),
+            None => (ExtendedOp::Basic(op), precondition.require_none()),
         };
         let slot = slot::of_name(name.as_str());
         async move {

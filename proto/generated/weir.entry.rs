@@ -59,7 +59,7 @@ pub mod proposal {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Op {
         #[prost(message, tag = "3")]
-        Create(super::Create),
+        Create(::prost::alloc::boxed::Box<super::Create>),
         #[prost(message, tag = "4")]
         Append(super::Append),
         #[prost(message, tag = "5")]

@@ -9,17 +9,20 @@ use crate::moment::Moment;
 use crate::tier;
 
 /// An operation of any version. Rules that do not know it refuse it with [`weir_protocol::Unmet::Unsupported`].
+///
+/// Arguments are boxed, as an operation is moved many times between a request and the store.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
-#[expect(clippy::large_enum_variant, reason = "nearly all operations are basic ones")]
 pub enum ExtendedOp {
     /// One of versions 1 to 5.
-    Basic(Op),
+    Basic(Box<Op>),
+    /// [`Op::If`] without a second box. Every write of a client is one.
+    If(weir_protocol::Precondition, Box<Op>),
     /// Record what a bucket has. The outcome is [`crate::Outcome::Tier`].
     Bucket(Box<tier::Update>),
     /// [`Op::Retain`], with the current time on the steady clock of the fork's group, which dates the reference. Rules with one
     /// clock for all groups use the command's time.
-    Retain(crate::Retain, weir_protocol::Timestamp),
+    Retain(Box<crate::Retain>, weir_protocol::Timestamp),
     /// A step of a split. The outcome is [`crate::Outcome::Acknowledge`]. Only the redb backend can be split.
     Split(Box<crate::split::Command>),
     /// An append whose beginning becomes the stream's snapshot; or, with an offset, the create of a fork whose source is in
@@ -34,7 +37,8 @@ impl ExtendedOp {
     #[must_use]
     pub fn into_basic(self) -> Option<Op> {
         match self {
-            Self::Basic(op) => Some(op),
+            Self::Basic(op) => Some(*op),
+            Self::If(precondition, op) => Some(Op::If(precondition, op)),
             Self::Bucket(_) | Self::Retain(..) | Self::Split(_) | Self::Snapshot(..) | Self::Install(..) => None,
         }
     }
@@ -42,7 +46,10 @@ impl ExtendedOp {
 
 impl From<Op> for ExtendedOp {
     fn from(op: Op) -> Self {
-        Self::Basic(op)
+        match op {
+            Op::If(precondition, op) => Self::If(precondition, op),
+            op => Self::Basic(Box::new(op)),
+        }
     }
 }
 

@@ -82,7 +82,11 @@ pub(crate) fn run<R: Rows>(
     for (at, op) in batch.commands {
         outcomes.push(match op {
             op if !overlay.ownership().admits(&op) => split::REFUSED,
-            ExtendedOp::Basic(op) => step(&mut overlay, Command { at, op })?,
+            ExtendedOp::Basic(op) => step(&mut overlay, Command { at, op: *op })?,
+            ExtendedOp::If(condition, op) if overlay.rules().has_retention() || !op.needs_retention() => {
+                overlay.begin_command();
+                Outcome::If(settle(precondition::apply_if(&mut overlay, condition, op, at))?)
+            }
             ExtendedOp::Retain(retain, fork_time) => {
                 overlay.begin_command();
                 let retained_at = if overlay.rules().has_clock_per_group() {
@@ -90,7 +94,7 @@ pub(crate) fn run<R: Rows>(
                 } else {
                     at.steady
                 };
-                retain_source(&mut overlay, retain, at, retained_at)?
+                retain_source(&mut overlay, *retain, at, retained_at)?
             }
             ExtendedOp::Bucket(update) if overlay.rules().has_bucket_state() => {
                 tier::update(&mut overlay, *update, at)?;
@@ -106,9 +110,11 @@ pub(crate) fn run<R: Rows>(
             ExtendedOp::Install(policies, scan) if overlay.rules().has_policy_options() => Outcome::Retention {
                 installed: retention::install(&mut overlay, *policies, scan, at)?,
             },
-            ExtendedOp::Bucket(_) | ExtendedOp::Split(_) | ExtendedOp::Snapshot(..) | ExtendedOp::Install(..) => {
-                Outcome::If(Err(Unmet::Unsupported))
-            }
+            ExtendedOp::If(..)
+            | ExtendedOp::Bucket(_)
+            | ExtendedOp::Split(_)
+            | ExtendedOp::Snapshot(..)
+            | ExtendedOp::Install(..) => Outcome::If(Err(Unmet::Unsupported)),
         });
     }
     let (mut mutations, changes): (Mutations, Vec<Change>) = overlay.finish();
@@ -167,7 +173,7 @@ fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outco
             tier::apply(overlay, *command, at)?;
             Outcome::Tier
         }
-        Op::If(condition, op) => Outcome::If(settle(precondition::apply_if(overlay, condition, *op, at))?),
+        Op::If(condition, op) => Outcome::If(settle(precondition::apply_if(overlay, condition, op, at))?),
         Op::Touch(name) => {
             touch::touch(overlay, &name, at)?;
             Outcome::Touch

@@ -12,18 +12,18 @@ use crate::rules::{Stop, append, settle, step};
 pub(crate) fn apply_if<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     precondition: Precondition,
-    op: Op,
+    op: Box<Op>,
     at: Moment,
 ) -> Result<Written<Box<Outcome>>, Stop<Unmet>> {
     let Some(name) = target(&op).filter(|_| overlay.rules().has_preconditions()).cloned() else {
         precondition.require_none().map_err(Stop::Refused)?;
-        return Ok(Written::unidentified(Box::new(step(overlay, Command { at, op })?)));
+        return Ok(Written::unidentified(Box::new(step(overlay, Command { at, op: *op })?)));
     };
     let stored = overlay.load_shared(&name)?;
     let record = (stored.as_deref()).filter(|record| record.state == State::Live && !record.is_expired(at));
     match record {
         Some(record) => check(overlay, precondition, record, &op)?,
-        None if matches!(op, Op::Create(..) | Op::Fork(..) | Op::Windowed(..))
+        None if matches!(*op, Op::Create(..) | Op::Fork(..) | Op::Windowed(..))
             && precondition != Precondition::default() =>
         {
             return Err(Stop::Refused(Unmet::Incarnation(None)));
@@ -31,7 +31,7 @@ pub(crate) fn apply_if<R: Rows>(
         // An append or delete reports the missing stream itself (RFC 9110 section 13.2.1).
         None => {}
     }
-    let outcome = match op {
+    let outcome = match *op {
         Op::Append(_, append) => {
             Outcome::Append(settle(append::append(overlay, (&name, stored.as_deref()), append, at))?)
         }

@@ -12,10 +12,9 @@ impl Ownership {
             return true;
         }
         match op {
-            ExtendedOp::Basic(op) => self.admits_basic(op),
+            ExtendedOp::Basic(op) | ExtendedOp::If(_, op) | ExtendedOp::Snapshot(_, op) => self.admits_basic(op),
             ExtendedOp::Retain(retain, _) => self.owns(retain.request.source.as_str()),
             ExtendedOp::Bucket(_) => self.admits_tier(),
-            ExtendedOp::Snapshot(_, op) => self.admits_basic(op),
             ExtendedOp::Install(..) => self.admits_whole(),
             ExtendedOp::Split(_) => true,
         }
