@@ -97,34 +97,18 @@ struct Replicated {
 #[derive(Default)]
 struct PendingCommands {
     commands: Vec<(Moment, ExtendedOp)>,
-    /// The result of each proposal, by entry.
-    slots: Vec<Vec<ProposalResult>>,
+    /// The result of each proposal, by entry. `None` for Raft's own entries.
+    slots: Vec<Option<Vec<ProposalResult>>>,
     /// Proposals that are not applied yet, by client and request id, with the number of their command.
     pending: std::collections::HashMap<(u64, u64), usize, foldhash::fast::FixedState>,
     /// The `apply` spans, which end with the chunk.
     spans: Spans,
 }
 
-impl PendingCommands {
-    /// Drops the pending proposals of a client whose session expired. They belong to the old session, so their results are
-    /// not recorded in the new one.
-    fn forget(&mut self, forgotten: u64) {
-        self.pending.retain(|(client, _), _| *client != forgotten);
-        for slot in self.slots.iter_mut().flatten() {
-            if let ProposalResult::Command { client, .. } = slot
-                && *client == forgotten
-            {
-                *client = 0;
-            }
-        }
-    }
-}
-
 /// The result of one proposal.
 enum ProposalResult {
-    /// The outcome of the command with this number in the batch. Recorded in the deduplication table, unless the client
-    /// is 0.
-    Command { number: usize, client: u64, id: u64 },
+    /// The outcome of the command with this number in the batch.
+    Command(usize),
     /// Already known.
     Known(Option<Outcome>),
 }
@@ -312,8 +296,13 @@ impl StreamsState {
         Ok((export, replicated.clone()))
     }
 
-    /// Applies the commands and fills in the results of their proposals.
-    fn commit(&self, replicated: &mut Replicated, chunk: &mut PendingCommands, position: &Position) -> io::Result<()> {
+    /// Applies the commands and records their outcomes. Returns the result of each entry.
+    fn commit(
+        &self,
+        replicated: &mut Replicated,
+        chunk: PendingCommands,
+        position: &Position,
+    ) -> io::Result<Vec<ApplyResult>> {
         // A store that snapshots cannot replace has a log of its own, and after a crash its state is used as it is. So
         // each of its batches includes the whole deduplication table.
         let dedup_table = match self.mark {
@@ -321,13 +310,13 @@ impl StreamsState {
             None => replicated.dedup_table.sessions_to_pb(chunk.pending.keys().copied()),
         };
         let mut batch = ExtendedBatch::default();
-        batch.commands = std::mem::take(&mut chunk.commands);
+        batch.commands = chunk.commands;
         batch.applied = Some(encode(position, replicated.dedup_table.last_at(), dedup_table));
         let store = self.store();
         let splits = batch.commands.iter().any(|(_, op)| matches!(op, ExtendedOp::Split(_)));
         let owned = splits.then(|| weir_storage::split::ownership(&*store));
         let Applied {
-            outcomes,
+            mut outcomes,
             changes,
             has_work,
         } = store.apply_extended(batch).map_err(io_error)?;
@@ -346,18 +335,20 @@ impl StreamsState {
                 triggers.subscription_work.raise(triggers.group);
             }
         }
-        chunk.pending.clear();
-        for slot in chunk.slots.iter_mut().flatten() {
-            let ProposalResult::Command { number, client, id } = *slot else {
-                continue;
-            };
-            let outcome = outcomes.get(number).cloned();
-            if let (Some(outcome), true) = (&outcome, client != 0) {
-                replicated.dedup_table.answered(client, id, outcome.clone());
+        let outcome = |slot| match slot {
+            ProposalResult::Command(number) => outcomes.get(number).cloned(),
+            ProposalResult::Known(outcome) => outcome,
+        };
+        let result = |slots: Vec<_>| ApplyResult::new(slots.into_iter().map(outcome).collect::<Outcomes>());
+        let results = (chunk.slots.into_iter())
+            .map(|slots| slots.map_or_else(ApplyResult::nothing, result))
+            .collect();
+        for ((client, id), number) in chunk.pending {
+            if let Some(outcome) = outcomes.get_mut(number) {
+                (replicated.dedup_table).answered(client, id, std::mem::replace(outcome, Outcome::Acknowledge));
             }
-            *slot = ProposalResult::Known(outcome);
         }
-        Ok(())
+        Ok(results)
     }
 
     /// Adds an entry's proposals to the chunk.
@@ -369,7 +360,8 @@ impl StreamsState {
         chunk.spans.add(self.commits.apply(&batch));
         let (at, client) = (replicated.dedup_table.advance(batch.at), batch.client);
         if client != 0 && replicated.dedup_table.heard_of(client) {
-            chunk.forget(client);
+            // Its pending proposals belong to a session that has expired, so the new one must not get their results.
+            chunk.pending.retain(|(of, _), _| *of != client);
         }
         let mut slots = Vec::with_capacity(batch.proposals.len());
         chunk.commands.reserve(batch.proposals.len());
@@ -385,7 +377,7 @@ impl StreamsState {
                 (Lookup::Answered(outcome), _) => ProposalResult::Known(Some(outcome)),
                 (Lookup::Forgotten, _) => ProposalResult::Known(None),
                 // A retry within the same chunk. It gets the same result.
-                (Lookup::New, Some(number)) => ProposalResult::Command { number, client, id },
+                (Lookup::New, Some(number)) => ProposalResult::Command(number),
                 (Lookup::New, None) => {
                     if let Some(proposal::Op::Upgrade(upgrade)) = &proposal.op {
                         self.upgrade(replicated, upgrade.version, batch.at)?;
@@ -404,11 +396,11 @@ impl StreamsState {
                     if client != 0 {
                         chunk.pending.insert((client, id), number);
                     }
-                    ProposalResult::Command { number, client, id }
+                    ProposalResult::Command(number)
                 }
             });
         }
-        chunk.slots.push(slots);
+        chunk.slots.push(Some(slots));
         if client != 0 {
             replicated.dedup_table.raise_low_watermark(client, batch.low_watermark);
         }
@@ -502,31 +494,19 @@ impl ReplicatedState for StreamsState {
         });
         let mut replicated = self.replicated();
         let mut chunk = PendingCommands::default();
-        let mut is_ours = Vec::with_capacity(entries.len());
         for entry in entries {
-            is_ours.push(entry.command.is_some());
             match entry.command {
                 Some(command) => {
                     self.add(&mut replicated, &mut chunk, command)?;
                     (replicated.stamped_by, replicated.is_stamp_stored) = (Some(entry.leader), false);
                 }
-                None => chunk.slots.push(Vec::new()),
+                None => chunk.slots.push(None),
             }
         }
-        self.commit(&mut replicated, &mut chunk, &position)?;
+        let results = self.commit(&mut replicated, chunk, &position)?;
         replicated.position = position;
         self.publish(&replicated);
-        let response = |(slots, is_ours): (Vec<ProposalResult>, bool)| {
-            if !is_ours {
-                return ApplyResult::nothing();
-            }
-            let outcome = |slot| match slot {
-                ProposalResult::Known(outcome) => outcome,
-                ProposalResult::Command { .. } => None,
-            };
-            ApplyResult::new(slots.into_iter().map(outcome).collect::<Outcomes>())
-        };
-        Ok(chunk.slots.into_iter().zip(is_ours).map(response).collect())
+        Ok(results)
     }
 
     fn may_block(&self) -> bool {
