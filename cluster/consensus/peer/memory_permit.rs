@@ -156,6 +156,7 @@ impl MemoryPermit {
     }
 
     /// Whether the permit holds any memory.
+    #[cfg(test)]
     pub(super) fn is_taken(&self) -> bool {
         self.permits.is_some()
     }

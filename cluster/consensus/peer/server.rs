@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::RwLock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
@@ -49,11 +48,8 @@ struct QueuedReply {
     frame: Frame,
     /// The request counts as in flight until this is packed into a message.
     _slot: OwnedSemaphorePermit,
-    permit: MemoryPermit,
+    _permit: MemoryPermit,
 }
-
-/// Responses packed into one message, with the memory permits that they hold until it is handed to the transport.
-type Packed = (Frames, Vec<MemoryPermit>);
 
 /// Sends the response to one request. If it is dropped without a response, it sends [`Status::Unknown`], as the caller
 /// holds resources until it gets one.
@@ -95,7 +91,7 @@ impl Reply {
         let _ = responses.try_send(QueuedReply {
             frame,
             _slot: slot,
-            permit: std::mem::take(&mut self.permit),
+            _permit: std::mem::take(&mut self.permit),
         });
     }
 }
@@ -192,16 +188,20 @@ impl<D: Dispatch> Peer for Service<D> {
         let class = TrafficClass::from_name(class).unwrap_or(TrafficClass::Bulk);
         let incoming = self.dispatch.accept(node, class);
         let (admission, ready) = Admission::of(class.slots(), self.dispatch.response_bytes());
-        let (packed, out) = mpsc::channel(4);
         let caller = Caller {
             cluster: theirs,
             ours: Arc::clone(&self.cluster),
-            stopped: self.stopped.clone(),
         };
-        tokio::spawn(receive(request.into_inner(), incoming, admission, caller));
-        tokio::spawn(pack(ready, packed));
+        let mut stopped = self.stopped.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                _ = stopped.wait_for(|stopped| *stopped) => {}
+                () = receive(request.into_inner(), incoming, admission, caller) => {}
+            }
+        });
         // The transport takes messages here, one at a time, as fast as it can send them.
-        let out = ReceiverStream::new(out).map(|(frames, _permits)| Ok(frames));
+        let out = stream::unfold(ready, |mut ready| async { Some((Ok(pack(&mut ready).await?), ready)) }).fuse();
         Ok(Response::new(Box::pin(out)))
     }
 }
@@ -211,8 +211,6 @@ struct Caller {
     /// The cluster that it named. Empty if it belongs to none.
     cluster: String,
     ours: ClusterName,
-    /// Whether this node is shutting down.
-    stopped: watch::Receiver<bool>,
 }
 
 impl Caller {
@@ -275,23 +273,12 @@ async fn receive(
     mut requests: Streaming<Frames>,
     mut incoming: Box<dyn Incoming>,
     admission: Admission,
-    mut caller: Caller,
+    caller: Caller,
 ) {
-    loop {
-        let message = tokio::select! {
-            message = requests.message() => message,
-            _ = caller.stopped.wait_for(|stopped| *stopped) => return,
-        };
-        let Ok(Some(message)) = message else {
-            return;
-        };
+    while let Ok(Some(message)) = requests.message().await {
         let is_member = caller.is_member();
         for frame in message.frames {
-            let reply = tokio::select! {
-                reply = admission.admit(&frame) => reply,
-                _ = caller.stopped.wait_for(|stopped| *stopped) => return,
-            };
-            let Some(reply) = reply else {
+            let Some(reply) = admission.admit(&frame).await else {
                 continue;
             };
             match Method::from_number(frame.method) {
@@ -303,29 +290,20 @@ async fn receive(
     }
 }
 
-/// Packs responses that are ready at the same time into one message.
-async fn pack(mut ready: mpsc::Receiver<QueuedReply>, packed: mpsc::Sender<Packed>) {
-    while let Some(first) = ready.recv().await {
-        // Each unanswered request holds a sender, as does `Admission`. Yielding lets those that are nearly done join in.
-        if ready.sender_strong_count() > 1 {
-            tokio::task::yield_now().await;
-        }
-        let (mut frames, mut permits, mut bytes) = (Vec::new(), Vec::new(), 0);
-        let mut next = Some(first);
-        while let Some(QueuedReply { frame, permit, .. }) = next {
-            bytes += frame.body.len();
-            frames.push(frame);
-            if permit.is_taken() {
-                permits.push(permit);
-            }
-            next = if bytes < MAX_FRAMES_BYTES {
-                ready.try_recv().ok()
-            } else {
-                None
-            };
-        }
-        if packed.send((Frames { frames }, permits)).await.is_err() {
-            return;
-        }
+/// Packs responses that are ready at the same time into one message, and releases their slots and memory permits.
+async fn pack(ready: &mut mpsc::Receiver<QueuedReply>) -> Option<Frames> {
+    let first = ready.recv().await?;
+    // Each unanswered request holds a sender, as does `Admission`. Yielding lets those that are nearly done join in.
+    if ready.sender_strong_count() > 1 {
+        tokio::task::yield_now().await;
     }
+    let mut bytes = first.frame.body.len();
+    let mut frames = vec![first.frame];
+    while bytes < MAX_FRAMES_BYTES
+        && let Ok(next) = ready.try_recv()
+    {
+        bytes += next.frame.body.len();
+        frames.push(next.frame);
+    }
+    Some(Frames { frames })
 }
