@@ -60,12 +60,14 @@ pub(super) async fn report(client: &Client, args: &ReportArgs, json: bool) -> Re
     let own = [&DOCUMENTS[..], &SHARED_DOCUMENTS].concat();
     let (asked, nodes) = tokio::join!(collect(client, &own), join_all(others));
     let nodes: Vec<_> = nodes.into_iter().collect::<Result<_, _>>()?;
-    let silent = nodes.iter().filter(|node| node["metrics"].get("error").is_some());
-    let warn = |node: &&Map<String, Value>| {
-        let (id, error) = (&node["id"], node["metrics"]["error"].as_str().unwrap_or_default());
-        print_stderr(format_args!("weir: node {id} is missing from the report: {error}"));
-    };
-    let silent = Vec::from_iter(silent.inspect(warn).map(|node| node["id"].clone()));
+    let mut silent = Vec::new();
+    for node in &nodes {
+        if let Some(error) = node["metrics"].get("error") {
+            let (id, error) = (&node["id"], error.as_str().unwrap_or_default());
+            print_stderr(format_args!("weir: node {id} is missing from the report: {error}"));
+            silent.push(id.clone());
+        }
+    }
     let whole = json!({
         "written_at": humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
         "command_version": env!("CARGO_PKG_VERSION"),
