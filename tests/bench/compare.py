@@ -15,7 +15,7 @@ def compare(options: Namespace, workload: Workload, names: list[str]) -> list[Fi
     for name in names:
         own = {side: runs[side] for side in builds + LINES[name].peers}
         weir = median(own["weir"], workload.pick)
-        failed = errors(run for side in ("weir", "tls", "nginx") for run in own.get(side, []))
+        failed = errors(run for side in ("weir", "weir-16", "tls", "nginx") for run in own.get(side, []))
         more = {"runs": own, "weir_client_cores": cpu_cores(own["weir"]), "weir_errors": failed}
         figure = Figure(name, workload.unit, weir, "no errors", met=not failed, more=more)
         for peer in LINES[name].peers[:1]:

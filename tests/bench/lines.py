@@ -48,11 +48,13 @@ TOKENS = Workload("token streams", "tokens --stream-rate 20 --size 64", "streams
 SIDES = {
     "weir": "Weir",
     "before": "Weir before",
+    "weir-16": "Weir with 16 groups",
     "tls": "Weir with TLS",
     "nginx": "Weir behind nginx with TLS",
     "durable-streams": "durable-streams",
     "ursula": "Ursula with fsync",
     "ursula-unsynced": "Ursula without fsync",
+    "ursula-3": "Ursula with fsync and 3 groups",
     "etcd": "etcd",
 }
 
@@ -67,6 +69,7 @@ LINES = {
     "cluster-ursula": Line(CLUSTER_APPEND, ["ursula"]),
     "cluster-ursula-unsynced": Line(CLUSTER_APPEND, ["ursula-unsynced"]),
     "cluster-etcd": Line(CLUSTER_APPEND, ["etcd"]),
+    "cluster-groups": Line(CLUSTER_APPEND, ["ursula-3", "weir-16"]),
     "cluster-read-8k": Line(CLUSTER_READ, []),
     "tokens": Line(TOKENS, []),
     "sse-follower": Line(SSE_FOLLOWER, ["durable-streams"]),

@@ -30,11 +30,13 @@ def make(options: Namespace, side: str, workload: Workload, home: Path) -> Serve
     makers: dict[str, Callable[[], Server]] = {
         "weir": lambda: weir(options, options.weir, workload, home),
         "before": lambda: weir(options, options.before, workload, home),
+        "weir-16": lambda: WeirServe(options.weir, home, workload.nodes, ["--groups", "16"]),
         "tls": lambda: Encrypted(options.weir, home, args=weir(options, options.weir, workload, home).args),
         "nginx": lambda: BehindNginx(options.weir, home, args=weir(options, options.weir, workload, home).args),
         "durable-streams": lambda: DurableStreams(peers.crate("durable-streams"), home),
         "ursula": lambda: Ursula(peers.crate("ursula"), home, "always", options.ursula_groups),
         "ursula-unsynced": lambda: Ursula(peers.crate("ursula"), home, None, options.ursula_groups),
+        "ursula-3": lambda: Ursula(peers.crate("ursula"), home, "always", 3),
         "etcd": lambda: Etcd(peers.etcd(), peers.weir("weir-bench-etcd"), home),
     }
     return makers[side]()
