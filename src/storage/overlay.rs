@@ -226,13 +226,16 @@ impl<'a, R: Rows> Overlay<'a, R> {
 
     /// The changes to commit, and the events to publish after that.
     pub(crate) fn finish(self) -> (Mutations, Vec<Change>) {
+        let mut streams = Vec::with_capacity(self.streams.len());
         let changed = self.streams.into_iter().filter(|(_, cached)| cached.changed);
+        streams.extend(changed.map(|(name, cached)| (name, cached.record)));
+        let mut packer = Packer::default();
         let mutations = Mutations {
-            streams: changed.map(|(name, cached)| (name, cached.record)).collect(),
+            streams,
             rows: self
                 .appended
                 .into_iter()
-                .map(|(id, parts)| (id, pack(&parts)))
+                .map(|(id, parts)| (id, pack(&mut packer, &parts)))
                 .collect(),
             producers: self.producers,
             forks: self.forks,
@@ -251,8 +254,7 @@ impl<'a, R: Rows> Overlay<'a, R> {
     }
 }
 
-fn pack(parts: &[(u64, Payload)]) -> Vec<Row> {
-    let mut packer = Packer::default();
+fn pack(packer: &mut Packer, parts: &[(u64, Payload)]) -> Vec<Row> {
     for (start, payload) in parts {
         packer.add(*start, false, payload.lengths().iter(), payload.bytes());
     }
@@ -392,7 +394,10 @@ impl<R: Rows> Lookup for Overlay<'_, R> {
         let Some(parts) = self.appended.get(&id).filter(|_| !ended) else {
             return Ok(());
         };
-        for row in pack(parts).iter().filter(|row| row.end() > from) {
+        for row in pack(&mut Packer::default(), parts)
+            .iter()
+            .filter(|row| row.end() > from)
+        {
             if visit(row.as_ref()).is_break() {
                 break;
             }

@@ -275,10 +275,10 @@ impl Packer {
         std::mem::take(&mut self.rows)
     }
 
-    /// The rows.
-    pub(crate) fn finish(mut self) -> Vec<Row> {
+    /// Removes all rows. The packer can then take the bytes of another stream.
+    pub(crate) fn finish(&mut self) -> Vec<Row> {
         self.cut();
-        self.rows
+        self.take_full()
     }
 }
 

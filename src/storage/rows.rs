@@ -86,10 +86,10 @@ pub(crate) trait Rows: Lookup {
 /// All changes of a batch. Maps are ordered, so that every replica writes in the same order.
 #[derive(Debug, Default)]
 pub(crate) struct Mutations {
-    /// Records; `None` removes one.
-    pub(crate) streams: BTreeMap<StreamName, Option<Arc<StreamRecord>>>,
-    /// New rows, by stream id, in order.
-    pub(crate) rows: BTreeMap<u64, Vec<Row>>,
+    /// Records, sorted by name; `None` removes one.
+    pub(crate) streams: Vec<(StreamName, Option<Arc<StreamRecord>>)>,
+    /// New rows, sorted by stream id and position.
+    pub(crate) rows: Vec<(u64, Vec<Row>)>,
     /// Producers' states; `None` removes one.
     pub(crate) producers: BTreeMap<(u64, Arc<str>), Option<ProducerState>>,
     /// Forks by the source's id; `true` adds one, `false` removes it.

@@ -172,7 +172,7 @@ impl Copier {
         self.packed(packer)
     }
 
-    fn packed(&mut self, packer: Packer) -> Result<(), StorageError> {
+    fn packed(&mut self, mut packer: Packer) -> Result<(), StorageError> {
         let rows = packer.finish();
         let positions = self.write(|writer| {
             let written = rows.iter().map(|row| {

@@ -92,7 +92,8 @@ impl Tables {
             writer.head(name, seq, record);
         }
         let mut rows = Vec::new();
-        let mut added = Cow::Borrowed(mutations.rows.get(&id).map_or(&[][..], Vec::as_slice));
+        let place = mutations.rows.binary_search_by_key(&id, |(id, _)| *id);
+        let mut added = Cow::Borrowed(place.map_or(&[][..], |place| &mutations.rows[place].1));
         if log.is_none() && record.history.freed_bytes > 0 {
             // A log never has the bytes that its head's record has freed.
             let freed = record.history.freed();

@@ -57,8 +57,8 @@ pub(super) fn write(transaction: &WriteTransaction, memtable: &Memtable) -> Resu
     }
     if !memtable.rows.is_empty() {
         let mut table = transaction.open_table(ROWS).map_err(fault)?;
+        let mut packer = Packer::default();
         for (id, rows) in page_filling(memtable.rows.iter()) {
-            let mut packer = Packer::default();
             for row in rows.values() {
                 packer.add(row.start, row.continues, row.lengths.iter().copied(), &row.payload);
                 // Packing copies the payload. Writing each row at once keeps that copy small, and in the CPU's cache.

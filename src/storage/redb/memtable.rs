@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use imbl::{OrdMap, OrdSet};
 use weir_protocol::producer::ProducerState;
 use weir_protocol::{StreamName, Timestamp};
@@ -58,11 +58,18 @@ impl Memtable {
             self.bytes += OVERHEAD_BYTES;
             self.streams.insert(name, record);
         }
+        let sizes = mutations
+            .rows
+            .iter()
+            .flat_map(|(_, rows)| rows)
+            .map(|row| row.payload.len());
+        let mut copies = BytesMut::with_capacity(sizes.filter(|bytes| *bytes < COPIED_BELOW_BYTES).sum());
         for (id, rows) in mutations.rows {
             let of_stream = self.rows.entry(id).or_default();
             for mut row in rows {
                 if row.payload.len() < COPIED_BELOW_BYTES {
-                    row.payload = Bytes::copy_from_slice(&row.payload);
+                    copies.extend_from_slice(&row.payload);
+                    row.payload = copies.split().freeze();
                 }
                 self.bytes += OVERHEAD_BYTES + row.payload.len() as u64;
                 self.payload_bytes += row.payload.len() as u64;

@@ -52,7 +52,7 @@ impl Space {
     /// # Errors
     /// [`StorageError::Full`]; [`StorageError::Io`] when the free space is unknown.
     pub(super) fn check(&self, mutations: &Mutations, unsynced_bytes: u64) -> Result<(), StorageError> {
-        let rows = mutations.rows.values().flatten();
+        let rows = mutations.rows.iter().flat_map(|(_, rows)| rows);
         let bytes: u64 = rows.map(|row| row.payload.len() as u64).sum();
         if bytes > 0 && self.files.free_bytes(&self.dir)? < MARGIN_BYTES + (unsynced_bytes + bytes) * BYTES_PER_BYTE {
             return Err(StorageError::Full);

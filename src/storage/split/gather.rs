@@ -60,7 +60,7 @@ impl Gathered {
         }
         self.policies.add(&name, &record, &mut child.entries);
         self.tier.add(view, &record, &mut child.entries)?;
-        child.streams.insert(name, Some(Arc::new(record)));
+        child.streams.push((name, Some(Arc::new(record))));
         Ok(1 + forks + child.producers.len() + child.entries.len() - before)
     }
 
