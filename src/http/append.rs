@@ -18,9 +18,9 @@ use crate::request::Fields;
 use crate::{admission, conditions, framing, request, response, retention, trim};
 
 pub(crate) async fn handle(app: &App, request: Request) -> Response {
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
     let mut body = Incoming::new(&parts, body);
-    match append(app, &parts, &mut body).await {
+    match append(app, &mut parts, &mut body).await {
         Ok(response) => response,
         Err(problem) => {
             body.linger();
@@ -29,7 +29,7 @@ pub(crate) async fn handle(app: &App, request: Request) -> Response {
     }
 }
 
-async fn append(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
+async fn append(app: &App, parts: &mut Parts, body: &mut Incoming) -> Result<Response, Problem> {
     let name = request::stream_name(&parts.uri)?;
     match append_to(app, &name, parts, body).await {
         // Tell a writer that lost to another one where the stream ends now, so that it can read on from there.
@@ -58,7 +58,7 @@ fn ending_producer(problem: Problem, headers: &HeaderMap) -> Problem {
     }
 }
 
-async fn append_to(app: &App, name: &StreamName, parts: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
+async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut Incoming) -> Result<Response, Problem> {
     let fields = Fields::from(&parts.headers);
     if let Some(before) = request::header(fields, headers::WEIR_TRIM_BEFORE)? {
         request::refuse_snapshot(fields)?;
@@ -96,7 +96,7 @@ async fn append_to(app: &App, name: &StreamName, parts: &Parts, body: &mut Incom
     }
     let closes_only = append.payload.is_empty();
     let appended = app.streams.append_with(name, append, options).await?;
-    let mut response = respond(&appended.result, closes_only);
+    let mut response = respond(&appended.result, closes_only, std::mem::take(&mut parts.headers));
     response::set_incarnation(response.headers_mut(), appended.incarnation);
     Ok(response)
 }
@@ -164,13 +164,14 @@ async fn sooner(app: &App, name: &StreamName, headers: &HeaderMap, problem: Prob
 }
 
 /// 204, or 200 when a producer's data is new (protocol section 5.2.1).
-fn respond(appended: &Appended, closes_only: bool) -> Response {
+fn respond(appended: &Appended, closes_only: bool, request: HeaderMap) -> Response {
     let fresh = appended.producer.is_some_and(|producer| !producer.duplicate);
-    let mut response = response::empty(if fresh && !closes_only {
+    let status = if fresh && !closes_only {
         StatusCode::OK
     } else {
         StatusCode::NO_CONTENT
-    });
+    };
+    let mut response = response::reusing(status, request);
     let headers = response.headers_mut();
     response::no_store(headers);
     response::set_next_offset(headers, appended.next_offset);

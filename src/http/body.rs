@@ -138,7 +138,8 @@ impl Incoming {
             return Err(BodyError::TooLarge { limit });
         }
         let mut is_awaited = std::mem::take(&mut self.held_back) && self.is_h2;
-        let mut pace = Pace::new(allowance.silence);
+        // Begins with the first wait.
+        let mut pace: Option<Pace> = None;
         let timed_out = BodyError::TimedOut {
             silence: allowance.silence,
         };
@@ -152,6 +153,7 @@ impl Incoming {
             let next = match poll_immediate(self.body.frame()).await {
                 Some(next) => Ok(next),
                 None => {
+                    let pace = pace.get_or_insert_with(|| Pace::new(allowance.silence));
                     let deadline = match is_awaited {
                         true => pace.deadline().min(Instant::now() + CONTINUE_PATIENCE),
                         false => pace.deadline(),
@@ -180,7 +182,7 @@ impl Incoming {
                 return Err(BodyError::TooLarge { limit });
             }
             reservation.resize(total)?;
-            if !pace.holds(total) {
+            if pace.as_mut().is_some_and(|pace| !pace.holds(total)) {
                 return Err(timed_out);
             }
             match &mut pieces {

@@ -57,7 +57,7 @@ impl Cors {
     /// The value of `Access-Control-Allow-Origin` for this request.
     pub(crate) fn allows(&self, request: &HeaderMap) -> Option<HeaderValue> {
         match self {
-            Self::Any => Some(HeaderValue::from_static("*")),
+            Self::Any => Some(const { HeaderValue::from_static("*") }),
             Self::Only(origins) => match origins.as_slice() {
                 [origin] if !is_pattern(origin) => Some(origin.clone()),
                 origins => {
@@ -72,17 +72,17 @@ impl Cors {
     pub(crate) fn guard(&self, allowed: Option<HeaderValue>, headers: &mut HeaderMap) {
         headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED_HEADERS);
         let policy = match self {
-            Self::Any => "cross-origin",
+            Self::Any => const { HeaderValue::from_static("cross-origin") },
             Self::Only(origins) => {
                 headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
                 if origins.len() > 1 || origins.iter().any(is_pattern) {
                     response::vary(headers, "origin");
                 }
                 // This concerns pages that embed a response without CORS. For the others, CORS decides.
-                "same-site"
+                const { HeaderValue::from_static("same-site") }
             }
         };
-        headers.insert(RESOURCE_POLICY, HeaderValue::from_static(policy));
+        headers.insert(RESOURCE_POLICY, policy);
         if let Some(origin) = allowed {
             headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         }

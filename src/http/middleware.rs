@@ -44,7 +44,7 @@ pub(crate) async fn pass<F: Future<Output = Response>>(
         response.headers_mut().remove(CONTENT_LENGTH);
     }
     // Keeps browsers from guessing another content type.
-    let nosniff = HeaderValue::from_static("nosniff");
+    let nosniff = const { HeaderValue::from_static("nosniff") };
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, nosniff);
     let (status, elapsed) = (response.status(), started.elapsed());
     tracing::debug!(

@@ -31,8 +31,15 @@ thread_local! {
 
 /// A response without a body.
 pub(crate) fn empty(status: StatusCode) -> Response {
+    reusing(status, HeaderMap::new())
+}
+
+/// The same in the memory of a request's headers. hyper parses the next request into it again, so neither allocates.
+pub(crate) fn reusing(status: StatusCode, mut headers: HeaderMap) -> Response {
+    headers.clear();
+    headers.reserve(HEADERS);
     let mut response = Response::new(Body::empty());
-    response.headers_mut().reserve(HEADERS);
+    *response.headers_mut() = headers;
     *response.status_mut() = status;
     response
 }

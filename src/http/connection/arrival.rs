@@ -4,10 +4,11 @@
 //! its socket, or if the client has only just connected. So hyper is told only when no request is arriving, or after a
 //! short time limit.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use hyper_util::server::graceful::GracefulConnection;
 use tokio::time::{Instant, timeout};
@@ -48,22 +49,30 @@ impl Arrival {
     }
 }
 
-/// Polls `future` only when it has been woken, and not whenever the connection beside it is.
-pub(crate) async fn rarely<F: Future>(future: F) -> Option<F::Output> {
-    FuturesUnordered::from_iter([future]).next().await
-}
-
-/// Serves a connection until it ends. Once `shutdown` has fired, it ends after the next response.
+/// Serves a connection until it ends, or returns `None` when `cut` completes. Once `shutdown` has fired, the connection ends
+/// after the next response.
 pub(crate) async fn drive<C: GracefulConnection>(
     mut connection: Pin<Box<C>>,
     shutdown: ShutdownSignal,
     arrival: Arc<Arrival>,
-) -> Result<(), C::Error> {
+    cut: impl Future<Output = ()>,
+) -> Option<Result<(), C::Error>> {
+    let (cut, fired) = (pin!(cut), pin!(shutdown.fired()));
+    // The set polls these two only when they have been woken, and not whenever the connection is.
+    let mut interruption = FuturesUnordered::from_iter([select(cut, fired)]);
+    let cut = match select(&mut connection, interruption.next()).await {
+        Either::Left((ended, _)) => return Some(ended),
+        Either::Right((Some(Either::Right(((), cut))), _)) => cut,
+        Either::Right(_) => return None,
+    };
     tokio::select! {
         biased;
-        ended = &mut connection => return ended,
-        _ = rarely(shutdown.fired()) => {}
+        ended = finish(connection, &arrival) => Some(ended),
+        () = cut => None,
     }
+}
+
+async fn finish<C: GracefulConnection>(mut connection: Pin<Box<C>>, arrival: &Arrival) -> Result<(), C::Error> {
     let began = Instant::now();
     while arrival.is_expected() && began.elapsed() < LAST_REQUEST_TIME {
         if let Ok(ended) = timeout(LAST_REQUEST_PAUSE, &mut connection).await {

@@ -22,7 +22,7 @@ use tower::Service;
 use weir_tls::ClientsTls;
 
 use crate::connection::accept_queue::AcceptQueue;
-use crate::connection::arrival::{drive, rarely};
+use crate::connection::arrival::drive;
 use crate::connection::guarded_io::GuardedIo;
 use crate::connection::head_timer::HeadTimer;
 use crate::connection::shutdown::ShutdownSignal;
@@ -264,18 +264,17 @@ where
         let mut builder = self.builder.clone();
         builder.http1().timer(HeadTimer::default());
         let connection = builder.serve_connection(TokioIo::new(io), service).into_owned();
-        let connection = drive(Box::pin(connection), self.shutdown.clone(), arrival);
-        async move {
-            let broke = if is_excess {
-                timeout(REFUSAL_TIMEOUT, connection).await.unwrap_or(Ok(())).err()
+        let cut = async move {
+            if is_excess {
+                sleep(REFUSAL_TIMEOUT).await;
             } else {
-                tokio::select! {
-                    biased;
-                    ended = connection => ended.err(),
-                    _ = rarely(backlog.stalled(limits.stall_timeout)) => Some("the client stopped reading".into()),
-                }
-            };
-            if let Some(error) = broke {
+                backlog.stalled(limits.stall_timeout).await;
+                tracing::debug!("a client stopped reading");
+            }
+        };
+        let connection = drive(Box::pin(connection), self.shutdown.clone(), arrival, cut);
+        async move {
+            if let Some(Err(error)) = connection.await {
                 tracing::debug!(%error, "a connection broke");
             }
         }

@@ -417,3 +417,15 @@ async fn a_stream_seq_conflict_has_the_word_that_the_official_client_suite_expec
     response.is_problem(409, "stream-seq-regression");
     assert!(response.text().contains("sequence"), "{}", response.text());
 }
+
+#[tokio::test]
+async fn a_response_has_none_of_its_requests_headers() {
+    let front = Front::new();
+    front.create("s", "text/plain", "").await;
+    let headers = [TEXT, ("cookie", "a"), ("cookie", "b"), ("stream-closed", "false")];
+    let response = front.send("POST", &path("s"), &headers, "x").await;
+    assert_eq!(response.status, 204);
+    for (name, _) in headers {
+        assert_eq!(response.header(name), "", "{name}");
+    }
+}
