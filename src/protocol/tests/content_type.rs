@@ -94,3 +94,12 @@ fn modes_follow_the_media_type() {
     let text = ContentType::parse("text/plain").unwrap();
     assert!(!text.same_media_type(&ContentType::octet_stream()));
 }
+
+#[test]
+fn a_common_type_equals_its_other_spellings() {
+    for text in ["application/json", "application/octet-stream", "text/plain"] {
+        let plain = ContentType::parse(text).unwrap();
+        assert_eq!(ContentType::parse(&text.to_uppercase()).unwrap(), plain);
+        assert_eq!(ContentType::parse(&format!(" {text}\t")).unwrap(), plain);
+    }
+}

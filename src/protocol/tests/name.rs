@@ -94,3 +94,17 @@ fn each_rule_has_its_error() {
         assert!(StreamName::from_url_path(raw).is_ok(), "{raw}");
     }
 }
+
+#[test]
+fn the_rules_hold_at_every_position_of_a_long_name() {
+    let parts = ["", "/", ".", "a", "\n", "\u{7f}", "\u{85}", "\u{e9}"];
+    for number in 0..parts.len().pow(4) {
+        let middle = String::from_iter((0..4).map(|place| parts[number / parts.len().pow(place) % parts.len()]));
+        for (before, after) in [(0, 0), (0, 40), (14, 1), (30, 40), (33, 0)] {
+            let text = format!("{}{middle}{}", "x".repeat(before), "y".repeat(after));
+            let is_name =
+                !text.contains(char::is_control) && !text.split('/').any(|part| matches!(part, "" | "." | ".."));
+            assert_eq!(StreamName::new(&text).is_ok(), is_name, "{text:?}");
+        }
+    }
+}
