@@ -91,31 +91,6 @@ pub(super) struct Batch {
     pub(super) spans: Spans,
 }
 
-impl Batch {
-    /// An empty batch with room for `count` proposals, to which `first` will be added.
-    fn begin(client: u64, first: &Proposal, count: usize) -> Self {
-        Self {
-            message: pb::Batch {
-                client,
-                proposals: Vec::with_capacity(count),
-                ..pb::Batch::default()
-            },
-            responses: Vec::with_capacity(count),
-            bytes: 0,
-            deadline: first.deadline,
-            spans: Spans::default(),
-        }
-    }
-
-    fn add(&mut self, proposal: Proposal) {
-        self.bytes += proposal.bytes;
-        self.message.proposals.push(proposal.message);
-        self.spans.add(proposal.spans);
-        self.responses.push(proposal.response);
-        self.deadline = self.deadline.max(proposal.deadline);
-    }
-}
-
 /// Limits of a batch.
 pub(super) struct Limits {
     pub(super) max_bytes: u64,
@@ -132,16 +107,36 @@ pub(super) fn gather(
     client: u64,
     limits: Limits,
 ) -> (Batch, Option<Box<Proposal>>) {
-    let mut batch = Batch::begin(client, &first, MAX_BATCH_COMMANDS.min(1 + queue.len()));
     let kind = limits.one_kind.then(|| needs_room(&first.message));
+    let (mut bytes, deadline) = (0, first.deadline);
+    // Proposals are large, and more arrive meanwhile. So they stay in their boxes until their number is known.
+    let mut taken = Vec::with_capacity(MAX_BATCH_COMMANDS.min(1 + queue.len()));
     let mut next = Some(first);
     while let Some(proposal) = next {
-        batch.add(*proposal);
-        let has_room = batch.responses.len() < MAX_BATCH_COMMANDS && batch.bytes < limits.max_bytes;
+        bytes += proposal.bytes;
+        taken.push(proposal);
+        let has_room = taken.len() < MAX_BATCH_COMMANDS && bytes < limits.max_bytes;
         next = if has_room { next_wanted(queue) } else { None };
         if (next.as_ref().zip(kind)).is_some_and(|(next, kind)| needs_room(&next.message) != kind) {
             break;
         }
+    }
+    let mut batch = Batch {
+        message: pb::Batch {
+            client,
+            proposals: Vec::with_capacity(taken.len()),
+            ..pb::Batch::default()
+        },
+        responses: Vec::with_capacity(taken.len()),
+        bytes,
+        deadline,
+        spans: Spans::default(),
+    };
+    for proposal in taken {
+        batch.message.proposals.push(proposal.message);
+        batch.spans.add(proposal.spans);
+        batch.responses.push(proposal.response);
+        batch.deadline = batch.deadline.max(proposal.deadline);
     }
     request_ids.lock().begin(&mut batch.message.proposals);
     (batch, next)
