@@ -21,8 +21,8 @@ use crate::version::RulesVersion;
 const OVERHEAD_BYTES: u64 = 256;
 
 /// Shorter payloads are copied. They may be slices of a large message from another node, and would keep all of it in
-/// memory without being counted.
-const COPIED_BELOW_BYTES: usize = 16 * 1024;
+/// memory without being counted. For the same reason, no reader may share the buffer that a batch's copies are in.
+const COPIED_BELOW_BYTES: usize = crate::rules::SHARED_FROM_BYTES;
 
 /// The merged [`Mutations`] of many batches, with the same fields.
 #[derive(Clone, Default)]

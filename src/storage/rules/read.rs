@@ -19,7 +19,7 @@ use crate::rules::chain::{self, Piece};
 
 /// Runs of at least this size share the store's memory, if it allows that. Shorter ones are copied into one buffer, so that
 /// a reader does not get many small runs.
-const SHARED_FROM_BYTES: usize = 16 * 1024;
+pub(crate) const SHARED_FROM_BYTES: usize = 16 * 1024;
 
 /// Verifying and copying this much takes about as long as handing the read to another thread.
 const SHORT_READ_BYTES: u64 = 256 * 1024;
