@@ -12,7 +12,7 @@ from lines import Workload
 from processes import Home
 from servers import DurableStreams, Etcd, Server, Ursula
 from side_by_side import turns
-from usage import measure, wait_until_idle
+from usage import measure
 from weir_serve import AtFollower, BehindNginx, Encrypted, WeirServe
 
 
@@ -62,15 +62,11 @@ def running(options: Namespace, workload: Workload, sides: Sequence[str]) -> Ite
 
 
 def take_turns(options: Namespace, workload: Workload, sides: Sequence[str]) -> dict[str, list[Run]]:
-    """Measures all rounds. Single nodes are new for each run; clusters take too long to form, and so stay up."""
+    """Measures all rounds. A side starts afresh for each run, as an idle cluster would take CPU time from the others."""
     runs: dict[str, list[Run]] = {side: [] for side in sides}
-    with running(options, workload, sides if workload.nodes > 1 else []) as clusters:
-        for side in turns(sides, options.runs):
-            with running(options, workload, [] if clusters else [side]) as nodes:
-                server = (clusters or nodes)[side]
-                runs[side].append(measure(options, server, workload.load))
-                server.check()
-                if clusters:
-                    wait_until_idle(server)
-            show_run(side, runs[side][-1])
+    for side in turns(sides, options.runs):
+        with running(options, workload, [side]) as servers:
+            runs[side].append(measure(options, servers[side], workload.load))
+            servers[side].check()
+        show_run(side, runs[side][-1])
     return runs

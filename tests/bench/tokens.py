@@ -3,7 +3,7 @@
 from argparse import Namespace
 
 from figures import Figure, Run, errors, p99_ms, show_run
-from lines import TOKENS
+from lines import CLUSTER_APPEND, TOKENS
 from sides import running
 from usage import measure, wait_until_idle
 
@@ -43,6 +43,10 @@ def capacity(options: Namespace) -> list[Figure]:
     runs: dict[str, list[Run]] = {side: [] for side in sides}
     held: dict[str, int] = {}
     with running(options, TOKENS, sides) as servers:
+        # A new node enlarges its journal under the first load. That would fail the first step, and so halve the range.
+        for server in servers.values():
+            measure(options, server, CLUSTER_APPEND.load)
+            wait_until_idle(server)
         while len(held) < len(sides):
             for side, server in servers.items():
                 streams, is_result = search(runs[side], options.runs)
