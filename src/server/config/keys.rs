@@ -396,7 +396,7 @@ pub(crate) const KEYS: &[Key] = &[
         // More than the 60 s after which proxies usually close an idle connection. If the server closed it first, the proxy
         // might send a request into a closing connection.
         default: "75s",
-        help: "How long a request's head may take to arrive, and how long a connection may be idle",
+        help: "How long an HTTP/1.1 connection waits for the whole head of its next request, idle time included",
     },
     Key {
         name: "drain_timeout",
