@@ -44,9 +44,11 @@ def check(result: Result) -> None:
 
 
 def without_earlier_build(result: Result) -> Result:
+    if result["line"] not in LINES:
+        return result
     sides = {name: value for name, value in result["more"].items() if name in ("runs", "held")}
     kept = {name: {side: value[side] for side in value if side != "before"} for name, value in sides.items()}
-    return result | {"more": result["more"] | kept} if result["line"] in LINES else result
+    return result | {"more": result["more"] | kept}
 
 
 def merge(results: list[Result]) -> list[Result]:

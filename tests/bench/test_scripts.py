@@ -65,6 +65,10 @@ class Scripts(unittest.TestCase):
         self.assertEqual(text.count("Ursula"), 1)
         self.assertNotIn("before", text)
 
+    def test_the_runs_of_weir_alone_have_no_sides(self) -> None:
+        restart = {"line": "restart", "more": {"runs": [0.9, 0.7]}}
+        self.assertEqual(report.merge([restart]), [restart])
+
     def test_short_runs_and_other_settings_are_refused(self) -> None:
         full = result("sse", "1")
         report.check(full)
