@@ -343,6 +343,7 @@ impl StreamsState {
         let results = (chunk.slots.into_iter())
             .map(|slots| slots.map_or_else(ApplyResult::nothing, result))
             .collect();
+        // The map is unordered, but the table ends up the same in any order. Each outcome is moved out once.
         for ((client, id), number) in chunk.pending {
             if let Some(outcome) = outcomes.get_mut(number) {
                 (replicated.dedup_table).answered(client, id, std::mem::replace(outcome, Outcome::Acknowledge));
