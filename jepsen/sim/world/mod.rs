@@ -1,7 +1,10 @@
 //! One simulation: the cluster, its faults, and the checks after every step.
 
+mod faults;
+mod upgrade;
+
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +12,9 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use turmoil::Sim;
 use weir_cluster::Versions;
-use weir_jepsen::history::{self, Mark, Stage, StateHash};
+use weir_jepsen::history::{Mark, StateHash};
 
+use self::faults::End;
 use crate::alarms::Alarms;
 use crate::clock::SimClock;
 use crate::disk::SimDisk;
@@ -20,15 +24,13 @@ use crate::journal::Steps;
 use crate::judge::{Judged, judge};
 use crate::links::Links;
 use crate::network::node_name;
-use crate::node::{Machine, Order};
+use crate::node::Machine;
 use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::script::{Phase, Script};
 use crate::split::Splits;
 use crate::tier::Tier;
 use crate::trace;
-use crate::upgrade::Step;
-use crate::window;
 
 /// Length of a simulated step, in milliseconds.
 const STEP_MS: u64 = 1;
@@ -83,16 +85,6 @@ enum Process {
     Runs,
     /// It restarts at this time, in milliseconds.
     Down(u64),
-}
-
-/// How to undo a fault.
-#[derive(Debug, Clone)]
-enum End {
-    Cut(u64),
-    Latency,
-    Capacity(usize),
-    SlowDisk(usize),
-    SyncFails(usize),
 }
 
 /// A running simulation.
@@ -426,236 +418,6 @@ impl World {
                 self.sim.bounce(node_name(at + 1));
             }
         }
-    }
-
-    /// Begins the faults that are due.
-    fn faults(&mut self) -> Result<(), Violation> {
-        let since = self.now_ms - self.load_ms.unwrap_or(self.now_ms);
-        while let Some(timed) = self
-            .plan
-            .faults
-            .get(self.next_fault)
-            .filter(|timed| timed.at_ms <= since)
-            .cloned()
-        {
-            self.next_fault += 1;
-            trace::line(&format!("fault {:?} for {} ms", timed.fault, timed.lasts_ms));
-            *self.begun.entry(timed.fault.name().to_owned()).or_default() += 1;
-            self.begin(&timed.fault, timed.lasts_ms);
-        }
-        if let Some((at, name)) = window::look(&mut self.plan.ambushes, since, &self.machines) {
-            trace::line(&format!("fault {name} on n{}", at + 1));
-            *self.begun.entry(name.to_owned()).or_default() += 1;
-            self.begin(&Fault::Kill(vec![at + 1]), 0);
-        }
-        if let Some((fault, name)) =
-            (self.tier.as_mut()).and_then(|tier| tier.look(since, &self.machines, self.plan.latency_ms.1))
-        {
-            trace::line(&format!("fault {fault:?} in {name}"));
-            *self.begun.entry(name.to_owned()).or_default() += 1;
-            self.begin(&fault, 4 * self.plan.cluster.election_timeout.as_millis() as u64);
-        }
-        if let Some((fault, name)) =
-            (self.splits.as_mut()).and_then(|splits| splits.look(since, &self.machines, self.plan.latency_ms.1))
-        {
-            trace::line(&format!("fault {fault:?} in {name}"));
-            *self.begun.entry(name.to_owned()).or_default() += 1;
-            if let Some(fault) = fault {
-                self.begin(&fault, 2 * self.plan.cluster.election_timeout.as_millis() as u64);
-            }
-        }
-        Ok(())
-    }
-
-    /// Executes the steps of the rolling upgrade that are due.
-    fn upgrades(&mut self) {
-        let since = self.now_ms - self.load_ms.unwrap_or(self.now_ms);
-        let steps = self.plan.upgrade.as_ref().map_or(&[][..], |upgrade| &upgrade.steps);
-        let due: Vec<Step> = steps[self.next_upgrade..]
-            .iter()
-            .take_while(|(at_ms, _)| *at_ms <= since)
-            .map(|(_, step)| *step)
-            .collect();
-        self.next_upgrade += due.len();
-        for step in due {
-            trace::line(&format!("upgrade {step:?}"));
-            match step {
-                Step::Raise(node) => self.machines[node - 1].ask(Order::Raise),
-                // An operator never downgrades a node once the cluster no longer supports the old program.
-                Step::Replace(_, program)
-                    if program != Versions::KNOWN && self.versions().contains(&Versions::KNOWN.newest) => {}
-                Step::Replace(node, program) => {
-                    if program != Versions::KNOWN {
-                        // The version may rise before the old program has started, which is then refused.
-                        self.alarms.expect_errors();
-                    }
-                    self.replace(node - 1, program);
-                }
-            }
-        }
-    }
-
-    fn replace(&self, at: usize, program: Versions) {
-        let machine = &self.machines[at];
-        if machine.program.replace(program) != program {
-            machine.stop.notify_waiters();
-        }
-    }
-
-    /// All versions in force: the cluster's on each node, and each replica's.
-    fn versions(&self) -> BTreeSet<u32> {
-        let probes = self.machines.iter().filter_map(|machine| machine.looked_at());
-        probes.flat_map(|(probe, _)| probe.versions()).collect()
-    }
-
-    /// Completes a rolling upgrade: the version must rise everywhere.
-    fn end_upgrade(&mut self) -> Result<(), Violation> {
-        if self.plan.upgrade.is_none() {
-            return Ok(());
-        }
-        for _ in 0..HEAL_LIMIT_MS / 1000 {
-            self.machines[0].ask(Order::Raise);
-            self.pass(1000)?;
-            if self.versions() == BTreeSet::from([Versions::KNOWN.newest]) {
-                return Ok(());
-            }
-        }
-        Err(Violation {
-            invariant: "the cluster version rises",
-            seen: format!("versions {:?}; {}", self.versions(), self.describe()),
-        })
-    }
-
-    /// Records the begin or the end of a fault.
-    fn record(&self, id: u64, fault: &Fault, stage: Stage) {
-        self.script.recorder.fault(history::Fault {
-            id,
-            name: fault.name().to_owned(),
-            stage,
-            targets: fault.targets(),
-            effect: None,
-            evidence: String::new(),
-        });
-    }
-
-    fn begin(&mut self, fault: &Fault, lasts_ms: u64) {
-        self.alarms.note_fault(fault);
-        self.last_id += 1;
-        let id = self.last_id;
-        self.record(id, fault, Stage::Begin);
-        let end = match self.strike(id, fault) {
-            Some(end) => end,
-            None => return self.record(id, fault, Stage::End),
-        };
-        self.ends.insert((self.now_ms + lasts_ms, id), (end, fault.clone()));
-    }
-
-    /// Injects a fault. Returns how to undo it, unless it is instantaneous.
-    fn strike(&mut self, id: u64, fault: &Fault) -> Option<End> {
-        match fault {
-            Fault::Kill(nodes) => {
-                nodes.iter().for_each(|node| self.end(node - 1, false));
-                None
-            }
-            Fault::PowerLoss(nodes, changes) => {
-                for node in nodes {
-                    match changes {
-                        0 => self.end(node - 1, true),
-                        changes => self.machines[node - 1].disk.set_fuse(Some(*changes)),
-                    }
-                }
-                None
-            }
-            Fault::Restart(node) => {
-                self.machines[node - 1].stop.notify_waiters();
-                None
-            }
-            Fault::Partition(..) | Fault::OneWay(..) | Fault::Hold(..) | Fault::Unreachable(_) => {
-                self.links.cut(&self.sim, id, fault);
-                Some(End::Cut(id))
-            }
-            Fault::Latency(most_ms) => {
-                self.sim.set_max_message_latency(Duration::from_millis(*most_ms));
-                Some(End::Latency)
-            }
-            Fault::SyncFails(node, syncs) => {
-                self.machines[node - 1].disk.set_sync_fuse(Some(*syncs));
-                Some(End::SyncFails(*node))
-            }
-            Fault::Full(node, bytes) => {
-                let disk = &self.machines[node - 1].disk;
-                disk.set_capacity(disk.used() + bytes);
-                Some(End::Capacity(*node))
-            }
-            Fault::SlowDisk(node, sync_ms) => {
-                self.machines[node - 1].steps.set_sync_ms(Some(*sync_ms));
-                Some(End::SlowDisk(*node))
-            }
-            Fault::Clock(node, skew_ms) => {
-                self.machines[node - 1].clock.set_skew(*skew_ms);
-                None
-            }
-            Fault::Alone {
-                node,
-                restarts,
-                time_ms,
-            } => {
-                for at in 0..self.machines.len() {
-                    let is_other = at + 1 != *node;
-                    if is_other || *restarts {
-                        self.end(at, false);
-                        let down_ms = if is_other { *time_ms } else { STEP_MS };
-                        self.processes[at] = Process::Down(self.now_ms + down_ms);
-                    }
-                }
-                None
-            }
-            Fault::Transfer(group, node) => {
-                self.machines[node - 1].ask(Order::Lead(*group, *node as u64));
-                None
-            }
-        }
-    }
-
-    fn end_faults(&mut self) {
-        while let Some(entry) = self.ends.first_entry().filter(|entry| entry.key().0 <= self.now_ms) {
-            let ((_, id), (end, fault)) = entry.remove_entry();
-            self.undo(id, &end, &fault);
-        }
-    }
-
-    fn undo(&mut self, id: u64, end: &End, fault: &Fault) {
-        self.record(id, fault, Stage::End);
-        trace::line(&format!("end of {end:?}"));
-        match end {
-            End::Cut(id) => self.links.mend(&self.sim, *id),
-            End::Latency => self
-                .sim
-                .set_max_message_latency(Duration::from_millis(self.plan.latency_ms.1)),
-            End::Capacity(node) => self.machines[node - 1].disk.set_capacity(CAPACITY),
-            End::SlowDisk(node) => self.machines[node - 1].steps.set_sync_ms(None),
-            End::SyncFails(node) => self.machines[node - 1].disk.set_sync_fuse(None),
-        }
-    }
-
-    /// Ends every fault, and restarts stopped nodes.
-    fn heal(&mut self) -> Result<(), Violation> {
-        let troubles = self.tier.iter_mut().flat_map(Tier::heal);
-        self.begun
-            .extend(troubles.map(|(name, count)| (name.to_owned(), count)));
-        for ((_, id), (end, fault)) in std::mem::take(&mut self.ends) {
-            self.undo(id, &end, &fault);
-        }
-        for at in 0..self.machines.len() {
-            self.replace(at, Versions::KNOWN);
-            let machine = &self.machines[at];
-            machine.disk.set_fuse(None);
-            machine.clock.set_skew(0);
-            if let Process::Down(until) = &mut self.processes[at] {
-                *until = (*until).min(self.now_ms + 1);
-            }
-        }
-        self.step()
     }
 
     /// The most groups that any node knows.
