@@ -48,6 +48,8 @@ fn a_full_follower_forwards_reads_and_recovers_after_deletes_or_with_more_space(
             assert_holds(&url, round);
         }
         eventually("the node reports its disk", || {
+            // A follower that applies slowly may have taken everything into its journal. It is behind once it refuses an entry.
+            append(&stream(cluster, 0, "big/0"), "x");
             admin(cluster, SMALL, "/readyz").1.contains("the disk is full")
         });
         let status = status(cluster, 0);

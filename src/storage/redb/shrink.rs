@@ -39,6 +39,8 @@ const ROWS_AT_ONCE: usize = 1024;
 pub(super) struct Measurement {
     /// How much had been removed from it until then.
     freed_bytes: u64,
+    /// How much had been written to it until then.
+    written_bytes: u64,
     /// The bytes in its rows.
     live_bytes: u64,
 }
@@ -113,26 +115,27 @@ impl Store {
 
     /// Whether a copy would be much smaller, and fits on the disk.
     fn is_worth_a_copy(&self, open: &OpenFile) -> Result<bool, StorageError> {
+        // With the lock, no commit is under way, whose pages would take space without counting as live.
+        let file = self.lock_file()?;
+        let (measurement, freed_at_copy) = (file.measurement, file.freed_at_copy);
+        let (disk_bytes, written_bytes) = (open.control.disk_bytes()?, open.control.written_bytes());
+        drop(file);
         let is_worth = |live_bytes| {
             let copy_bytes = copy_bytes(live_bytes);
-            let gain_bytes = open.control.disk_bytes()?.saturating_sub(copy_bytes);
+            let gain_bytes = disk_bytes.saturating_sub(copy_bytes);
             Ok::<_, StorageError>(gain_bytes >= MIN_GAIN_BYTES && self.space.free_bytes()? >= copy_bytes + SPARED_BYTES)
         };
         let freed_bytes = self.freed_bytes();
         // A copy can be larger than estimated, and copying it again would gain nothing.
-        if self
-            .lock_file()?
-            .freed_at_copy
-            .is_some_and(|before| freed_bytes < before + MIN_GAIN_BYTES)
-        {
+        if freed_at_copy.is_some_and(|before| freed_bytes < before + MIN_GAIN_BYTES) {
             return Ok(false);
         }
-        let measurement = self.lock_file()?.measurement;
         if let Some(measurement) = measurement {
             let removed_bytes = freed_bytes.saturating_sub(measurement.freed_bytes);
-            // What was written since only makes a copy larger.
+            let changed_bytes = removed_bytes + written_bytes.saturating_sub(measurement.written_bytes);
+            // What was written since makes a copy larger, so an outdated measurement can only rule one out.
             let is_worth = is_worth(measurement.live_bytes.saturating_sub(removed_bytes))?;
-            if !is_worth || removed_bytes < MIN_GAIN_BYTES {
+            if !is_worth || changed_bytes < MIN_GAIN_BYTES {
                 return Ok(is_worth);
             }
         }
@@ -140,6 +143,7 @@ impl Store {
         let live_bytes = open.control.read(|| live_bytes(&open.database))?;
         self.lock_file()?.measurement = Some(Measurement {
             freed_bytes,
+            written_bytes,
             live_bytes,
         });
         is_worth(live_bytes)
@@ -228,6 +232,8 @@ mod tests {
         let now = Timestamp::from_millis(1).into();
         let text = ContentType::parse("text/plain").unwrap();
         let name = |number: usize| StreamName::new(&format!("s{number}")).unwrap();
+        // This measurement is outdated by the time of the next.
+        assert!(!storage.replica().unwrap().shrink().unwrap(), "the store is empty");
         for number in 0..8 {
             let create = Create {
                 content_type: Some(text.clone()),
