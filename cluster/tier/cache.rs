@@ -29,6 +29,9 @@ const CONCURRENT_DOWNLOADS: u32 = 32;
 /// The memory of a cached block beside its bytes.
 const OVERHEAD_BYTES: u64 = 512;
 
+/// How long a block stays without a read. Nobody tells a cache of deleted objects, so their blocks would fill it.
+const UNUSED_TIME: Duration = Duration::from_secs(300);
+
 /// An object, and an offset in it.
 type Key = (ObjectId, u64);
 
@@ -67,6 +70,7 @@ struct Slot {
     block: Pending,
     bytes: u64,
     last_use: u64,
+    used_at: Instant,
     is_ahead: bool,
 }
 
@@ -77,7 +81,7 @@ fn key(extent: &Extent) -> Key {
 impl Slots {
     fn insert(&mut self, key: Key, mut slot: Slot) {
         self.uses += 1;
-        slot.last_use = self.uses;
+        (slot.last_use, slot.used_at) = (self.uses, Instant::now());
         self.bytes += slot.bytes;
         self.ahead_bytes += if slot.is_ahead { slot.bytes } else { 0 };
         self.by_use.insert(slot.last_use, key);
@@ -102,12 +106,9 @@ impl Slots {
     }
 
     fn evict(&mut self, capacity_bytes: u64) {
-        while let Some(key) = self
-            .by_use
-            .values()
-            .next()
-            .copied()
-            .filter(|_| self.bytes > capacity_bytes)
+        while let Some(&key) = self.by_use.values().next()
+            && let Some(oldest) = self.by_key.get(&key)
+            && (self.bytes > capacity_bytes || oldest.used_at.elapsed() >= UNUSED_TIME)
         {
             self.remove(key);
         }
@@ -193,6 +194,11 @@ impl Cache {
         Ok(unreadable)
     }
 
+    /// Drops the blocks that no read has used for a while.
+    pub(super) fn evict(&self) {
+        self.slots.lock().evict(self.capacity_bytes);
+    }
+
     /// Makes the next read download these blocks again.
     pub(super) fn forget(&self, extents: &[Extent]) {
         let mut slots = self.slots.lock();
@@ -248,6 +254,7 @@ impl Cache {
                 block: receiver.shared(),
                 bytes: extent.decoded_bytes() + OVERHEAD_BYTES,
                 last_use: 0,
+                used_at: Instant::now(),
                 is_ahead: true,
             };
             slots.insert(key(extent), slot);
@@ -279,5 +286,31 @@ impl Cache {
                 cache.forget(&unreadable);
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_block_that_nobody_reads_is_evicted_although_there_is_room() {
+        let (mut slots, [read, unread]) = (Slots::default(), [0, 1].map(|offset| (ObjectId::default(), offset)));
+        for key in [read, unread] {
+            let slot = Slot {
+                block: oneshot::channel().1.shared(),
+                bytes: 10,
+                last_use: 0,
+                used_at: Instant::now(),
+                is_ahead: true,
+            };
+            slots.insert(key, slot);
+        }
+        for expected in [(20, 10), (10, 0)] {
+            sleep(UNUSED_TIME / 2).await;
+            slots.evict(1000);
+            assert!(slots.touch(read, true).is_some());
+            assert_eq!((slots.bytes, slots.ahead_bytes), expected);
+        }
     }
 }

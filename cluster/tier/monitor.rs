@@ -80,11 +80,12 @@ pub(super) async fn examine_pending((tier, manager): (Arc<Tier>, Arc<ReplicaMana
     }
 }
 
-/// Refreshes the report, so that nobody who asks for it waits for a disk.
+/// Refreshes the report, so that nobody who asks for it waits for a disk, and trims the cache.
 pub(super) async fn watch_node((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)) {
     let context = manager.context();
     let mut known = BTreeMap::new();
     loop {
+        tier.cache.evict();
         let groups = manager.groups().into_iter().filter_map(|group| {
             let local = group.local()?;
             let head = pb::GroupTier {
