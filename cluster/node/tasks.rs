@@ -91,7 +91,7 @@ impl Tasks {
             Arc::clone(&self.known.fitness),
             self.known.time,
             Arc::clone(&self.manager),
-            Arc::clone(&self.meta),
+            (Arc::clone(&self.meta), Arc::clone(&self.machine)),
             Arc::clone(&self.survey),
         );
         let announcer = Announcer {

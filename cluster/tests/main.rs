@@ -7,6 +7,8 @@ mod alarms;
 #[cfg(test)]
 mod alone;
 #[cfg(test)]
+mod blocked_port;
+#[cfg(test)]
 mod clocks;
 #[cfg(test)]
 mod dead_nodes;

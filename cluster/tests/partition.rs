@@ -8,9 +8,14 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use weir_cluster::{Connect, Connection, Network};
 
-/// The address of the node that is cut off.
+/// The node that is cut off.
+struct Cut {
+    address: String,
+    is_inbound_only: bool,
+}
+
 #[derive(Clone, Default)]
-pub(crate) struct Partition(watch::Sender<Option<String>>);
+pub(crate) struct Partition(watch::Sender<Option<Cut>>);
 
 impl Partition {
     /// The network of the node at `address`.
@@ -19,7 +24,20 @@ impl Partition {
     }
 
     pub(crate) fn isolate(&self, address: &str) {
-        self.0.send_replace(Some(address.to_owned()));
+        self.cut(address, false);
+    }
+
+    /// The connections that the node opens itself still work.
+    pub(crate) fn block_port(&self, address: &str) {
+        self.cut(address, true);
+    }
+
+    fn cut(&self, address: &str, is_inbound_only: bool) {
+        let address = address.to_owned();
+        self.0.send_replace(Some(Cut {
+            address,
+            is_inbound_only,
+        }));
     }
 
     pub(crate) fn heal(&self) {
@@ -32,8 +50,11 @@ struct Endpoint(String, Partition);
 impl Connect for Endpoint {
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
         let (to, mut isolated) = (address.to_owned(), self.1.0.subscribe());
-        let ends = [self.0.clone(), to.clone()];
-        let is_cut = move |isolated: &Option<String>| isolated.as_ref().is_some_and(|node| ends.contains(node));
+        let (source, target) = (self.0.clone(), to.clone());
+        let is_cut = move |cut: &Option<Cut>| {
+            cut.as_ref()
+                .is_some_and(|cut| cut.address == target || (cut.address == source && !cut.is_inbound_only))
+        };
         Box::pin(async move {
             if is_cut(&isolated.borrow()) {
                 return Err(io::ErrorKind::TimedOut.into());
