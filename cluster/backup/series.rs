@@ -264,7 +264,17 @@ impl Series {
                 member.name
             )
         });
-        Ok((latest.folder.clone(), unfinished.into_iter().chain(misdated).collect()))
+        let foreign = earlier
+            .iter()
+            .rfind(|member| !member.is_unfinished() && cluster_of(&member.name) != cluster_of(&latest.name));
+        let foreign = foreign.map(|member| {
+            format!(
+                "the series also has backups of another cluster, the last of which is {}",
+                member.name
+            )
+        });
+        let warnings = [unfinished, misdated, foreign];
+        Ok((latest.folder.clone(), warnings.into_iter().flatten().collect()))
     }
 
     /// Keeps the backup `newest`, and the complete ones before it up to `keep` in all. Removes that cluster's backups before

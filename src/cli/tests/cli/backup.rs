@@ -366,6 +366,19 @@ fn a_series_is_listed_and_its_latest_backup_is_named_with_its_age() {
 }
 
 #[test]
+fn a_series_with_backups_of_two_clusters_gets_a_warning() {
+    let (home, series) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let warns = ["original", "copy"].map(|name| {
+        let server = Server::start_with(&home.path().join(name), &[]);
+        server.cluster(&["backup", text(series.path()), "--keep", "2"]).ok();
+        run(&["cluster", "verify", text(series.path())])
+            .err
+            .contains("of another cluster")
+    });
+    assert_eq!(warns, [false, true]);
+}
+
+#[test]
 fn a_backup_is_not_served_and_stays_as_it_is() {
     let home = tempfile::tempdir().unwrap();
     let backup = home.path().join("backup");
