@@ -38,7 +38,12 @@ pub(super) async fn report(client: &Client, args: &ReportArgs, json: bool) -> Re
     // A node that is still starting knows no others, and is worth a report all the same.
     let members = match api::nodes(client).await {
         Ok((_, nodes)) => nodes,
-        Err(error) if error.is_transient() && error.status().is_some() => Vec::new(),
+        Err(error) if error.is_transient() && error.status().is_some() => {
+            print_stderr(format_args!(
+                "weir: this node knows no others yet, so they are missing from the report; run the command on each"
+            ));
+            Vec::new()
+        }
         Err(error) => return Err(error),
     };
     let members = members.iter().filter(|node| node.state != "removed");
@@ -88,8 +93,14 @@ pub(super) async fn report(client: &Client, args: &ReportArgs, json: bool) -> Re
         cause,
     })?;
     let (file, all) = (args.file.to_string_lossy(), count(nodes.len() as u64, "node"));
-    let text = format!("{file} has a report on {} of {all}", nodes.len() - silent.len());
-    crate::client::report(json, &json!({ "file": file, "silent_nodes": silent }), &text)
+    let text = if nodes.is_empty() {
+        format!("{file} has a report on this node only")
+    } else {
+        format!("{file} has a report on {} of {all}", nodes.len() - silent.len())
+    };
+    let is_complete = !nodes.is_empty() && silent.is_empty();
+    let summary = json!({ "file": file, "complete": is_complete, "silent_nodes": silent });
+    crate::client::report(json, &summary, &text)
 }
 
 /// Each document by its name, as JSON or as lines, or why it is missing.

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::logins::{OPERATOR, create, token_file, with_token};
-use crate::support::Server;
+use crate::support::{ANY, Running, Server, cluster, own_address, weir};
 
 #[test]
 fn a_report_has_settings_and_metrics_but_no_secrets_or_payload() {
@@ -65,4 +65,23 @@ fn a_report_has_settings_and_metrics_but_no_secrets_or_payload() {
     assert_eq!(node["status"]["answered_by"], node["id"]);
     report(OPERATOR).refused(1);
     assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
+}
+
+#[test]
+fn a_report_from_a_waiting_node_says_that_the_others_are_missing() {
+    let (home, admin) = (tempfile::tempdir().unwrap(), own_address());
+    let mut command = weir(&["serve", "--listen", ANY, "--peer-listen", ANY, "--admin-listen", &admin]);
+    command
+        .args(["--join", &own_address(), "--data-dir"])
+        .arg(home.path().join("data"));
+    let mut node = Running::start(command);
+    node.until_it_says("retrying");
+    let file = home.path().join("report.json");
+    let done = cluster(
+        &format!("http://{admin}"),
+        &["report", file.to_str().unwrap(), "--json"],
+    );
+    assert!(done.err.contains("knows no others"), "{}", done.err);
+    assert_eq!(done.json()["complete"], false);
+    node.kill();
 }
