@@ -107,6 +107,7 @@ serviceMonitor:
   enabled: false
   # The labels by which your Prometheus selects ServiceMonitors.
   labels: {}
+  # The alert rules need 2m or less.
   interval: 30s
   # The job label, by which the alert rules and the dashboard tell clusters apart.
   job: weir

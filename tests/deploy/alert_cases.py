@@ -160,6 +160,9 @@ def nodes() -> Iterator[Case]:
     for case in (down, gone):
         yield case.fires("WeirClusterDown", 12, "no node of {job} responds to Prometheus")
 
+    case = Case("all nodes wait for their cluster", 9, {"up": 1, "weir_ready": 0})
+    yield case.fires("WeirClusterNotReady", 5, "no node of {job} is ready")
+
     case = Case("a node crashes every three minutes", 60)
     for minute in range(10, 25, 3):
         case.restart("weir-1", minute)
@@ -189,6 +192,10 @@ def groups() -> Iterator[Case]:
     case = Case("a group loses its majority").set('weir_group_has_leader{group="1"}', 0)
     case.set('weir_group_has_leader{group="2"}', 1)
     summary = "group 1 has no leader: its streams accept no writes and serve only eventual reads"
+    yield case.fires("WeirGroupWithoutLeader", 11, summary, group="1")
+
+    case = Case("only a leader reaches itself").set('weir_group_has_leader{group="1"}', 0)
+    case.set('weir_group_has_leader{group="1"}', 1, "weir-1").set('weir_group_has_leader{group="2"}', 1)
     yield case.fires("WeirGroupWithoutLeader", 11, summary, group="1")
 
     summary = "1 groups have no replica on any node that responds"

@@ -31,6 +31,16 @@ groups:
           action: "If weir cluster status works, correct the scrape configuration: no other alert works without it."
           runbook_url: src/docs/runbook.md#weirclusterdown
 
+      # A node that waits for its cluster reports on no group, so the alerts on groups stay silent.
+      - alert: WeirClusterNotReady
+        expr: max by (job) (weir_ready) == 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "no node of {{ $labels.job }} is ready"
+          action: "Each node's log says what it waits for. Delete no data directory."
+          runbook_url: src/docs/runbook.md#weirclusternotready
+
       # Turning on TLS between nodes takes three restarts.
       - alert: WeirNodeRestarts
         expr: changes(process_start_time_seconds{job="weir"}[30m]) > 4
@@ -49,8 +59,9 @@ groups:
           action: "GET /readyz says what is missing. Restart no other node until it is ready."
           runbook_url: src/docs/runbook.md#weirnotready
 
+      # A leader to which no other node can connect still counts itself.
       - alert: WeirGroupWithoutLeader
-        expr: max by (job, group) (weir_group_has_leader) == 0
+        expr: avg by (job, group) (weir_group_has_leader) <= 0.5
         for: 1m
         labels: { severity: critical }
         annotations:
