@@ -185,7 +185,9 @@ def broken_backups(custom, plain):
     keys, ingress = [{"secretRef": {"name": "bucket-keys"}}], custom.all("NetworkPolicy")[0]["spec"]["ingress"]
     admitted = {"ports": [{"port": "admin"}], "from": [{"podSelector": {"matchLabels": labels}}]}
     annotations = custom.all("ServiceAccount")[0]["metadata"]["annotations"]
+    service = custom.named("Service", environment["WEIR_ADMIN_URL"].split("//")[1].split(".")[0])["spec"]
     for what, actual, expected in [
+        ("asks pods that are not ready", service.get("publishNotReadyAddresses", False), False),
         ("jobs without backup.url", plain.all("CronJob"), []),
         ("the job's name fits", len(job["metadata"]["name"]) <= 52, True),
         ("arguments", container["args"], ["cluster", "backup", "s3://acme/backups", "--keep", "3"]),

@@ -1,6 +1,18 @@
 {{- $name := include "weir.name" . }}
 {{- $backup := .Values.backup | default dict }}
 {{- if $backup.url -}}
+{{- /* The peers' Service also names pods that are not ready, and the clients' may be public. */ -}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-ready
+  {{- include "weir.metadata" . | nindent 2 }}
+spec:
+  clusterIP: None
+  selector: {{- include "weir.selector" . | nindent 4 }}
+  ports:
+    - {name: admin, port: 4439, targetPort: admin}
+---
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -43,7 +55,7 @@ spec:
               {{- include "weir.bucketKeys" . | nindent 14 }}
               env:
                 - name: WEIR_ADMIN_URL
-                  value: {{ .Values.tls.enabled | ternary "https" "http" }}://{{ $name }}-peers.{{ .Release.Namespace }}.svc:4439
+                  value: {{ .Values.tls.enabled | ternary "https" "http" }}://{{ $name }}-ready.{{ .Release.Namespace }}.svc:4439
                 {{- if .Values.tls.enabled }}
                 {{- /* The command trusts the nodes' own certificate, whatever its names and issuer. The key is not mounted. */}}
                 - {name: WEIR_TLS_CERT, value: /etc/weir/tls/tls.crt}
