@@ -31,6 +31,11 @@ spec:
       # The image of the StatefulSet.
       image: weir
       args: ["cluster", "restore", "/upload/backup", "--data-dir", "/var/lib/weir"]
+      # For a backup with data of a cold tier: the new cluster's tier_url, and access to that bucket.
+      # env:
+      #   - { name: WEIR_TIER_URL, value: "s3://acme-weir/tier" }
+      #   - { name: AWS_REGION, value: eu-west-1 }
+      # envFrom: [{ secretRef: { name: weir-bucket } }]
       securityContext: *restricted
       volumeMounts:
         - { name: upload, mountPath: /upload, readOnly: true }

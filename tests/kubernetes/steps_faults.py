@@ -1,16 +1,18 @@
 """Machines, volumes and files that fail."""
 
+import re
 import time
 from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
+import images
 import volumes
 from client import Timeouts
 from load import Load
 from page import blocks
 from release import Release
-from shell import eventually, expect, get, kubectl, run
+from shell import eventually, expect, get, kubectl, refused, run
 
 CUT_S = 70
 # The clients reach the Service through this machine (cluster.sh).
@@ -102,7 +104,17 @@ def lost_majority(release: Release) -> None:
     """The clients pause during the procedure. The survivor then has every acknowledged message, so none may be lost."""
     with release.under_load("before"):
         pass
-    blocks("Lost majority")[0].run()
+    force, delete_marker = blocks("Lost majority")
+    volumes.claim("data-weir-4")
+    with refused("< data-weir-4"):
+        force.run()
+    kubectl("delete", "pvc", "data-weir-4")
+    force.run()
+    release.load.rewind(release.load.counts())
+    with release.under_load("before the same pod survives again"):
+        images.push_busybox(*re.findall(r"--image=(\S+)", delete_marker.text))
+        delete_marker.run()
+    force.run()
     release.load.rewind(release.load.counts())
     with release.under_load("after"):
         # Helm must still be able to change the StatefulSet.
