@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::node::Node;
 use crate::cluster::{Error, plain};
-use crate::history::{Observation, Reading, TRIMMABLE};
+use crate::history::{Observation, Reading};
 use crate::nemesis::Stage;
 
 /// For a request to a healed cluster.
@@ -23,6 +23,8 @@ pub(super) struct State {
     pub(super) tail: u64,
     pub(super) snapshot: Option<u64>,
     is_closed: bool,
+    has_age_limit: bool,
+    has_size_limit: bool,
     pub(super) content: Vec<u8>,
 }
 
@@ -42,6 +44,8 @@ impl State {
             tail: position("stream-next-offset").ok_or_else(|| head.status.to_string())?,
             snapshot: position("stream-snapshot-offset"),
             is_closed: head.headers.contains_key("stream-closed"),
+            has_age_limit: head.headers.contains_key("weir-retain-seconds"),
+            has_size_limit: head.headers.contains_key("weir-retain-bytes"),
             content: content.start,
         }))
     }
@@ -64,12 +68,14 @@ impl State {
         );
     }
 
-    /// Whether an age limit can have made this of `earlier`.
+    /// Whether this is `earlier`, or what its limits can have left of it.
     fn is_rest_of(&self, earlier: &Self) -> bool {
         let messages = self.content.strip_prefix(b"[").unwrap_or(&self.content);
         let has_pointer =
             self.snapshot == earlier.snapshot || (self.snapshot.is_none() && self.content != earlier.content);
+        let may_be_shorter = earlier.has_age_limit || (earlier.has_size_limit && !matches!(messages, b"" | b"]"));
         (self.tail, self.is_closed) == (earlier.tail, earlier.is_closed)
+            && (may_be_shorter || self.content == earlier.content)
             && has_pointer
             && earlier.content.ends_with(messages)
     }
@@ -141,8 +147,8 @@ impl Finished {
     pub(super) async fn check(&self, stage: &Stage, node: &Node) {
         for (name, earlier) in &self.streams {
             let is_right = |state: Option<&State>| match state.zip(earlier.as_ref()) {
-                Some((state, earlier)) if name.starts_with(TRIMMABLE) => state.is_rest_of(earlier),
-                _ => state == earlier.as_ref(),
+                Some((state, earlier)) => state.is_rest_of(earlier),
+                None => state == earlier.as_ref(),
             };
             State::check(stage, node, &format!("{}{name}", self.root), is_right).await;
         }
@@ -185,6 +191,8 @@ mod tests {
             tail,
             snapshot,
             is_closed: false,
+            has_age_limit: true,
+            has_size_limit: false,
             content: content.into(),
         };
         let is_rest = |state: State| state.is_rest_of(&state_of_three());
@@ -198,11 +206,26 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_stream_loses_only_what_its_limits_explain() {
+        let state = |content: &str, has_size_limit| State {
+            has_age_limit: false,
+            has_size_limit,
+            content: content.into(),
+            ..state_of_three()
+        };
+        let is_rest = |content, limit| state(content, limit).is_rest_of(&state("[1,2,3]", limit));
+        assert!(is_rest("[1,2,3]", false) && !is_rest("[2,3]", false));
+        assert!(is_rest("[2,3]", true) && !is_rest("[]", true));
+    }
+
     fn state_of_three() -> State {
         State {
             tail: 6,
             snapshot: Some(2),
             is_closed: false,
+            has_age_limit: true,
+            has_size_limit: false,
             content: "[1,2,3]".into(),
         }
     }

@@ -156,7 +156,7 @@ pub(super) async fn run(soak: &SoakOptions, place: Place, scratch: &Path) -> Res
         verdict = Verdict::Invalid;
     }
     let summary = format!(
-        "{table}\ngrown by more than 15 %: {grown:?}\nalerts: {alerts:?}\n{}: {rounds} in {:.0?}\n",
+        "{table}\ngrown by more than 15 %: {grown:?}\nalerts: {alerts:?}\nskipped faults: {skipped:?}\n{}: {rounds} in {:.0?}\n",
         verdict.to_string().to_uppercase(),
         began.elapsed()
     );
