@@ -133,16 +133,6 @@ impl Survey {
         responses
     }
 
-    /// Whether there are other nodes in use, and all of them have started and respond.
-    pub(super) fn are_others_running(&self, state: &MetaState) -> bool {
-        let latest = self.latest.lock();
-        let is_running = |node| {
-            let has_started = latest.get(&node).is_some_and(|response| !response.is_starting);
-            has_started && self.peers.reachability().responds(node)
-        };
-        !latest.is_empty() && in_use(state).all(|(node, _)| node == self.node || is_running(node))
-    }
-
     /// This node's id.
     pub(crate) fn node(&self) -> u64 {
         self.node

@@ -139,10 +139,7 @@ impl Incoming for Stream {
         let (dispatcher, node) = (Arc::clone(&self.dispatcher), self.node);
         tokio::spawn(async move {
             let (status, body) = match method {
-                Method::Hello => {
-                    dispatcher.fitness.pinged();
-                    (Status::Done, dispatcher.hello(node).encode_to_vec().into())
-                }
+                Method::Hello => (Status::Done, dispatcher.hello(node).encode_to_vec().into()),
                 _ => dispatcher.handle(method, frame, reply.permit()).await,
             };
             reply.send(status, body).await;

@@ -105,16 +105,15 @@ def lost_majority(release: Release) -> None:
     with release.under_load("before"):
         pass
     force, delete_marker = blocks("Lost majority")
-    volumes.claim("data-weir-4")
-    with refused("< data-weir-4"):
-        force.run()
-    kubectl("delete", "pvc", "data-weir-4")
-    force.run()
+    others = {"OTHERS": "data-weir-0 data-weir-2"}
+    with refused("< data-weir-2"):
+        force.run({"OTHERS": "data-weir-0"})
+    force.run(others)
     release.load.rewind(release.load.counts())
     with release.under_load("before the same pod survives again"):
         images.push_busybox(*re.findall(r"--image=(\S+)", delete_marker.text))
         delete_marker.run()
-    force.run()
+    force.run(others)
     release.load.rewind(release.load.counts())
     with release.under_load("after"):
         # Helm must still be able to change the StatefulSet.
