@@ -139,6 +139,7 @@ impl Admin {
             manager: Arc::downgrade(&manager),
             peers: Arc::clone(&peers),
             time: Arc::clone(&manager.context().time),
+            fitness: Arc::clone(&reconciler.fitness),
             node: node.0,
         };
         let supervisor = &manager.context().supervisor;

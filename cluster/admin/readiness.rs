@@ -51,6 +51,10 @@ impl Admin {
         if !state.node(self.node).is_some_and(|info| info.state.in_use()) {
             return Err(NotReady::TakenOut);
         }
+        // No leader on another node can send it entries.
+        if self.upgrader.fitness.is_blocked() {
+            return Err(NotReady::Behind);
+        }
         for (id, replica) in own {
             let group = self.manager.group(id.0).ok_or(NotReady::Replicas)?;
             let local = group.local();

@@ -17,6 +17,7 @@ use weir_meta::MetaState;
 use weir_proto::control as pb;
 use weir_protocol::Timestamp;
 
+use super::fitness::{Fitness, is_majority};
 use super::succession::succeed;
 use super::{Commands, MetaGroupState};
 use crate::limits::{PING_INTERVAL, SURVEY_TIMEOUT};
@@ -29,15 +30,8 @@ pub(crate) fn leading_node(replica: &Replica, peers: &Peers) -> Option<u64> {
     if leader == replica.id() {
         return replica.is_acknowledged().then_some(node);
     }
-    let status = replica.status();
-    let responses = |id: &&u64| {
-        status
-            .members
-            .get(*id)
-            .is_some_and(|node| peers.reachability().responds(*node))
-    };
-    let has_majority = |voters: &BTreeSet<u64>| voters.iter().filter(responses).count() * 2 > voters.len();
-    (peers.reachability().responds(node) && status.voters.iter().all(has_majority)).then_some(node)
+    let responds = |node| peers.reachability().responds(node);
+    (responds(node) && is_majority(replica, &responds)).then_some(node)
 }
 
 /// The state that was logged last.
@@ -109,7 +103,7 @@ impl Changes {
 }
 
 /// Pings the other nodes. Returns those whose process has ended since the last ping, even if a new one is running.
-async fn ping(peers: &Peers, time: &ClusterTime, node: u64, state: &MetaState) -> BTreeSet<u64> {
+async fn ping(peers: &Peers, time: &ClusterTime, fitness: &Fitness, node: u64, state: &MetaState) -> BTreeSet<u64> {
     let others = state
         .nodes()
         .iter()
@@ -117,6 +111,7 @@ async fn ping(peers: &Peers, time: &ClusterTime, node: u64, state: &MetaState) -
     let asked = others.map(|(id, info)| async move {
         let (began, address) = (Instant::now(), info.addresses.peer.to_string());
         let response = peers.call_at(&address, Method::Hello, Bytes::new(), SURVEY_TIMEOUT);
+        let mut cannot_connect = None;
         let (response, has_ended) = match response.await.map(pb::HelloReply::decode) {
             // The address may belong to another node by now, so its identity must match.
             Ok(Ok(hello)) if hello.uuid == info.uuid.to_string() => {
@@ -124,15 +119,17 @@ async fn ping(peers: &Peers, time: &ClusterTime, node: u64, state: &MetaState) -
                 if hello.steady != 0 {
                     time.hear_steady(Timestamp::from_millis(hello.steady));
                 }
+                cannot_connect = Some(hello.asker_is_silent);
                 (Health::Up, peers.reachability().is_restarted(id.0, hello.process))
             }
             Err(CallError::Absent(_)) => (Health::Down, true),
             _ => (Health::Unknown, false),
         };
         peers.reachability().note(id.0, began, response);
-        has_ended.then_some(id.0)
+        (has_ended.then_some(id.0), cannot_connect)
     });
-    let ended = futures_util::future::join_all(asked).await;
+    let (ended, cannot_connect): (Vec<_>, Vec<_>) = futures_util::future::join_all(asked).await.into_iter().unzip();
+    fitness.note_blocked(cannot_connect.contains(&Some(true)) && !cannot_connect.contains(&Some(false)));
     ended.into_iter().flatten().collect()
 }
 
@@ -144,6 +141,7 @@ pub(crate) struct FailureDetector {
     pub(crate) manager: Weak<ReplicaManager>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) time: Arc<ClusterTime>,
+    pub(crate) fitness: Arc<Fitness>,
     pub(crate) node: u64,
 }
 
@@ -169,7 +167,7 @@ impl FailureDetector {
             else {
                 return;
             };
-            let ended = ping(&self.peers, &self.time, self.node, &state).await;
+            let ended = ping(&self.peers, &self.time, &self.fitness, self.node, &state).await;
             let Some(replicas) = self.replicas() else {
                 return;
             };

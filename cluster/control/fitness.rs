@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use weir_consensus::raft::{Replica, rest};
 
 use super::MetaGroupState;
@@ -16,9 +17,9 @@ use crate::time::ClusterTime;
 /// How often the node checks itself.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Every node pings every other about once per check. After so many checks without a ping, they cannot connect. Raft does not
-/// notice that, as a leader replicates over connections that it has opened itself.
-const CHECKS_WITHOUT_PING: u32 = 5;
+/// For how long the others must say that they cannot connect. After a restart or a partition, they need a moment to notice that
+/// they can. Raft sees no fault, as a leader replicates over connections that it has opened itself.
+const BLOCKED_AFTER: Duration = Duration::from_secs(3);
 
 /// The reason that a node reports while it shuts down.
 pub(crate) const ENDING: &str = "it is shutting down";
@@ -29,8 +30,8 @@ pub(crate) struct Fitness {
     trouble: Mutex<Option<&'static str>>,
     is_ending: AtomicBool,
     has_started: AtomicBool,
-    /// Since the last check.
-    was_pinged: AtomicBool,
+    /// The first and the last round of pings in a row in which the others could not connect.
+    blocked: Mutex<Option<(Instant, Instant)>>,
 }
 
 impl Fitness {
@@ -55,9 +56,15 @@ impl Fitness {
         self.trouble().is_none() && !self.is_starting()
     }
 
-    /// Another node has reached this one.
-    pub(crate) fn pinged(&self) {
-        self.was_pinged.store(true, Ordering::Relaxed);
+    /// Records whether all nodes that responded to a round of pings said that they cannot connect to this one.
+    pub(super) fn note_blocked(&self, is_blocked: bool) {
+        let (mut blocked, now) = (self.blocked.lock(), Instant::now());
+        *blocked = is_blocked.then_some((blocked.map_or(now, |(first, _)| first), now));
+    }
+
+    /// Whether this node reaches others, but none of them reaches it.
+    pub(crate) fn is_blocked(&self) -> bool {
+        (self.blocked.lock()).is_some_and(|(first, last)| last - first >= BLOCKED_AFTER)
     }
 
     /// The node is about to end.
@@ -80,22 +87,14 @@ pub(crate) async fn run(
     (meta, machine): (Arc<Replica>, Arc<MetaGroupState>),
     survey: Arc<Survey>,
 ) {
-    let mut checks_without_ping = 0_u32;
     loop {
         rest(PAUSE).await;
-        let state = Arc::clone(&machine.states().borrow());
-        // With another node missing, a successor might find no majority without this one.
-        if fitness.was_pinged.swap(false, Ordering::Relaxed) || !survey.are_others_running(&state) {
-            checks_without_ping = 0;
-        } else {
-            checks_without_ping = checks_without_ping.saturating_add(1);
-        }
+        let is_blocked = fitness.is_blocked();
         let trouble = match (time.is_wrong(), manager.has_space()) {
+            _ if is_blocked => Some("the other nodes cannot connect to it"),
             (true, _) => Some("its clock differs from the other nodes'"),
             (false, false) => Some("its disk is full"),
-            (false, true) => {
-                (checks_without_ping >= CHECKS_WITHOUT_PING).then_some("the other nodes cannot connect to it")
-            }
+            (false, true) => None,
         };
         if fitness.note(trouble) != trouble {
             tracing::warn!(trouble, "this node's eligibility to lead groups changed");
@@ -109,6 +108,7 @@ pub(crate) async fn run(
         if led.is_empty() {
             continue;
         }
+        let state = Arc::clone(&machine.states().borrow());
         // Disks often fill together. By an earlier round, their nodes would hand the groups back and forth.
         let latest = survey.round(in_use(&state)).await;
         for replica in led {
@@ -116,6 +116,10 @@ pub(crate) async fn run(
                 let response = latest.get(&node);
                 response.is_some_and(|response| response.trouble.is_empty() && response.is_healthy_in(replica.group()))
             };
+            // A successor could not replicate to this node.
+            if is_blocked && !is_majority(&replica, &is_better_off) {
+                continue;
+            }
             if let Some(target) = target(&replica, &is_better_off)
                 && let Err(error) = replica.transfer_leadership(target).await
             {
@@ -123,6 +127,13 @@ pub(crate) async fn run(
             }
         }
     }
+}
+
+/// Whether the nodes that count have a majority of the group's voters.
+pub(super) fn is_majority(replica: &Replica, counts: &dyn Fn(u64) -> bool) -> bool {
+    let status = replica.status();
+    let counts = |id: &&u64| status.members.get(*id).is_some_and(|node| counts(*node));
+    (status.voters.iter()).all(|voters| voters.iter().filter(counts).count() * 2 > voters.len())
 }
 
 /// The voter that can take over soonest, among those whose nodes may lead.

@@ -341,6 +341,8 @@ impl Dispatcher {
             .member
             .get()
             .map(|parts| Arc::clone(&parts.machine.states().borrow()));
+        let peers = self.member.get().map(|parts| &parts.manager.context().peers);
+        let asker_is_silent = peers.is_some_and(|peers| peers.reachability().is_silent(asker));
         let asker = state.as_ref().and_then(|state| state.node(NodeId(asker)));
         let (hello, known) = (self.hello.clone(), self.versions.known());
         pb::HelloReply {
@@ -367,6 +369,7 @@ impl Dispatcher {
                 .map_or_else(Vec::new, |parts| parts.repairs.problems()),
             tier: asker.and(self.member.get()).and_then(|parts| parts.tier.report()),
             erasure: asker.and(self.member.get()).map(|parts| parts.repairs.erasure_report()),
+            asker_is_silent,
             removed: asker.is_some_and(|asker| asker.state == NodeState::Removed),
             asker_address: asker.map_or_else(String::new, |asker| asker.addresses.peer.to_string()),
         }

@@ -1,14 +1,16 @@
 //! A node that reaches the others, while they cannot connect to it.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use weir_cluster::Node;
 
 use crate::partition::Partition;
-use crate::support::{append, create_text, name, places, replicas_are_equal, until};
+use crate::support::{Place, append, create_text, name, places, replicas_are_equal, until};
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_leader_with_a_blocked_port_hands_its_group_over() {
-    let ((mut places, addresses), partition) = (places(3).await, Partition::default());
+/// Three nodes with one group, and the id of the first, which leads it.
+async fn three(partition: &Partition) -> (Vec<Place>, Vec<Node>, u64) {
+    let (mut places, addresses) = places(3).await;
     let opened = places.iter_mut().map(|place| {
         place.open(|options| {
             options.nodes.clone_from(&addresses);
@@ -26,14 +28,54 @@ async fn a_leader_with_a_blocked_port_hands_its_group_over() {
         other.groups().await[0].leader_node == Some(id)
     })
     .await;
+    (places, nodes, id)
+}
 
-    partition.block_port(&addresses[0]);
+async fn until_handed_over(node: &Node, from: u64) {
     until("another node leads", || async {
-        other.groups().await[0].leader_node.is_some_and(|leader| leader != id)
+        node.admin().groups().await[0]
+            .leader_node
+            .is_some_and(|leader| leader != from)
     })
     .await;
-    append(&nodes[1], "a", "served").await;
+    append(node, "a", "served").await;
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_with_a_blocked_port_hands_its_group_over() {
+    let partition = Partition::default();
+    let (places, nodes, id) = three(&partition).await;
+    partition.block_port(&places[0].address);
+    until("the node is not ready", || async {
+        nodes[0].admin().is_ready().is_err()
+    })
+    .await;
+    until_handed_over(&nodes[1], id).await;
+
+    partition.heal();
+    until("the node is ready", || async { nodes[0].admin().is_ready().is_ok() }).await;
+    replicas_are_equal(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_keeps_the_group_until_the_others_have_a_majority() {
+    let partition = Partition::default();
+    let (mut places, mut nodes, id) = three(&partition).await;
+    nodes.remove(2).close().await.unwrap();
+    partition.block_port(&places[0].address);
+    until("the node is not ready", || async {
+        nodes[0].admin().is_ready().is_err()
+    })
+    .await;
+    let term = async || nodes[0].admin().groups().await[0].term;
+    let before = term().await;
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    append(&nodes[0], "a", "kept").await;
+    assert_eq!(term().await, before);
+
+    let opened = places[2].open(|options| options.platform.network = partition.network_of(&options.peer_address));
+    nodes.push(opened.await.unwrap());
+    until_handed_over(&nodes[1], id).await;
     partition.heal();
     replicas_are_equal(&nodes).await;
 }

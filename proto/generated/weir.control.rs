@@ -80,6 +80,9 @@ pub struct HelloReply {
     /// Only members of the cluster are told.
     #[prost(message, optional, tag = "22")]
     pub erasure: ::core::option::Option<ErasureReport>,
+    /// Whether this node's own calls to the asking node have failed for a while.
+    #[prost(bool, tag = "23")]
+    pub asker_is_silent: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ErasureReport {
