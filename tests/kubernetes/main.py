@@ -74,7 +74,7 @@ def run_steps(names: list[str], program: Path, old_program: Path | None) -> int:
             with contextlib.suppress(Failure):
                 Path(f"logs/{step.__name__}.txt").write_text(kubectl("describe", "all,pvc"))
             release.forget()
-    failures += pod_logs.panics()
+    failures += pod_logs.crashes()
     for (heading, index), reason in page.NOT_RUN.items():
         print(f"not run: block {index + 1} of {heading}: {reason}")
     print(f"FAILED: {', '.join(failures)}" if failures else f"all {len(names)} steps passed")

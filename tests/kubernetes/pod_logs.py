@@ -21,5 +21,13 @@ def keep() -> None:
     Thread(target=link, daemon=True).start()
 
 
-def panics() -> list[str]:
-    return [f"{log} has a panic" for log in FOLDER.iterdir() if b"panicked" in log.read_bytes()]
+def crashes() -> list[str]:
+    """Also those of pods that have been replaced, whose exit codes are gone."""
+    found = []
+    for log in FOLDER.iterdir():
+        is_deleted, text = log.stat().st_nlink == 1, log.read_bytes()
+        if b"panicked" in text:
+            found.append(f"{log} has a panic")
+        elif is_deleted and b'"message":"serving"' in text and b'"message":"ended"' not in text:
+            found.append(f"{log} has no graceful shutdown")
+    return found
