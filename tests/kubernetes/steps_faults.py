@@ -105,15 +105,17 @@ def lost_majority(release: Release) -> None:
     with release.under_load("before"):
         pass
     force, delete_marker = blocks("Lost majority")
-    others = {"OTHERS": "data-weir-0 data-weir-2"}
+    names = {"POD": "weir-1", "CLAIMS": "data-weir-0 data-weir-2"}
     with refused("< data-weir-2"):
-        force.run({"OTHERS": "data-weir-0"})
-    force.run(others)
+        force.run(names | {"CLAIMS": "data-weir-0"})
+    with refused("> data-weir-2"):
+        force.run(names | {"POD": "weir-2"})
+    force.run(names)
     release.load.rewind(release.load.counts())
     with release.under_load("before the same pod survives again"):
         images.push_busybox(*re.findall(r"--image=(\S+)", delete_marker.text))
-        delete_marker.run()
-    force.run(others)
+        delete_marker.run({"POD": "weir-1"})
+    force.run(names)
     release.load.rewind(release.load.counts())
     with release.under_load("after"):
         # Helm must still be able to change the StatefulSet.
