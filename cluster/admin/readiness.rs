@@ -51,10 +51,7 @@ impl Admin {
         if !state.node(self.node).is_some_and(|info| info.state.in_use()) {
             return Err(NotReady::TakenOut);
         }
-        // No leader on another node can send it entries.
-        if self.upgrader.fitness.is_blocked() {
-            return Err(NotReady::Behind);
-        }
+        let is_blocked = self.upgrader.fitness.is_blocked();
         for (id, replica) in own {
             let group = self.manager.group(id.0).ok_or(NotReady::Replicas)?;
             let local = group.local();
@@ -73,6 +70,10 @@ impl Admin {
                     } else {
                         NotReady::Behind
                     });
+                }
+                // No leader on another node can send it entries. But if it leads, no other node can serve the group.
+                Some(local) if is_blocked && !(local.replica.is_leader() && local.replica.is_acknowledged()) => {
+                    return Err(NotReady::Behind);
                 }
                 Some(_) => {}
             }

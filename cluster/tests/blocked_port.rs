@@ -62,16 +62,21 @@ async fn it_keeps_the_group_until_the_others_have_a_majority() {
     let partition = Partition::default();
     let (mut places, mut nodes, id) = three(&partition).await;
     nodes.remove(2).close().await.unwrap();
+    let admin = nodes[0].admin();
+    let term = admin.groups().await[0].term;
     partition.block_port(&places[0].address);
-    until("the node is not ready", || async {
-        nodes[0].admin().is_ready().is_err()
+    until("the node has noticed", || async {
+        let mut surveyed = admin.status().await.nodes.into_iter().filter_map(|node| node.surveyed);
+        surveyed.any(|node| node.trouble.contains("cannot connect"))
     })
     .await;
-    let term = async || nodes[0].admin().groups().await[0].term;
-    let before = term().await;
     tokio::time::sleep(Duration::from_secs(4)).await;
     append(&nodes[0], "a", "kept").await;
-    assert_eq!(term().await, before);
+    assert_eq!(admin.groups().await[0].term, term);
+    until("the only node that serves is ready", || async {
+        admin.is_ready().is_ok()
+    })
+    .await;
 
     let opened = places[2].open(|options| options.platform.network = partition.network_of(&options.peer_address));
     nodes.push(opened.await.unwrap());
