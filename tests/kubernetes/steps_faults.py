@@ -105,9 +105,9 @@ def lost_majority(release: Release) -> None:
     with release.under_load("before"):
         pass
     force, delete_marker = blocks("Lost majority")
-    names = {"POD": "weir-1", "CLAIMS": "data-weir-0 data-weir-2"}
+    names = {"POD": "weir-1", "OTHERS": "0,2"}
     with refused("< data-weir-2"):
-        force.run(names | {"CLAIMS": "data-weir-0"})
+        force.run(names | {"OTHERS": "0,3"})
     with refused("> data-weir-2"):
         force.run(names | {"POD": "weir-2"})
     force.run(names)
