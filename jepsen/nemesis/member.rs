@@ -1,13 +1,14 @@
 //! Membership changes under load: a spare node joins, replaces another node, or another node is removed; replicas move. At
 //! the end the original members are back.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
 
 use super::operator;
 use super::stage::{Stage, names};
-use crate::cluster::{Error, View};
+use crate::cluster::Error;
 
 /// Time limit for moving one replica.
 const MOVE_LIMIT: Duration = Duration::from_secs(30);
@@ -40,13 +41,15 @@ pub(super) async fn strike(stage: &mut Stage) -> Result<(), Error> {
         Change::Decommission => ("member-decommission", vec![founder, spare]),
     };
     let open = stage.begin(name, names(&targets));
-    let before = stage.cluster.view().await.map(|view| placement(&view));
+    let mut placements = BTreeSet::from_iter(placement(stage).await);
     let mut said = vec![operator::join(stage, spare).await?];
     let member = operator::active(stage, &[], founder).await;
     match (change, member) {
         (Change::Add, _) | (_, None) => {
             said.push(trouble(stage).await?);
             for _ in 0..2 {
+                // These moves may undo those of the cluster, or each other.
+                placements.extend(placement(stage).await);
                 said.push(move_a_replica(stage, spare).await);
             }
         }
@@ -68,7 +71,7 @@ pub(super) async fn strike(stage: &mut Stage) -> Result<(), Error> {
             said.push(format!("emptied: {is_empty}, removed: {is_gone}"));
         }
     }
-    let between = stage.cluster.view().await.map(|view| placement(&view));
+    placements.extend(placement(stage).await);
     stage.last(true).await;
     if !matches!(change, Change::Add) && member.is_some() {
         // A removed node can only return as a new one.
@@ -76,9 +79,8 @@ pub(super) async fn strike(stage: &mut Stage) -> Result<(), Error> {
         said.push(operator::join(stage, founder).await?);
     }
     said.push(operator::send_away(stage, spare).await?);
-    let moved = matches!((before, between), (Ok(before), Ok(between)) if before != between);
     said.retain(|line| !line.is_empty());
-    stage.end(open, moved, said.join("; "));
+    stage.end(open, placements.len() > 1, said.join("; "));
     Ok(())
 }
 
@@ -87,16 +89,19 @@ const fn taken(is_taken: bool) -> &'static str {
 }
 
 /// For each group, the nodes with its replicas.
-fn placement(view: &View) -> Vec<(u64, Vec<Option<u32>>)> {
+async fn placement(stage: &Stage) -> Option<Vec<(u64, Vec<Option<u32>>)>> {
+    let view = stage.cluster.view().await.ok()?;
     let nodes = |replicas: &[crate::cluster::admin::Replica]| {
         let mut nodes: Vec<_> = replicas.iter().map(|replica| view.number(replica.node)).collect();
         nodes.sort_unstable();
         nodes
     };
-    view.groups
-        .iter()
-        .map(|group| (group.id, nodes(&group.replicas)))
-        .collect()
+    Some(
+        view.groups
+            .iter()
+            .map(|group| (group.id, nodes(&group.replicas)))
+            .collect(),
+    )
 }
 
 /// In half of the cases, kills and restarts a node during the change.
