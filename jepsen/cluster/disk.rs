@@ -92,14 +92,18 @@ impl Disk {
     /// Cuts the power: from now on every call on the file system fails, and unsynced data is lost. Python makes the call
     /// (`EXT4_IOC_SHUTDOWN`), because Rust needs unsafe code for it.
     ///
+    /// The process `pid` is stopped in the same instant. Any earlier, its syncs would finish; any later, it would take a failed
+    /// read for a bad sector.
+    ///
     /// # Errors
     /// When the call is refused.
-    pub(crate) async fn cut_power(&self, breath: LastBreath) -> Result<(), Error> {
+    pub(crate) async fn cut_power(&self, breath: LastBreath, pid: Option<u32>) -> Result<(), Error> {
         let flag = match breath {
             LastBreath::Flushed => "1",
             LastBreath::Lost => "2",
         };
-        run("python3", &["-c", SHUTDOWN, &text(&self.mount_point()), flag])
+        let pid = pid.map(|pid| pid.to_string()).unwrap_or_default();
+        run("python3", &["-c", SHUTDOWN, &text(&self.mount_point()), flag, &pid])
             .await
             .map(drop)
     }
@@ -183,8 +187,11 @@ impl Disk {
     }
 }
 
-const SHUTDOWN: &str = "import fcntl,os,struct,sys
-fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587d, struct.pack('I', int(sys.argv[2])))";
+const SHUTDOWN: &str = "import contextlib,fcntl,os,signal,struct,sys
+disk = os.open(sys.argv[1], os.O_RDONLY)
+with contextlib.suppress(ProcessLookupError):
+    if sys.argv[3]: os.kill(int(sys.argv[3]), signal.SIGSTOP)
+fcntl.ioctl(disk, 0x8004587d, struct.pack('I', int(sys.argv[2])))";
 
 fn text(path: &Path) -> String {
     path.display().to_string()

@@ -200,7 +200,7 @@ async fn throw_power(disk: &Disk) -> Result<&'static str, Error> {
     let mut file = std::fs::File::create(&path).map_err(io())?;
     file.write_all(b"synced").and_then(|()| file.sync_all()).map_err(io())?;
     file.write_all(b", and not").map_err(io())?;
-    disk.cut_power(LastBreath::Lost).await?;
+    disk.cut_power(LastBreath::Lost, None).await?;
     if file.sync_all().is_ok() {
         return Err(wrong("a sync succeeded"));
     }

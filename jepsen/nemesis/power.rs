@@ -51,10 +51,13 @@ async fn cut(stage: &mut Stage, name: &str, ids: Vec<u32>) -> Result<(), Error> 
         stage.cluster.rules.set_both(node, end, Rule::CUT);
     }
     // All disks fail first, as when a whole rack loses power; then the processes are killed.
-    let disks = ids.iter().filter_map(|id| stage.cluster.node(*id).disk.clone());
-    let cuts: Vec<_> = disks
-        .map(|disk| tokio::spawn(async move { disk.cut_power(breath).await }))
-        .collect();
+    let mut cuts = Vec::new();
+    for node in ids.iter().map(|id| stage.cluster.node(*id)) {
+        if let Some(disk) = node.disk.clone() {
+            let pid = node.hold().await.pid();
+            cuts.push(tokio::spawn(async move { disk.cut_power(breath, pid).await }));
+        }
+    }
     let mut dark = 0;
     for cut in cuts {
         cut.await.map_err(|error| Error::state(error.to_string()))??;
