@@ -74,7 +74,8 @@ struct Collector;
 impl<S: Subscriber> Layer<S> for Collector {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let (level, target) = (*event.metadata().level(), event.metadata().target());
-        if level != Level::ERROR && target.starts_with("openraft") {
+        // What the server's default filter leaves out of its log.
+        if (level != Level::ERROR && target.starts_with("openraft")) || target == "openraft::raft::api::management" {
             return;
         }
         let mut line = Line(format!("00:00Z {level} {target}:"));

@@ -63,7 +63,16 @@ async fn it_keeps_the_group_until_the_others_have_a_majority() {
     let (mut places, mut nodes, id) = three(&partition).await;
     nodes.remove(2).close().await.unwrap();
     let admin = nodes[0].admin();
-    let term = admin.groups().await[0].term;
+    let term = || {
+        admin
+            .report()
+            .replicas
+            .iter()
+            .find(|replica| replica.group == 1)
+            .unwrap()
+            .term
+    };
+    let before = term();
     partition.block_port(&places[0].address);
     until("the node has noticed", || async {
         let mut surveyed = admin.status().await.nodes.into_iter().filter_map(|node| node.surveyed);
@@ -72,7 +81,7 @@ async fn it_keeps_the_group_until_the_others_have_a_majority() {
     .await;
     tokio::time::sleep(Duration::from_secs(4)).await;
     append(&nodes[0], "a", "kept").await;
-    assert_eq!(admin.groups().await[0].term, term);
+    assert_eq!(term(), before);
     until("the only node that serves is ready", || async {
         admin.is_ready().is_ok()
     })
