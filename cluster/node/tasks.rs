@@ -204,7 +204,8 @@ pub(super) async fn first_failure(journal: &Journal, meta: &Replica) -> String {
 
 fn failure_of(journal: &Journal, meta: &Replica) -> Option<String> {
     let failure = journal.failed().map(|failure| failure.to_string());
-    failure.or_else(|| meta.failure())
+    // A check that is under way during a shutdown may find the journal closed, which follows the close of the meta group.
+    failure.filter(|_| !meta.is_closed()).or_else(|| meta.failure())
 }
 
 /// Watches for failures of storage, which are final and end the process. Also makes the meta group's checkpoints.
