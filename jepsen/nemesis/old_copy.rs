@@ -54,8 +54,7 @@ pub(super) async fn strike(stage: &mut Stage) -> Result<(), Error> {
         stage.spoiled.insert(*id);
         match file {
             Some(file) => {
-                let (from, to) = (copy.join(&file), dir.join(&file));
-                run("cp", &["-a", "--sparse=always", &text(&from), &text(&to)]).await?;
+                copy_durably(&dir.join(&file), &copy.join(&file)).await?;
                 said.push(format!("n{id}: {file} as it was {ms} ms before"));
             }
             None => {
@@ -80,9 +79,13 @@ pub(super) async fn replace_by(to: &Path, from: &Path) -> Result<(), Error> {
     if to.exists() {
         std::fs::remove_dir_all(to).map_err(Error::io(to.display()))?;
     }
-    run("cp", &["-a", "--sparse=always", &text(from), &text(to)])
-        .await
-        .map(drop)
+    copy_durably(to, from).await
+}
+
+/// Without the sync, a later fault of the disk would destroy files that the node had made durable.
+async fn copy_durably(to: &Path, from: &Path) -> Result<(), Error> {
+    run("cp", &["-a", "--sparse=always", &text(from), &text(to)]).await?;
+    run("sync", &["--file-system", &text(to)]).await.map(drop)
 }
 
 /// The non-empty files of a copy that have changed since, as relative paths.
