@@ -1,6 +1,8 @@
 //! Runs the protocol's official test suite (npm `@durable-streams/server-conformance-tests`) on each backend, over HTTPS with
 //! a login, on each node of a cluster, and through a proxy that sends consecutive requests to different nodes while
 //! groups are split.
+//!
+//! The data is on a tmpfs: the suite sleeps for 1.5 s of a 2 s TTL, so it fails if a write takes more than 0.5 s.
 
 use serde_json::Value;
 
@@ -98,7 +100,7 @@ fn a_cluster_that_splits_behind_a_round_robin_proxy_passes_the_official_suite() 
 }
 
 fn passes(storage: Storage) {
-    let weir = Weir::start_with(storage, &FLAGS, None);
+    let weir = Weir::start_on_tmpfs(storage, &FLAGS);
     passes_at(storage.name(), &weir.url());
 }
 

@@ -312,9 +312,9 @@ pub(crate) struct DevCluster {
 }
 
 impl DevCluster {
-    /// Starts it on an empty data directory, and waits until the cluster has settled.
+    /// Starts it on an empty data directory in [`super::scratch_on_tmpfs`], and waits until the cluster has settled.
     pub(crate) fn start(flags: &[&str]) -> Self {
-        let (scratch, ports) = (super::scratch(), Ports::choose());
+        let (scratch, ports) = (super::scratch_on_tmpfs(), Ports::choose());
         let log = Log::create(&scratch.path().join("weir.log"));
         let mut command = program();
         command

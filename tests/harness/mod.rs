@@ -53,10 +53,19 @@ pub(crate) fn tests_dir() -> PathBuf {
 
 /// An empty directory that is removed when the value is dropped.
 pub(crate) fn scratch() -> tempfile::TempDir {
-    tempfile::Builder::new()
-        .prefix("weir-")
-        .tempdir_in(build_dir())
-        .unwrap()
+    tempfile::TempDir::with_prefix_in("weir-", build_dir()).unwrap()
+}
+
+/// Like [`scratch`], but on a tmpfs if there is one with room for a cluster. On the disk that builds and other tests write
+/// to, an fsync can take a second.
+pub(crate) fn scratch_on_tmpfs() -> tempfile::TempDir {
+    const TMPFS: &str = "/dev/shm";
+    const NEEDED_BYTES: u64 = 4 << 30;
+    rustix::fs::statvfs(TMPFS)
+        .ok()
+        .filter(|space| space.f_bavail * space.f_frsize >= NEEDED_BYTES)
+        .and_then(|_| tempfile::TempDir::with_prefix_in("weir-", TMPFS).ok())
+        .unwrap_or_else(scratch)
 }
 
 /// A client for servers without TLS, which needs no CAs and no provider of cryptography.

@@ -72,6 +72,13 @@ impl Weir {
         Self::start_in(storage, &[], super::scratch(), directory.to_owned())
     }
 
+    /// Like [`Weir::start`], with further flags, and with its files in [`super::scratch_on_tmpfs`].
+    pub(crate) fn start_on_tmpfs(storage: Storage, flags: &[&str]) -> Self {
+        let scratch = super::scratch_on_tmpfs();
+        let directory = scratch.path().join("data");
+        Self::start_in(storage, flags, scratch, directory)
+    }
+
     fn start_in(storage: Storage, flags: &[&str], scratch: TempDir, data_dir: PathBuf) -> Self {
         let free = || SocketAddr::from(([127, 0, 0, 1], super::port()));
         let mut weir = Self {
