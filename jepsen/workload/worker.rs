@@ -120,6 +120,11 @@ impl Worker {
         }
     }
 
+    /// Creates another client on a random node, for operations that overlap with this one's.
+    pub(crate) fn rival(&mut self) -> Self {
+        Self::new(&self.load, self.rng.u32(..))
+    }
+
     /// Waits until the next operation is due. Returns `false` when the client is to stop.
     pub(crate) async fn turn(&mut self) -> bool {
         let mut stop = self.load.options.stop.clone();
