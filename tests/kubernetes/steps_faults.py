@@ -10,7 +10,7 @@ import images
 import volumes
 from client import Timeouts
 from load import Load
-from page import blocks
+from page import Block, blocks
 from release import Release
 from shell import eventually, expect, get, kubectl, refused, run
 
@@ -25,7 +25,7 @@ def machines(release: Release) -> dict[str, str]:
 
 def drain(release: Release) -> None:
     with release.under_load("a pod moves with its volume"):
-        zones = {pod: get("pvc", f"data-{pod}")["spec"]["volumeName"].partition("-")[0] for pod in release.pods()}
+        zones = {pod: volumes.bound_to(f"data-{pod}").partition("-")[0] for pod in release.pods()}
         # The other machine of its zone is free.
         pod = next(pod for pod, zone in zones.items() if Counter(zones.values())[zone] == 1)
         machine, node = machines(release)[pod], release.node_ids(pod)
@@ -100,21 +100,51 @@ def damaged_journal(release: Release) -> None:
     expect(segment.name in kubectl("logs", "weir-2"), "the log does not name the damaged file")
 
 
+def lose_volumes(*pods: str) -> None:
+    kubectl("delete", "pvc", *(f"data-{pod}" for pod in pods), "--wait=false")
+    kubectl("delete", "pod", *pods)
+    eventually(lambda: all(get("pod", pod)["status"]["phase"] == "Running" for pod in pods), "pods with new volumes")
+
+
+def choose_wrong_survivor(force: Block, undo: Block) -> None:
+    """Deletes the claim of the only good volume, that of weir-1, and undoes that."""
+    Path("claims.txt").unlink(missing_ok=True)
+    volume = volumes.bound_to("data-weir-1")
+    # The default of provisioned volumes.
+    kubectl("patch", "pv", volume, "-p", '{"spec": {"persistentVolumeReclaimPolicy": "Delete"}}')
+    with refused("timed out waiting for the condition on pods/weir-0"):
+        force.run({"POD": "weir-0", "OTHERS": "1,2", "--timeout=10m": "--timeout=20s"})
+    kept = get("pv", volume)
+    expect(
+        (kept["spec"]["persistentVolumeReclaimPolicy"], kept["status"]["phase"]) == ("Retain", "Released"),
+        f"a provisioner would have destroyed the good volume: {kept}",
+    )
+    listed = next(line for line in Path("claims.txt").read_text().splitlines() if line.startswith("data-weir-1 "))
+    expect({volume, "standard"} <= set(listed.split()), f"claims.txt lacks the volume or its class: {listed}")
+    undo.run({"POD": "weir-1", "VOLUME": volume, "CLASS": "standard"})
+
+
 def lost_majority(release: Release) -> None:
     """The clients pause during the procedure. The survivor then has every acknowledged message, so none may be lost."""
     with release.under_load("before"):
         pass
-    force, delete_marker = blocks("Lost majority")
+    force, undo, delete_marker = blocks("Lost majority")
     names = {"POD": "weir-1", "OTHERS": "0,2"}
     with refused("< data-weir-2"):
         force.run(names | {"OTHERS": "0,3"})
     with refused("> data-weir-2"):
         force.run(names | {"POD": "weir-2"})
+    # The line break tells the output from the script, which a failure quotes.
+    with refused("all pods are ready\n"):
+        force.run(names)
+    lose_volumes("weir-0", "weir-2")
+    choose_wrong_survivor(force, undo)
     force.run(names)
     release.load.rewind(release.load.counts())
     with release.under_load("before the same pod survives again"):
         images.push_busybox(*re.findall(r"--image=(\S+)", delete_marker.text))
         delete_marker.run({"POD": "weir-1"})
+    lose_volumes("weir-0", "weir-2")
     force.run(names)
     release.load.rewind(release.load.counts())
     with release.under_load("after"):

@@ -48,12 +48,16 @@ def claim(name: str, volume: str | None = None) -> None:
     create({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec})
 
 
+def bound_to(name: str) -> str:
+    return str(get("pvc", name)["spec"]["volumeName"])
+
+
 def rename_claim(old: str, new: str) -> None:
-    volume = get("pvc", old)["spec"]["volumeName"]
+    volume = bound_to(old)
     kubectl("delete", "pvc", old)
     kubectl("patch", "pv", volume, "-p", '{"spec": {"claimRef": null}}')
     claim(new, volume)
 
 
 def directory(pod: str) -> Path:
-    return Path(get("pv", get("pvc", f"data-{pod}")["spec"]["volumeName"])["spec"]["local"]["path"])
+    return Path(get("pv", bound_to(f"data-{pod}"))["spec"]["local"]["path"])
