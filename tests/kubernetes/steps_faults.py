@@ -113,7 +113,7 @@ def choose_wrong_survivor(force: Block, undo: Block) -> None:
     # The default of provisioned volumes.
     kubectl("patch", "pv", volume, "-p", '{"spec": {"persistentVolumeReclaimPolicy": "Delete"}}')
     with refused("timed out waiting for the condition on pods/weir-0"):
-        force.run({"POD": "weir-0", "OTHERS": "1,2", "--timeout=10m": "--timeout=20s"})
+        force.run({"POD": "weir-0", "OTHERS": "1,2", "COUNT": "3", "--timeout=10m": "--timeout=20s"})
     kept = get("pv", volume)
     expect(
         (kept["spec"]["persistentVolumeReclaimPolicy"], kept["status"]["phase"]) == ("Retain", "Released"),
@@ -121,7 +121,12 @@ def choose_wrong_survivor(force: Block, undo: Block) -> None:
     )
     listed = next(line for line in Path("claims.txt").read_text().splitlines() if line.startswith("data-weir-1 "))
     expect({volume, "standard"} <= set(listed.split()), f"claims.txt lacks the volume or its class: {listed}")
-    undo.run({"POD": "weir-1", "VOLUME": volume, "CLASS": "standard"})
+    names = {"OTHER": "weir-1", "VOLUME": volume, "CLASS": "standard"}
+    survivors_claim = get("pvc", "data-weir-0")["metadata"]["uid"]
+    with refused("ended with 1"):
+        undo.run(names | {"OTHER": "weir-0"})
+    expect(get("pvc", "data-weir-0")["metadata"]["uid"] == survivors_claim, "a slip has replaced another pod's claim")
+    undo.run(names)
 
 
 def lost_majority(release: Release) -> None:
@@ -129,7 +134,7 @@ def lost_majority(release: Release) -> None:
     with release.under_load("before"):
         pass
     force, undo, delete_marker = blocks("Lost majority")
-    names = {"POD": "weir-1", "OTHERS": "0,2"}
+    names = {"POD": "weir-1", "OTHERS": "0,2", "COUNT": "3"}
     with refused("< data-weir-2"):
         force.run(names | {"OTHERS": "0,3"})
     with refused("> data-weir-2"):
