@@ -3,7 +3,8 @@
 import re
 import time
 from collections import Counter
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import images
@@ -106,19 +107,22 @@ def lose_volumes(*pods: str) -> None:
     eventually(lambda: all(get("pod", pod)["status"]["phase"] == "Running" for pod in pods), "pods with new volumes")
 
 
+@contextmanager
+def given_up_but_kept(claim: str) -> Iterator[str]:
+    """The block must delete the claim, and keep its volume, even if that has the policy of provisioned ones."""
+    volume = volumes.bound_to(claim)
+    kubectl("patch", "pv", volume, "-p", '{"spec": {"persistentVolumeReclaimPolicy": "Delete"}}')
+    yield volume
+    policy = get("pv", volume)["spec"]["persistentVolumeReclaimPolicy"]
+    expect(policy == "Retain", f"a provisioner would have destroyed the volume of {claim}")
+    eventually(lambda: get("pv", volume)["status"]["phase"] == "Released", f"the release of {volume}")
+
+
 def choose_wrong_survivor(force: Block, undo: Block) -> None:
     """Deletes the claim of the only good volume, that of weir-1, and undoes that."""
     Path("claims.txt").unlink(missing_ok=True)
-    volume = volumes.bound_to("data-weir-1")
-    # The default of provisioned volumes.
-    kubectl("patch", "pv", volume, "-p", '{"spec": {"persistentVolumeReclaimPolicy": "Delete"}}')
-    with refused("timed out waiting for the condition on pods/weir-0"):
+    with given_up_but_kept("data-weir-1") as volume, refused("timed out waiting for the condition on pods/weir-0"):
         force.run({"POD": "weir-0", "OTHERS": "1,2", "COUNT": "3", "--timeout=10m": "--timeout=20s"})
-    kept = get("pv", volume)
-    expect(
-        (kept["spec"]["persistentVolumeReclaimPolicy"], kept["status"]["phase"]) == ("Retain", "Released"),
-        f"a provisioner would have destroyed the good volume: {kept}",
-    )
     listed = next(line for line in Path("claims.txt").read_text().splitlines() if line.startswith("data-weir-1 "))
     expect({volume, "standard"} <= set(listed.split()), f"claims.txt lacks the volume or its class: {listed}")
     names = {"OTHER": "weir-1", "VOLUME": volume, "CLASS": "standard"}
@@ -126,7 +130,8 @@ def choose_wrong_survivor(force: Block, undo: Block) -> None:
     with refused("ended with 1"):
         undo.run(names | {"OTHER": "weir-0"})
     expect(get("pvc", "data-weir-0")["metadata"]["uid"] == survivors_claim, "a slip has replaced another pod's claim")
-    undo.run(names)
+    with given_up_but_kept("data-weir-1"):
+        undo.run(names)
 
 
 def lost_majority(release: Release) -> None:
