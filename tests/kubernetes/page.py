@@ -11,6 +11,9 @@ from shell import ROOT, bash, expect
 
 Values = dict[str, Any]
 
+# A shell function, on one line or on several.
+FUNCTION = re.compile(r"^\w+\(\) \{(?:.+\n|\n(?:.*\n)*?\}\n)", re.MULTILINE)
+
 # By heading and position below it.
 NOT_RUN = {
     ("TLS", 0): "cert-manager is not available without a registry",
@@ -24,6 +27,7 @@ class Block:
     heading: str
     index: int
     text: str
+    functions: str
     parts_run: int = 0
 
     @property
@@ -39,8 +43,8 @@ class Block:
         return dict(yaml.safe_load(self.take()))
 
     def run(self, placeholders: Mapping[str, str] | None = None) -> str:
-        """Runs the next part, with the functions that the block defines."""
-        script = "".join(re.findall(r"^\w+\(\) \{.*\n", self.text, re.MULTILINE)) + self.take()
+        """Runs the next part, with the functions that this block and the earlier ones below its heading define."""
+        script = self.functions + self.take()
         for placeholder, value in (placeholders or {}).items():
             expect(placeholder in script, f"{self.heading}: {placeholder} is not in {script}")
             script = script.replace(placeholder, value)
@@ -55,7 +59,8 @@ def blocks(heading: str | None = None) -> list[Block]:
     for title, text in re.findall(r"^#+ ([^\n]+)|^ *```\w*\n(.*?)^ *```", page, re.MULTILINE | re.DOTALL):
         current = title or current
         if text:
-            found.append(Block(current, sum(block.heading == current for block in found), text))
+            earlier = [block.text for block in found if block.heading == current]
+            found.append(Block(current, len(earlier), text, "".join(FUNCTION.findall("".join([*earlier, text])))))
     found = [block for block in found if heading in (None, block.heading)]
     _returned.extend(found)
     return found
