@@ -101,9 +101,20 @@ def damaged_journal(release: Release) -> None:
     expect(segment.name in kubectl("logs", "weir-2"), "the log does not name the damaged file")
 
 
+@contextmanager
+def no_new_pods() -> Iterator[None]:
+    kubectl("cordon", "-l", "kubernetes.io/hostname")
+    try:
+        yield
+    finally:
+        kubectl("uncordon", "-l", "kubernetes.io/hostname")
+
+
 def lose_volumes(*pods: str) -> None:
     kubectl("delete", "pvc", *(f"data-{pod}" for pod in pods), "--wait=false")
-    kubectl("delete", "pod", *pods)
+    # A pod that is slow to stop would still make a majority, which the other one's successor would join.
+    with no_new_pods():
+        kubectl("delete", "pod", *pods)
     eventually(lambda: all(get("pod", pod)["status"]["phase"] == "Running" for pod in pods), "pods with new volumes")
 
 
@@ -127,13 +138,10 @@ def given_up_but_kept(claim: str) -> Iterator[str]:
 
 @contextmanager
 def unscheduled(release: Release, pod: str) -> Iterator[None]:
-    kubectl("cordon", "-l", "kubernetes.io/hostname")
-    try:
+    with no_new_pods():
         kubectl("delete", "pod", pod)
         eventually(lambda: get("statefulset", "weir")["status"]["readyReplicas"] == 2, "two ready pods")
         yield
-    finally:
-        kubectl("uncordon", "-l", "kubernetes.io/hostname")
     release.settle()
 
 
