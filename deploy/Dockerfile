@@ -3,7 +3,7 @@
 # What the build may see is listed in Dockerfile.dockerignore, beside this file.
 
 # Both stages are of one Debian release, so that the program finds the C library it was linked against.
-FROM rust:1.90-trixie AS build
+FROM rust:1.95-trixie AS build
 WORKDIR /src
 COPY . .
 # The caches are no part of the image, so the program is copied out of them in the same step.

@@ -11,7 +11,7 @@
 //! | `logins` | the authentication policy |
 //! | `secret_files` | the operator's token and the secret that signs JWTs |
 //! | `key_set` | the public keys that sign JWTs |
-//! | `telemetry` | logs and metrics |
+//! | `telemetry`, `process_metrics` | logs and metrics |
 //! | `traces/` | exporting spans by OTLP |
 //! | `http_client` | requests to configured services |
 //! | `text` | cleaning up values that people and programs wrote |
@@ -37,6 +37,7 @@ mod logins;
 mod object_storage;
 pub mod open_files;
 mod peer_tls;
+mod process_metrics;
 pub mod run;
 mod secret_files;
 pub mod signals;

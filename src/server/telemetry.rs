@@ -4,10 +4,10 @@ use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};
 
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
-use metrics_process::Collector;
 use tracing_subscriber::EnvFilter;
 
 use crate::config::{self, Config, LogFormat, Switch};
+use crate::process_metrics;
 
 /// Histogram buckets for durations, in seconds: from a read of cached bytes to a long-poll that timed out.
 const DURATION_BUCKETS: [f64; 16] = [
@@ -81,7 +81,6 @@ fn wants_colour(no_color: Option<OsString>) -> bool {
 #[derive(Clone)]
 pub(crate) struct Metrics {
     recorder: PrometheusHandle,
-    process: Collector,
 }
 
 impl Metrics {
@@ -94,20 +93,17 @@ impl Metrics {
             .set_buckets(&COUNT_BUCKETS)?
             .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &DURATION_BUCKETS)?
             .install_recorder()?;
-        let process = Collector::default();
-        process.describe();
         metrics::describe_gauge!("weir_build_info", "always 1; the labels describe this build");
         metrics::gauge!("weir_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
-        Ok(Self { recorder, process })
+        Ok(Self { recorder })
     }
 
     /// All current metrics in Prometheus' text format.
     pub(crate) fn render(&self) -> String {
-        self.process.collect();
-        self.render_recorded()
+        self.render_recorded() + &process_metrics::render()
     }
 
-    /// The same without reading those of the process anew.
+    /// The same without those of the process.
     pub(crate) fn render_recorded(&self) -> String {
         self.recorder.render()
     }

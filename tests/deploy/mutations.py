@@ -208,7 +208,7 @@ DOCKERFILE = [
     ("a volume that root owns", "--chown=65532:65532 ", "", "does not belong"),
     ("data beside the volume", "WEIR_DATA_DIR=/var/lib/weir", "WEIR_DATA_DIR=/data", "WEIR_DATA_DIR"),
     ("a build without the lock file", "--locked ", "", "--locked"),
-    ("an old compiler", "rust:1.90-", "rust:1.80-", "needs 1."),
+    ("an old compiler", "rust:1.95-", "rust:1.80-", "needs 1."),
     ("a command in the last stage", 'CMD ["serve"]', 'RUN true\nCMD ["serve"]', "no shell"),
 ]
 

@@ -96,7 +96,7 @@ check_python() {
 
 set_up_tests() {
     if has python3; then check_python; fi
-    has cargo || fail "install Rust 1.90 or later first: https://rustup.rs"
+    has cargo || fail "install Rust 1.95 or later first: https://rustup.rs"
     local packages tool words missing=() tools=(
         "helm kubernetes-helm 4.2.0 https://get.helm.sh/helm-v@-linux-$go_arch.tar.gz"
         "kubectl kubernetes-client 1.34.3 https://dl.k8s.io/release/v@/bin/linux/$go_arch/kubectl"

@@ -75,7 +75,7 @@ impl Keys {
             id: None,
             algorithm: None,
             hash: SecretHash::of_bytes(secret),
-            key: DecodingKey::from_secret(secret),
+            key: DecodingKey::from_secret(secret).map_err(|_| KeyError::ShortSecret)?,
         }]))
     }
 
