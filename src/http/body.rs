@@ -133,6 +133,41 @@ impl Incoming {
 
     /// Receives the whole body. Its bytes count against the budget until the [`Reservation`] is dropped.
     pub(crate) async fn receive(&mut self, allowance: Allowance<'_>) -> Result<(Bytes, Reservation), BodyError> {
+        let announced = self.announced;
+        let mut reservation = Reservation::new(allowance.budget);
+        let mut received = Bytes::new();
+        // Most bodies arrive in one chunk and need no copy. The second chunk makes one necessary.
+        let mut pieces: Option<BytesMut> = None;
+        let keep = |data: Bytes, total: u64| {
+            reservation.resize(total)?;
+            match &mut pieces {
+                Some(pieces) => pieces.extend_from_slice(&data),
+                None if received.is_empty() => received = data,
+                None => {
+                    let expected = announced.unwrap_or(total * 2).clamp(total, allowance.max_bytes);
+                    let mut first = BytesMut::with_capacity(usize::try_from(expected).unwrap_or(0));
+                    first.extend_from_slice(&received);
+                    first.extend_from_slice(&data);
+                    pieces = Some(first);
+                }
+            }
+            Ok(())
+        };
+        self.read_to_end(allowance, keep).await?;
+        Ok((pieces.map_or(received, BytesMut::freeze), reservation))
+    }
+
+    /// Waits for the end of a body that is of no use, as only that shows that the request is complete.
+    pub(crate) async fn discard(&mut self, allowance: Allowance<'_>) -> Result<(), BodyError> {
+        self.read_to_end(allowance, |_, _| Ok(())).await
+    }
+
+    /// Passes each chunk to `on_data`, with the size of the body so far. Succeeds only if the client has ended the body.
+    async fn read_to_end(
+        &mut self,
+        allowance: Allowance<'_>,
+        mut on_data: impl FnMut(Bytes, u64) -> Result<(), BodyError>,
+    ) -> Result<(), BodyError> {
         let limit = allowance.max_bytes;
         if self.announced.is_some_and(|announced| announced > limit) {
             return Err(BodyError::TooLarge { limit });
@@ -143,10 +178,6 @@ impl Incoming {
         let timed_out = BodyError::TimedOut {
             silence: allowance.silence,
         };
-        let mut reservation = Reservation::new(allowance.budget);
-        let mut received = Bytes::new();
-        // Most bodies arrive in one chunk and need no copy. The second chunk makes one necessary.
-        let mut pieces: Option<BytesMut> = None;
         let mut total = 0_u64;
         loop {
             // Most bodies arrive with their head, and need no timer.
@@ -169,6 +200,8 @@ impl Incoming {
             let frame = match next {
                 Err(_) if is_awaited => return Err(BodyError::HeldBack),
                 Err(_) => return Err(timed_out),
+                // Only the flag END_STREAM ends a request, whatever the library makes of a reset or a lost connection.
+                Ok(None) if self.is_h2 && !self.body.is_end_stream() => return Err(BodyError::Incomplete),
                 Ok(None) => break,
                 Ok(Some(Err(_))) => return Err(BodyError::Incomplete),
                 Ok(Some(Ok(frame))) => frame,
@@ -181,20 +214,9 @@ impl Incoming {
             if total > limit {
                 return Err(BodyError::TooLarge { limit });
             }
-            reservation.resize(total)?;
+            on_data(data, total)?;
             if pace.as_mut().is_some_and(|pace| !pace.holds(total)) {
                 return Err(timed_out);
-            }
-            match &mut pieces {
-                Some(pieces) => pieces.extend_from_slice(&data),
-                None if received.is_empty() => received = data,
-                None => {
-                    let expected = self.announced.unwrap_or(total * 2).clamp(total, limit);
-                    let mut first = BytesMut::with_capacity(usize::try_from(expected).unwrap_or(0));
-                    first.extend_from_slice(&received);
-                    first.extend_from_slice(&data);
-                    pieces = Some(first);
-                }
             }
             if self.body.is_end_stream() {
                 break;
@@ -203,7 +225,7 @@ impl Incoming {
         if self.announced.is_some_and(|announced| announced != total) {
             return Err(BodyError::Incomplete);
         }
-        Ok((pieces.map_or(received, BytesMut::freeze), reservation))
+        Ok(())
     }
 
     /// Keeps reading a refused body for a while and drops the data. If the connection closed while the client still

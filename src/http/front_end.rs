@@ -12,9 +12,9 @@ use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use http::StatusCode;
 use http::header::CONTENT_LENGTH;
 use http::request::Parts;
+use http::{Method, StatusCode};
 use tower::Service;
 use weir_protocol::name::{NameError, STREAM_ROOT};
 use weir_protocol::{Clock, Fault, Streams, headers};
@@ -110,7 +110,7 @@ impl FrontEnd {
     }
 
     async fn serve(&self, route: &Route, request: Request) -> Response {
-        let (parts, body) = request.into_parts();
+        let (parts, mut body) = request.into_parts();
         let app = match self.admit(route, &parts).await {
             Ok(app) => app,
             Err(refusal) => {
@@ -118,6 +118,14 @@ impl FrontEnd {
                 return *refusal;
             }
         };
+        // The handlers of all other writes receive their bodies.
+        if parts.method == Method::DELETE && !body.is_end_stream() {
+            let mut unused = Incoming::new(&parts, std::mem::take(&mut body));
+            if let Err(error) = Box::pin(unused.discard(app.allowance())).await {
+                unused.linger();
+                return route.refuse(error.into());
+            }
+        }
         let is_producer = is_producer(route, &parts);
         let is_read = parts.method.is_safe();
         let mut response = dispatch(&app, route, Request::from_parts(parts, body)).await;
