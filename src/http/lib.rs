@@ -19,6 +19,7 @@
 //! | `create`, `append`, `trim`, `delete`, `head`, `read`, `list`, `usage` | one file per operation |
 //! | `retention` | the headers with a stream's own limits |
 //! | `catch_up/` | streams stored messages to a reader |
+//! | `tail` | finds the last messages, and pages backwards |
 //! | `compat` | what `--compat reference` changes in readers' bytes |
 //! | `message_boundary` | reads from inside a message |
 //! | `live/long_poll`, `live/sse` | the live modes of `read` |
@@ -108,6 +109,7 @@ mod route;
 mod settings;
 mod subscription_guard;
 mod subscription_list;
+mod tail;
 mod token_lease;
 mod trim;
 mod usage;

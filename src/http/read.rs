@@ -13,11 +13,12 @@ use weir_protocol::{
 
 use crate::app::{App, Shared};
 use crate::caching::Range;
-use crate::catch_up::{self, History};
+use crate::catch_up;
 use crate::limits::TAIL_ATTEMPTS;
 use crate::live::{long_poll, sse};
 use crate::problem::{Code, Problem};
 use crate::request::Query;
+use crate::tail::{self, Counted, Tail};
 use crate::{conditions, message_boundary, request, response};
 
 /// The `offset` that stands for the stream's snapshot.
@@ -36,12 +37,10 @@ enum Mode {
 pub(crate) struct ReadRequest {
     pub(crate) name: StreamName,
     pub(crate) from: ReadFrom,
-    /// Begin this many messages before the tail. Only with [`ReadFrom::Start`].
-    tail: Option<u64>,
+    /// Begin with the last messages. Only with [`ReadFrom::Start`].
+    tail: Option<Tail>,
     /// Begin at the snapshot, if there is one. Only with [`ReadFrom::Start`].
     from_snapshot: bool,
-    /// Count `tail` back from this offset, and end there.
-    before: Option<Offset>,
     /// The client's limit of stored bytes. A larger first message is sent whole.
     pub(crate) max_bytes: u64,
     pub(crate) range: Range,
@@ -54,15 +53,6 @@ pub(crate) struct ReadRequest {
     pub(crate) heartbeat: Option<Duration>,
     /// The incarnation that the client requires.
     pub(crate) incarnation: Option<Incarnation>,
-}
-
-/// Where the messages of `tail=N` end, and what followed them when they were counted. Later appends would make a response
-/// longer than requested.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Counted {
-    pub(crate) end: Offset,
-    pub(crate) at_tail: bool,
-    pub(crate) closed: bool,
 }
 
 /// A request's first read. Only `tail=N` counts.
@@ -87,16 +77,10 @@ impl ReadRequest {
         if self.from_snapshot {
             return Ok((Box::pin(self.read_from_snapshot(app, max_bytes)).await?, None));
         }
-        let Some(messages) = self.tail else {
-            return Ok((self.checked_read(app, self.from, max_bytes).await?, None));
-        };
-        for _ in 0..TAIL_ATTEMPTS {
-            match self.read_last(app, messages, max_bytes).await {
-                Err(problem) if problem.is(Code::OffsetTrimmed) && self.before.is_none() => {}
-                result => return result,
-            }
+        match self.tail {
+            Some(tail) => Box::pin(tail::read(app, self, tail, max_bytes)).await,
+            None => Ok((self.checked_read(app, self.from, max_bytes).await?, None)),
         }
-        Err(Fault::Unavailable("the stream is trimmed faster than its last messages can be counted").into())
     }
 
     /// The result names the snapshot that it begins with, even if another one has followed since.
@@ -125,78 +109,47 @@ impl ReadRequest {
         Err(Fault::Unavailable("the stream is trimmed faster than its snapshot can be read").into())
     }
 
-    async fn read_last(&self, app: &App, messages: u64, max_bytes: u64) -> Result<First, Problem> {
-        let mut end = self.checked_read(app, ReadFrom::Now, max_bytes).await?;
-        let history = History {
-            app,
-            name: &self.name,
-            incarnation: end.incarnation,
-        };
-        if let Some(before) = self.before {
-            let before = ReadFrom::At(before).resolve(end.window.earliest, end.next_offset)?;
-            let before = history.round_down(before, end.window.earliest).await?;
-            end.at_tail = before == end.next_offset;
-            (end.start, end.next_offset) = (before, before);
-        }
-        // A message has at least one byte.
-        let start = if messages >= end.next_offset.position() {
-            end.window.earliest
-        } else {
-            history
-                .rewind(end.next_offset, messages, end.window.earliest)
-                .await
-                .map_err(|error| match error {
-                    ReadError::OffsetInvalid => {
-                        Fault::Unavailable("a node with this stream is too old to support tail").into()
-                    }
-                    error => error,
-                })?
-        };
-        let bytes = end.next_offset.position() - start.position();
-        let counted = Some(Counted {
-            end: end.next_offset,
-            at_tail: end.at_tail,
-            closed: end.closed,
-        });
-        if bytes == 0 {
-            return Ok((end, counted));
-        }
-        let mut first = history.read(start.position(), max_bytes.min(bytes)).await?;
-        (first.at_tail, first.closed) = (end.at_tail && first.next_offset == end.next_offset, end.closed);
-        Ok((end.with(first), counted))
-    }
-
     async fn checked_read(&self, app: &App, from: ReadFrom, max_bytes: u64) -> Result<Described<ReadResult>, Problem> {
-        let mut read = Read {
+        let read = Read {
             from,
             max_bytes,
             consistency: self.consistency,
             renews: true,
         };
-        let check = |found| conditions::check_incarnation(self.incarnation, found);
-        loop {
-            match message_boundary::read(app, &self.name, read).await {
-                Ok(result) => match check(result.incarnation) {
-                    Ok(()) => return Ok(result),
-                    // A lagging replica may still have the previous incarnation.
-                    Err(_) if read.consistency == Consistency::Eventual => read.consistency = Consistency::Linearizable,
-                    Err(unmet) => return Err(unmet.into()),
-                },
-                // An offset of another incarnation need not exist in this one.
-                Err(error @ (ReadError::OffsetBeyondTail | ReadError::OffsetInvalid | ReadError::OffsetTrimmed(_)))
-                    if self.incarnation.is_some() =>
-                {
-                    check(
-                        app.streams
-                            .head(&self.name, Consistency::Linearizable)
-                            .await?
-                            .incarnation,
-                    )?;
-                    return Err(error.into());
-                }
-                Err(error) => return Err(error.into()),
-            }
+        self.read_incarnation(app, read).await
+    }
+
+    /// Reads the incarnation that the client requires, if it requires one.
+    pub(crate) async fn read_incarnation(&self, app: &App, mut read: Read) -> Result<Described<ReadResult>, Problem> {
+        let mut result = message_boundary::read(app, &self.name, read).await;
+        let Some(required) = self.incarnation else {
+            return Ok(result?);
+        };
+        if read.consistency == Consistency::Eventual && may_be_stale(&result, required) {
+            read.consistency = Consistency::Linearizable;
+            result = Box::pin(message_boundary::read(app, &self.name, read)).await;
         }
+        let found = match &result {
+            Ok(result) => result.incarnation,
+            // An offset of another incarnation need not exist in this one.
+            Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid | ReadError::OffsetTrimmed(_)) => {
+                let stream = app.streams.head(&self.name, Consistency::Linearizable).await?;
+                stream.incarnation
+            }
+            Err(_) => return Ok(result?),
+        };
+        conditions::check_incarnation(self.incarnation, found)?;
+        Ok(result?)
+    }
+}
+
+/// Whether the result of an eventual read may come from a replica that does not have this incarnation yet. An error does not
+/// say which incarnation it is about.
+pub(crate) fn may_be_stale(result: &Result<Described<ReadResult>, ReadError>, incarnation: Incarnation) -> bool {
+    match result {
+        Ok(result) => result.incarnation != incarnation,
+        Err(ReadError::Fault(_)) => false,
+        Err(_) => true,
     }
 }
 
@@ -241,7 +194,14 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
         Mode::CatchUp | Mode::LongPoll => None,
     };
     let from = last_event.map_or(from, ReadFrom::At);
-    let tail = positive(&query, "tail")?.filter(|_| from == ReadFrom::Start);
+    let mut tail = None;
+    // Ignored on later pages, for which clients only change the offset.
+    if let Some(messages) = positive(&query, "tail")?
+        && from == ReadFrom::Start
+    {
+        let before = query.one("before")?.map(parse_before).transpose()?;
+        tail = Some(Tail { messages, before });
+    }
     let from_snapshot = offset == Some(SNAPSHOT) && last_event.is_none();
     if from_snapshot && tail.is_some() {
         return Err(Problem::new(
@@ -249,14 +209,7 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
             "send offset=snapshot or tail, not both",
         ));
     }
-    // As `tail`, it is ignored on later pages, for which clients only change the offset.
-    let before = query
-        .one("before")?
-        .filter(|_| tail.is_some())
-        .map(Offset::parse)
-        .transpose();
-    let before = before.map_err(|error| Problem::new(Code::InvalidOffset, format!("before: {error}")))?;
-    if before.is_some() && mode != Mode::CatchUp {
+    if tail.is_some_and(|tail| tail.before.is_some()) && mode != Mode::CatchUp {
         return Err(Problem::new(Code::InvalidQuery, "a live read cannot have before"));
     }
     let range = match (offset, from) {
@@ -270,7 +223,6 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
         from,
         tail,
         from_snapshot,
-        before,
         heartbeat: positive(&query, "heartbeat")?.map(Duration::from_secs),
         max_bytes: positive(&query, "max_bytes")?
             .filter(|_| mode != Mode::Sse)
@@ -285,6 +237,16 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
         incarnation: conditions::incarnation(&parts.headers)?,
     };
     Ok((mode, request))
+}
+
+fn parse_before(text: &str) -> Result<ReadFrom, Problem> {
+    if text == "now" {
+        return Ok(ReadFrom::Now);
+    }
+    match Offset::parse(text) {
+        Ok(offset) => Ok(ReadFrom::At(offset)),
+        Err(error) => Err(Problem::new(Code::InvalidOffset, format!("before: {error}"))),
+    }
 }
 
 /// The offset after the client's last event, which was that event's `id`.

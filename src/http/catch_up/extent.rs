@@ -1,13 +1,14 @@
 //! Decides where a response ends. That depends on the stream and the configuration, never on free memory.
 
-use weir_protocol::{Consistency, Fault, ReadError, ReadResult, StreamMetadata};
+use weir_protocol::{Consistency, ContentType, Fault, ReadError, ReadResult, StreamMetadata};
 
 use super::history::{History, RECREATED, offset};
 use crate::app::App;
 use crate::compat::Compat;
 use crate::limits::{AUTO_RESPONSE_BYTES, AUTO_RESPONSE_MESSAGES};
 use crate::problem::Problem;
-use crate::read::{Counted, ReadRequest};
+use crate::read::ReadRequest;
+use crate::tail::Counted;
 
 /// How long a catch-up response may be.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -20,6 +21,34 @@ pub enum ResponseLimit {
     Auto,
 }
 
+/// The limits of one response. It has at least one message in any case.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limits {
+    pub(crate) max_bytes: u64,
+    pub(crate) max_messages: Option<u64>,
+    /// `max_messages` applies only to a response that is longer than this.
+    pub(crate) uncounted_bytes: u64,
+}
+
+impl Limits {
+    pub(crate) fn of(app: &App, request: &ReadRequest, content_type: &ContentType) -> Self {
+        let (max_bytes, max_messages) = match (app.response_limit(), app.compat()) {
+            (ResponseLimit::Fixed, _) => (app.settings.max_read_bytes, None),
+            (ResponseLimit::Auto, Compat::Off) if content_type.is_json() => {
+                (AUTO_RESPONSE_BYTES, Some(AUTO_RESPONSE_MESSAGES))
+            }
+            (ResponseLimit::Auto, Compat::Off) => (AUTO_RESPONSE_BYTES, None),
+            (ResponseLimit::Auto, Compat::Reference) => (u64::MAX, None),
+        };
+        let max_bytes = max_bytes.min(request.max_bytes);
+        Self {
+            max_bytes,
+            max_messages,
+            uncounted_bytes: app.settings.max_read_bytes.min(max_bytes),
+        }
+    }
+}
+
 /// Describes the whole response that begins with `first`, a read of `chunk_bytes`. The result has no runs.
 pub(super) async fn of(
     app: &App,
@@ -28,26 +57,34 @@ pub(super) async fn of(
     last: Option<Counted>,
     chunk_bytes: u64,
 ) -> Result<ReadResult, Problem> {
+    if let Some(page) = last
+        && page.is_backwards
+    {
+        return Ok(ReadResult {
+            runs: Vec::new(),
+            content_type: first.content_type.clone(),
+            next_offset: page.end,
+            at_tail: page.at_tail,
+            ..*first
+        });
+    }
     let stream = head(app, request, first).await?;
-    let (max_bytes, max_messages) = match (app.response_limit(), app.compat()) {
-        (ResponseLimit::Fixed, _) => (app.settings.max_read_bytes, None),
-        (ResponseLimit::Auto, Compat::Off) => (AUTO_RESPONSE_BYTES, Some(AUTO_RESPONSE_MESSAGES)),
-        (ResponseLimit::Auto, Compat::Reference) => (u64::MAX, None),
-    };
+    let limits = Limits::of(app, request, &first.content_type);
     let (start, read, tail) = (
         first.start.position(),
         first.next_offset.position(),
         stream.next_offset.position(),
     );
-    let limit = start.saturating_add(max_bytes.min(request.max_bytes));
+    let limit = start.saturating_add(limits.max_bytes);
     let limit = last
         .map_or(limit, |last| limit.min(last.end.position()))
         .clamp(read, tail);
-    let uncounted = start.saturating_add(app.settings.max_read_bytes);
+    let uncounted = start.saturating_add(limits.uncounted_bytes);
     // The metadata does not count inherited messages.
     let inherits = stream.fork.as_ref().is_some_and(|(_, base)| first.start < *base);
-    let max_messages = max_messages
-        .filter(|most| first.content_type.is_json() && limit > uncounted && (inherits || stream.message_count > *most));
+    let max_messages = limits
+        .max_messages
+        .filter(|most| limit > uncounted && (inherits || stream.message_count > *most));
 
     let history = History {
         app,

@@ -97,12 +97,25 @@ impl History<'_> {
         self.rewind(after, u64::from(after > position), floor).await
     }
 
-    /// The boundary that lies `messages` before the boundary `end`, or else `floor`. Looks back in growing windows, so the
-    /// cost is proportional to the size of these messages. A window reaches into the cold tier only if its last message does.
-    pub(crate) async fn rewind(&self, end: Offset, mut messages: u64, floor: Offset) -> Result<Offset, ReadError> {
-        let (mut end, mut window) = (end.position(), MIN_CHUNK_BYTES);
-        while messages > 0 && end > floor.position() {
-            let from = end.saturating_sub(window).max(floor.position());
+    /// The boundary that lies `messages` before the boundary `end`, or else `floor`.
+    pub(crate) async fn rewind(&self, end: Offset, messages: u64, floor: Offset) -> Result<Offset, ReadError> {
+        self.rewind_within(end, messages, u64::MAX, floor).await
+    }
+
+    /// As [`Self::rewind`], but passes at most `max_bytes`. Looks back in growing windows, so the cost is proportional to the
+    /// size of these messages. A window reaches into the cold tier only if its last message does.
+    pub(crate) async fn rewind_within(
+        &self,
+        end: Offset,
+        mut messages: u64,
+        max_bytes: u64,
+        floor: Offset,
+    ) -> Result<Offset, ReadError> {
+        let mut end = end.position();
+        let mut window = MIN_CHUNK_BYTES;
+        let lowest = end.saturating_sub(max_bytes).max(floor.position());
+        while messages > 0 && end > lowest {
+            let from = end.saturating_sub(window).max(lowest);
             let start = match self.local_boundary(from, end).await {
                 Some(start) => start,
                 None => self.round_up(from, floor).await?,
@@ -112,7 +125,11 @@ impl History<'_> {
                 let (_, position) = self.scan(start, end, |number, _| number <= found - messages).await?;
                 return Ok(offset(position));
             }
-            (end, messages) = (start, messages - found);
+            if found == 0 && from == lowest {
+                break;
+            }
+            end = start;
+            messages -= found;
             if found == 0 || window < MAX_CHUNK_BYTES {
                 window *= 2;
             }

@@ -28,6 +28,7 @@ use crate::{compression, response};
 
 pub(crate) use body::whole;
 pub(crate) use damage::DamagedStreams;
+pub(crate) use extent::Limits;
 pub use extent::ResponseLimit;
 pub(crate) use history::History;
 

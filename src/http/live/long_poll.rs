@@ -18,7 +18,7 @@ use crate::live::read_cache::{Missing, SharedRead};
 use crate::live::ttl_keep_alive::TtlKeepAlive;
 use crate::live::{Presence, changed, departed, resume};
 use crate::problem::Problem;
-use crate::read::{First, ReadRequest};
+use crate::read::{First, ReadRequest, may_be_stale};
 use crate::{catch_up, response};
 
 /// A waiting client's position.
@@ -143,13 +143,18 @@ async fn look_again(
     parts: &Parts,
 ) -> Result<Response, Problem> {
     let permit = ResponsePermit::for_read(&app.response_budget, &parts.extensions, app.settings.max_read_bytes);
-    let read = Read {
+    let mut read = Read {
         from: ReadFrom::At(place.position),
         max_bytes: permit.bytes().min(request.max_bytes),
         consistency: request.consistency,
         renews: false,
     };
-    let (result, counted) = match app.streams.read_described(&request.name, read).await {
+    let mut result = app.streams.read_described(&request.name, read).await;
+    if read.consistency == Consistency::Eventual && may_be_stale(&result, place.incarnation) {
+        read.consistency = Consistency::Linearizable;
+        result = app.streams.read_described(&request.name, read).await;
+    }
+    let (result, counted) = match result {
         Ok(result) if result.incarnation == place.incarnation => (result, None),
         Ok(_) | Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid) => {
             request.first_read(app, permit.bytes()).await?

@@ -161,7 +161,7 @@ fn reads_page_backwards_and_within_a_size() {
     check(&format!("tail=3&before={four}"), "[2,3,4]", false);
     check(&format!("tail=99&before={two}"), "[1,2]", false);
     check(&format!("tail=1&before={tail}"), "[5]", true);
-    check(&format!("tail=3&before={four}&max_bytes=4"), "[2,3]", false);
+    check(&format!("tail=3&before={four}&max_bytes=4"), "[3,4]", false);
     check("max_bytes=1", "[1]", false);
     check("max_bytes=5", "[1,2]", false);
     check("max_bytes=10", "[1,2,3,4,5]", true);

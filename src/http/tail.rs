@@ -1,0 +1,135 @@
+//! `tail=N`: finds the last messages of a stream, or those before an offset.
+//!
+//! A size limit cuts a response on the side from which the client continues. Without `before`, that is the end: the client reads
+//! on from `Stream-Next-Offset`. With `before`, it is the beginning: the client pages backwards from `Stream-Start-Offset`.
+
+use weir_protocol::{Consistency, Described, Fault, Offset, Read, ReadError, ReadFrom, ReadResult};
+
+use crate::app::App;
+use crate::catch_up::{History, Limits};
+use crate::limits::TAIL_ATTEMPTS;
+use crate::problem::Problem;
+use crate::read::{First, ReadRequest};
+
+/// The parameters `tail` and `before`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Tail {
+    pub(crate) messages: u64,
+    /// Count back from here, and end here.
+    pub(crate) before: Option<ReadFrom>,
+}
+
+/// Where the messages end, and what followed them when they were counted. Later appends would make a response longer than
+/// requested.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Counted {
+    pub(crate) end: Offset,
+    pub(crate) at_tail: bool,
+    pub(crate) closed: bool,
+    /// The response must reach `end`. Its beginning was chosen within the limits.
+    pub(crate) is_backwards: bool,
+}
+
+/// Counts the messages, and reads up to `chunk_bytes` of them.
+pub(crate) async fn read(app: &App, request: &ReadRequest, tail: Tail, chunk_bytes: u64) -> Result<First, Problem> {
+    for _ in 0..TAIL_ATTEMPTS {
+        let end = find_end(app, request, tail).await?;
+        match read_before(app, request, tail, end, chunk_bytes).await {
+            // A trim has overtaken the count, and may have left some of the messages.
+            Err(ReadError::OffsetTrimmed(_)) => {}
+            Err(ReadError::OffsetInvalid) => {
+                return Err(Fault::Unavailable("a node with this stream is too old to support tail").into());
+            }
+            result => return Ok(result?),
+        }
+    }
+    Err(Fault::Unavailable("the stream is trimmed faster than its last messages can be counted").into())
+}
+
+/// An empty read at the offset from which the messages are counted.
+async fn find_end(app: &App, request: &ReadRequest, tail: Tail) -> Result<Described<ReadResult>, Problem> {
+    let mut read = Read {
+        from: ReadFrom::Now,
+        max_bytes: 1,
+        consistency: request.consistency,
+        renews: true,
+    };
+    let before = tail.before.unwrap_or(ReadFrom::Now);
+    let resolve = |end: &Described<ReadResult>| before.resolve(end.window.earliest, end.next_offset);
+    let mut end = request.read_incarnation(app, read).await?;
+    // A lagging replica may not know an offset that another replica has returned.
+    if resolve(&end).is_err() && read.consistency == Consistency::Eventual {
+        read.consistency = Consistency::Linearizable;
+        end = request.read_incarnation(app, read).await?;
+    }
+    let before = resolve(&end)?;
+    end.at_tail = before == end.next_offset;
+    end.start = before;
+    end.next_offset = before;
+    Ok(end)
+}
+
+async fn read_before(
+    app: &App,
+    request: &ReadRequest,
+    tail: Tail,
+    mut end: Described<ReadResult>,
+    chunk_bytes: u64,
+) -> Result<First, ReadError> {
+    let history = History {
+        app,
+        name: &request.name,
+        incarnation: end.incarnation,
+    };
+    let earliest = end.window.earliest;
+    if !end.at_tail {
+        end.next_offset = history.round_down(end.next_offset, earliest).await?;
+        end.start = end.next_offset;
+    }
+    let start = if tail.before.is_some() {
+        let limits = Limits::of(app, request, &end.content_type);
+        page_start(&history, &end, tail.messages, limits).await?
+    } else if tail.messages >= end.next_offset.position() {
+        // A message has at least one byte.
+        earliest
+    } else {
+        history.rewind(end.next_offset, tail.messages, earliest).await?
+    };
+    let counted = Counted {
+        end: end.next_offset,
+        at_tail: end.at_tail,
+        closed: end.closed,
+        is_backwards: tail.before.is_some(),
+    };
+    let bytes = end.next_offset.position() - start.position();
+    if bytes == 0 {
+        return Ok((end, Some(counted)));
+    }
+    let mut first = history.read(start.position(), chunk_bytes.min(bytes)).await?;
+    first.at_tail = end.at_tail && first.next_offset == end.next_offset;
+    first.closed = end.closed;
+    Ok((end.with(first), Some(counted)))
+}
+
+/// The beginning of as many of the last `messages` before `end` as fit into one response, and of at least one.
+async fn page_start(
+    history: &History<'_>,
+    end: &Described<ReadResult>,
+    messages: u64,
+    limits: Limits,
+) -> Result<Offset, ReadError> {
+    let earliest = end.window.earliest;
+    let end = end.next_offset;
+    let counted = messages.min(limits.max_messages.unwrap_or(u64::MAX));
+    let mut start = history.rewind_within(end, counted, limits.max_bytes, earliest).await?;
+    let page_bytes = end.position() - start.position();
+    if messages > counted && page_bytes < limits.uncounted_bytes {
+        start = history
+            .rewind_within(end, messages, limits.uncounted_bytes, earliest)
+            .await?;
+    }
+    if start == end {
+        start = history.rewind(end, 1, earliest).await?;
+    }
+    Ok(start)
+}
