@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
+use crate::advice;
 use crate::right::{Right, Rights};
 
 /// Rights on the stream at a path, and on all streams below it.
@@ -55,6 +56,11 @@ pub(crate) fn is_segment(text: &str) -> bool {
     !matches!(text, "" | "." | "..") && !text.contains(|char: char| char == '/' || char.is_control())
 }
 
+/// Whether a stream can have this name, apart from its length.
+pub(crate) fn is_stream_name(text: &str) -> bool {
+    text.split('/').all(is_segment)
+}
+
 impl Grant {
     /// `path` is taken literally.
     pub(crate) fn new(rights: Rights, path: String) -> Self {
@@ -75,26 +81,11 @@ impl Grant {
         Self::new(rights, String::new())
     }
 
-    /// What the author probably meant, if the grant is written like a pattern, a URL or a list. Such a grant is valid, as
-    /// streams may have odd names.
+    /// What the author probably meant, if the grant is written like a pattern, a template, a URL or a list. Such a grant
+    /// is valid, as streams may have odd names.
     #[must_use]
     pub fn advice(&self) -> Option<String> {
-        let Self { rights, path, .. } = self;
-        if path
-            .split([' ', ',', ';'])
-            .skip(1)
-            .any(|rest| rest.parse::<Self>().is_ok())
-        {
-            return Some("a string holds one grant: write several as separate items".to_owned());
-        }
-        let below_root = path.strip_prefix("v1/stream");
-        let below_root = below_root.filter(|rest| rest.is_empty() || rest.starts_with('/'));
-        let mut meant = below_root.unwrap_or(path).trim_start_matches('/');
-        while let (before, "*" | "**") = meant.rsplit_once('/').unwrap_or(("", meant)) {
-            meant = before;
-        }
-        let meant = (meant != path).then(|| Self::new(*rights, meant.to_owned()))?;
-        Some(format!("a grant covers all streams below its path: write {meant}"))
+        advice::for_grant(self.rights, &self.path)
     }
 
     fn covers(&self, name: &str) -> bool {
@@ -124,7 +115,7 @@ impl FromStr for Grant {
             };
         }
         let bare = path.trim().trim_matches('/');
-        if path.trim().is_empty() || (!bare.is_empty() && !bare.split('/').all(is_segment)) {
+        if path.trim().is_empty() || (!bare.is_empty() && !is_stream_name(bare)) {
             return Err(GrantError::Path(path.to_owned()));
         }
         if rights.has(Right::Administer) && !bare.is_empty() {
@@ -199,7 +190,9 @@ impl Grants {
     /// What is left of these grants for a link: reading one stream.
     #[must_use]
     pub fn only_read(&self, name: &str) -> Self {
-        let allowed = self.allow(Right::Read, name).then(|| Grant {
+        // The empty path would stand for all streams.
+        let is_allowed = is_stream_name(name) && self.allow(Right::Read, name);
+        let allowed = is_allowed.then(|| Grant {
             rights: Rights::default().with(Right::Read),
             path: name.to_owned(),
             exact: true,
@@ -336,6 +329,7 @@ mod tests {
         assert!(!link.allow(Right::Append, "chat/room"));
         assert!(grants("append:chat").only_read("chat/room").is_empty());
         assert_eq!(link.ranges(Right::Read), [Range::Name("chat/room".to_owned())]);
+        assert_eq!(grants("read:/").only_read("").ranges(Right::Read), []);
     }
 
     #[test]

@@ -1,8 +1,10 @@
-//! Logins: who may do what below which path, and how much. Without I/O and tasks.
+//! Logins: who may do what below which path, and how much. Without tasks and network I/O.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `right`, `grant` | Rights, and rights below a path |
+//! | `advice` | The right spelling of a grant that is written like a pattern, a template or a URL |
+//! | `secret` | Types that print secrets redacted; recognizing secrets in text |
 //! | `token` | Simple tokens, which the server keeps as hashes |
 //! | `link` | Signed links to one stream |
 //! | `jwt/`, `signature` | JSON Web Tokens and their signatures |
@@ -16,6 +18,7 @@
 //! - Invalid credentials are refused, even where none are needed.
 //! - Secrets are compared in constant time, and no `Debug` output contains one.
 
+mod advice;
 mod encoding;
 mod error;
 pub mod grant;
@@ -24,6 +27,7 @@ mod limits;
 pub mod link;
 mod policy;
 mod right;
+pub mod secret;
 mod signature;
 pub mod token;
 

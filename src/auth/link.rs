@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use ring::hmac;
 
+use crate::secret::Secret;
 use crate::token::{SecretHash, is_name};
 
 /// The query parameter with a link's signature.
@@ -19,7 +20,7 @@ pub struct Link<'a> {
     pub token: &'a str,
     /// When it ends, in seconds since 1970.
     pub expires_at: u64,
-    signature: Vec<u8>,
+    signature: Secret<Vec<u8>>,
 }
 
 fn signed(stream: &str, expires_at: u64) -> Vec<u8> {
@@ -43,7 +44,7 @@ impl<'a> Link<'a> {
         Some(Self {
             token: is_name(token).then_some(token)?,
             expires_at: expires_at.parse().ok()?,
-            signature: BASE64.decode(signature).ok()?,
+            signature: Secret::new(BASE64.decode(signature).ok()?),
         })
     }
 
@@ -51,7 +52,7 @@ impl<'a> Link<'a> {
     #[must_use]
     pub fn is_for(&self, hash: &SecretHash, stream: &str) -> bool {
         let key = hmac::Key::new(hmac::HMAC_SHA256, hash.as_bytes());
-        hmac::verify(&key, &signed(stream, self.expires_at), &self.signature).is_ok()
+        hmac::verify(&key, &signed(stream, self.expires_at), self.signature.expose()).is_ok()
     }
 }
 

@@ -1,14 +1,16 @@
 //! The policy: which credentials are valid, and what they allow.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use thiserror::Error;
 
 use crate::error::{LoginError, check_expiry};
-use crate::grant::Grants;
+use crate::grant::{Grants, is_stream_name};
 use crate::jwt::Rules;
 use crate::link::Link;
 use crate::right::Rights;
+use crate::secret::Secret;
 use crate::token::{SecretHash, Token, name_of};
 
 /// Everything that decides about logins, at one moment. It is replaced as a whole.
@@ -27,12 +29,21 @@ pub struct Policy {
 }
 
 /// What a request sends to log in.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Clone, Copy, Default)]
 pub struct Credentials<'a> {
     /// The token of `Authorization: Bearer`.
     pub bearer: Option<&'a str>,
     /// The link's signature, and the stream that the request reads.
     pub link: Option<(&'a str, &'a str)>,
+}
+
+impl fmt::Debug for Credentials<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credentials")
+            .field("bearer", &self.bearer.map(Secret::new))
+            .field("link", &self.link.map(Secret::new))
+            .finish()
+    }
 }
 
 /// Who sends a request.
@@ -138,6 +149,10 @@ impl Policy {
     }
 
     fn by_link(&self, text: &str, stream: &str) -> Result<Login, LoginError> {
+        // Applications sign whatever name they are asked for.
+        if !is_stream_name(stream) {
+            return Err(LoginError::Unknown);
+        }
         let link = Link::parse(text).ok_or(LoginError::Unknown)?;
         let token = self.tokens.get(link.token);
         let token = token.filter(|token| link.is_for(&token.hash, stream));
@@ -300,6 +315,31 @@ mod tests {
         policy.tokens.clear();
         assert!(open(&policy, "chat/room", 99).is_err());
         assert!(!policy.still_holds(&login, 99));
+    }
+
+    #[test]
+    fn link_without_a_stream_is_refused() {
+        let text = token::create("web").unwrap();
+        let policy = policy(&text, "read:/", None);
+        for name in ["", "/", "chat/", "chat/..", "chat"] {
+            let signed = link::sign("web", &SecretHash::of(&text), name, 200);
+            let credentials = Credentials {
+                bearer: None,
+                link: Some((&signed, name)),
+            };
+            assert_eq!(policy.login(credentials, 100).is_ok(), name == "chat", "{name}");
+        }
+    }
+
+    #[test]
+    fn debug_hides_secrets() {
+        let text = token::create("web").unwrap();
+        let mut policy = policy(&text, "read:/", None);
+        policy.jwt.keys = crate::jwt::Keys::from_secret(&[b'z'; 32]).unwrap();
+        let printed = format!("{policy:?} {:?}", bearer(&text));
+        for secret in [&text, "zzz", "122, 122"] {
+            assert!(!printed.contains(secret), "{printed}");
+        }
     }
 
     #[test]

@@ -85,6 +85,7 @@ pub(crate) fn authenticate(policies: &Policies, clock: &dyn Clock, request: &Par
         Method::GET | Method::HEAD => query.one(link::PARAMETER)?,
         _ => None,
     };
+    // A path that names no stream gets the empty name, for which no link is valid.
     let stream = link.and_then(|_| request::stream_name(&request.uri).ok());
     let credentials = Credentials {
         bearer: bearer_token(&request.headers),

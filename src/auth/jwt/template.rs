@@ -8,6 +8,7 @@ use std::str::FromStr;
 use thiserror::Error;
 
 use super::claims::{Claims, identifier};
+use crate::advice;
 use crate::grant::{Grant, GrantError, Grants, is_segment};
 use crate::right::{Right, Rights};
 
@@ -72,6 +73,12 @@ impl FromStr for GrantTemplate {
 }
 
 impl GrantTemplate {
+    /// What the author probably meant, as [`Grant::advice`], also if a claim is written as in another template language.
+    #[must_use]
+    pub fn advice(&self) -> Option<String> {
+        advice::for_template(self.rights, &self.claims, &self.rest)
+    }
+
     /// One grant for each combination of values. Sets `hint` if any is left out.
     fn expand(&self, claims: &Claims, hint: &mut Option<String>) -> Vec<Grant> {
         let mut paths = vec![String::new()];
