@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
+use weir_auth::secret::Redacted;
 use weir_tls::{ClientFiles, describe_http_error};
 
 use crate::http_client::client;
@@ -23,7 +24,7 @@ const MAX_BYTES: usize = 1024 * 1024;
 #[derive(Debug, Clone)]
 pub(crate) struct KeySet {
     /// A file's path or a URL.
-    pub(crate) location: String,
+    pub(crate) location: Redacted<String>,
     /// The CAs of the URL's server. By default those that the system trusts.
     pub(crate) authorities: Option<PathBuf>,
 }
@@ -43,16 +44,21 @@ pub(crate) fn pause_after(failures: u32) -> Duration {
 impl KeySet {
     /// Its text, or why it cannot be read.
     pub(crate) async fn read(&self) -> Result<Vec<u8>, String> {
-        let bytes = if self.location.contains("://") {
+        let bytes = if self.location.expose().contains("://") {
             self.fetch().await?
         } else {
-            std::fs::read(&self.location).map_err(|error| format!("{} cannot be read: {error}", self.location))?
+            std::fs::read(self.location.expose())
+                .map_err(|error| format!("{} cannot be read: {error}", self.location))?
         };
         Ok(weir_tls::decode_text(&bytes).map_or(bytes, String::into_bytes))
     }
 
     async fn fetch(&self) -> Result<Vec<u8>, String> {
-        let url: reqwest::Url = self.location.parse().map_err(|_| "it is not a URL".to_owned())?;
+        let url: reqwest::Url = self
+            .location
+            .expose()
+            .parse()
+            .map_err(|_| "it is not a URL".to_owned())?;
         let files = ClientFiles {
             authorities: self.authorities.clone(),
             identity: None,

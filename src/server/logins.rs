@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use weir_auth::jwt::{self, KeyError, Keys, Rules};
 use weir_auth::token::{SecretHash, Token};
-use weir_auth::{Grant, Grants, Limiter, Limits, Policy, Rights};
+use weir_auth::{Grants, Limiter, Limits, Policy, Rights};
 use weir_cluster::meta::{MetaState, TokenInfo};
 use weir_cluster::{Admin, Supervisor};
 use weir_http::{Policies, TokenLease};
@@ -293,18 +293,8 @@ fn set_refused(source: &'static str, is_refused: bool) {
     metrics::gauge!("weir_auth_source_refused", "source" => source).set(f64::from(is_refused));
 }
 
-/// Warns of configured grants that probably allow less or more than intended.
+/// Warns of configured grants that may apply to more users than intended.
 fn warn_of_grants(config: &Config) {
-    for (key, grants) in [
-        ("auth_anonymous", &config.auth_anonymous),
-        ("auth_jwt_grants", &config.auth_jwt_grants),
-    ] {
-        for grant in grants {
-            if let Some(advice) = grant.parse().ok().as_ref().and_then(Grant::advice) {
-                tracing::warn!(key, grant, advice, "this grant probably allows nothing");
-            }
-        }
-    }
     if !config.auth_jwt_grants.is_empty() && config.key_set().is_some() && config.auth_jwt_issuer.is_none() {
         tracing::warn!("auth_jwt_grants applies to every issuer that uses the keys of auth_jwks; set auth_jwt_issuer");
     }

@@ -7,6 +7,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use weir_auth::is_public_key;
 use weir_auth::jwt::{KeyError, Keys, MIN_SECRET_BYTES};
+use weir_auth::secret::Secret;
 use weir_auth::token::SecretHash;
 use weir_tls::{POLL_INTERVAL, decode_text, read_if_changed};
 
@@ -26,8 +27,8 @@ pub(crate) struct SecretFiles {
 /// The files' text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Contents {
-    operator: Option<Vec<u8>>,
-    jwt: Option<Vec<u8>>,
+    operator: Option<Secret<Vec<u8>>>,
+    jwt: Option<Secret<Vec<u8>>>,
 }
 
 /// The parsed secrets.
@@ -81,8 +82,12 @@ impl Contents {
     /// # Errors
     /// When the token or the secret does not suit its purpose.
     pub(crate) fn secrets(&self) -> Result<Secrets, LoginsError> {
-        let operator = self.operator.as_deref().map(operator_token).transpose()?;
-        let jwt = self.jwt.as_deref().map(jwt_keys).transpose();
+        let operator = self
+            .operator
+            .as_ref()
+            .map(|file| operator_token(file.expose()))
+            .transpose()?;
+        let jwt = self.jwt.as_ref().map(|file| jwt_keys(file.expose())).transpose();
         let jwt = jwt.map_err(|error| LoginsError::Keys("auth_jwt_secret_file", error))?;
         Ok(Secrets {
             operator,
@@ -127,10 +132,12 @@ fn jwt_keys(bytes: &[u8]) -> Result<Keys, KeyError> {
     Ok(keys)
 }
 
-fn read(key: &'static str, path: &Path) -> Result<Vec<u8>, LoginsError> {
-    std::fs::read(path).map_err(|cause| LoginsError::Unreadable {
-        key,
-        path: path.display().to_string(),
-        cause,
-    })
+fn read(key: &'static str, path: &Path) -> Result<Secret<Vec<u8>>, LoginsError> {
+    std::fs::read(path)
+        .map(Secret::new)
+        .map_err(|cause| LoginsError::Unreadable {
+            key,
+            path: path.display().to_string(),
+            cause,
+        })
 }

@@ -1,10 +1,11 @@
 //! Logs and metrics.
 
 use std::ffi::OsString;
-use std::io::{self, IsTerminal as _};
+use std::io::{self, IsTerminal as _, Write};
 
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use tracing_subscriber::EnvFilter;
+use weir_auth::secret::redact;
 
 use crate::config::{self, Config, LogFormat, Switch};
 use crate::process_metrics;
@@ -43,7 +44,7 @@ pub(crate) fn start_logs(config: &Config) {
     let filter = EnvFilter::try_new(directives).unwrap_or_default();
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(io::stderr)
+        .with_writer(|| RedactingStderr)
         // It would report failed writes on stderr, and panic if that is closed. The process outlives the reader of its log.
         .log_internal_errors(false)
         .with_ansi(io::stderr().is_terminal() && wants_colour(std::env::var_os("NO_COLOR")));
@@ -65,6 +66,20 @@ pub(crate) fn start_logs(config: &Config) {
         }
         tracing::error!(%cause, place = %location, backtrace = %std::backtrace::Backtrace::capture(), "a thread panicked");
     }));
+}
+
+/// Hides the secrets in log lines, whichever crate wrote them. The subscriber writes each line with one call.
+struct RedactingStderr;
+
+impl Write for RedactingStderr {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        io::stderr().write_all(redact(&String::from_utf8_lossy(line)).as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
 }
 
 /// Whether a source location is in redb, wherever cargo fetched it from.

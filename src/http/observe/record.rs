@@ -1,5 +1,7 @@
-//! What is logged and exported of one request. That never includes its query, which may have a link's signature.
+//! What is logged and exported of one request. That never includes its query, which may have a link's signature, or a
+//! token in its path.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -8,6 +10,7 @@ use http::{Extensions, HeaderValue, Method, Request, StatusCode};
 use opentelemetry::trace::{SpanBuilder, SpanKind, Status, TraceContextExt as _};
 use opentelemetry::{Context, ContextGuard, KeyValue, global};
 use tracing::span::Entered;
+use weir_auth::secret::{redact, redact_path};
 use weir_auth::{Login, link};
 use weir_protocol::StreamName;
 
@@ -82,7 +85,7 @@ impl Record {
             log_span: tracing::error_span!("request", request_id = id, %method),
             id: id.to_owned(),
             method,
-            path: without_link(request.uri().path())
+            path: redact_path(without_link(request.uri().path()))
                 .chars()
                 .take(MAX_PATH_CHARS)
                 .collect(),
@@ -102,8 +105,8 @@ impl Record {
         (self.log_span.enter(), self.trace.clone().attach())
     }
 
-    fn stream(&self) -> Option<&str> {
-        self.notes.stream.get().map(|name| without_link(name.as_str()))
+    fn stream(&self) -> Option<Cow<'_, str>> {
+        self.notes.stream.get().map(|name| redact(without_link(name.as_str())))
     }
 
     fn log(&self) {
@@ -116,7 +119,7 @@ impl Record {
             method = self.method.as_str(),
             path = self.path,
             operation = self.notes.operation.get().map(|operation| operation.label()),
-            stream = self.stream(),
+            stream = self.stream().as_deref(),
             login = self.notes.login.get(),
             client = self.client.map(tracing::field::display),
             status = self.status.map(|status| status.as_u16()),
@@ -131,13 +134,14 @@ impl Record {
         if let Some(operation) = self.notes.operation.get() {
             span.update_name(operation.label());
         }
+        let stream = self.stream();
         let texts = [
             ("http.request.method", Some(self.method.as_str())),
             ("url.path", Some(&*self.path)),
             ("user.name", self.notes.login.get().map(String::as_str)),
             ("weir.port", Some(self.observer.port)),
             ("weir.request_id", Some(&*self.id)),
-            ("weir.stream", self.stream()),
+            ("weir.stream", stream.as_deref()),
         ];
         span.set_attributes(
             texts

@@ -1,5 +1,6 @@
 //! A line in the log for every request that changes the cluster, with its login. No filter turns it off.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -10,6 +11,8 @@ use axum::response::Response;
 use parking_lot::Mutex;
 use serde_json::Value;
 use weir_auth::Login;
+use weir_auth::secret::{HIDDEN, redact_path};
+use weir_http::bearer_token;
 
 use super::changes::receive;
 use super::problem::Problem;
@@ -39,6 +42,12 @@ impl Drop for Line {
             arguments,
             status,
         } = self;
+        // Only a success shows that a long name in the path was that of a token, and not a token itself.
+        let path = match status {
+            Some(200) => Cow::Borrowed(path.as_str()),
+            _ => redact_path(path),
+        };
+        let path = path.as_ref();
         tracing::info!(target: TARGET, login, method, path, arguments, status, "administrative request");
     }
 }
@@ -82,6 +91,11 @@ pub(super) async fn record(
     let is_poll = erasure.is_some_and(|id| erasures.0.lock().contains(&id));
     let changes_nothing = is_poll || arguments.get("dry_run") == Some(&Value::Bool(true));
     arguments.retain(|name, _| !SECRETS.contains(&name.as_str()));
+    // The operator's token has no form by which the log could recognize it.
+    if let Some(token) = bearer_token(&parts.headers) {
+        let own = arguments.values_mut().filter(|value| value.as_str() == Some(token));
+        own.for_each(|value| *value = HIDDEN.into());
+    }
     let mut line = (!changes_nothing).then(|| Line {
         login: (parts.extensions.get::<Login>().and_then(Login::name))
             .unwrap_or("anonymous")

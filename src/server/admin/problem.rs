@@ -106,6 +106,7 @@ impl Code {
 #[derive(Debug)]
 pub(super) struct Problem {
     code: Code,
+    title: &'static str,
     detail: Cow<'static, str>,
     /// All reasons that prevent the operation, if they are known.
     reasons: Vec<String>,
@@ -117,6 +118,7 @@ impl Problem {
     pub(super) fn new(code: Code, detail: impl Into<Cow<'static, str>>) -> Self {
         Self {
             code,
+            title: code.row().2,
             detail: detail.into(),
             reasons: Vec::new(),
             challenge: None,
@@ -126,6 +128,16 @@ impl Problem {
     /// The node cannot serve requests yet.
     pub(super) fn starting() -> Self {
         Self::new(Code::Unavailable, "this node is recovering, or waiting for other nodes")
+    }
+
+    /// The token does not exist. Clients know this under the type of unknown nodes. The detail leaves out the name,
+    /// which may be a token's value.
+    pub(super) fn unknown_token() -> Self {
+        let detail = "give a name from /v1/tokens; the name of weir_NAME_SECRET is NAME";
+        Self {
+            title: "There is no such token",
+            ..Self::new(Code::Unknown, detail)
+        }
     }
 
     /// The problem of a request that names a policy.
@@ -151,10 +163,10 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let (status, slug, title) = self.code.row();
+        let (status, slug, _) = self.code.row();
         let mut document = json!({
             "type": format!("urn:weir:problem:{slug}"),
-            "title": title,
+            "title": self.title,
             "status": status.as_u16(),
             "detail": self.detail,
         });

@@ -10,9 +10,10 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use serde::Deserialize;
 use serde_json::json;
-use weir_auth::{Grants, check_expiry};
+use weir_auth::{Grant, Grants, check_expiry};
 use weir_cluster::BackupToken;
 use weir_cluster::meta::{MetaCommand, MetaState, TokenInfo};
+use weir_http::bearer_token;
 
 use super::Admin;
 use super::changes::{NoArguments, parse};
@@ -74,6 +75,20 @@ async fn create(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> R
     let invalid = |text: String| Problem::new(Code::InvalidRequest, text);
     let grants =
         Grants::parse(request.grants.iter().map(String::as_str)).map_err(|error| invalid(error.to_string()))?;
+    for text in &request.grants {
+        if let Some(advice) = text.parse().ok().as_ref().and_then(Grant::advice) {
+            return Err(invalid(format!("the grant '{text}': {advice}")));
+        }
+    }
+    if bearer_token(&headers) == Some(&request.name) {
+        return Err(invalid(
+            "the name is the token of this request, and names are not secret".to_owned(),
+        ));
+    }
+    // Clients would resolve these in the path that revokes the token.
+    if matches!(request.name.as_str(), "." | "..") {
+        return Err(invalid("a token cannot be named '.' or '..'".to_owned()));
+    }
     let hash = unhex(&request.hash).ok_or_else(|| invalid("hash must have 64 hexadecimal digits".to_owned()))?;
     check_expiry(request.expires_at.unwrap_or(0)).map_err(|error| invalid(error.to_string()))?;
     let token = TokenInfo {
@@ -102,7 +117,7 @@ async fn revoke(
     let NoArguments {} = parse(&headers, body).await?;
     let node = node(&admin)?;
     if !node.states().borrow().tokens().contains_key(&name) {
-        return Err(Problem::new(Code::Unknown, format!("there is no token '{name}'")));
+        return Err(Problem::unknown_token());
     }
     node.run(&MetaCommand::RevokeToken(name.clone())).await?;
     tracing::info!(name, "token revoked");

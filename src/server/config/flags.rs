@@ -1,21 +1,33 @@
 //! Command-line flags for the configuration, generated from the table of keys.
 
 use std::ffi::{OsStr, OsString};
+use std::fmt;
 use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use weir_auth::secret::Redacted;
 
 use crate::config::keys::KEYS;
 use crate::config::{Config, ConfigError, Settings, directory, layers};
 use crate::text::{self, Place};
 
 /// `--config` and one flag per key.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 pub struct ConfigArgs {
     /// The configuration file.
     pub file: Option<PathBuf>,
     /// The keys that flags set, with their values.
     pub flags: Vec<(&'static str, String)>,
+}
+
+impl fmt::Debug for ConfigArgs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let flags = self.flags.iter().map(|(key, value)| (key, Redacted::new(value)));
+        f.debug_struct("ConfigArgs")
+            .field("file", &self.file)
+            .field("flags", &Vec::from_iter(flags))
+            .finish()
+    }
 }
 
 const FILE: &str = "config";
@@ -56,6 +68,7 @@ impl ConfigArgs {
         let file = Arg::new(FILE)
             .long("config")
             .env("WEIR_CONFIG")
+            .hide_env_values(true)
             .value_name("FILE")
             .value_parser(clap::value_parser!(OsString))
             .help("The configuration file, in TOML");

@@ -217,6 +217,8 @@ impl Kind {
                 });
                 Some(texts.collect::<Option<Vec<_>>>()?.join(","))
             }
+            // Zero needs no unit, as in a flag or a variable.
+            (Self::Duration { .. }, ValueKind::I64(0)) => Some("0s".to_owned()),
             (Self::OneOf(words), ValueKind::Boolean(_) | ValueKind::I64(_)) => one_of(words, &value.to_string()),
             (_, ValueKind::String(text)) => Some(text.clone()),
             _ => None,

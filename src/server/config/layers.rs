@@ -8,8 +8,11 @@ use std::path::{Path, PathBuf};
 
 use config::{Environment, File, FileFormat, Map, Source as _, Value, ValueKind};
 use thiserror::Error;
+use weir_auth::secret::{HIDDEN, Redacted, is_given_for_path, looks_like_secret, redact};
 
 use crate::config::keys::{ENV_PREFIX, KEYS, Key, OTHER_VARIABLES};
+use crate::config::kind::Kind;
+use crate::config::{mistakes, print};
 use crate::text::{self, Place};
 
 /// The layer that a value comes from.
@@ -64,11 +67,11 @@ pub enum ConfigError {
     Impossible {
         /// The key.
         key: &'static str,
-        /// The value as it was written.
+        /// The value as it was written, without secrets.
         value: String,
         /// Where.
         source_of: Source,
-        /// The allowed values.
+        /// The allowed values, and the right spelling if it is known.
         allowed: String,
     },
     /// The file cannot be read.
@@ -104,10 +107,16 @@ fn variables() -> String {
 }
 
 /// A key's value, and the layer it comes from.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Setting {
     pub(crate) text: String,
     pub(crate) source: Source,
+}
+
+impl fmt::Debug for Setting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} from {}", print::redacted(&self.text), self.source)
+    }
 }
 
 /// The merged layers: every key has a value.
@@ -142,20 +151,28 @@ pub(crate) fn apply_file(settings: &mut Settings, path: &Path) -> Result<(), Con
     let text = str::from_utf8(&bytes[mark..]).map_err(|_| invalid("not UTF-8"))?;
     let values = File::from_str(text, FileFormat::Toml)
         .collect()
-        .map_err(|cause| ConfigError::NotToml {
+        .map_err(|_| ConfigError::NotToml {
             path: path.to_owned(),
-            cause,
+            cause: syntax_error(text),
         })?;
     for (name, value) in sorted(values) {
         let source = Source::File(path.to_owned());
         let Some(key) = Key::find(&name) else {
             return Err(ConfigError::UnknownKey {
-                key: name,
+                key: if looks_like_secret(&name) {
+                    HIDDEN.to_owned()
+                } else {
+                    name
+                },
                 source_of: source,
             });
         };
         let Some(text) = key.kind.text_of(&value.kind) else {
-            return Err(impossible(key, as_written(&value), source));
+            let advice = match value.kind {
+                ValueKind::I64(number) => mistakes::find(&key.kind, &number.to_string()),
+                _ => None,
+            };
+            return Err(impossible(key, as_written(&key.kind, &value), source, advice));
         };
         set(settings, key, &text, source)?;
     }
@@ -230,34 +247,72 @@ fn set(settings: &mut Settings, key: &'static Key, written: &str, source: Source
         _ => Place::Elsewhere,
     };
     let value = text::value(written, place);
+    let refuse = |source, advice| impossible(key, format!("'{}'", shown(&key.kind, written)), source, advice);
+    if !value.is_empty()
+        && let Some(advice) = mistakes::find(&key.kind, value)
+    {
+        return Err(refuse(source, Some(advice)));
+    }
     let text = match (value, place) {
         ("", Place::Environment) => return Ok(()),
         ("", Place::Elsewhere) => Some(key.default.to_owned()),
         _ => key.kind.read(value, written),
     };
     let Some(text) = text else {
-        return Err(impossible(key, format!("'{}'", text::shown(written)), source));
+        return Err(refuse(source, None));
     };
     settings.insert(key.name, Setting { text, source });
     Ok(())
 }
 
-fn impossible(key: &Key, value: String, source_of: Source) -> ConfigError {
+fn impossible(key: &Key, value: String, source_of: Source, advice: Option<String>) -> ConfigError {
+    let mut allowed = key.kind.allowed();
+    // Advice quotes parts of the value, which may be those of a secret.
+    let is_quotable = !value.contains(HIDDEN) || matches!(key.kind, Kind::File | Kind::FileOrUrl);
+    if let Some(advice) = advice
+        && is_quotable
+    {
+        allowed = format!("{allowed}. Hint: {}", text::shown(&redact(&advice)));
+    }
     ConfigError::Impossible {
         key: key.name,
         value,
         source_of,
-        allowed: key.kind.allowed(),
+        allowed,
     }
 }
 
-fn as_written(value: &Value) -> String {
+/// A refused value for a message, without secrets and control characters.
+fn shown(kind: &Kind, written: &str) -> String {
+    let is_file = matches!(kind, Kind::File | Kind::FileOrUrl);
+    let path = Path::new(text::value(written, Place::Environment));
+    if is_file && is_given_for_path(path) {
+        return HIDDEN.to_owned();
+    }
+    text::shown(&Redacted::new(written).to_string()).into_owned()
+}
+
+fn as_written(kind: &Kind, value: &Value) -> String {
     match &value.kind {
         ValueKind::Table(_) => "(a table)".to_owned(),
-        ValueKind::Array(items) => format!("[{}]", items.iter().map(as_written).collect::<Vec<_>>().join(", ")),
-        ValueKind::String(text) => format!("\"{}\"", text::shown(text)),
+        ValueKind::Array(items) => {
+            let items: Vec<String> = items.iter().map(|item| as_written(kind, item)).collect();
+            format!("[{}]", items.join(", "))
+        }
+        ValueKind::String(text) => format!("\"{}\"", shown(kind, text)),
         other => other.to_string(),
     }
+}
+
+/// Where the text is not TOML. The parser's own message quotes the line, which may have a secret.
+fn syntax_error(text: &str) -> config::ConfigError {
+    let Err(error) = text.parse::<toml::Table>() else {
+        return config::ConfigError::Message("it is not a table of keys".to_owned());
+    };
+    let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+    let line = before.split('\n').count();
+    let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
+    config::ConfigError::Message(format!("line {line}, column {column}: {}", error.message()))
 }
 
 /// Sorted, so that of several errors always the same one is reported.

@@ -5,6 +5,7 @@
 //! | `keys` | the table of all keys |
 //! | `kind` | kinds of values: parsing and checking |
 //! | `units`, `directory`, `log_filter` | kinds with more complex rules |
+//! | `mistakes` | values that cannot mean what their author meant |
 //! | `layers` | the layers, each checked by itself |
 //! | `flags` | command-line flags, generated from the keys |
 //! | `advertise` | the addresses that a node advertises |
@@ -20,6 +21,7 @@ mod layers;
 mod log_filter;
 mod memory;
 mod memory_limit;
+mod mistakes;
 mod print;
 #[cfg(test)]
 mod tests;
@@ -34,6 +36,7 @@ use std::time::Duration;
 use config::builder::DefaultState;
 use config::{Config as Layered, ConfigBuilder};
 use serde::{Deserialize, Deserializer, de};
+use weir_auth::secret::Redacted;
 use weir_bucket::BucketUrl;
 use weir_subscription::Networks;
 
@@ -239,7 +242,7 @@ pub struct Config {
     #[serde(deserialize_with = "optional")]
     pub(crate) auth_jwt_secret_file: Option<PathBuf>,
     #[serde(deserialize_with = "optional")]
-    auth_jwks: Option<String>,
+    auth_jwks: Option<Redacted<String>>,
     #[serde(deserialize_with = "optional")]
     auth_jwks_ca: Option<PathBuf>,
     #[serde(deserialize_with = "optional")]
@@ -505,7 +508,7 @@ fn conflict(settings: &Settings, key: &'static str, allowed: &str) -> ConfigErro
     let setting = settings.get(key);
     ConfigError::Impossible {
         key,
-        value: setting.map_or_else(String::new, |setting| format!("'{}'", setting.text)),
+        value: setting.map_or_else(String::new, |setting| format!("'{}'", print::redacted(&setting.text))),
         source_of: setting.map_or(Source::Default, |setting| setting.source.clone()),
         allowed: allowed.to_owned(),
     }

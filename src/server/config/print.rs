@@ -1,6 +1,7 @@
-//! `weir config` prints the effective configuration, and the source of each value.
+//! `weir config` prints the effective configuration, without secrets, and the source of each value.
 
 use serde_json::{Map, Value, json};
+use weir_auth::secret::{Redacted, redact};
 
 use crate::config::keys::KEYS;
 use crate::config::layers::Source;
@@ -13,7 +14,11 @@ pub fn to_toml(settings: &Settings) -> String {
         let Some(setting) = settings.get(key.name) else {
             continue;
         };
-        out.push_str(&format!("{} = {}", key.name, key.kind.to_toml(&setting.text)));
+        out.push_str(&format!(
+            "{} = {}",
+            key.name,
+            key.kind.to_toml(&redacted(&setting.text))
+        ));
         if setting.source != Source::Default {
             // A path may contain a line break, which would end the comment.
             let source = setting.source.to_string().replace(char::is_control, "?");
@@ -30,10 +35,11 @@ pub fn to_json(settings: &Settings) -> String {
         .iter()
         .filter_map(|key| {
             let setting = settings.get(key.name)?;
-            let value = match key.kind.to_toml(&setting.text) {
+            let text = redacted(&setting.text);
+            let value = match key.kind.to_toml(&text) {
                 toml::Value::Integer(number) => json!(number),
                 toml::Value::Array(items) => items.iter().map(|item| json!(item.as_str())).collect(),
-                _ => json!(setting.text),
+                _ => json!(text),
             };
             let source = match &setting.source {
                 Source::Default => "default".to_owned(),
@@ -45,33 +51,17 @@ pub fn to_json(settings: &Settings) -> String {
     format!("{:#}\n", Value::Object(entries))
 }
 
-/// Secrets are in files, which settings only name. But the address of a key set may have a login or a key in it.
 pub(super) fn without_secrets(settings: &Settings) -> ShownSettings {
-    let shown = settings
-        .iter()
-        .map(|(name, setting)| (*name, without_login(&setting.text)));
+    let shown = settings.iter().map(|(name, setting)| (*name, redacted(&setting.text)));
     shown.collect()
 }
 
-fn without_login(text: &str) -> String {
-    let Some((scheme, rest)) = text.split_once("://") else {
-        return text.to_owned();
-    };
-    let rest = rest.split(['?', '#']).next().unwrap_or_default();
-    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    format!("{scheme}://{}{path}", authority.rsplit('@').next().unwrap_or_default())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::without_login;
-
-    #[test]
-    fn an_address_is_shown_without_its_login_and_query() {
-        assert_eq!(
-            without_login("https://a:b@example.org/k@1?key=c"),
-            "https://example.org/k@1"
-        );
-        assert_eq!(without_login("read:a?b@c"), "read:a?b@c");
+/// A valid value without secrets. Those are in files, which settings only name, but a URL may have a login or a key.
+pub(super) fn redacted(text: &str) -> String {
+    // Without a scheme, a grant such as `read:ada@example.org` would pass for a login.
+    if text.contains("://") {
+        Redacted::new(text).to_string()
+    } else {
+        redact(text).into_owned()
     }
 }

@@ -724,3 +724,40 @@ fn a_switch_takes_the_usual_words_for_on_and_off() {
         .is_err()
     );
 }
+
+#[test]
+fn zero_duration_needs_no_unit() {
+    for key in KEYS {
+        let Kind::Duration { min, .. } = key.kind else { continue };
+        let load = |value: &str| {
+            let file = format!("{} = {value}", key.name);
+            let layers = Layers {
+                file: Some(&file),
+                ..Layers::default()
+            };
+            layers
+                .load()
+                .map(|(config, _)| config)
+                .map_err(|error| error.to_string())
+        };
+        assert_eq!(load("0").is_ok(), min.is_zero(), "{}", key.name);
+        assert_eq!(load("0").ok(), load("'0s'").ok());
+        assert!(load("30").unwrap_err().ends_with("30s for seconds"));
+    }
+}
+
+#[test]
+fn debug_hides_secrets() {
+    let url = "https://weir:hunter2@example.org/keys?key=hunter2";
+    let layers = Layers {
+        flags: &[("auth_jwks", url)],
+        ..Layers::default()
+    };
+    let args = ConfigArgs {
+        file: None,
+        flags: vec![("auth_jwks", url.to_owned())],
+    };
+    let (config, settings) = layers.load().unwrap();
+    let printed = format!("{args:?} {config:?} {settings:?} {:?}", config.key_set());
+    assert!(!printed.contains("hunter2"), "{printed}");
+}

@@ -34,8 +34,13 @@ pub(super) fn whole(number: f64) -> Option<u64> {
 /// A text with the allowed formats.
 pub fn bytes(text: &str) -> Result<u64, String> {
     let text = text.trim();
-    let with_unit = || text.parse().ok().map(|ByteSize(bytes)| bytes);
-    let size = integer(text).or_else(|| text.starts_with(|first: char| first.is_ascii_digit()).then(with_unit)?);
+    // Without a unit, the library would read `1.000` as one byte.
+    let has_unit = text.starts_with(|first: char| first.is_ascii_digit()) && text.ends_with(char::is_alphabetic);
+    let size = if has_unit {
+        text.parse().ok().map(|ByteSize(bytes)| bytes)
+    } else {
+        integer(text)
+    };
     size.ok_or_else(|| "a size is a number of bytes, or has a unit such as 64KiB or 16MiB".to_owned())
 }
 

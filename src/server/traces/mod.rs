@@ -24,6 +24,7 @@ use opentelemetry_sdk::trace::SdkTracerProvider;
 use prost::Message as _;
 use reqwest::Url;
 use tokio::runtime::Handle;
+use weir_auth::secret::is_given_for_path;
 use weir_tls::ClientFiles;
 
 use crate::failure_log::FailureLog;
@@ -107,6 +108,9 @@ fn exporter(url: Url) -> Result<SpanExporter, String> {
         authorities: file("CERTIFICATE"),
         identity: file("CLIENT_CERTIFICATE").zip(file("CLIENT_KEY")),
     };
+    if file("CLIENT_KEY").is_some_and(|key| is_given_for_path(&key)) {
+        return Err("the OTLP client key must be a file's path, not its content".to_owned());
+    }
     let timeout_ms = option("TIMEOUT")
         .and_then(|text| text.parse().ok())
         .filter(|ms| *ms > 0);
