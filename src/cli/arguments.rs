@@ -5,7 +5,9 @@ use std::io::{self, Write as _};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::process::ExitCode;
 
-use clap::FromArgMatches as _;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Command, FromArgMatches as _};
+use weir_auth::secret::{HIDDEN, Redacted, looks_like_secret, redact};
 use weir_server::exit::Exit;
 use weir_server::text;
 
@@ -18,7 +20,7 @@ use crate::help;
 /// clap's error, which may also be a help text.
 pub(crate) fn parse(written: Vec<OsString>) -> Result<Cli, clap::Error> {
     let meant = without_line_ends(&written);
-    parse_exactly(&meant).or_else(|error| with_lines_flag(&meant).ok_or(error))
+    parse_exactly(&meant).or_else(|error| with_lines_flag(&meant).ok_or_else(|| with_other_groups(error)))
 }
 
 fn parse_exactly(arguments: &[OsString]) -> Result<Cli, clap::Error> {
@@ -28,7 +30,7 @@ fn parse_exactly(arguments: &[OsString]) -> Result<Cli, clap::Error> {
 /// Prints the error, or the help text that it is. Returns the exit code.
 pub(crate) fn report(error: &clap::Error) -> ExitCode {
     let text = error.render().to_string();
-    let shown = text::shown_lines(&text);
+    let shown = text::shown_lines(&without_secrets(error, &text));
     // Errors cannot be reported if stderr is closed.
     let _ = if shown == text {
         error.print()
@@ -40,6 +42,50 @@ pub(crate) fn report(error: &clap::Error) -> ExitCode {
     } else {
         Exit::Done.into()
     }
+}
+
+/// clap quotes the argument that it refuses, which may be a secret in the wrong place.
+fn without_secrets(error: &clap::Error, text: &str) -> String {
+    let quoted = match error.kind() {
+        ErrorKind::UnknownArgument => ContextKind::InvalidArg,
+        ErrorKind::InvalidSubcommand => ContextKind::InvalidSubcommand,
+        _ => ContextKind::InvalidValue,
+    };
+    let Some(ContextValue::String(argument)) = error.get(quoted) else {
+        return redact(text).into_owned();
+    };
+    let mut shown = Redacted::new(argument).to_string();
+    if shown == *argument && looks_like_secret(argument) && !argument.starts_with("--") {
+        HIDDEN.clone_into(&mut shown);
+    }
+    redact(&text.replace(argument, &shown)).into_owned()
+}
+
+/// Points from an unknown command to those of that name in other groups, as from `weir backup` to `weir cluster backup`.
+fn with_other_groups(mut error: clap::Error) -> clap::Error {
+    let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand) else {
+        return error;
+    };
+    let found = commands_named(name, &help::command(), "weir");
+    if error.kind() == ErrorKind::InvalidSubcommand && !found.is_empty() {
+        let tips = found.iter().map(|command| format!("did you mean '{command}'?").into());
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips.collect()));
+    }
+    error
+}
+
+/// The whole command lines of all commands with this name below `group`, whose own is `path`.
+fn commands_named(name: &str, group: &Command, path: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for command in group.get_subcommands() {
+        let path = format!("{path} {}", command.get_name());
+        if command.get_name() == name {
+            found.push(path.clone());
+        }
+        found.extend(commands_named(name, command, &path));
+    }
+    found
 }
 
 /// Removes trailing carriage returns. A script with Windows line endings leaves one after each line's last argument,
@@ -128,6 +174,21 @@ mod tests {
             ),
         ] {
             assert_eq!(meant(written), expected, "{written:?}");
+        }
+    }
+
+    #[test]
+    fn unknown_command_points_to_its_group() {
+        for (word, tip) in [
+            ("backup", "'weir cluster backup'"),
+            ("restore", "'weir cluster restore'"),
+            ("status", "'weir cluster status'"),
+            ("recall", "'weir cluster tier recall'"),
+            ("tail", "'weir stream tail'"),
+            ("clustr", "'cluster'"),
+        ] {
+            let error = parse(["weir", word, "x"].map(OsString::from).into()).unwrap_err();
+            assert!(error.to_string().contains(tip), "{error}");
         }
     }
 

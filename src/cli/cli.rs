@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use tokio::runtime::Builder;
+use weir_auth::secret::redact;
 use weir_server::config::{self, ConfigArgs, ConfigError};
 use weir_server::exit::Exit;
 use weir_server::run::RunError;
@@ -141,7 +142,11 @@ impl Failure {
     pub(crate) fn report(self) -> ExitCode {
         if self.code != Exit::Done as u8 {
             // Errors cannot be reported if stderr is closed.
-            let _ = writeln!(io::stderr(), "error: {}", text::shown_lines(self.text.trim_end()));
+            let _ = writeln!(
+                io::stderr(),
+                "error: {}",
+                text::shown_lines(&redact(self.text.trim_end()))
+            );
         }
         self.code.into()
     }

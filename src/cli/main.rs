@@ -3,7 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `cli` | the command line |
-//! | `arguments` | cleaning up the arguments before they are parsed |
+//! | `arguments` | cleaning up the arguments before they are parsed, and the messages about them |
 //! | `help`, `examples.txt` | help pages, `weir completions` and `weir man` |
 //! | `confirm` | the question before data is dropped |
 //! | `format` | sizes, counts and tables |
@@ -11,9 +11,8 @@
 //! | `dev/` | `weir dev`: one node, or several as child processes |
 //! | `serve` | `weir serve` |
 //! | `cluster/` | `weir cluster`, a client of the admin API |
-//! | `grants` | grants that allow nothing because they are written like a pattern or a URL |
 //! | `trust` | TLS of the commands that connect to a server |
-//! | `token` | `weir token` |
+//! | `token/` | `weir token` |
 //! | `policy/`, `usage` | `weir policy` and `weir usage` |
 //! | `client/` | `weir stream`, one file per operation |
 //! | `subscription/` | `weir subscription`, the same |
@@ -22,7 +21,7 @@
 //! | `tests/cli/` | tests that run the binary |
 //!
 //! Invariants:
-//! - stdout has only the results of a command; logs and errors go to stderr.
+//! - stdout has only the results of a command; logs and errors go to stderr, without secrets.
 //! - The process always ends with a documented exit code. If that is not 0, the last line on stderr says why.
 
 mod arguments;
@@ -34,7 +33,6 @@ mod cluster;
 mod confirm;
 mod dev;
 mod format;
-mod grants;
 mod help;
 mod policy;
 mod progress;

@@ -1,9 +1,11 @@
 //! TLS of the commands that connect to a server.
 
+use std::io;
 use std::path::PathBuf;
 
 use clap::Args;
 use tokio_rustls::rustls::ClientConfig;
+use weir_auth::secret::{HIDDEN, is_given_for_path};
 use weir_server::config::Config;
 use weir_tls::{ClientFiles, TlsError};
 
@@ -59,6 +61,13 @@ impl TrustArgs {
     /// When the files cannot be used.
     pub(crate) fn config(&self, protocols: &[&str]) -> Result<ClientConfig, TlsError> {
         let file = |path: &Option<String>| path.as_deref().filter(|path| !path.is_empty()).map(PathBuf::from);
+        let mut files = [&self.ca, &self.cert, &self.key].into_iter().filter_map(file);
+        if files.any(|path| is_given_for_path(&path)) {
+            return Err(TlsError::Unreadable {
+                path: HIDDEN.into(),
+                cause: io::Error::other("give the path of a certificate or a key, not its content"),
+            });
+        }
         let identity = match (file(&self.cert), file(&self.key)) {
             (None, None) => None,
             // Without one of the two, the error names the missing file.

@@ -3,6 +3,7 @@
 use std::io;
 
 use thiserror::Error;
+use weir_auth::secret::Redacted;
 use weir_server::exit::Exit;
 
 /// Why a run has no result.
@@ -10,7 +11,7 @@ use weir_server::exit::Exit;
 pub(crate) enum BenchError {
     /// `--url` is not a server's address.
     #[error("'{0}' is not a server's address such as http://127.0.0.1:4437")]
-    Url(String),
+    Url(Redacted<String>),
     /// The options contradict each other.
     #[error("{0}")]
     Options(String),

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use weir_auth::secret::Redacted;
 
 use super::error::BenchError;
 use super::stream;
 use super::target::Target;
-use crate::client::{SERVER_HEADING, server_address};
+use crate::client::{SERVER_HEADING, TokenArgs, server_address};
 use crate::trust::TrustArgs;
 
 /// The flags of every workload.
@@ -67,6 +68,9 @@ impl Options {
     /// When a URL is not a server's address, or only some of them use TLS.
     pub(super) fn addresses(&self) -> Result<Vec<String>, BenchError> {
         let addresses: Vec<String> = self.urls.iter().map(|url| address(url)).collect::<Result<_, _>>()?;
+        // Requests read the token later, where they cannot fail.
+        let token = TokenArgs::from_environment().find(false);
+        token.map_err(|error| BenchError::Options(error.to_string()))?;
         let encrypted = self.urls.iter().filter(|url| url.starts_with("https:")).count();
         if encrypted == 0 {
             return Ok(addresses);
@@ -104,7 +108,7 @@ impl Options {
 
 /// Host and port of a URL.
 pub(super) fn address(url: &str) -> Result<String, BenchError> {
-    let refused = || BenchError::Url(url.to_owned());
+    let refused = || BenchError::Url(Redacted::new(url.to_owned()));
     let parsed = server_address(url).map_err(|_| refused())?;
     match (parsed.path() == "/", parsed.host_str(), parsed.port_or_known_default()) {
         (true, Some(host), Some(port)) => Ok(format!("{host}:{port}")),

@@ -54,7 +54,9 @@ static AUTHORIZATION: LazyLock<String> = LazyLock::new(|| {
         .find(false)
         .ok()
         .and_then(|found| found.token);
-    token.map_or_else(String::new, |token| format!("Authorization: Bearer {token}\r\n"))
+    token.map_or_else(String::new, |token| {
+        format!("Authorization: Bearer {}\r\n", token.expose())
+    })
 });
 
 /// Encodes a request with a body. `path` and `content_type` come from this program and need no escaping.

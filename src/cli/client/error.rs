@@ -8,20 +8,23 @@ use std::time::Duration;
 use reqwest::StatusCode;
 use thiserror::Error;
 use tokio_rustls::rustls;
+use weir_auth::secret::{Redacted, redact};
 use weir_cluster::BackupError;
 use weir_server::data_dir::DataDirError;
 use weir_server::exit::Exit;
 use weir_tls::TlsError;
+
+use crate::format::count;
 
 /// Why an operation failed.
 #[derive(Debug, Error)]
 pub(crate) enum ClientError {
     /// `--url` is not a server's address.
     #[error("'{0}' is not a server's address such as http://127.0.0.1:4437{1}")]
-    Url(String, &'static str),
+    Url(Redacted<String>, &'static str),
     /// Only `--url` is given, and the command needs the admin port.
     #[error("give the admin port of the server at {0}, too, as --admin-url")]
-    NoAdminUrl(String),
+    NoAdminUrl(Redacted<String>),
     /// The TLS files cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -35,7 +38,7 @@ pub(crate) enum ClientError {
     },
     /// Two streams of one command are on different servers.
     #[error("the streams are on two servers: {0} and {1}")]
-    TwoServers(String, String),
+    TwoServers(Redacted<String>, Redacted<String>),
     /// The HTTP client could not be set up.
     #[error("the HTTP client cannot be started: {0}")]
     Setup(String),
@@ -119,7 +122,7 @@ pub(crate) enum ClientError {
         exit: Exit,
     },
     /// Some of the input was appended before an error.
-    #[error("{cause} (the first {appended_bytes} bytes of the input were appended)")]
+    #[error("{cause} (appended: the first {} of the input)", count(*appended_bytes, "byte"))]
     Partly {
         /// How many bytes of the input are in the stream.
         appended_bytes: u64,
@@ -157,7 +160,7 @@ impl ClientError {
             },
             _ => Self::Unreachable {
                 url,
-                cause: cause.map_or_else(|| error.to_string(), ToString::to_string),
+                cause: cause.map_or_else(|| redact(&error.to_string()).into_owned(), ToString::to_string),
             },
         }
     }

@@ -6,6 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
+use serde_json::Value;
+use weir_auth::secret::{Redacted, Secret};
 use weir_protocol::{StreamName, headers};
 use weir_server::is_this_machine;
 use weir_server::text::{self, Place};
@@ -29,7 +31,12 @@ const KEEP_ALIVE_PROBES: u32 = 3;
 pub(crate) struct Client {
     http: reqwest::Client,
     live: reqwest::Client,
-    base: Url,
+    /// With the login that a proxy may need.
+    base: Redacted<Url>,
+    /// `base` without a login, for messages.
+    url: Url,
+    /// Whether the address is meant to be that of an admin port.
+    is_admin: bool,
     trust: TrustArgs,
     /// The bearer token, as a header value that is marked as sensitive.
     token: Option<HeaderValue>,
@@ -57,12 +64,31 @@ impl Client {
         Ok(Self { unreadable, ..client })
     }
 
+    /// Like [`Client::new`], for an admin port.
+    pub(crate) fn for_admin(url: &str, trust: &TrustArgs, login: &TokenArgs) -> Result<Self, ClientError> {
+        Ok(Self {
+            is_admin: true,
+            ..Self::new(url, trust, login)?
+        })
+    }
+
     /// Creates a client that sends this token or none, whatever the environment has.
-    pub(super) fn at(base: Url, trust: &TrustArgs, token: Option<String>) -> Result<Self, ClientError> {
-        let header = |token: String| {
-            let value = HeaderValue::try_from(format!("Bearer {token}"));
-            let mut value =
-                value.map_err(|_| ClientError::BadInput("the token contains invalid characters".to_owned()))?;
+    pub(crate) fn at(base: Url, trust: &TrustArgs, token: Option<Secret<String>>) -> Result<Self, ClientError> {
+        if token.as_ref().is_some_and(|token| token.expose().is_empty()) {
+            let unreadable = Some("the token file is empty".to_owned());
+            return Ok(Self {
+                unreadable,
+                ..Self::with_token(base, trust, None)?
+            });
+        }
+        let header = |token: Secret<String>| {
+            let defect = if token.expose().contains('\n') {
+                "the token has several lines"
+            } else {
+                "the token contains invalid characters"
+            };
+            let value = HeaderValue::try_from(format!("Bearer {}", token.expose()));
+            let mut value = value.map_err(|_| ClientError::BadInput(defect.to_owned()))?;
             value.set_sensitive(true);
             Ok::<_, ClientError>(value)
         };
@@ -94,7 +120,9 @@ impl Client {
         Ok(Self {
             http: build(reqwest::Client::builder().read_timeout(READ_TIMEOUT))?,
             live: build(reqwest::Client::builder())?,
-            base,
+            url: without_login(base.clone()),
+            base: Redacted::new(base),
+            is_admin: false,
             trust: trust.clone(),
             token,
             unreadable: None,
@@ -103,18 +131,18 @@ impl Client {
 
     /// A client with the same token for another port of the same cluster, given as `host:port`.
     pub(crate) fn beside(&self, address: &str) -> Result<Self, ClientError> {
-        let base = server_address(&format!("{}://{address}", self.base.scheme()))?;
+        let base = server_address(&format!("{}://{address}", self.url.scheme()))?;
         Self::with_token(base, &self.trust, self.token.clone())
     }
 
     /// The server's address, for messages.
     pub(crate) fn url(&self) -> &str {
-        self.base.as_str().trim_end_matches('/')
+        self.url.as_str().trim_end_matches('/')
     }
 
     fn resource(&self, path: &str) -> Url {
-        let mut url = self.base.clone();
-        url.set_path(&format!("{}{path}", self.base.path().trim_end_matches('/')));
+        let mut url = self.base.expose().clone();
+        url.set_path(&format!("{}{path}", self.url.path().trim_end_matches('/')));
         url
     }
 
@@ -124,7 +152,7 @@ impl Client {
     }
 
     /// A request for a URL that need not follow Weir's layout.
-    pub(super) fn request(&self, method: Method, url: Url) -> RequestBuilder {
+    pub(crate) fn request(&self, method: Method, url: Url) -> RequestBuilder {
         self.http.request(method, url)
     }
 
@@ -227,6 +255,16 @@ impl Client {
         let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
         let body = response.bytes().await.map_err(broken)?;
         let refusal = problem::from_response(status, &headers, &body, &requested);
+        let may_be_misdirected = self.is_admin && matches!(status, StatusCode::NOT_FOUND | StatusCode::UNAUTHORIZED);
+        if may_be_misdirected && self.is_client_port().await {
+            return Err(ClientError::ErrorResponse {
+                status,
+                code: None,
+                title: format!("{} is a client port", self.url()),
+                detail: "--admin-url and WEIR_ADMIN_URL take the admin port, by default 4439".to_owned(),
+                retry_after: None,
+            });
+        }
         let refusal = match &self.unreadable {
             Some(unreadable) if status == StatusCode::UNAUTHORIZED => refusal.and(unreadable),
             _ => refusal,
@@ -235,6 +273,18 @@ impl Client {
             Some(url) => Err(self.reason(url).await.unwrap_or(refusal)),
             None => Err(refusal),
         }
+    }
+
+    /// Both ports refuse requests alike, but each describes its own API without authentication.
+    async fn is_client_port(&self) -> bool {
+        let describe = async {
+            let request = self.http.get(self.resource("/openapi.json")).timeout(CONNECT_TIMEOUT);
+            let body = request.send().await.ok()?.bytes().await.ok()?;
+            serde_json::from_slice::<Value>(&body).ok()
+        };
+        describe
+            .await
+            .is_some_and(|api| api["info"]["title"] == "Weir client API")
     }
 
     /// Finds out why a stream's HEAD was refused. A HEAD response has no body, so this takes another request.
@@ -346,7 +396,7 @@ fn essence(content_type: &str) -> &str {
 /// # Errors
 /// When it is something else.
 pub(crate) fn server_address(written: &str) -> Result<Url, ClientError> {
-    let refused = |why| ClientError::Url(text::shown(written).into_owned(), why);
+    let refused = |why| ClientError::Url(Redacted::new(text::shown(written).into_owned()), why);
     let address = text::value(written, Place::Environment);
     let with_scheme = if address.contains("://") {
         address.to_owned()
@@ -366,6 +416,14 @@ pub(crate) fn server_address(written: &str) -> Result<Url, ClientError> {
     Ok(base)
 }
 
+/// A server's address without its user and password.
+pub(crate) fn without_login(mut server: Url) -> Url {
+    // These fail only for a URL without a host, which has no login either.
+    let _ = server.set_username("");
+    let _ = server.set_password(None);
+    server
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -380,6 +438,7 @@ mod tests {
             ("127.0.0.1:4437/", "http://127.0.0.1:4437"),
             ("[::1]:4437", "http://[::1]:4437"),
             ("node-1", "http://node-1"),
+            ("ada:secret@node-1:4437", "http://node-1:4437"),
             ("\"http://node-1:4437\"\r\n", "http://node-1:4437"),
             ("http://127.0.0.1:4437/v1/stream", "http://127.0.0.1:4437"),
             ("http://proxy/ds/v1/stream/", "http://proxy/ds"),

@@ -41,13 +41,14 @@ mod token;
 mod trim;
 
 use clap::{Args, Subcommand};
+use weir_auth::secret::Redacted;
 use weir_server::text::{self, Place};
 
 use crate::trust::TrustArgs;
 
 pub(crate) use create::RetentionArgs;
 pub(crate) use error::ClientError;
-pub(crate) use http::{Client, in_incarnation, server_address};
+pub(crate) use http::{Client, in_incarnation, server_address, without_login};
 pub(crate) use list::{Listing, each_page, print_lines};
 pub(crate) use output::{page as print_page, print_stderr, report};
 pub(crate) use pages::Pages;
@@ -73,7 +74,7 @@ pub(crate) struct ServerArgs {
         value_name = "URL",
         default_value = DEFAULT_URL
     )]
-    url: String,
+    url: Redacted<String>,
     #[command(flatten)]
     pub(crate) trust: TrustArgs,
     #[command(flatten)]
@@ -83,12 +84,16 @@ pub(crate) struct ServerArgs {
 impl ServerArgs {
     /// The server's address.
     pub(crate) fn url(&self) -> &str {
-        // An empty variable counts as absent.
-        if text::value(&self.url, Place::Environment).is_empty() {
-            DEFAULT_URL
-        } else {
-            &self.url
-        }
+        or_default(&self.url, DEFAULT_URL)
+    }
+}
+
+/// The URL of a flag. An empty variable counts as absent.
+pub(crate) fn or_default<'a>(url: &'a Redacted<String>, default: &'a str) -> &'a str {
+    if text::value(url.expose(), Place::Environment).is_empty() {
+        default
+    } else {
+        url.expose()
     }
 }
 
@@ -138,7 +143,10 @@ impl Operation {
         };
         let servers: Vec<&str> = names.into_iter().filter_map(|name| name.server.as_deref()).collect();
         match servers[..] {
-            [one, other] if one != other => Err(ClientError::TwoServers(one.to_owned(), other.to_owned())),
+            [one, other] if one != other => Err(ClientError::TwoServers(
+                Redacted::new(one.to_owned()),
+                Redacted::new(other.to_owned()),
+            )),
             _ => Ok(servers.first().copied()),
         }
     }

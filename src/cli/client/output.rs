@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use weir_auth::secret::redact;
 use weir_server::text;
 
 use crate::client::error::ClientError;
@@ -25,9 +26,9 @@ pub(crate) fn report(json: bool, value: &Value, text: &str) -> Result<(), Client
     Ok(out.flush()?)
 }
 
-/// Prints a message on stderr. Failures are ignored, as stderr may be closed.
+/// Prints a message on stderr, without secrets. Failures are ignored, as stderr may be closed.
 pub(crate) fn print_stderr(text: impl Display) {
-    let _ = writeln!(io::stderr(), "{}", text::shown_lines(&text.to_string()));
+    let _ = writeln!(io::stderr(), "{}", text::shown_lines(&redact(&text.to_string())));
 }
 
 /// Converts a page of a JSON stream to lines, one per message, with each message's original bytes. Only white space between

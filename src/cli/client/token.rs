@@ -1,8 +1,10 @@
 //! Finds the token that a command sends. It is never an argument, since all users of a machine can see those.
 
-use std::path::{Path, PathBuf};
+use std::ffi::OsString;
+use std::path::Path;
 
 use clap::Args;
+use weir_auth::secret::{Secret, is_given_for_path};
 use weir_server::config::Config;
 use weir_server::text::{self, Place};
 
@@ -21,20 +23,39 @@ pub(crate) struct TokenArgs {
         hide_env_values = true,
         value_name = "FILE"
     )]
-    token_file: Option<PathBuf>,
+    // clap refuses an empty `PathBuf`, but an empty variable counts as absent.
+    token_file: Option<OsString>,
 }
 
 /// The credentials of a command.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     /// `None` to try without one.
-    pub(crate) token: Option<String>,
-    /// Why the token of the local server's configuration could not be read, to show if authentication is required.
+    pub(crate) token: Option<Secret<String>>,
+    /// Why a file had no token, to show if authentication is required.
     pub(crate) unreadable: Option<String>,
 }
 
-impl From<String> for Found {
-    fn from(token: String) -> Self {
+impl Found {
+    /// An empty file is no error yet, as the server may need no token.
+    fn in_file(path: &Path) -> Result<Self, ClientError> {
+        let token = read(path)?;
+        if token.expose().is_empty() {
+            return Ok(Self::none(format!("the token file {} is empty", path.display())));
+        }
+        Ok(token.into())
+    }
+
+    fn none(reason: String) -> Self {
+        Self {
+            token: None,
+            unreadable: Some(reason),
+        }
+    }
+}
+
+impl From<Secret<String>> for Found {
+    fn from(token: Secret<String>) -> Self {
         Self {
             token: Some(token),
             unreadable: None,
@@ -46,7 +67,7 @@ impl TokenArgs {
     /// For a command without the flag.
     pub(crate) fn from_environment() -> Self {
         Self {
-            token_file: std::env::var_os("WEIR_TOKEN_FILE").map(PathBuf::from),
+            token_file: std::env::var_os("WEIR_TOKEN_FILE"),
         }
     }
 
@@ -56,13 +77,13 @@ impl TokenArgs {
     /// # Errors
     /// When the file of this command cannot be read.
     pub(crate) fn find(&self, is_this_machine: bool) -> Result<Found, ClientError> {
-        if let Some(path) = self.token_file.as_deref().filter(|path| !path.as_os_str().is_empty()) {
-            return read(path).map(Found::from);
+        if let Some(path) = self.token_file.as_deref().filter(|path| !path.is_empty()) {
+            return Found::in_file(Path::new(path));
         }
         let variable = std::env::var("WEIR_TOKEN").unwrap_or_default();
         let token = text::value(&variable, Place::Environment);
         if !token.is_empty() {
-            return Ok(token.to_owned().into());
+            return Ok(Secret::new(token.to_owned()).into());
         }
         if !is_this_machine {
             return Ok(Found::default());
@@ -73,20 +94,18 @@ impl TokenArgs {
         };
         // A relative path means another file in another directory.
         let path = std::path::absolute(&path).unwrap_or(path);
-        Ok(read(&path).map_or_else(
-            |error| Found {
-                token: None,
-                unreadable: Some(format!("the server's auth_token_file {error}")),
-            },
-            Found::from,
-        ))
+        Ok(Found::in_file(&path).unwrap_or_else(|error| Found::none(format!("the server's auth_token_file {error}"))))
     }
 }
 
-pub(super) fn read(path: &Path) -> Result<String, ClientError> {
+pub(super) fn read(path: &Path) -> Result<Secret<String>, ClientError> {
+    if is_given_for_path(path) {
+        let text = "there is no such token file: give its path, not the token";
+        return Err(ClientError::BadInput(text.to_owned()));
+    }
     let token = text::read(path).map_err(|cause| ClientError::Input {
         path: path.to_owned(),
         cause,
     })?;
-    Ok(token.trim().to_owned())
+    Ok(Secret::new(token.trim().to_owned()))
 }

@@ -1,8 +1,9 @@
 //! The flags for connecting to an admin port.
 
 use clap::Args;
+use weir_auth::secret::Redacted;
 
-use crate::client::{Client, ClientError, SERVER_HEADING, TokenArgs};
+use crate::client::{Client, ClientError, SERVER_HEADING, TokenArgs, or_default};
 use crate::trust::TrustArgs;
 
 pub(crate) const DEFAULT: &str = "http://127.0.0.1:4439";
@@ -20,18 +21,7 @@ struct AdminUrl {
         value_name = "URL",
         default_value = DEFAULT
     )]
-    admin_url: String,
-}
-
-impl AdminUrl {
-    /// The address.
-    fn get(&self) -> &str {
-        // An empty variable counts as absent.
-        match self.admin_url.as_str() {
-            "" => DEFAULT,
-            url => url,
-        }
-    }
+    admin_url: Redacted<String>,
 }
 
 /// The flags of a command that uses the admin API.
@@ -40,7 +30,7 @@ pub(crate) struct AdminArgs {
     #[command(flatten)]
     url: AdminUrl,
     #[command(flatten)]
-    trust: TrustArgs,
+    pub(crate) trust: TrustArgs,
     #[command(flatten)]
     pub(crate) login: TokenArgs,
 }
@@ -48,6 +38,6 @@ pub(crate) struct AdminArgs {
 impl AdminArgs {
     /// See [`Client::new`].
     pub(crate) fn client(&self) -> Result<Client, ClientError> {
-        Client::new(self.url.get(), &self.trust, &self.login)
+        Client::for_admin(or_default(&self.url.admin_url, DEFAULT), &self.trust, &self.login)
     }
 }

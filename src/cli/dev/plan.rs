@@ -1,5 +1,6 @@
 //! Addresses, directories and command lines of several nodes on one machine.
 
+use weir_auth::secret::redact;
 use weir_server::config::{Config, ConfigArgs, Mode};
 use weir_server::data_dir;
 use weir_subscription::Networks;
@@ -40,9 +41,9 @@ impl NodePlan {
         self.args.iter().map(String::as_str).chain([END_WITH_STDIN])
     }
 
-    /// A shell command that starts the node by itself.
+    /// A shell command that starts the node by itself, once any secrets are put back.
     pub(super) fn command(&self) -> String {
-        let args: Vec<String> = self.args.iter().map(|arg| word(arg)).collect();
+        let args: Vec<String> = self.args.iter().map(|arg| word(&redact(arg))).collect();
         format!("weir {}", args.join(" "))
     }
 }

@@ -192,8 +192,8 @@ struct Current {
     own: Option<Limits>,
     /// The longest shorter prefix with a retention. It applies unless the prefix has its own.
     above: Option<(String, Limits)>,
-    /// The policy for all siblings. Its quota applies unless the prefix has its own.
-    shared: Option<Limits>,
+    /// The quota for all siblings, with their pattern. It applies unless the prefix has its own.
+    shared: Option<(String, Limits)>,
 }
 
 impl Current {
@@ -216,29 +216,59 @@ impl Current {
                 },
             ))
         });
+        let shared = pattern(prefix).and_then(|pattern| {
+            let limits = limits(&pattern).filter(Limits::has_quota)?;
+            let quota = Limits {
+                max_bytes: limits.max_bytes,
+                max_streams: limits.max_streams,
+                ..Limits::default()
+            };
+            Some((pattern, quota))
+        });
         Ok(Self {
             own: limits(prefix),
             above,
-            shared: pattern(prefix).and_then(|pattern| limits(&pattern)),
+            shared,
         })
     }
 
     fn removed_by(&self, new: &Limits) -> Vec<&'static str> {
         let above = self.above.as_ref().map(|(_, limits)| limits);
         let mut old = self.own.clone().unwrap_or_default();
-        if let Some(shared) = self.shared.as_ref().filter(|_| new.has_quota() && !old.has_quota()) {
+        if let Some((_, shared)) = &self.shared
+            && new.has_quota()
+            && !old.has_quota()
+        {
             (old.max_bytes, old.max_streams) = (shared.max_bytes, shared.max_streams);
         }
         old.removed_by(new, above)
     }
 
+    /// All that applies to the prefix if `own` is its policy.
+    fn in_force(&self, own: &Limits) -> String {
+        let mut parts = Vec::new();
+        if *own != Limits::default() {
+            parts.push(own.describe());
+        }
+        if let Some((prefix, above)) = &self.above
+            && !own.has_retention()
+        {
+            parts.push(format!("{} (from {prefix})", above.describe()));
+        }
+        if let Some((pattern, shared)) = &self.shared
+            && !own.has_quota()
+        {
+            parts.push(format!("{} (from {pattern})", shared.describe()));
+        }
+        if parts.is_empty() {
+            return own.describe();
+        }
+        parts.join("; ")
+    }
+
     fn describe(&self, new: &Limits) -> String {
-        let in_force = |limits: &Limits| match self.above.as_ref().filter(|_| !limits.has_retention()) {
-            Some((prefix, above)) => format!("{}; from {prefix}: {}", limits.describe(), above.describe()),
-            None => limits.describe(),
-        };
         let old = self.own.clone().unwrap_or_default();
-        let text = format!("  old: {}\n  new: {}", in_force(&old), in_force(new));
+        let text = format!("  old: {}\n  new: {}", self.in_force(&old), self.in_force(new));
         match self.removed_by(new).join(", ") {
             flags if flags.is_empty() => text,
             flags if *new == Limits::default() => format!("{text}\nThis ends {flags}."),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use reqwest::{Method, StatusCode};
 use serde_json::{Map, Value, json};
+use weir_auth::secret::Redacted;
 use weir_server::config;
 use weir_server::exit::Exit;
 use weir_subscription::{Headers, Root};
@@ -31,7 +32,7 @@ pub(super) struct CreateArgs {
     streams: Vec<Named>,
     /// Where the server posts wakes
     #[arg(long, value_name = "URL")]
-    webhook: Option<String>,
+    webhook: Option<Redacted<String>>,
     /// Send the headers in this file with each webhook, one `Name: value` per line
     #[arg(long, value_name = "PATH", conflicts_with = "wake_stream", value_parser = headers_file)]
     headers_file: Option<Headers>,
@@ -67,7 +68,9 @@ impl CreateArgs {
             .map(|headers| Value::from_iter(headers.iter()));
         put(
             "webhook",
-            self.webhook.as_ref().map(|url| json!({"url": url, "headers": headers})),
+            self.webhook
+                .as_ref()
+                .map(|url| json!({"url": url.expose(), "headers": headers})),
         );
         put("pending_only", self.pending_only.then_some(Value::Bool(true)));
         let wake_stream = self.wake_stream.as_ref();

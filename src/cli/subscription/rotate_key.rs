@@ -5,8 +5,9 @@ use std::time::Duration;
 use clap::Args;
 use serde::Deserialize;
 use serde_json::json;
+use weir_auth::secret::Redacted;
 
-use crate::client::{Client, ClientError, DEFAULT_URL, ServerArgs, report};
+use crate::client::{Client, ClientError, DEFAULT_URL, ServerArgs, or_default, report};
 use crate::cluster::{DEFAULT_ADMIN_URL, api};
 
 /// Rotate the key that signs webhooks, without disrupting receivers.
@@ -17,7 +18,7 @@ use crate::cluster::{DEFAULT_ADMIN_URL, api};
 pub(super) struct RotateKeyArgs {
     /// The admin address of any node; needed with --url
     #[arg(long, env = "WEIR_ADMIN_URL", hide_env_values = true, value_name = "URL")]
-    admin_url: Option<String>,
+    admin_url: Option<Redacted<String>>,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -30,13 +31,13 @@ struct NextKey {
 }
 
 pub(super) async fn run(server: &ServerArgs, args: &RotateKeyArgs) -> Result<(), ClientError> {
-    let admin_url = match args.admin_url.as_deref().filter(|url| !url.is_empty()) {
-        Some(url) => url,
-        None if server.url() == DEFAULT_URL => DEFAULT_ADMIN_URL,
+    let admin_url = match args.admin_url.as_ref().map_or("", |url| or_default(url, "")) {
+        "" if server.url() == DEFAULT_URL => DEFAULT_ADMIN_URL,
         // `--url` may name a different cluster than the default admin address.
-        None => return Err(ClientError::NoAdminUrl(server.url().to_owned())),
+        "" => return Err(ClientError::NoAdminUrl(Redacted::new(server.url().to_owned()))),
+        url => url,
     };
-    let client = Client::new(admin_url, &server.trust, &server.login)?;
+    let client = Client::for_admin(admin_url, &server.trust, &server.login)?;
     let value = api::post(&client, "/v1/subscriptions/rotate-key", &json!({})).await?;
     let next = NextKey::deserialize(&value);
     let next = next.map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?;

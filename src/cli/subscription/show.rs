@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use weir_auth::secret::Redacted;
 use weir_server::text;
 
 use super::api::{self, Link, Subscription, shown};
@@ -15,7 +16,7 @@ pub(super) async fn run(client: &Client, id: &str, json: bool) -> Result<(), Cli
 
 fn described(subscription: &Subscription) -> String {
     let told = match (&subscription.webhook, &subscription.wake_stream) {
-        (Some(webhook), _) => format!("posted to {}", webhook.url),
+        (Some(webhook), _) => format!("posted to {}", Redacted::new(&webhook.url)),
         (None, Some(stream)) => format!("announced in {}", shown(stream)),
         (None, None) => String::new(),
     };

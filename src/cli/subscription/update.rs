@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use reqwest::Method;
 use serde_json::json;
+use weir_auth::secret::Redacted;
 use weir_subscription::Headers;
 
 use super::api::{self, Subscription};
@@ -18,7 +19,7 @@ pub(super) struct UpdateArgs {
     id: String,
     /// Where the server posts wakes; stored headers must be given again, or removed
     #[arg(long, value_name = "URL", group = "change")]
-    webhook: Option<String>,
+    webhook: Option<Redacted<String>>,
     /// Replace the webhook's headers by those in this file, one `Name: value` per line
     #[arg(long, value_name = "PATH", group = "change", value_parser = headers_file)]
     headers_file: Option<Headers>,
@@ -58,7 +59,8 @@ pub(super) async fn run(client: &Client, args: &UpdateArgs) -> Result<(), Client
         .as_ref()
         .map(|headers| BTreeMap::from_iter(headers.iter()));
     let headers = headers.or(args.no_headers.then(BTreeMap::new));
-    let body = json!({"webhook": {"url": args.webhook, "headers": headers}, "pending_only": args.pending_only});
+    let url = args.webhook.as_ref().map(Redacted::expose);
+    let body = json!({"webhook": {"url": url, "headers": headers}, "pending_only": args.pending_only});
     let request = client.subscription(Method::POST, &[&args.id, "update"]);
     let (value, _) = api::request_json::<Subscription>(client, request.body(body.to_string())).await?;
     report(args.json, &value, &format!("{}: updated", args.id))

@@ -9,10 +9,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use reqwest::StatusCode;
 use reqwest::blocking::Client;
+use weir_auth::token::SecretHash;
 
 use crate::alarms::{Injected, declare};
 use crate::many::{Ports, process, three};
-use crate::support::{ANY, Done, LONG, Server, Signal, command, eventually, kill, run, weir};
+use crate::support::{ANY, Done, LONG, Server, Signal, command, eventually, kill, own_address, run, weir};
 
 pub(crate) const OPERATOR: &str = "an operator's token of this test";
 
@@ -397,14 +398,21 @@ fn the_token_of_the_configuration_is_found_or_missed() {
     assert!(refused.contains("below/operator cannot be read"), "{refused}");
 }
 
-/// A new token is refused. A configuration never was, so the server starts and warns.
+fn start_with_auth(home: &Path) -> Server {
+    let file = token_file(home);
+    let flags = [
+        "--storage=memory",
+        "--auth=on",
+        "--auth-token-file",
+        file.to_str().unwrap(),
+    ];
+    Server::start_with(&home.join("data"), &flags)
+}
+
 #[test]
-fn a_grant_like_a_pattern_is_noticed() {
+fn create_refuses_a_grant_like_a_pattern() {
     let home = tempfile::tempdir().unwrap();
-    let file = token_file(home.path());
-    let flags = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
-    let pattern = ["--auth-anonymous", "read:chat/*"];
-    let mut server = Server::start_with(&home.path().join("data"), &[&flags[..], &pattern].concat());
+    let server = start_with_auth(home.path());
     let args = [
         "token",
         "create",
@@ -416,7 +424,95 @@ fn a_grant_like_a_pattern_is_noticed() {
     ];
     let refused = with_token(OPERATOR, &args).refused(2);
     assert!(refused.contains("write read:chat"), "{refused}");
-    server.signal(Signal::TERM);
-    let log = server.wait(LONG).1;
-    assert!(log.contains("write read:chat"), "{log}");
+    for (name, grant, reason) in [
+        ("q", "read:chat/*", "write read:chat"),
+        ("..", "read:chat", "cannot be named"),
+    ] {
+        let token = serde_json::json!({"name": name, "hash": "0".repeat(64), "grants": [grant]});
+        let bearer = format!("Bearer {OPERATOR}");
+        let url = format!("{}/v1/tokens", server.admin);
+        let refused = crate::http::send("POST", &url, &[("authorization", &bearer)], &token.to_string());
+        assert_eq!(refused.status(), 400);
+        assert!(refused.text().unwrap().contains(reason), "{reason}");
+    }
+}
+
+#[test]
+fn revoke_takes_only_the_current_value() {
+    let home = tempfile::tempdir().unwrap();
+    let server = start_with_auth(home.path());
+    let revoke = |given: &str| with_token(OPERATOR, &["token", "revoke", given, "--admin-url", &server.admin]);
+    let list = format!("{}/v1/streams", server.url);
+    let old = create(&server.admin, "web", "read:/");
+    eventually("the token works", || get(&list, &old) == 200);
+    assert_eq!(revoke(&old).ok(), "web is revoked\n");
+    eventually("the token is revoked", || get(&list, &old) == 401);
+
+    let new = create(&server.admin, "web", "read:/");
+    eventually("its successor works", || get(&list, &new) == 200);
+    assert!(revoke(&old).refused(4).contains("nothing was revoked"));
+    assert_eq!(get(&list, &new), 200);
+    assert!(revoke("wbe").refused(4).starts_with("error: there is no token 'wbe'"));
+}
+
+#[test]
+fn link_is_printed_only_if_it_may_work() {
+    let home = tempfile::tempdir().unwrap();
+    let server = start_with_auth(home.path());
+    let token = create(&server.admin, "web", "read:chat,append:log");
+    let link = |stream: &str, url: &str| with_token(&token, &["token", "link", stream, "--url", url]);
+    let printed = link("chat/a b", &format!("{}/v1/stream", server.url)).ok();
+    assert_eq!(get(printed.trim(), ""), 404);
+    assert!(link("log", &server.url).refused(5).contains("may not read 'log'"));
+    let offline = link("log", &own_address());
+    assert!(offline.err.contains("not checked"), "{}", offline.err);
+    assert!(offline.ok().contains("/v1/stream/log?link=web_"));
+    let unknown = with_token("weir_web_other", &["token", "link", "chat", "--url", &server.url]);
+    assert!(unknown.refused(6).contains("unknown, expired or revoked"));
+}
+
+#[test]
+fn link_for_the_empty_name_opens_no_route() {
+    let home = tempfile::tempdir().unwrap();
+    let server = start_with_auth(home.path());
+    let token = create(&server.admin, "web", "all:/");
+    eventually("the token works", || {
+        get(&format!("{}/v1/streams", server.url), &token) == 200
+    });
+    let link = weir_auth::link::sign("web", &SecretHash::of(&token), "", weir_auth::MAX_EXPIRY);
+    for path in ["/v1/streams", "/v1/usage", "/v1/subscriptions"] {
+        assert_eq!(get(&format!("{}{path}?link={link}", server.url), ""), 401, "{path}");
+    }
+}
+
+#[test]
+fn errors_name_an_empty_token_file_and_the_wrong_port() {
+    let home = tempfile::tempdir().unwrap();
+    let server = start_with_auth(home.path());
+    let empty = home.path().join("app.token");
+    std::fs::write(&empty, "\n").unwrap();
+    let with_file = |file: &Path, args: &[&str]| {
+        let mut command = weir(args);
+        command
+            .env("WEIR_URL", &server.url)
+            .env("WEIR_TOKEN", OPERATOR)
+            .env("WEIR_TOKEN_FILE", file);
+        Done::of(command.output().unwrap())
+    };
+    assert!(
+        with_file(&empty, &["stream", "list"])
+            .refused(6)
+            .contains("app.token is empty")
+    );
+    assert!(
+        with_file(&empty, &["token", "link", "a"])
+            .refused(1)
+            .contains("app.token is empty")
+    );
+    with_file(Path::new(""), &["stream", "list"]).ok();
+
+    for (token, command, code) in [(OPERATOR, ["token", "list"], 4), ("", ["cluster", "status"], 6)] {
+        let refused = with_token(token, &[&command[..], &["--admin-url", &server.url]].concat()).refused(code);
+        assert!(refused.contains("is a client port"), "{refused}");
+    }
 }

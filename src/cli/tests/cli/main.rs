@@ -34,6 +34,7 @@ mod preconditions;
 #[path = "../../../../tests/harness/process.rs"]
 mod process;
 mod readme;
+mod redaction;
 mod report;
 mod secrets;
 mod serve;

@@ -111,6 +111,7 @@ fn a_protection_or_a_limit_ends_only_with_consent() {
     let policies = || admin(&server, "policy list --json").json();
     admin(&server, "policy set legal --retain-all").ok();
     admin(&server, "policy set logs --retain-age 1d --max-streams 1").ok();
+    admin(&server, "policy set users/* --max-streams 2").ok();
     let before = policies();
     for (change, shown) in [
         (
@@ -119,11 +120,15 @@ fn a_protection_or_a_limit_ends_only_with_consent() {
         ),
         (
             "set legal/a --retain-age 1d",
-            "old: no policy; from legal: retain all\n  new: retain 1d\nThis ends --retain-all",
+            "old: retain all (from legal)\n  new: retain 1d\nThis ends --retain-all",
         ),
         (
             "set logs --retain-age 2d",
             "old: retain 1d, at most 1 stream\n  new: retain 2d\nThis ends --max-streams",
+        ),
+        (
+            "set users/ada --max-bytes 1GB",
+            "old: at most 2 streams (from users/*)\n  new: at most 1.0 GB\nThis ends --max-streams",
         ),
         (
             "delete /v1/stream/logs/",

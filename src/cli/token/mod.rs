@@ -1,4 +1,12 @@
 //! `weir token`: creates, lists and revokes simple tokens, and signs links.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `revoke` | revoking a token by its name or its value |
+//! | `link` | signing a link, and checking that it works |
+
+mod link;
+mod revoke;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -6,14 +14,13 @@ use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::json;
 use weir_auth::token::{self, SecretHash};
-use weir_auth::{Grant, MAX_EXPIRY, link};
+use weir_auth::{Grant, MAX_EXPIRY};
 use weir_server::config;
 use weir_server::exit::Exit;
 
-use crate::client::{Client, ClientError, DEFAULT_URL, Named, existing_stream, print_stderr, report};
+use crate::client::{Client, ClientError, print_stderr, report};
 use crate::cluster::{AdminArgs, api};
 use crate::format::table;
-use crate::grants;
 
 /// `weir token ...`.
 #[derive(Debug, Args)]
@@ -34,13 +41,10 @@ enum Operation {
     /// List the tokens and what they allow
     List,
     /// Revoke a token; all nodes refuse it within a second
-    Revoke {
-        /// Its name
-        name: String,
-    },
+    Revoke(revoke::RevokeArgs),
     /// Print a signed URL that lets anyone read one stream for a limited time. It is signed with a token of `weir token
     /// create`, from --token-file or WEIR_TOKEN
-    Link(LinkArgs),
+    Link(link::LinkArgs),
 }
 
 #[derive(Debug, Args)]
@@ -48,24 +52,11 @@ struct CreateArgs {
     /// Its name: letters, digits, '-' and '.'
     name: String,
     /// What it allows, such as read+append:chat/lobby, all:orders or administer:/; may be repeated
-    #[arg(long, value_name = "GRANT", required = true, value_delimiter = ',', value_parser = grants::new)]
+    #[arg(long, value_name = "GRANT", required = true, value_delimiter = ',', value_parser = new_grant)]
     allow: Vec<Grant>,
     /// How long it is valid; by default until it is revoked
     #[arg(long, value_name = "DURATION", value_parser = config::duration)]
     expires_in: Option<Duration>,
-}
-
-#[derive(Debug, Args)]
-struct LinkArgs {
-    /// The stream, or its URL as its readers know it, such as https://example.org/v1/stream/chat/lobby
-    #[arg(value_parser = existing_stream)]
-    stream: Named,
-    /// The server's address as the stream's readers know it
-    #[arg(long, env = "WEIR_URL", hide_env_values = true, value_name = "URL", default_value = DEFAULT_URL)]
-    url: String,
-    /// How long the link is valid
-    #[arg(long = "for", value_name = "DURATION", default_value = "1h", value_parser = config::duration)]
-    duration: Duration,
 }
 
 /// `/v1/tokens`.
@@ -96,11 +87,8 @@ impl TokensArgs {
         let outcome = match &self.operation {
             Operation::Create(args) => self.create(&client()?, args).await,
             Operation::List => self.list(&client()?).await,
-            Operation::Revoke { name } => {
-                let response = api::post(&client()?, &format!("/v1/tokens/{name}/revoke"), &json!({})).await?;
-                report(self.json, &response, &format!("{name} is revoked"))
-            }
-            Operation::Link(args) => self.link(args),
+            Operation::Revoke(args) => revoke::run(&client()?, args, self.json).await,
+            Operation::Link(args) => link::run(&self.admin, args, self.json).await,
         };
         outcome.map_err(|error| match &error {
             ClientError::ErrorResponse { title, .. } if title == NOT_SERVED => {
@@ -145,19 +133,12 @@ impl TokensArgs {
         let rows: Vec<[String; 3]> = tokens.tokens.iter().map(row).collect();
         report(self.json, &value, &table(["NAME", "EXPIRES", "ALLOWS"], &rows))
     }
+}
 
-    fn link(&self, args: &LinkArgs) -> Result<(), ClientError> {
-        let missing = "a link must be signed with a token of `weir token create`, not the operator's: give its file with \
-             --token-file";
-        let token = self.admin.login.find(false)?.token.unwrap_or_default();
-        let name = token::name_of(&token).ok_or_else(|| ClientError::BadInput(missing.to_owned()))?;
-        let (stream, expires_at) = (&args.stream, after(args.duration));
-        let signed = link::sign(name, &SecretHash::of(&token), stream.as_str(), expires_at);
-        let server = args.stream.server.as_deref().unwrap_or(&args.url).trim_end_matches('/');
-        let path = format!("{server}{}/{}", weir_http::STREAM_ROOT, stream.to_url_path());
-        let url = format!("{path}?{}={signed}", link::PARAMETER);
-        report(self.json, &json!({ "url": url, "expires_at": expires_at }), &url)
-    }
+/// Parses a grant for a new token, and refuses one that cannot mean what its author meant.
+fn new_grant(text: &str) -> Result<Grant, String> {
+    let grant: Grant = text.parse().map_err(|error| format!("{error}"))?;
+    grant.advice().map_or(Ok(grant), Err)
 }
 
 fn row(token: &Line) -> [String; 3] {

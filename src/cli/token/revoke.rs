@@ -1,0 +1,75 @@
+//! `weir token revoke`. Only the name of an existing token is sent in a path: anything else may be a secret, and proxies
+//! log paths.
+
+use std::convert::Infallible;
+
+use clap::Args;
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+use weir_auth::secret::{Secret, looks_like_secret};
+use weir_auth::token;
+use weir_server::exit::Exit;
+
+use super::Tokens;
+use crate::client::{Client, ClientError, report};
+use crate::cluster::api;
+
+#[derive(Debug, Args)]
+pub(super) struct RevokeArgs {
+    /// Its name, or the token itself
+    #[arg(value_parser = secret)]
+    name: Secret<String>,
+}
+
+fn secret(text: &str) -> Result<Secret<String>, Infallible> {
+    Ok(Secret::new(text.trim().to_owned()))
+}
+
+pub(super) async fn run(client: &Client, args: &RevokeArgs, json: bool) -> Result<(), ClientError> {
+    let given = args.name.expose();
+    let name_in_value = token::name_of(given);
+    let name = name_in_value.unwrap_or(given);
+    let (_, Tokens { tokens }) = api::get(client, "/v1/tokens").await?;
+    if !tokens.iter().any(|token| token.name == name) {
+        return Err(unknown(name));
+    }
+    if name_in_value.is_some() {
+        check_value(client, name, &args.name).await?;
+    }
+    let response = api::post(client, &format!("/v1/tokens/{name}/revoke"), &json!({})).await?;
+    report(json, &response, &format!("{name} is revoked"))
+}
+
+/// An old value must not revoke the token that has replaced it under the same name.
+async fn check_value(client: &Client, name: &str, value: &Secret<String>) -> Result<(), ClientError> {
+    let request = client.admin(Method::GET, "/v1/whoami").bearer_auth(value.expose());
+    let is_current = match client.send(request).await {
+        Ok(response) => api::parse_response::<Value>(client, &response.body)?.0["name"] == name,
+        Err(error) if error.status() == Some(StatusCode::UNAUTHORIZED) => false,
+        Err(error) => return Err(error),
+    };
+    if is_current {
+        return Ok(());
+    }
+    Err(not_found(format!(
+        "nothing was revoked: this value is expired, replaced or incomplete. `weir token revoke {name}` revokes the current \
+         token of that name"
+    )))
+}
+
+fn unknown(name: &str) -> ClientError {
+    not_found(if looks_like_secret(name) || !token::is_name(name) {
+        "there is no token with this name or value. The operator's token and JWTs are not revoked: replace the file or \
+         the key"
+            .to_owned()
+    } else {
+        format!("there is no token '{name}'; `weir token list` shows all")
+    })
+}
+
+fn not_found(summary: String) -> ClientError {
+    ClientError::Incomplete {
+        summary,
+        exit: Exit::NotFound,
+    }
+}
