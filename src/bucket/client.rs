@@ -9,12 +9,13 @@ use ::url::Url;
 use http::header::IF_NONE_MATCH;
 use http::{HeaderMap, HeaderValue};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
-use object_store::client::{HttpClient, HttpConnector, HttpService};
+use object_store::client::{HttpClient, HttpConnector};
 use object_store::{BackoffConfig, ClientOptions, RetryConfig};
 use weir_tls::ClientFiles;
 
 use crate::error::lacks_checksum;
 use crate::listing::WithoutForeignKeys;
+use crate::transport::Transport;
 use crate::{BucketError, BucketUrl};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -86,7 +87,7 @@ impl Settings {
             .map_err(|error| BucketError::Invalid(error.to_string()))
     }
 
-    pub(crate) fn stores(&self, http: impl HttpService, max_retries: usize) -> Result<Stores, BucketError> {
+    pub(crate) fn stores(&self, http: reqwest::Client, max_retries: usize) -> Result<Stores, BucketError> {
         let retry = RetryConfig {
             backoff: BackoffConfig::default(),
             max_retries,
@@ -96,12 +97,14 @@ impl Settings {
             let built = builder.build();
             built.map_err(|error| BucketError::Invalid(format!("the AWS_* variables: {error}")))
         };
-        let connector = Connector(HttpClient::new(WithoutForeignKeys(http)));
+        let http = HttpClient::new(WithoutForeignKeys(Transport(http)));
+        let connector = Connector(http.clone());
         let builder = self.builder.clone().with_retry(retry).with_http_connector(connector);
         let plain = build(builder.clone())?;
         let builder = builder.with_credentials(Arc::clone(plain.credentials()));
         let if_absent = HeaderMap::from_iter([(IF_NONE_MATCH, HeaderValue::from_static("*"))]);
         Ok(Stores {
+            http,
             plain,
             with_checksum: build(builder.clone().with_checksum_algorithm(Checksum::SHA256))?,
             if_absent: build(builder.with_client_options(ClientOptions::new().with_default_headers(if_absent)))?,
@@ -113,6 +116,8 @@ impl Settings {
 /// Clients that share their connections and credentials, and differ in options that the library cannot set per request.
 #[derive(Debug)]
 pub(crate) struct Stores {
+    /// For requests that the library lacks.
+    pub(crate) http: HttpClient,
     plain: AmazonS3,
     with_checksum: AmazonS3,
     /// Completes an upload only if its key is free.

@@ -3,6 +3,8 @@
 use std::error::Error as _;
 use std::io;
 
+use http::StatusCode;
+use object_store::RetryError;
 use object_store::client::HttpError;
 use thiserror::Error;
 
@@ -27,20 +29,29 @@ pub enum BucketError {
 impl From<object_store::Error> for BucketError {
     fn from(error: object_store::Error) -> Self {
         let text = error.to_string();
-        let element = |name| element(&text, name).map(|value| value.trim_end_matches('.'));
-        match (&error, element("Code")) {
+        match (&error, element(&text, "Code")) {
             (object_store::Error::NotFound { .. }, None | Some("NoSuchKey")) => Self::Missing,
             (_, Some("InvalidRange")) => Self::Truncated,
-            (_, None) if text.contains("416 Range Not Satisfiable") => Self::Truncated,
-            // The rest of the body may repeat the request with its session token.
-            (_, Some(code)) => Self::Failed(format!(
-                "{code}: {}{}",
-                element("Message").unwrap_or("refused"),
-                advice(code)
-            )),
-            (_, None) => Self::Failed(with_cause(&error, &text)),
+            (_, None) if status(&error) == Some(StatusCode::RANGE_NOT_SATISFIABLE) => Self::Truncated,
+            _ => Self::Failed(reason(&text).unwrap_or_else(|| with_cause(&error, &text))),
         }
     }
+}
+
+/// The code and the message of an S3 error. The rest of its body may repeat the request with its session token.
+fn reason(body: &str) -> Option<String> {
+    let code = element(body, "Code")?;
+    let message = element(body, "Message").unwrap_or("refused").trim_end_matches('.');
+    Some(format!("{code}: {message}{}", advice(code)))
+}
+
+fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    std::iter::successors(error.source(), |cause| (*cause).source())
+}
+
+/// The response's status, which is 200 for an error that is only in the body.
+fn status(error: &object_store::Error) -> Option<StatusCode> {
+    causes(error).find_map(|cause| cause.downcast_ref::<RetryError>()?.status())
 }
 
 /// The text of the first XML element with this name.
@@ -66,37 +77,29 @@ pub(crate) struct Failure {
 pub(crate) enum Kind {
     /// The same request may succeed later.
     Transient,
+    /// The same, and the server asks for fewer requests.
+    Throttled,
     Denied,
     /// A conditional write found an object.
     Exists,
     /// The upload is completed or aborted.
     NoSuchUpload,
+    /// A part of the upload has another entity tag, or is missing.
+    InvalidPart,
     /// The server lacks a feature that the request uses.
     Unsupported,
     Other,
 }
 
-impl Failure {
-    pub(crate) fn new(kind: Kind, text: impl Into<String>) -> Self {
-        let error = BucketError::Failed(text.into());
-        Self { error, kind }
-    }
-}
-
-impl From<object_store::Error> for Failure {
-    fn from(error: object_store::Error) -> Self {
-        // The library's type that has the status is private.
-        let text = error.to_string();
-        let status = text
-            .split_once("status code: ")
-            .and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
-        let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
-        let kind = match (element(&text, "Code"), status) {
-            // The first two may come with 200, and the others with 400 or 409.
+impl Kind {
+    fn of_response(status: StatusCode, body: &str) -> Self {
+        match (element(body, "Code"), status.as_u16()) {
+            (Some("SlowDown"), _) | (_, 429) => Self::Throttled,
+            // The first three may come with 200, and the others with 400 or 409.
             (
                 Some(
                     "InternalError"
-                    | "SlowDown"
+                    | "ServiceUnavailable"
                     | "RequestTimeout"
                     | "IncompleteBody"
                     | "BadDigest"
@@ -105,15 +108,42 @@ impl From<object_store::Error> for Failure {
                     | "ConditionalRequestConflict",
                 ),
                 _,
-            ) => Kind::Transient,
-            (Some("NoSuchUpload"), _) => Kind::NoSuchUpload,
-            (Some("NotImplemented"), _) | (_, Some(501)) => Kind::Unsupported,
-            (_, Some(408 | 429 | 500..)) => Kind::Transient,
-            (_, Some(403)) => Kind::Denied,
-            (_, Some(304 | 412)) => Kind::Exists,
-            _ if matches!(error, object_store::Error::NotImplemented { .. }) => Kind::Unsupported,
-            _ if causes.any(|cause| cause.is::<HttpError>()) => Kind::Transient,
-            _ => Kind::Other,
+            ) => Self::Transient,
+            (Some("NoSuchUpload"), _) => Self::NoSuchUpload,
+            (Some("InvalidPart"), _) => Self::InvalidPart,
+            (Some("NotImplemented"), _) | (_, 501) => Self::Unsupported,
+            (Some("PreconditionFailed"), _) | (_, 304 | 412) => Self::Exists,
+            // An error within a 200 lacks its code if the body was cut off.
+            (None, 200) | (_, 408 | 500..) => Self::Transient,
+            (_, 403) => Self::Denied,
+            _ => Self::Other,
+        }
+    }
+
+    pub(crate) fn may_pass(self) -> bool {
+        matches!(self, Self::Transient | Self::Throttled)
+    }
+}
+
+impl Failure {
+    pub(crate) fn new(kind: Kind, text: impl Into<String>) -> Self {
+        let error = BucketError::Failed(text.into());
+        Self { error, kind }
+    }
+
+    pub(crate) fn of_response(status: StatusCode, body: &str) -> Self {
+        let text = reason(body).unwrap_or_else(|| format!("the server responds with {status}"));
+        Self::new(Kind::of_response(status, body), text)
+    }
+}
+
+impl From<object_store::Error> for Failure {
+    fn from(error: object_store::Error) -> Self {
+        let kind = match status(&error) {
+            Some(status) => Kind::of_response(status, &error.to_string()),
+            None if matches!(error, object_store::Error::NotImplemented { .. }) => Kind::Unsupported,
+            None if causes(&error).any(|cause| cause.is::<HttpError>()) => Kind::Transient,
+            None => Kind::Other,
         };
         let error = error.into();
         Self { error, kind }
@@ -141,9 +171,9 @@ fn advice(code: &str) -> &'static str {
 
 /// The library's text names the request, and only its last source says why that failed.
 fn with_cause(error: &object_store::Error, text: &str) -> String {
-    let text = text.trim_start_matches("Generic S3 error: ");
+    let text = without_userinfo(text.trim_start_matches("Generic S3 error: "));
     let text: String = text.lines().next().unwrap_or_default().chars().take(400).collect();
-    let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
+    let cause = causes(error).last();
     let cause = cause
         .map(ToString::to_string)
         .filter(|cause| !error.to_string().contains(cause));
@@ -158,11 +188,61 @@ fn with_cause(error: &object_store::Error, text: &str) -> String {
     )
 }
 
+/// Removes the user and the password from URLs. That of a credential service may have them.
+fn without_userinfo(text: &str) -> String {
+    let words = text.split(' ').map(|word| {
+        let Some((scheme, rest)) = word.split_once("://") else {
+            return word.to_owned();
+        };
+        let authority = rest.split('/').next().unwrap_or_default();
+        let host_start = authority.rfind('@').map_or(0, |at| at + 1);
+        format!("{scheme}://{}", &rest[host_start..])
+    });
+    Vec::from_iter(words).join(" ")
+}
+
 impl From<BucketError> for io::Error {
     fn from(error: BucketError) -> Self {
         match error {
             BucketError::Missing => Self::new(io::ErrorKind::NotFound, error),
             error => Self::other(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kind_follows_the_code_whatever_the_status() {
+        for (code, usual_status, kind) in [
+            ("InternalError", 500, Kind::Transient),
+            ("ServiceUnavailable", 503, Kind::Transient),
+            ("RequestTimeout", 400, Kind::Transient),
+            ("SlowDown", 503, Kind::Throttled),
+            ("PreconditionFailed", 412, Kind::Exists),
+            ("InvalidPart", 400, Kind::InvalidPart),
+            ("EntityTooSmall", 400, Kind::Other),
+        ] {
+            for status in [200, usual_status] {
+                let body = format!("<Error><Code>{code}</Code><Message>Why.</Message><Token>secret</Token></Error>");
+                let failure = Failure::of_response(StatusCode::from_u16(status).unwrap(), &body);
+                assert_eq!(failure.kind, kind, "{code} {status}");
+                assert_eq!(failure.error.to_string(), format!("{code}: Why"));
+            }
+        }
+        assert_eq!(Kind::of_response(StatusCode::OK, "<Error><Co"), Kind::Transient);
+        assert_eq!(Kind::of_response(StatusCode::TOO_MANY_REQUESTS, ""), Kind::Throttled);
+    }
+
+    #[test]
+    fn message_omits_the_password_of_a_url() {
+        let error = object_store::Error::Generic {
+            store: "S3",
+            source: "Error performing GET http://user:secret@host/a@b in 1s".into(),
+        };
+        let message = BucketError::from(error).to_string();
+        assert_eq!(message, "Error performing GET http://host/a@b in 1s");
     }
 }

@@ -1,58 +1,54 @@
-//! Repeats a request that stalls. The earlier attempt goes on, so that a server which is merely slow still gets to respond.
+//! Repeats a request that stalls.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::Notify;
-use tokio::time::sleep;
 
 use crate::BucketError;
+use crate::error::Failure;
+use crate::progress::Progress;
 
 /// How long a request may make no progress before it is repeated, as S3 advises. It doubles with each attempt.
 pub(crate) const STALL: Duration = Duration::from_secs(2);
 
 const MAX_ATTEMPTS: usize = 4;
 
-/// One attempt at a request.
-pub(crate) struct Attempt {
-    /// Whether an earlier one has stalled.
-    pub(crate) is_repeat: bool,
-    progress: Arc<Notify>,
+/// What becomes of an attempt that has stalled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stalled {
+    /// It goes on, so that a server which is merely slow still gets to respond.
+    Continues,
+    /// It is given up, as the next attempt voids its response.
+    Ends,
 }
 
-impl Attempt {
-    /// Postpones the next attempt.
-    pub(crate) fn made_progress(&self) {
-        self.progress.notify_one();
-    }
-}
-
-/// Runs `attempt`, and again whenever none has made progress for `patience`. Returns the first result that another attempt
-/// could not improve on.
-pub(crate) async fn hedged<T, F: Future<Output = Result<T, BucketError>>>(
+/// Runs `attempt`, and again whenever none has made progress for `patience`. Its argument says whether it is such a repeat.
+/// Returns the first result that another attempt could not improve on.
+pub(crate) async fn hedged<T, F: Future<Output = Result<T, Failure>>>(
     mut patience: Duration,
-    attempt: impl Fn(Attempt) -> F,
-) -> Result<T, BucketError> {
-    let progress = Arc::new(Notify::new());
-    let begin = |is_repeat| {
-        let progress = Arc::clone(&progress);
-        attempt(Attempt { is_repeat, progress })
-    };
-    let (mut running, mut begun) = (FuturesUnordered::from_iter([begin(false)]), 1);
+    stalled: Stalled,
+    attempt: impl Fn(bool) -> F,
+) -> Result<T, Failure> {
+    let progress = Progress::new();
+    let mut running = FuturesUnordered::from_iter([progress.scope(attempt(false))]);
+    let mut begun = 1;
     loop {
         tokio::select! {
             biased;
             Some(result) = running.next() => {
-                if running.is_empty() || !matches!(result, Err(BucketError::Failed(_))) {
+                let has_failed = matches!(result, Err(Failure { error: BucketError::Failed(_), .. }));
+                if running.is_empty() || !has_failed {
                     return result;
                 }
             }
-            () = progress.notified() => {}
-            () = sleep(patience), if begun < MAX_ATTEMPTS => {
-                running.push(begin(true));
-                (begun, patience) = (begun + 1, patience * 2);
+            () = progress.stalled(patience), if begun < MAX_ATTEMPTS => {
+                if stalled == Stalled::Ends {
+                    running.clear();
+                }
+                running.push(progress.scope(attempt(true)));
+                begun += 1;
+                patience *= 2;
             }
         }
     }
@@ -62,25 +58,26 @@ pub(crate) async fn hedged<T, F: Future<Output = Result<T, BucketError>>>(
 mod tests {
     use std::sync::Mutex;
 
-    use tokio::time::Instant;
+    use tokio::time::{Instant, sleep};
 
     use super::*;
+    use crate::error::Kind;
 
     /// Attempts take these seconds, and succeed or not. Returns the result, when it came, and when the attempts began.
-    async fn race(attempts: &[(u64, bool)], progresses: bool) -> (Option<usize>, u64, Vec<u64>) {
+    async fn race_with(stalled: Stalled, attempts: &[(u64, bool)], progresses: bool) -> (Option<usize>, u64, Vec<u64>) {
         let (start, begun) = (Instant::now(), Mutex::new(Vec::new()));
-        let result = hedged(STALL, |attempt| {
+        let result = hedged(STALL, stalled, |is_repeat| {
             let mut begun = begun.lock().unwrap();
             let number = begun.len();
-            assert_eq!(attempt.is_repeat, number > 0);
+            assert_eq!(is_repeat, number > 0);
             begun.push(start.elapsed().as_secs());
             async move {
                 let (seconds, succeeds) = attempts[number];
                 for _ in 0..seconds {
                     sleep(Duration::from_secs(1)).await;
-                    progresses.then(|| attempt.made_progress());
+                    progresses.then(|| Progress::current().report());
                 }
-                succeeds.then_some(number).ok_or(BucketError::Failed(String::new()))
+                succeeds.then_some(number).ok_or(Failure::new(Kind::Other, ""))
             }
         });
         (
@@ -92,11 +89,19 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_stalled_request_is_repeated_and_the_first_success_counts() {
+        let race = |attempts, progresses| race_with(Stalled::Continues, attempts, progresses);
         assert_eq!(race(&[(1, false)], false).await, (None, 1, vec![0]));
         assert_eq!(race(&[(30, true)], true).await, (Some(0), 30, vec![0]));
         assert_eq!(race(&[(99, true), (1, true)], false).await, (Some(1), 3, vec![0, 2]));
         assert_eq!(race(&[(3, true), (3, true)], false).await, (Some(0), 3, vec![0, 2]));
         assert_eq!(race(&[(3, false), (2, true)], false).await, (Some(1), 4, vec![0, 2]));
         assert_eq!(race(&[(50, true); 9], false).await, (Some(0), 50, vec![0, 2, 6, 14]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn repeat_that_ends_the_stalled_attempt_returns_the_last_response() {
+        let race = |attempts| race_with(Stalled::Ends, attempts, false);
+        assert_eq!(race(&[(3, true), (3, true)]).await, (Some(1), 5, vec![0, 2]));
+        assert_eq!(race(&[(50, true); 9]).await, (Some(3), 64, vec![0, 2, 6, 14]));
     }
 }

@@ -4,6 +4,9 @@
 //! |---|---|
 //! | `url` | `s3://bucket/path` |
 //! | `client` | the library's clients, configured by the `AWS_*` variables |
+//! | `transport` | the HTTP client below them |
+//! | `pace` | spaces out the writes to one key |
+//! | `progress` | tells a slow request from a stalled one |
 //! | `listing` | hides keys that the library cannot represent |
 //! | `s3` | [`Bucket`] on S3 and compatible servers, for callers that must fail quickly |
 //! | `hedge` | repeats a request that stalls |
@@ -12,10 +15,13 @@
 //! | `remote` | a folder's blocking requests to a bucket |
 //! | `retry` | retries those requests through an outage |
 //! | `download`, `upload` | reads and writes of large objects, in bounded memory |
+//! | `parts` | the current entity tags of an upload's parts |
 //!
 //! Invariants:
 //! - An object appears whole or not at all.
 //! - A read returns all that was asked for, or fails.
+//! - No key is written more than once a second.
+//! - A request that makes progress is neither repeated nor given up.
 //! - No message contains a credential.
 
 mod client;
@@ -24,9 +30,13 @@ mod error;
 mod folder;
 mod hedge;
 mod listing;
+mod pace;
+mod parts;
+mod progress;
 mod remote;
 mod retry;
 mod s3;
+mod transport;
 mod upload;
 mod url;
 
@@ -38,6 +48,8 @@ use futures_util::stream::BoxStream;
 
 pub use crate::error::BucketError;
 pub use crate::folder::{Entry, FileWriter, Folder};
+pub use crate::pace::WRITE_INTERVAL;
+pub use crate::progress::idle_timeout;
 pub use crate::s3::S3;
 pub use crate::url::BucketUrl;
 

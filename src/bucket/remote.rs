@@ -13,7 +13,7 @@ use tokio::runtime::{Builder, Runtime};
 use crate::client::{Settings, Stores};
 use crate::error::Failure;
 use crate::folder::Entry;
-use crate::retry::{ReportsProgress, Retry};
+use crate::retry::Retry;
 use crate::{BucketError, BucketUrl};
 
 static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
@@ -62,7 +62,7 @@ impl Remote {
     pub(crate) fn from_env(url: BucketUrl) -> Result<Self, BucketError> {
         let settings = Settings::from_env(&url)?;
         let client = Arc::new(Client {
-            stores: settings.stores(ReportsProgress(settings.http_client(|http| http)?), 0)?,
+            stores: settings.stores(settings.http_client(|http| http)?, 0)?,
             retry: Retry::default(),
         });
         Ok(Self { url, client })

@@ -1,21 +1,15 @@
 //! Sends the requests of a long transfer: repeats those that stall, and retries those that fail for a passing reason.
 
-use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use backon::{BackoffBuilder as _, ExponentialBuilder};
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use http_body_util::BodyExt as _;
-use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService};
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::client::TIMEOUT;
 use crate::error::{Failure, Kind};
-use crate::hedge::{Attempt, STALL, hedged};
+use crate::hedge::{STALL, Stalled, hedged};
+use crate::progress::{Progress, idle_timeout};
 
 /// How long a request is retried once the bucket has responded.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -30,14 +24,6 @@ const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_jitter()
     .without_max_times();
 
-/// An upload reports progress in steps of this size.
-const SLICE_BYTES: usize = 64 << 10;
-
-tokio::task_local! {
-    /// Carries an attempt's progress past the library, which has no hook for it.
-    static PROGRESS: Arc<Notify>;
-}
-
 /// The retry policy of one bucket.
 #[derive(Debug, Default)]
 pub(crate) struct Retry {
@@ -51,26 +37,29 @@ impl Retry {
         expected: Duration,
         request: impl Fn() -> F,
     ) -> Result<T, Failure> {
+        self.send_with(Stalled::Continues, expected, request).await
+    }
+
+    /// As [`Retry::send`], with a choice of what becomes of an attempt that has stalled.
+    pub(crate) async fn send_with<T, E: Into<Failure>, F: Future<Output = Result<T, E>>>(
+        &self,
+        stalled: Stalled,
+        expected: Duration,
+        request: impl Fn() -> F,
+    ) -> Result<T, Failure> {
         // Each of the parallel attempts retries by itself, so that none waits for one that has stalled.
-        let retried = |attempt| async { Ok(self.retry(attempt, &request).await) };
-        let result = hedged(STALL + expected, retried).await;
-        result.unwrap_or_else(|error| {
-            Err(Failure {
-                error,
-                kind: Kind::Other,
-            })
-        })
+        let retried = |_| async { Ok(self.retry(&request).await) };
+        hedged(STALL + expected, stalled, retried).await?
     }
 
     async fn retry<T, E: Into<Failure>, F: Future<Output = Result<T, E>>>(
         &self,
-        attempt: Attempt,
         request: impl Fn() -> F,
     ) -> Result<T, Failure> {
         let (mut pauses, mut first_failure) = (BACKOFF.build(), None);
         loop {
-            let failure = match watch(&attempt, request()).await {
-                Err(failure) if failure.kind == Kind::Transient => failure,
+            let failure = match attempt(request()).await {
+                Err(failure) if failure.kind.may_pass() => failure,
                 result => {
                     self.is_reachable.store(true, Ordering::Relaxed);
                     return result;
@@ -83,54 +72,20 @@ impl Retry {
                 let text = format!("{} (retried for {} s)", failure.error, failing_for.as_secs());
                 return Err(Failure::new(Kind::Other, text));
             }
-            attempt.made_progress();
+            Progress::current().report();
             sleep(pauses.next().unwrap_or_default()).await;
         }
     }
 }
 
 /// Runs one attempt, until it has made no progress for [`TIMEOUT`].
-async fn watch<T, E: Into<Failure>>(
-    attempt: &Attempt,
-    request: impl Future<Output = Result<T, E>>,
-) -> Result<T, Failure> {
-    let progress = Arc::new(Notify::new());
-    let mut request = pin!(PROGRESS.scope(Arc::clone(&progress), request));
-    loop {
-        tokio::select! {
-            result = &mut request => return result.map_err(Into::into),
-            notified = timeout(TIMEOUT, progress.notified()) => {
-                let silence = format!("the bucket did not respond for {} s", TIMEOUT.as_secs());
-                notified.map_err(|_| Failure::new(Kind::Transient, silence))?;
-                attempt.made_progress();
-            }
-        }
-    }
-}
-
-/// An HTTP client that reports the progress of uploads, so that a slow one is not taken for a stalled one.
-#[derive(Debug)]
-pub(crate) struct ReportsProgress(pub(crate) reqwest::Client);
-
-#[async_trait]
-impl HttpService for ReportsProgress {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let failed = |error: reqwest::Error| HttpError::new(HttpErrorKind::Unknown, error.without_url());
-        let progress = PROGRESS.try_with(Arc::clone).unwrap_or_default();
-        let request = request.map(|body| {
-            if let Some(bytes) = body.as_bytes() {
-                return reqwest::Body::from(bytes.clone());
-            }
-            let slices = body.into_data_stream().map_ok(|data| {
-                let starts = (0..data.len()).step_by(SLICE_BYTES);
-                stream::iter(
-                    starts.map(move |start| Ok::<_, HttpError>(data.slice(start..data.len().min(start + SLICE_BYTES)))),
-                )
-            });
-            reqwest::Body::wrap_stream(slices.try_flatten().inspect(move |_| progress.notify_one()))
-        });
-        let response = self.0.execute(request.try_into().map_err(failed)?).await;
-        Ok(http::Response::from(response.map_err(failed)?).map(|body| HttpResponseBody::new(body.map_err(failed))))
+pub(crate) async fn attempt<T, E: Into<Failure>>(request: impl Future<Output = Result<T, E>>) -> Result<T, Failure> {
+    match idle_timeout(TIMEOUT, request).await {
+        Ok(result) => result.map_err(Into::into),
+        Err(error) => Err(Failure {
+            error,
+            kind: Kind::Transient,
+        }),
     }
 }
 
@@ -187,7 +142,7 @@ mod tests {
             attempts.set(attempts.get() + 1);
             for _ in 0..3600 {
                 sleep(Duration::from_secs(1)).await;
-                PROGRESS.with(|progress| progress.notify_one());
+                Progress::current().report();
             }
             Ok::<_, Failure>(())
         });

@@ -6,17 +6,26 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use backon::{ExponentialBuilder, Retryable as _};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::{GetOptions, ObjectStore as _, ObjectStoreExt as _};
 
-use crate::client::{Settings, Stores, TIMEOUT};
-use crate::hedge::{Attempt, STALL, hedged};
+use crate::client::{Settings, Stores};
+use crate::error::{Failure, Kind};
+use crate::hedge::{STALL, Stalled, hedged};
+use crate::retry::attempt;
 use crate::{Bucket, BucketError, BucketUrl};
 
 const MAX_RETRIES: usize = 2;
 const FIRST_UPLOAD_MS_PER_MIB: u64 = 250;
+
+/// The pauses for a server that asks for fewer requests: 15 to 30 s in all.
+const THROTTLE_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_secs(1))
+    .with_max_times(4)
+    .with_jitter();
 
 /// A path in an S3 bucket.
 #[derive(Debug, Clone)]
@@ -30,20 +39,21 @@ struct Shared {
     pooled: Stores,
     /// For repeated requests. Keeps no idle connections: what has cut one has probably cut the others too.
     unpooled: Stores,
-    /// How long the last large upload took per MiB. An upload shows no progress, so this tells when it is late.
+    /// How long the last large upload took per MiB. It tells how long a server may need to store what it has received.
     upload_ms_per_mib: AtomicU64,
 }
 
 impl S3 {
-    /// Configures a client from the `AWS_*` variables, and sends nothing. It retries twice within a second, for callers that
-    /// must fail quickly and try again themselves. A request that stalls for 2 s is repeated on a new connection.
+    /// Configures a client from the `AWS_*` variables, and sends nothing. It retries only twice, for callers that must fail
+    /// quickly and try again themselves, unless the server asks for fewer requests. A request that stalls for 2 s is repeated on
+    /// a new connection.
     ///
     /// # Errors
     /// [`BucketError::Invalid`].
     pub fn from_env(url: BucketUrl) -> Result<Self, BucketError> {
         let settings = Settings::from_env(&url)?;
         let stores = |idle_connections| {
-            let http = settings.http_client(|http| http.pool_max_idle_per_host(idle_connections).read_timeout(TIMEOUT));
+            let http = settings.http_client(|http| http.pool_max_idle_per_host(idle_connections));
             settings.stores(http?, MAX_RETRIES)
         };
         let shared = Arc::new(Shared {
@@ -55,17 +65,24 @@ impl S3 {
     }
 
     /// Sends a request, which may take `expected` before it counts as stalled.
-    async fn send<'a, T, F: Future<Output = Result<T, BucketError>>>(
+    async fn send<'a, T, F: Future<Output = object_store::Result<T>>>(
         &'a self,
         expected: Duration,
-        request: impl Fn(&'a Stores, Attempt) -> F,
+        request: impl Fn(&'a Stores) -> F,
     ) -> Result<T, BucketError> {
         let Shared { pooled, unpooled, .. } = &*self.shared;
-        hedged(STALL + expected, |attempt| {
-            request(if attempt.is_repeat { unpooled } else { pooled }, attempt)
-        })
-        .await
+        let begin = |is_repeat| attempt(request(if is_repeat { unpooled } else { pooled }));
+        outlast_throttling(|| hedged(STALL + expected, Stalled::Continues, begin)).await
     }
+}
+
+async fn outlast_throttling<T, F: Future<Output = Result<T, Failure>>>(
+    request: impl FnMut() -> F,
+) -> Result<T, BucketError> {
+    let retried = request
+        .retry(THROTTLE_BACKOFF)
+        .when(|failure| failure.kind == Kind::Throttled);
+    retried.await.map_err(|failure| failure.error)
 }
 
 #[async_trait]
@@ -78,8 +95,8 @@ impl Bucket for S3 {
         let (path, data, mib, began) = (&self.url.key(key)?, &data, data.len() as u64 >> 20, Instant::now());
         let speed = &self.shared.upload_ms_per_mib;
         let expected = Duration::from_millis(mib * speed.load(Ordering::Relaxed));
-        self.send(expected, |stores, _| async move {
-            Ok(stores.put(|store| store.put(path, data.clone().into())).await?)
+        self.send(expected, |stores| {
+            stores.put(move |store| store.put(path, data.clone().into()))
         })
         .await?;
         if let Some(ms_per_mib) = (began.elapsed().as_millis() as u64).checked_div(mib) {
@@ -90,12 +107,11 @@ impl Bucket for S3 {
 
     async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
         let (path, range, bytes) = (&self.url.key(key)?, &range, (range.end - range.start) as usize);
-        let data = self.send(Duration::ZERO, |stores, attempt| async move {
+        let data = self.send(Duration::ZERO, |stores| async move {
             let options = GetOptions::new().with_range(Some(range.clone()));
             let mut body = stores.current().get_opts(path, options).await?.into_stream();
             let mut data = Vec::with_capacity(bytes);
             while let Some(piece) = body.try_next().await? {
-                attempt.made_progress();
                 data.extend_from_slice(&piece);
             }
             Ok(Bytes::from(data))
@@ -109,7 +125,7 @@ impl Bucket for S3 {
         let path = &self.url.key(key)?;
         // The response to a HEAD could not say why it fails.
         let first_byte = || GetOptions::new().with_range(Some(0..1));
-        let size = self.send(Duration::ZERO, |stores, _| async move {
+        let size = self.send(Duration::ZERO, |stores| async move {
             Ok(stores.current().get_opts(path, first_byte()).await?.meta.size)
         });
         size.await
@@ -117,12 +133,7 @@ impl Bucket for S3 {
 
     async fn delete(&self, key: &str) -> Result<(), BucketError> {
         let path = &self.url.key(key)?;
-        match self
-            .send(Duration::ZERO, |stores, _| async move {
-                Ok(stores.current().delete(path).await?)
-            })
-            .await
-        {
+        match self.send(Duration::ZERO, |stores| stores.current().delete(path)).await {
             Err(BucketError::Missing) => Ok(()),
             result => result,
         }
@@ -154,12 +165,39 @@ impl S3 {
             page_token,
             ..PaginatedListOptions::default()
         };
-        let page = self.send(Duration::ZERO, |stores, _| async move {
-            Ok(stores.current().list_paginated(Some(prefix), options.clone()).await?)
+        let page = self.send(Duration::ZERO, |stores| {
+            stores.current().list_paginated(Some(prefix), options.clone())
         });
         let page = page.await?;
         let keys = page.result.objects.iter().map(|object| object.location.as_ref());
         let keys = keys.map(|key| key.strip_prefix(prefix).unwrap_or(key).to_owned());
         Ok((keys.collect(), page.page_token.filter(|token| !token.is_empty())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_throttling_is_waited_for() {
+        for (kind, seconds, succeeds) in [
+            (Kind::Throttled, 14, true),
+            (Kind::Throttled, 31, false),
+            (Kind::Transient, 1, false),
+        ] {
+            let ends_at = tokio::time::Instant::now() + Duration::from_secs(seconds);
+            let request = || async {
+                if tokio::time::Instant::now() < ends_at {
+                    return Err(Failure::new(kind, "cause"));
+                }
+                Ok(())
+            };
+            assert_eq!(
+                outlast_throttling(request).await.is_ok(),
+                succeeds,
+                "{kind:?} {seconds}"
+            );
+        }
     }
 }

@@ -14,6 +14,8 @@ use object_store::{
 
 use crate::BucketError;
 use crate::error::{Failure, Kind};
+use crate::hedge::Stalled;
+use crate::parts::refresh_tags;
 use crate::remote::{Client, Pending, Remote, start};
 
 /// The metadata with an upload's random id. It tells whether an object is this upload's, if the response was lost.
@@ -22,6 +24,9 @@ const UPLOAD_ID: Attribute = Attribute::Metadata(std::borrow::Cow::Borrowed("wei
 /// How long a server may need to store a MiB that it has received, and to add a part to an object.
 const TIME_PER_MIB: Duration = Duration::from_millis(250);
 const TIME_PER_PART: Duration = Duration::from_secs(1);
+
+/// How often a completion is repeated because a late request has replaced a part.
+const MAX_TAG_REFRESHES: usize = 2;
 
 /// S3 takes at most so many parts.
 const MAX_PARTS: usize = 10_000;
@@ -175,17 +180,33 @@ impl Object {
 
     async fn put_part(self: Arc<Self>, upload: Multipart, index: usize, data: PutPayload) -> Result<PartId, Failure> {
         let request = || upload.store.put_part(&self.path, &upload.id, index, data.clone());
-        self.client.retry.send(time_to_store(&data), request).await
+        // A repeat replaces the part, and may give it another entity tag.
+        let retry = &self.client.retry;
+        retry.send_with(Stalled::Ends, time_to_store(&data), request).await
     }
 
-    async fn complete(self: Arc<Self>, upload: Multipart, parts: Vec<PartId>) -> Result<(), Failure> {
+    async fn complete(self: Arc<Self>, upload: Multipart, mut parts: Vec<PartId>) -> Result<(), Failure> {
+        for _ in 0..MAX_TAG_REFRESHES {
+            let refusal = match self.complete_with(&upload, &parts).await {
+                Err(failure) if failure.kind == Kind::InvalidPart => failure.error,
+                result => return result,
+            };
+            let refreshed = refresh_tags(&self.client, &upload.store, &self.path, &upload.id, &mut parts).await;
+            refreshed.map_err(|failure| {
+                Failure::new(Kind::Other, format!("{refusal}; listing the parts: {}", failure.error))
+            })?;
+        }
+        self.complete_with(&upload, &parts).await
+    }
+
+    async fn complete_with(&self, upload: &Multipart, parts: &[PartId]) -> Result<(), Failure> {
         let request = |is_exclusive| {
             let store = if is_exclusive {
                 &self.client.stores.if_absent
             } else {
                 &upload.store
             };
-            store.complete_multipart(&self.path, &upload.id, parts.clone())
+            store.complete_multipart(&self.path, &upload.id, parts.to_vec())
         };
         self.commit(TIME_PER_PART * parts.len() as u32, request).await
     }

@@ -1,0 +1,75 @@
+//! Spaces out the writes to one key.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::progress::Progress;
+
+/// The least time between two writes or deletes of one key by this process. Google Cloud Storage and Cloudflare R2 refuse
+/// more with 429, so a request that comes sooner waits.
+pub const WRITE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// When the keys that were written lately may be written again.
+#[derive(Debug)]
+pub(crate) struct Pace(Mutex<BTreeMap<String, Instant>>);
+
+impl Pace {
+    pub(crate) const fn new() -> Self {
+        Self(Mutex::new(BTreeMap::new()))
+    }
+
+    /// Runs a write once it is the key's turn.
+    pub(crate) async fn write<F: Future>(&self, key: String, write: F) -> F::Output {
+        while let Err(wait) = self.take_turn(&key) {
+            Progress::current().expect_silence(wait);
+            sleep(wait).await;
+        }
+        let output = write.await;
+        // The server may have counted it at any time until now.
+        self.lock().insert(key, Instant::now() + WRITE_INTERVAL);
+        output
+    }
+
+    /// Fails with the time to wait.
+    fn take_turn(&self, key: &str) -> Result<(), Duration> {
+        let now = Instant::now();
+        let mut turns = self.lock();
+        turns.retain(|_, turn| *turn > now);
+        if let Some(turn) = turns.get(key) {
+            return Err(*turn - now);
+        }
+        turns.insert(key.to_owned(), now + WRITE_INTERVAL);
+        Ok(())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn write_waits_for_its_key_only() {
+        let pace = Pace::new();
+        let began = Instant::now();
+        let write = |key: &str| {
+            pace.write(key.to_owned(), async {
+                let sent_at = began.elapsed().as_millis();
+                sleep(Duration::from_millis(100)).await;
+                sent_at
+            })
+        };
+        let mut sent_at = join_all(["a", "a", "b", "a"].map(write)).await;
+        sent_at.sort_unstable();
+        assert_eq!(sent_at, [0, 0, 1100, 2200]);
+        assert_eq!(pace.lock().len(), 1);
+    }
+}

@@ -1,0 +1,111 @@
+//! Tells a request that is slow from one that has stalled.
+//!
+//! The library has no hook for progress, so a task-local value carries it from the transport to whoever waits.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+
+use crate::BucketError;
+
+tokio::task_local! {
+    static CURRENT: Arc<Progress>;
+}
+
+/// The progress of the requests in a future.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    /// Until when a request is known or assumed to be at work.
+    busy_until: watch::Sender<Instant>,
+    /// That of the enclosing future.
+    parent: Option<Arc<Self>>,
+}
+
+impl Progress {
+    pub(crate) fn new() -> Arc<Self> {
+        Arc::new(Self {
+            busy_until: watch::Sender::new(Instant::now()),
+            parent: CURRENT.try_with(Arc::clone).ok(),
+        })
+    }
+
+    /// That of the innermost [`Progress::scope`].
+    pub(crate) fn current() -> Arc<Self> {
+        CURRENT.try_with(Arc::clone).unwrap_or_else(|_| Self::new())
+    }
+
+    /// Has the requests in `future` report here.
+    pub(crate) fn scope<F: Future>(self: &Arc<Self>, future: F) -> impl Future<Output = F::Output> + use<F> {
+        CURRENT.scope(Arc::clone(self), future)
+    }
+
+    /// Reports progress.
+    pub(crate) fn report(&self) {
+        self.expect_silence(Duration::ZERO);
+    }
+
+    /// Reports progress that goes on unseen for up to `duration`.
+    pub(crate) fn expect_silence(&self, duration: Duration) {
+        self.busy_until.send_replace(Instant::now() + duration);
+        if let Some(parent) = &self.parent {
+            parent.expect_silence(duration);
+        }
+    }
+
+    /// Resolves when there was no progress for `patience`, counted from this call at the earliest.
+    pub(crate) async fn stalled(&self, patience: Duration) {
+        let began = Instant::now();
+        let mut busy_until = self.busy_until.subscribe();
+        loop {
+            let deadline = began.max(*busy_until.borrow_and_update()) + patience;
+            if timeout_at(deadline, busy_until.changed()).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Runs a request to a [`Bucket`](crate::Bucket) until it has made no progress for `limit`, so that a slow link does not
+/// fail it. Only [`S3`](crate::S3) reports progress: for other buckets, `limit` is that of the whole request.
+///
+/// # Errors
+/// [`BucketError::Failed`] if it has stalled.
+pub async fn idle_timeout<F: Future>(limit: Duration, request: F) -> Result<F::Output, BucketError> {
+    let progress = Progress::new();
+    tokio::select! {
+        biased;
+        output = progress.scope(request) => Ok(output),
+        () = progress.stalled(limit) => {
+            Err(BucketError::Failed(format!("the bucket did not respond for {} s", limit.as_secs())))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const fn seconds(count: u64) -> Duration {
+        Duration::from_secs(count)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_timeout_counts_from_the_last_progress() {
+        let began = Instant::now();
+        let request = async {
+            for _ in 0..10 {
+                sleep(seconds(50)).await;
+                Progress::current().expect_silence(seconds(999));
+            }
+            Progress::current().expect_silence(seconds(7));
+            std::future::pending::<()>().await;
+        };
+        let outer = idle_timeout(seconds(60), idle_timeout(seconds(120), request)).await;
+        assert_eq!(outer.unwrap_err().to_string(), "the bucket did not respond for 60 s");
+        assert_eq!(began.elapsed(), seconds(500 + 7 + 60));
+    }
+}
