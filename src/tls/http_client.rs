@@ -11,12 +11,17 @@ use crate::error::TlsError;
 use crate::trust::ClientFiles;
 use crate::trust_nobody;
 
-/// Returns a client builder with Weir's user agent and the given TLS configuration.
+/// Returns a client builder with Weir's user agent and the given TLS configuration. The caller must limit how long a
+/// request takes.
 pub fn http_client_with(tls: ClientConfig) -> ClientBuilder {
-    Client::builder()
+    let builder = Client::builder()
         // Firewalls in front of some providers refuse requests without it.
         .user_agent(concat!("weir/", env!("CARGO_PKG_VERSION")))
-        .tls_backend_preconfigured(tls)
+        .tls_backend_preconfigured(tls);
+    // reqwest's default ends a request that a busy server has not read for 30 s, whatever time the caller grants it.
+    #[cfg(target_os = "linux")]
+    let builder = builder.tcp_user_timeout(None);
+    builder
 }
 
 /// Returns a client builder for the server at `url`, which is `None` if a library chooses it. A server on this machine

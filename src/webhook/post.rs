@@ -97,6 +97,7 @@ fn tls(mut roots: RootCertStore) -> Result<ClientConfig, rustls::Error> {
     if roots.is_empty() {
         tracing::warn!(errors = ?found.errors, "no system CA certificates found; HTTPS webhooks will fail");
     }
+    #[expect(deprecated, reason = "the whole server uses ring")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(config.with_root_certificates(roots).with_no_client_auth())
@@ -210,6 +211,26 @@ mod tests {
             ..webhook(format!("http://127.0.0.1:{port}/"))
         };
         assert!(poster(&[]).post(silent).await.is_err());
+    }
+
+    /// Reads the socket's option, as its effect would take more than 30 s to show.
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn busy_receiver_is_not_cut_off_by_tcp_user_timeout() {
+        use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
+
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let _post = tokio::spawn(async { poster(&[]).post(webhook(url)).await });
+        let (_connection, address) = listener.accept().await.unwrap();
+
+        let process = pidfd_open(getpid(), PidfdFlags::empty()).unwrap();
+        let sender = std::fs::read_dir("/proc/self/fd").unwrap().find_map(|entry| {
+            let number = entry.ok()?.file_name().to_str()?.parse().ok()?;
+            let socket = socket2::Socket::from(pidfd_getfd(&process, number, PidfdGetfdFlags::empty()).ok()?);
+            (socket.local_addr().ok()?.as_socket()? == address).then_some(socket)
+        });
+        assert_eq!(sender.unwrap().tcp_user_timeout().unwrap(), None);
     }
 
     #[tokio::test]
