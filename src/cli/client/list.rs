@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::io::{self, Write as _};
+use std::time::Duration;
 
 use clap::Args;
 use serde_json::Value;
@@ -65,12 +66,21 @@ pub(crate) async fn run(client: &Client, args: &ListArgs) -> Result<(), ClientEr
 
 /// The names of all streams that begin with `prefix`.
 pub(super) async fn names(client: &Client, prefix: &str) -> Result<Vec<StreamName>, ClientError> {
+    names_within(client, prefix, retry::READ_RETRY_TIME).await
+}
+
+/// As [`names`], and retries each request for `patience`.
+pub(super) async fn names_within(
+    client: &Client,
+    prefix: &str,
+    patience: Duration,
+) -> Result<Vec<StreamName>, ClientError> {
     let mut names = Vec::new();
     let collect = |streams: &[Value]| {
         names.extend(streams.iter().map(|stream| StreamName::new(text(stream, "name"))));
         Ok(())
     };
-    each_page(client, &STREAMS, prefix, None, collect).await?;
+    each_page_within(client, &STREAMS, prefix, None, patience, collect).await?;
     let names: Result<_, _> = names.into_iter().collect();
     names.map_err(|_| ClientError::NoStreamServer("list of valid names"))
 }
@@ -81,6 +91,17 @@ pub(crate) async fn each_page(
     listing: &Listing,
     prefix: &str,
     limit: Option<usize>,
+    print: impl FnMut(&[Value]) -> io::Result<()>,
+) -> Result<(), ClientError> {
+    each_page_within(client, listing, prefix, limit, retry::READ_RETRY_TIME, print).await
+}
+
+async fn each_page_within(
+    client: &Client,
+    listing: &Listing,
+    prefix: &str,
+    limit: Option<usize>,
+    patience: Duration,
     mut print: impl FnMut(&[Value]) -> io::Result<()>,
 ) -> Result<(), ClientError> {
     let mut left = limit.unwrap_or(usize::MAX);
@@ -89,7 +110,7 @@ pub(crate) async fn each_page(
         let limit = left.min(listing.page).to_string();
         let mut query = vec![("prefix", prefix), ("limit", &limit)];
         query.extend(after.as_deref().map(|after| ("after", after)));
-        let response = retry::begin(client, || client.list(listing.path, &query)).await?;
+        let response = retry::begin_within(client, patience, || client.list(listing.path, &query)).await?;
         let page: Option<Value> = serde_json::from_slice(&response.body).ok();
         let entries = page.as_ref().and_then(|page| page.get(listing.entries)?.as_array());
         let entries = entries.ok_or(ClientError::NoStreamServer("list"))?;

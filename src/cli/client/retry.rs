@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder, Retryable as _};
+use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use reqwest::RequestBuilder;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::error::ClientError;
 use crate::client::http::{Client, FullResponse};
@@ -16,21 +17,52 @@ const LONGEST_DELAY: Duration = Duration::from_secs(1);
 /// How long reads are retried.
 pub(crate) const READ_RETRY_TIME: Duration = Duration::from_secs(30);
 
-fn policy() -> ExponentialBuilder {
+/// How long the last retry may take beyond the limit.
+const LAST_CHANCE: Duration = Duration::from_secs(1);
+
+/// An endless sequence of delays.
+pub(crate) fn delays() -> ExponentialBackoff {
     ExponentialBuilder::default()
         .with_min_delay(FIRST_DELAY)
         .with_max_delay(LONGEST_DELAY)
         .with_jitter()
         .without_max_times()
+        .build()
 }
 
-/// An endless sequence of delays.
-pub(crate) fn delays() -> ExponentialBackoff {
-    policy().build()
+/// The retries within a time limit, which counts from the first failure. Requests count as pauses do.
+pub(crate) struct Retries {
+    limit: Duration,
+    failing_since: Option<Instant>,
+    delays: ExponentialBackoff,
 }
 
-/// Sends a request and retries transient errors for about `patience`. Reports each retry on stderr. Only for idempotent
-/// requests.
+impl Retries {
+    pub(crate) fn new(limit: Duration) -> Self {
+        Self {
+            limit,
+            failing_since: None,
+            delays: delays(),
+        }
+    }
+
+    fn time_left(&self) -> Duration {
+        let used = self.failing_since.map(|since| since.elapsed());
+        self.limit.saturating_sub(used.unwrap_or_default())
+    }
+
+    /// The delay after a failure. `None` if the time is over, or will be when the server wants the next request.
+    pub(crate) fn next_delay(&mut self, retry_after: Duration) -> Option<Duration> {
+        let left = self.time_left();
+        self.failing_since.get_or_insert_with(Instant::now);
+        if left.is_zero() || retry_after > left {
+            return None;
+        }
+        Some(self.delays.next()?.clamp(retry_after, left))
+    }
+}
+
+/// Sends a request and retries transient errors for `patience`. Reports each retry on stderr. Only for idempotent requests.
 ///
 /// # Errors
 /// The last error when `patience` runs out, or the first permanent one.
@@ -39,34 +71,87 @@ pub(crate) async fn send(
     patience: Duration,
     request: impl Fn() -> RequestBuilder,
 ) -> Result<FullResponse, ClientError> {
-    send_while(client, patience, request, ClientError::is_transient).await
+    retry(patience, || client.send(request()), ClientError::is_transient).await
 }
 
 /// Sends the first request of a read-only command. Retries if the server is temporarily unavailable, as during an
 /// election. An unreachable server is reported at once.
 pub(crate) async fn begin(client: &Client, request: impl Fn() -> RequestBuilder) -> Result<FullResponse, ClientError> {
-    let is_there = |error: &ClientError| error.is_transient() && !matches!(error, ClientError::Unreachable { .. });
-    send_while(client, READ_RETRY_TIME, request, is_there).await
+    begin_within(client, READ_RETRY_TIME, request).await
 }
 
-async fn send_while(
+/// As [`begin`], with another time limit.
+pub(crate) async fn begin_within(
     client: &Client,
     patience: Duration,
     request: impl Fn() -> RequestBuilder,
-    is_worth_it: impl FnMut(&ClientError) -> bool,
 ) -> Result<FullResponse, ClientError> {
-    if patience.is_zero() {
-        return client.send(request()).await;
+    let is_there = |error: &ClientError| error.is_transient() && !matches!(error, ClientError::Unreachable { .. });
+    retry(patience, || client.send(request()), is_there).await
+}
+
+async fn retry<T, F: Future<Output = Result<T, ClientError>>>(
+    patience: Duration,
+    attempt: impl Fn() -> F,
+    is_worth_it: impl Fn(&ClientError) -> bool,
+) -> Result<T, ClientError> {
+    let mut retries = Retries::new(patience);
+    let mut result = attempt().await;
+    while let Err(error) = &result
+        && is_worth_it(error)
+        && let Some(delay) = retries.next_delay(error.retry_after().unwrap_or_default())
+    {
+        output::print_stderr(format!("weir: {error}; retrying in {}", show(delay)));
+        sleep(delay).await;
+        match timeout(retries.time_left().saturating_add(LAST_CHANCE), attempt()).await {
+            Ok(next) => result = next,
+            Err(_) => break,
+        }
     }
-    (|| client.send(request()))
-        .retry(policy().with_total_delay(Some(patience)))
-        .when(is_worth_it)
-        .adjust(|error, delay| delay.map(|delay| delay.max(error.retry_after().unwrap_or_default())))
-        .notify(|error, delay| output::print_stderr(format!("weir: {error}; retrying in {}", show(delay))))
-        .await
+    result
 }
 
 /// Formats a delay.
 pub(crate) fn show(delay: Duration) -> String {
     format!("{:.1} s", delay.as_secs_f64())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use reqwest::StatusCode;
+
+    use super::*;
+
+    /// Retries a server that refuses every request after `latency`. Returns the seconds after the first failure, and the
+    /// number of requests.
+    async fn give_up(limit: u64, latency: u64, retry_after: u64) -> (u64, u32) {
+        let began = Instant::now();
+        let requests = Cell::new(0);
+        let attempt = || async {
+            requests.update(|count| count + 1);
+            sleep(Duration::from_secs(latency)).await;
+            Err::<(), _>(ClientError::ErrorResponse {
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                code: None,
+                title: "busy".to_owned(),
+                detail: String::new(),
+                retry_after: Some(Duration::from_secs(retry_after)),
+            })
+        };
+        let result = retry(Duration::from_secs(limit), attempt, ClientError::is_transient).await;
+        assert_eq!(result.unwrap_err().to_string(), "busy");
+        (began.elapsed().as_secs() - latency, requests.get())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn retry_ends_at_its_time_limit() {
+        assert_eq!(give_up(0, 5, 0).await, (0, 1));
+        assert!(matches!(give_up(10, 0, 0).await, (10, 8..)));
+        assert_eq!(give_up(10, 5, 1).await, (11, 3));
+        assert_eq!(give_up(10, 60, 0).await, (11, 2));
+        assert_eq!(give_up(10, 0, 4).await, (8, 3));
+        assert_eq!(give_up(10, 0, 3600).await, (0, 1));
+    }
 }

@@ -15,6 +15,9 @@ pub(super) enum CopyError {
     Source(ClientError),
     #[error("target: {0}")]
     Target(ClientError),
+    /// A request to the target has failed, and has had all its retries.
+    #[error("target: {0}")]
+    Retried(ClientError),
     /// Another attempt finds out whether the change was a write of this copy.
     #[error("the target has changed")]
     Raced,
@@ -34,7 +37,7 @@ pub(super) enum CopyError {
 impl CopyError {
     fn cause(&self) -> Option<&ClientError> {
         match self {
-            Self::Source(cause) | Self::Target(cause) => Some(cause),
+            Self::Source(cause) | Self::Target(cause) | Self::Retried(cause) => Some(cause),
             _ => None,
         }
     }
@@ -59,7 +62,7 @@ impl CopyError {
 
     pub(super) fn exit(&self) -> Exit {
         match self {
-            Self::Source(cause) | Self::Target(cause) => cause.exit(),
+            Self::Source(cause) | Self::Target(cause) | Self::Retried(cause) => cause.exit(),
             Self::Raced | Self::Differs(_) | Self::Outdated(_) => Exit::Conflict,
             Self::Same => Exit::Usage,
             Self::Unsupported => Exit::Refused,

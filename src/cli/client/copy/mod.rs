@@ -134,7 +134,7 @@ impl Context<'_> {
     async fn pass(&self, transfers: &mut Transfers, pass: Pass) -> Result<(), CopyError> {
         // Only a cut-over must have the streams that were created during its last pass.
         if pass != Pass::Proof || self.args.follow {
-            let streams = self.source.streams().await?;
+            let streams = self.source.streams(self.args.retry_for).await?;
             self.source.refuse_loop(&streams, self.target).await?;
             for (name, url) in streams {
                 // The file of names may have been edited.

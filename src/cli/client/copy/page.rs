@@ -2,6 +2,8 @@
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use reqwest::{RequestBuilder, Response};
+use serde_json::value::RawValue;
+use weir_protocol::headers;
 
 use crate::client::error::ClientError;
 use crate::client::http::{Client, FullResponse};
@@ -11,10 +13,15 @@ const MAX_MESSAGE_BYTES: usize = 1 << 30;
 
 const NO_ARRAY: ClientError = ClientError::NoStreamServer("JSON array as its body");
 
+const TOO_LARGE: &str = "a message is larger than 1 GiB";
+
+/// The content types with which a server sends a JSON stream as lines, as Ursula does.
+const LINE_TYPES: [&str; 3] = ["application/x-ndjson", "application/ndjson", "application/jsonl"];
+
 /// What a message is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Framing {
-    /// An element of the array, byte for byte.
+    /// An element of the array or a line of NDJSON, byte for byte.
     Json,
     /// The whole body, as the protocol shows no boundaries within it; or pieces of at most this size.
     Bytes(usize),
@@ -29,6 +36,8 @@ pub(super) struct Page<'a> {
     framing: Framing,
     buffer: BytesMut,
     array: Array,
+    /// Takes the place of `array` if the response is NDJSON.
+    lines: Option<Lines>,
 }
 
 impl<'a> Page<'a> {
@@ -38,20 +47,42 @@ impl<'a> Page<'a> {
         framing: Framing,
     ) -> Result<Self, ClientError> {
         let response = client.begin(request).await?;
+        let head = FullResponse::head_of(&response);
+        let content_type = head.content_type().unwrap_or_default();
+        let essence = content_type.split(';').next().unwrap_or_default().trim();
+        let has_lines = framing == Framing::Json && LINE_TYPES.contains(&essence);
         Ok(Self {
-            head: FullResponse::head_of(&response),
+            head,
             client,
             response: Some(response),
             framing,
             buffer: BytesMut::new(),
             array: Array::default(),
+            lines: has_lines.then(Lines::default),
         })
+    }
+
+    /// Continues what the previous page has left [unfinished](Self::into_unfinished).
+    pub(super) fn begin_with(&mut self, unfinished: BytesMut) {
+        self.buffer = unfinished;
+    }
+
+    /// The beginning of a line that the next page continues. A server that limits NDJSON by bytes may cut it anywhere.
+    pub(super) fn into_unfinished(self) -> BytesMut {
+        if self.lines.is_some() {
+            self.buffer
+        } else {
+            BytesMut::new()
+        }
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
         while let Some(response) = &mut self.response {
             let message = match self.framing {
-                Framing::Json => self.array.take(&mut self.buffer)?,
+                Framing::Json => match &mut self.lines {
+                    Some(lines) => lines.take(&mut self.buffer)?,
+                    None => self.array.take(&mut self.buffer)?,
+                },
                 Framing::Bytes(limit) => take_piece(&mut self.buffer, limit),
             };
             if message.is_some() {
@@ -61,6 +92,13 @@ impl<'a> Page<'a> {
                 Some(chunk) => self.buffer.extend_from_slice(&chunk),
                 None => self.response = None,
             }
+        }
+        if let Some(lines) = &mut self.lines {
+            // A stream's last line needs no newline.
+            if self.head.is_true(headers::STREAM_UP_TO_DATE) {
+                self.buffer.extend_from_slice(b"\n");
+            }
+            return lines.take(&mut self.buffer);
         }
         match self.framing {
             Framing::Json if self.array.depth > 0 => Err(NO_ARRAY),
@@ -78,6 +116,38 @@ fn take_piece(buffer: &mut BytesMut, limit: usize) -> Option<Bytes> {
     let line = ends().find(|end| buffer[end - 1] == b'\n');
     let end = line.or_else(|| ends().take(4).find(|end| buffer[*end] & 0xc0 != 0x80));
     Some(buffer.split_to(end.unwrap_or(limit)).freeze())
+}
+
+/// Finds the lines of NDJSON that arrives in parts.
+#[derive(Default)]
+struct Lines {
+    /// How much of the buffer is known to have no newline.
+    scanned: usize,
+}
+
+impl Lines {
+    /// Takes the next line that is not blank off the buffer; `None` if that needs more input.
+    fn take(&mut self, buffer: &mut BytesMut) -> Result<Option<Bytes>, ClientError> {
+        while let Some(newline) = buffer[self.scanned..].iter().position(|byte| *byte == b'\n') {
+            let line = buffer
+                .split_to(std::mem::take(&mut self.scanned) + newline + 1)
+                .freeze();
+            let message = line.trim_ascii();
+            if message.is_empty() {
+                continue;
+            }
+            // In a batch, the target would take `1,2` for two messages.
+            return match serde_json::from_slice::<&RawValue>(message) {
+                Ok(_) => Ok(Some(line.slice_ref(message))),
+                Err(_) => Err(ClientError::NoStreamServer("JSON value in one of its lines")),
+            };
+        }
+        self.scanned = buffer.len();
+        if self.scanned > MAX_MESSAGE_BYTES {
+            return Err(ClientError::BadInput(TOO_LARGE.to_owned()));
+        }
+        Ok(None)
+    }
 }
 
 /// Finds the elements of a JSON array that arrives in parts. The target validates them.
@@ -127,7 +197,7 @@ impl Array {
             }
         }
         if self.scanned > MAX_MESSAGE_BYTES {
-            return Err(ClientError::BadInput("a message is larger than 1 GiB".to_owned()));
+            return Err(ClientError::BadInput(TOO_LARGE.to_owned()));
         }
         Ok(None)
     }
@@ -168,6 +238,23 @@ mod tests {
         for body in ["{}", "<html>", "[1", "[1,]", "[,1]", "[1][2]", "[1}", "[\"]"] {
             assert_eq!(elements(body, 1), None, "{body}");
         }
+    }
+
+    #[test]
+    fn lines_are_messages_wherever_the_body_is_cut() {
+        let body = b"12\n\n[1, 2]\r\n \"\\n\" \n{";
+        for chunk_bytes in 1..=body.len() {
+            let mut lines = Lines::default();
+            let mut buffer = BytesMut::new();
+            let mut found = Vec::new();
+            for chunk in body.chunks(chunk_bytes) {
+                buffer.extend_from_slice(chunk);
+                found.extend(std::iter::from_fn(|| lines.take(&mut buffer).unwrap()));
+            }
+            assert_eq!(found, ["12", "[1, 2]", r#""\n""#]);
+            assert_eq!(buffer, "{");
+        }
+        assert!(Lines::default().take(&mut "1,2\n".into()).is_err());
     }
 
     #[test]

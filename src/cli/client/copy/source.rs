@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
 use reqwest::header::CACHE_CONTROL;
@@ -191,17 +192,17 @@ impl<'a> Source<'a> {
         Ok(())
     }
 
-    pub(super) async fn streams(&self) -> Result<Streams, CopyError> {
+    pub(super) async fn streams(&self, retry_for: Duration) -> Result<Streams, CopyError> {
         let streams = match &self.selection {
             Selection::Fixed(streams) => Ok(streams.clone()),
             Selection::File(path) => read_names(path, &self.root, self.below),
-            Selection::Prefix(prefix) => self.list(prefix).await,
+            Selection::Prefix(prefix) => self.list(prefix, retry_for).await,
         };
         streams.map_err(CopyError::Source)
     }
 
-    async fn list(&self, prefix: &Prefix) -> Result<Streams, ClientError> {
-        let names = list::names(&self.client, &prefix.value)
+    async fn list(&self, prefix: &Prefix, retry_for: Duration) -> Result<Streams, ClientError> {
+        let names = list::names_within(&self.client, &prefix.value, retry_for)
             .await
             .map_err(|error| match error.exit() {
                 Exit::NotFound => error.and("only Weir lists its streams: use --names for other servers"),

@@ -59,20 +59,34 @@ impl<'a> Target<'a> {
         let lifetime = lifetimes
             .into_iter()
             .find_map(|name| Some((name, source.header(name)?)));
-        let create = || {
-            let request = client.stream(Method::PUT, name).header(CONTENT_TYPE, content_type);
-            match lifetime {
-                Some((name, value)) => request.header(name, value),
-                None => request,
+        let create = |lifetime: Option<(&str, &str)>, is_closed: bool| {
+            let mut request = client.stream(Method::PUT, name).header(CONTENT_TYPE, content_type);
+            if let Some((name, value)) = lifetime {
+                request = request.header(name, value);
             }
-        };
-        let response = match client.send(create()).await {
-            // An earlier copy may have closed it.
-            Err(error) if source.closed() && error.status() == Some(StatusCode::CONFLICT) => {
-                client.send(create().header(headers::STREAM_CLOSED, "true")).await
+            if is_closed {
+                request = request.header(headers::STREAM_CLOSED, "true");
             }
-            response => response,
+            client.send(request)
         };
+        let mut response = create(lifetime, false).await;
+        // An earlier pass may have closed it, or created it when the source had another time left.
+        let is_conflict = matches!(&response, Err(error) if error.status() == Some(StatusCode::CONFLICT));
+        if is_conflict && (source.closed() || ttl_may_count_down(source)) {
+            match client.send(client.stream(Method::HEAD, name)).await {
+                Ok(existing) => {
+                    let lifetime = match existing.header(headers::STREAM_TTL) {
+                        Some(ttl) if ttl_may_count_down(source) => Some((headers::STREAM_TTL, ttl)),
+                        _ => lifetime,
+                    };
+                    response = create(lifetime, source.closed() && existing.closed()).await;
+                }
+                // The name is held by forks, which the conflict says.
+                Err(error) if error.status() == Some(StatusCode::GONE) => {}
+                Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => return Err(CopyError::Raced),
+                Err(error) => return Err(CopyError::Target(error)),
+            }
+        }
         let response = response.map_err(CopyError::Target)?;
         let incarnation = response.incarnation().ok_or(CopyError::Unsupported)?;
         Ok(Self {
@@ -286,9 +300,11 @@ impl<'a> Target<'a> {
     /// Retries by itself, as a new attempt of the transfer would read the source's page again.
     async fn send(&self, request: impl Fn() -> RequestBuilder) -> Result<FullResponse, CopyError> {
         let request = || request().header(headers::STREAM_INCARNATION, &self.incarnation);
-        retry::send(self.context.target, self.context.args.retry_for, request)
-            .await
-            .map_err(failed)
+        let response = retry::send(self.context.target, self.context.args.retry_for, request).await;
+        response.map_err(|error| match failed(error) {
+            CopyError::Target(error) => CopyError::Retried(error),
+            other => other,
+        })
     }
 }
 
@@ -314,6 +330,11 @@ fn marked(request: RequestBuilder, mark: &str) -> RequestBuilder {
 /// Nothing is left that would show the target to be a copy.
 pub(super) fn all_trimmed() -> CopyError {
     CopyError::Differs("as all its messages were trimmed".to_owned())
+}
+
+/// Whether a source's `Stream-TTL` may be the time that it has left, as the protocol allows. Weir's is the whole window.
+pub(super) fn ttl_may_count_down(head: &FullResponse) -> bool {
+    head.header(headers::STREAM_TTL).is_some() && head.incarnation().is_none()
 }
 
 pub(super) fn has_retention(head: &FullResponse) -> bool {

@@ -1,8 +1,9 @@
 //! Brings one target stream up to date with its source.
 
+use bytes::BytesMut;
 use reqwest::{Method, Url};
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use weir_http::STREAM_ROOT;
 use weir_protocol::{Offset, StreamName, headers};
 use weir_server::exit::Exit;
@@ -12,10 +13,11 @@ use super::error::CopyError;
 use super::page::Page;
 use super::proof::{self, Checkpoint};
 use super::source::name_in;
-use super::target::{Target, earliest};
+use super::target::{Target, earliest, ttl_may_count_down};
 use crate::client::error::ClientError;
 use crate::client::http::{FullResponse, in_incarnation};
-use crate::client::{output, retry};
+use crate::client::output;
+use crate::client::retry::{self, Retries};
 use crate::format::size;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,7 +97,7 @@ impl Transfer {
     }
 
     async fn retry(&mut self, context: &Context<'_>, pass: Pass) -> Result<State, CopyError> {
-        let (mut since, mut delays) = (Instant::now(), retry::delays());
+        let mut retries = Retries::new(context.args.retry_for);
         loop {
             let reached = self.reached;
             let outcome = match pass {
@@ -103,16 +105,15 @@ impl Transfer {
                 Pass::Proof => self.prove(context).await,
             };
             let error = match outcome {
-                Err(error) if error.is_transient() => error,
+                Err(error) if error.is_transient() && !matches!(error, CopyError::Retried(_)) => error,
                 outcome => return outcome,
             };
             if self.reached > reached {
-                (since, delays) = (Instant::now(), retry::delays());
+                retries = Retries::new(context.args.retry_for);
             }
-            if since.elapsed() >= context.args.retry_for {
+            let Some(delay) = retries.next_delay(error.retry_after()) else {
                 return Err(error);
-            }
-            let delay = delays.next().unwrap_or_default().max(error.retry_after());
+            };
             context.note(&format!("{}: {error}; retrying in {}", self.name, retry::show(delay)));
             sleep(delay).await;
         }
@@ -218,11 +219,29 @@ impl Transfer {
         Ok(self.state)
     }
 
+    /// Another server's HEAD may have what is left of a TTL, where the target needs the whole window. A read renews it.
+    async fn renew(&self, context: &Context<'_>, head: FullResponse) -> Result<FullResponse, CopyError> {
+        if !ttl_may_count_down(&head) {
+            return Ok(head);
+        }
+        let source = &context.source;
+        let tail = head.next_offset().map_err(CopyError::Source)?;
+        let mut url = self.url.clone();
+        url.query_pairs_mut().append_pair("offset", &tail);
+        let read = source.client.begin(source.request(Method::GET, url)).await;
+        read.map(drop).map_err(CopyError::Source)?;
+        let renewed = source.client.send(source.request(Method::HEAD, self.url.clone()));
+        renewed.await.map_err(CopyError::Source)
+    }
+
     async fn attempt(&mut self, context: &Context<'_>, pass: Pass) -> Result<State, CopyError> {
-        let Some(head) = self.head(context, pass).await? else {
+        let Some(mut head) = self.head(context, pass).await? else {
             self.checkpoint = None;
             return Ok(State::Gone);
         };
+        if self.checkpoint.is_none() {
+            head = self.renew(context, head).await?;
+        }
         let tail = head.next_offset().map_err(CopyError::Source)?;
         let state = if head.closed() { State::Closed } else { State::Open };
         // A source that was re-created is compared from its beginning. Offsets sort as text on every server.
@@ -272,6 +291,7 @@ impl Transfer {
         };
         target.seek(position).await?;
         let mut is_aligned = position > Offset::ZERO;
+        let mut unfinished = BytesMut::new();
         loop {
             let mut url = self.url.clone();
             url.query_pairs_mut().append_pair("offset", &offset);
@@ -279,6 +299,7 @@ impl Transfer {
             let mut page = Page::open(&context.source.client, read, target.framing)
                 .await
                 .map_err(CopyError::Source)?;
+            page.begin_with(unfinished);
             if !std::mem::replace(&mut is_aligned, true) {
                 // Not the HEAD's offset: retention may have moved it since.
                 let origin = page.head.header(headers::STREAM_EARLIEST_OFFSET);
@@ -294,7 +315,8 @@ impl Transfer {
             }
             target.flush().await?;
             offset = next;
-            if !target.is_ahead() {
+            unfinished = page.into_unfinished();
+            if !target.is_ahead() && unfinished.is_empty() {
                 self.checkpoint = Some(Checkpoint {
                     source: offset.clone(),
                     source_start,
@@ -309,6 +331,10 @@ impl Transfer {
             if !has_advanced {
                 return Err(if target.is_ahead() {
                     CopyError::Differs(format!("by having data after byte {}", target.position))
+                } else if !unfinished.is_empty() {
+                    CopyError::Source(ClientError::BadInput(format!(
+                        "reads end at {offset}, within a message"
+                    )))
                 } else {
                     CopyError::Source(ClientError::BadInput(format!(
                         "reads end at {offset}, before the tail {tail}"

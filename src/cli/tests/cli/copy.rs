@@ -339,25 +339,28 @@ fn a_proxy_that_loses_its_route_is_not_taken_for_a_deleted_source() {
 }
 
 /// A server that sends these offsets and bodies in turn, and reports the requests' heads. A `|` breaks a body off.
-fn scripted<O: Display>(
-    responses: impl IntoIterator<Item = (O, &'static str)> + Send + 'static,
-) -> (String, Receiver<String>) {
+fn scripted<O: Display>(responses: impl IntoIterator<Item = (O, &'static str)>) -> (String, Receiver<String>) {
+    scripted_heads(Vec::from_iter(responses.into_iter().map(|(offset, body)| {
+        let head = format!("200 OK\r\nContent-Type: application/json\r\nStream-Next-Offset: {offset}");
+        (head, body)
+    })))
+}
+
+/// The same with a status and headers in place of each offset.
+fn scripted_heads(responses: Vec<(String, &'static str)>) -> (String, Receiver<String>) {
     let listener = TcpListener::bind(ANY).unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let (sender, requests) = channel();
     std::thread::spawn(move || {
-        for (offset, body) in responses {
+        for (head, body) in responses {
             let (mut socket, _) = listener.accept().unwrap();
             let lines = BufReader::new(&socket).lines().map(Result::unwrap);
             sender
                 .send(lines.take_while(|line| !line.is_empty()).collect())
                 .unwrap();
             let (length, sent) = (body.len(), body.split('|').next().unwrap());
-            let headers =
-                format!("Content-Type: application/json\r\nStream-Next-Offset: {offset}\r\nContent-Length: {length}");
-            socket
-                .write_all(format!("HTTP/1.1 200 OK\r\nConnection: close\r\n{headers}\r\n\r\n{sent}").as_bytes())
-                .unwrap();
+            let response = format!("HTTP/1.1 {head}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{sent}");
+            socket.write_all(response.as_bytes()).unwrap();
         }
     });
     (url, requests)
@@ -411,4 +414,54 @@ fn another_server_may_break_off_and_page_differently() {
         .stream(&["copy", &url(&target, "logs/a"), &format!("{other}/v1/stream/a")])
         .refused(6);
     assert!(refused.contains("cluster version 5"), "{refused}");
+}
+
+#[test]
+fn copy_resumes_a_ttl_that_counts_down() {
+    let target = Server::start();
+    let head = |offset: u8, ttl: u32| {
+        format!("200 OK\r\nContent-Type: application/json\r\nStream-Next-Offset: {offset}\r\nStream-TTL: {ttl}")
+    };
+    for (tail, renewed_ttl, messages) in [(1, 3600, "[1]"), (2, 3599, "[1,2]")] {
+        // The source is about to expire, until the first read renews it.
+        let mut responses = vec![(head(tail, 5), ""), (head(tail, renewed_ttl), "[]")];
+        responses.extend(["", messages, ""].map(|body| (head(tail, renewed_ttl), body)));
+        let (source, _requests) = scripted_heads(responses);
+        target.stream(&["copy", &format!("{source}/a")]).ok();
+        assert_eq!(target.text("a"), messages);
+        assert_eq!(header(&target.send("HEAD", "a", &[], ""), "stream-ttl"), "3600");
+    }
+
+    // Weir reports the whole window, so another one is a conflict.
+    target.send("PUT", "b", &[("stream-ttl", "60")], "[1,2]");
+    target.stream(&["copy", &url(&target, "b"), "a"]).refused(5);
+}
+
+#[test]
+fn copy_reads_json_that_is_served_as_lines() {
+    let target = Server::start();
+    let head =
+        |kind: &str, offset: u8| format!("200 OK\r\nContent-Type: application/{kind}\r\nStream-Next-Offset: {offset}");
+    let (source, _requests) = scripted_heads(vec![
+        (head("json", 3), ""),
+        (head("x-ndjson", 1), "[1, 2]\n12"),
+        (head("x-ndjson", 2), "34\n{}\n"),
+        (head("x-ndjson", 3) + "\r\nStream-Up-To-Date: true", "[]"),
+        (head("json", 3), ""),
+    ]);
+    target.stream(&["copy", &format!("{source}/a")]).ok();
+    assert_eq!(content(&target, "a"), b"[1, 2]\n1234\n{}\n[]\n");
+}
+
+#[test]
+fn copy_gives_up_when_retry_after_exceeds_retry_for() {
+    let target = Server::start();
+    for selection in ["a", "--prefix="] {
+        let busy = ("503 Service Unavailable\r\nRetry-After: 5".to_owned(), "");
+        let (source, requests) = scripted_heads(vec![busy; 2]);
+        target
+            .stream(&["copy", &source, selection, "--retry-for=2s"])
+            .refused(7);
+        assert_eq!(requests.try_iter().count(), 1, "{selection}");
+    }
 }
