@@ -1,10 +1,11 @@
 //! `backups`: lists the backups in a directory or a bucket.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
-use weir_cluster::{BackupState, LatestBackup, ListedBackup, Series};
+use weir_cluster::{BackupError, BackupState, LatestBackup, ListedBackup, Series};
 use weir_server::exit::Exit;
 use weir_server::text::shown_lines;
 
@@ -12,7 +13,10 @@ use super::backup::folder;
 use crate::client::{ClientError, print_stderr, report};
 use crate::format::{size, table};
 
-/// List the backups in a directory or a bucket.
+/// The name under which a series lists a backup in its own folder.
+const MANIFEST: &str = "backup.json";
+
+/// List the backups in a directory or a bucket, and in its folders.
 #[derive(Debug, Args)]
 pub(super) struct BackupsArgs {
     /// The directory or s3://bucket/path that `weir cluster backup` wrote
@@ -20,16 +24,18 @@ pub(super) struct BackupsArgs {
 }
 
 pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError> {
-    let listed = Series(folder(&args.dir)?).list()?;
+    let series = Series(folder(&args.dir)?);
+    let own = series.list()?;
+    let mut listed = in_other_folders(&series, &own)?;
+    let latest = own.iter().rposition(|backup| backup.state != BackupState::Unfinished);
+    let latest = latest.map(|index| listed.len() + index);
+    listed.extend(own);
     if listed.is_empty() {
         return Err(ClientError::Incomplete {
             summary: format!("{} has no backup", args.dir.display()),
             exit: Exit::NotFound,
         });
     }
-    let latest = listed
-        .iter()
-        .rposition(|backup| backup.state != BackupState::Unfinished);
     let (mut rows, mut values) = (Vec::new(), Vec::new());
     for (index, backup) in listed.iter().enumerate() {
         let ((state, problem), is_latest) = (state(backup), Some(index) == latest);
@@ -60,6 +66,35 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
     report(json, &json!({ "backups": values }), &shown_lines(&text))
 }
 
+/// The backups in those folders of a series that are not its `own` backups. Their names are relative to the series.
+fn in_other_folders(series: &Series, own: &[ListedBackup]) -> Result<Vec<ListedBackup>, BackupError> {
+    let failed = |source| BackupError::File {
+        path: series.0.path().to_owned(),
+        source,
+    };
+    let mut found = Vec::new();
+    for entry in series.0.entries().map_err(failed)? {
+        if entry.bytes.is_some() || own.iter().any(|backup| backup.name == entry.name) {
+            continue;
+        }
+        let mut backups = match Series(series.0.join(&entry.name).map_err(failed)?).list() {
+            // Such as `lost+found`.
+            Err(BackupError::File { source, .. }) if source.kind() == io::ErrorKind::PermissionDenied => continue,
+            backups => backups?,
+        };
+        let is_only = backups.len() == 1;
+        for backup in &mut backups {
+            backup.name = if is_only && backup.name == MANIFEST {
+                entry.name.clone()
+            } else {
+                format!("{}/{}", entry.name, backup.name)
+            };
+        }
+        found.append(&mut backups);
+    }
+    Ok(found)
+}
+
 fn state(backup: &ListedBackup) -> (&'static str, Option<&str>) {
     match &backup.state {
         BackupState::Complete => ("complete", None),
@@ -74,7 +109,7 @@ fn state(backup: &ListedBackup) -> (&'static str, Option<&str>) {
 /// may take hours.
 pub(super) fn latest(argument: &Path, action: &str) -> Result<LatestBackup, ClientError> {
     let series = Series(folder(argument)?);
-    let latest = series.find_latest()?;
+    let latest = series.find_latest().map_err(|error| with_hint(&series, error))?;
     if latest.folder.path() != series.0.path() {
         print_stderr(format_args!("weir: {action} {latest}"));
     }
@@ -82,4 +117,20 @@ pub(super) fn latest(argument: &Path, action: &str) -> Result<LatestBackup, Clie
         print_stderr(format_args!("weir: {warning}"));
     }
     Ok(latest)
+}
+
+/// Points to a backup below a folder that is neither a backup nor a series.
+fn with_hint(series: &Series, error: BackupError) -> ClientError {
+    let others = match error {
+        BackupError::Incomplete(_) => in_other_folders(series, &[]).unwrap_or_default(),
+        _ => Vec::new(),
+    };
+    let error = ClientError::from(error);
+    match others.iter().rfind(|backup| backup.state == BackupState::Complete) {
+        Some(other) => ClientError::Incomplete {
+            summary: format!("{error}, such as {}", series.0.path().join(&other.name).display()),
+            exit: error.exit(),
+        },
+        None => error,
+    }
 }

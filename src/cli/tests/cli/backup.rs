@@ -276,6 +276,37 @@ fn a_new_cluster_knows_the_tokens_of_the_old_one() {
 }
 
 #[test]
+fn backups_lists_those_in_folders() {
+    let home = tempfile::tempdir().unwrap();
+    let server = Server::start_with(&home.path().join("data"), &[]);
+    let all = home.path().join("backups");
+    let monday = all.join("monday");
+    server.cluster(&["backup", text(&monday)]).ok();
+    let in_series = server
+        .cluster(&["backup", text(&all.join("daily")), "--keep", "1", "--json"])
+        .json();
+    fs::create_dir(all.join("empty")).unwrap();
+
+    let listed = run(&["cluster", "backups", text(&all), "--json"]).json();
+    let column = |field: &str| {
+        Vec::from_iter(
+            listed["backups"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|row| row[field].clone()),
+        )
+    };
+    assert_eq!(
+        column("location"),
+        [in_series["location"].as_str().unwrap(), text(&monday)]
+    );
+    assert_eq!(column("latest"), [false, false]);
+    let refusal = run(&["cluster", "verify", text(&all)]).refused(1);
+    assert!(refusal.contains(&format!("such as {}", text(&monday))), "{refusal}");
+}
+
+#[test]
 fn a_series_is_listed_and_its_latest_backup_is_named_with_its_age() {
     let home = tempfile::tempdir().unwrap();
     let (server, series) = (
