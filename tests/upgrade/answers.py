@@ -10,7 +10,7 @@ from pathlib import Path
 
 import tokens
 from commands import Item, fields
-from exchanges import SUBSCRIPTIONS, TOKENS
+from exchanges import ROOTED, SUBSCRIPTIONS, TOKENS
 from launcher import Failure, wait_until
 from nodes import Node, Request, claimed, send
 from story import BYTES, JSON, ROOT, TEXT
@@ -173,6 +173,39 @@ EXTENDED_ADMIN_REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
     ("GET", "/v1/subscriptions", {}, b""),
 )
 
+# The same for cluster version 6. The server has the root `teams/red`.
+VERSION_6_REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
+    ("PUT", "teams/red/chat", JSON, b"[1,2,3]"),
+    ("POST", "teams/red/chat", {**JSON, "Weir-Snapshot": "true"}, b"4"),
+    ("HEAD", "teams/red/chat", {}, b""),
+    ("GET", "teams/red/chat?offset=snapshot", {}, b""),
+    ("GET", f"teams/red/chat?offset=-1&tail=1&before={SECOND}", {}, b""),
+    ("GET", "teams/red/chat?offset=now&live=sse&heartbeat=1", {}, b""),
+    ("PUT", "teams/red/wakes", JSON, b""),
+    ("PUT", "teams/red/fork", {"Stream-Forked-From": "chat"}, b""),
+    # The requests from here on have no effect.
+    ("PUT", "new", {**JSON, "Weir-Snapshot": "true"}, b"1"),
+    ("PUT", "new", {"Stream-Forked-From": "/v1/stream/teams/red/chat"}, b""),
+    ("GET", "teams/red/chat?offset=snapshot&tail=1", {}, b""),
+)
+CHILD_POLICY = b'{"prefix":"teams/*","retain_seconds":3600,"delete_when_empty":true,"max_bytes":9000,"max_streams":9}'
+VERSION_6_ADMIN_REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
+    ("POST", "/v1/policies", JSON, CHILD_POLICY),
+    ("GET", "/v1/policies", {}, b""),
+    ("GET", "/v1/node", {}, b""),
+    ("GET", "/v1/cluster/history?after=9999999999", {}, b""),
+    ("POST", "/v1/cluster/groups/1/tier/check", JSON, b"{}"),
+    ("POST", "/v1/cluster/groups/1/tier/sweep", JSON, b"{}"),
+    ("GET", "/v1/cluster/groups/1/tier/lost", {}, b""),
+    ("GET", "/v1/cluster/groups/1/tier/blocks", {}, b""),
+    ("POST", "/v1/cluster/groups/1/tier/prune", JSON, b"{}"),
+    ("POST", "/v1/cluster/tier/relocate", JSON, b"{}"),
+    ("POST", "/v1/cluster/split/cancel", JSON, b"{}"),
+    ("POST", "/v1/cluster/groups/1/split", JSON, b"{}"),
+    ("POST", "/v1/cluster/split", JSON, b'{"groups":3}'),
+    ("POST", "/v1/cluster/erase", JSON, b"{}"),
+)
+
 
 # The headers of every response, and the fields of every problem document. Lists of single responses omit them.
 ALWAYS = (
@@ -219,6 +252,38 @@ def extensions(node: Node) -> Iterator[Item]:
     wait_until(lambda: send(node.client, beyond).status == 413, "the quota to be enforced")
     yield from _single(_answered(node.client, [beyond]))
     yield from _single(_answered(node.admin, [policies], with_fields=True))
+
+
+def version_6(node: Node) -> Iterator[Item]:
+    """Snapshots, roots, usage, erasure, splits and the tier's repair, on both ports of a server with a cold tier."""
+    requests = [Request(method, ROOT + name, headers, body) for method, name, headers, body in VERSION_6_REQUESTS]
+    yield from _single(_answered(node.client, requests))
+    config = b'{"type":"pull-wake","wake_stream":"wakes","streams":["chat"]}'
+    requests = [
+        Request("PUT", f"{ROOTED}subscriptions/s", {}, config),
+        Request("POST", f"{ROOTED}subscriptions/s/update", {}, b'{"pending_only":true}'),
+        Request("GET", f"{ROOTED}subscriptions/s/answers"),
+        Request("GET", f"{ROOTED}jwks.json"),
+        Request("GET", "/v1/streams?order=updated&limit=1&prefix=teams/red/w"),
+        Request("GET", "/v1/usage?prefix=teams"),
+    ]
+    yield from _single(_answered(node.client, requests, with_fields=True))
+    yield from _single(_answered(node.admin, [Request(*request) for request in VERSION_6_ADMIN_REQUESTS], True))
+
+
+def splits(node: Node) -> Iterator[Item]:
+    """The state of a cluster after a split."""
+    requests = [Request("GET", "/v1/cluster/split"), Request("GET", "/v1/cluster/groups")]
+    yield from _single(_answered(node.admin, requests, with_fields=True))
+
+
+def routes(node: Node) -> Iterator[Item]:
+    """The routes that each port describes, with the names that generated clients give them."""
+    for port, address in (("client", node.client), ("admin", node.admin)):
+        paths = json.loads(send(address, Request("GET", "/openapi.json")).body)["paths"]
+        for path, operations in paths.items():
+            for method in operations.keys() - {"parameters"}:
+                yield f"{port} port {path}", f"{method.upper()} as {operations[method]['operationId']}"
 
 
 def recall(node: Node) -> Iterator[Item]:
@@ -326,7 +391,8 @@ def _short(text: str, hidden: Sequence[str] = ()) -> str:
 
 
 def metrics(node: Node) -> Iterator[Item]:
-    """Names, kinds and labels. Values of labels count where they are words, not numbers or versions."""
+    """Names, kinds and labels. Values of labels count where they are words, not numbers or versions, and not the names of
+    background tasks, which are internal."""
     text = send(node.admin, Request("GET", "/metrics")).body.decode()
     kinds = dict(re.findall(r"^# TYPE (\S+) (\S+)$", text, re.MULTILINE))
     yield from kinds.items()
@@ -334,7 +400,7 @@ def metrics(node: Node) -> Iterator[Item]:
         name = sample if sample in kinds else sample.rpartition("_")[0]
         for label, value in re.findall(r'(\w+)="([^"]*)"', labels):
             yield name, label
-            if re.fullmatch(r"[a-z][a-z-]+", value):
+            if label != "task" and re.fullmatch(r"[a-z][a-z-]+", value):
                 yield name, f"{label}={value}"
 
 

@@ -222,6 +222,15 @@ def printed_of_retention(node: Node) -> Iterator[Item]:
         yield from _printed_to_operators(node, [("cluster", "backup", home), ("cluster", "verify", home)])
 
 
+def printed_of_version_6(node: Node) -> Iterator[Item]:
+    """What the commands for splits, erasure, scrubs, the tier's repair and series of backups print with `--json`."""
+    waiting = [("cluster", "split", "--to", "4", "--wait"), ("cluster", "erase", "--wait"), ("cluster", "scrub")]
+    yield from _printed_to_operators(node, [*waiting, ("cluster", "split"), ("cluster", "tier", "lost")])
+    with tempfile.TemporaryDirectory(prefix="weir-") as home:
+        series = [("cluster", "backup", home, "--keep", "1"), ("cluster", "backups", home), ("cluster", "verify", home)]
+        yield from _printed_to_operators(node, series)
+
+
 def printed_of_tokens(node: Node) -> Iterator[Item]:
     """What `weir token ... --json` prints. The node must have logins."""
     create = ("token", "create", "a", "--allow", "read:a,append:b", "--expires-in", "1h")
@@ -234,7 +243,7 @@ def _printed_to_operators(node: Node, commands: Sequence[tuple[str, ...]]) -> It
         if done.returncode != 0:
             raise Failure(f"weir {' '.join(command)}: {done.stderr}")
         # Names, numbers and paths belong to this run.
-        words = [*command[:2], *(word for word in command[2:] if word.startswith("--"))]
+        words = [*command[:2], *(word for word in command[2:] if word.startswith("--") or word == "lost")]
         for field in fields(json.loads(done.stdout)):
             yield f"weir {' '.join(words)} --json", field
 

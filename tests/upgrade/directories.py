@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import tokens
+import version6
 from bucket import Bucket, serving
 from nodes import Node, claimed
 
@@ -21,8 +22,10 @@ DATA = Path(__file__).parent / "data"
 # ephemeral range. The first one serves as a lock for all of them. It is also where a cluster's webhooks go; single nodes have
 # ports of their own for that, as several are read at a time.
 PORTS = range(31_400, 31_404)
-WEBHOOKS = range(31_404, 31_416)
+WEBHOOKS = range(31_404, 31_419)
 NODES = 3
+# Of a cluster, before any split.
+GROUPS = 2
 
 
 @dataclass(frozen=True)
@@ -57,6 +60,21 @@ class Recording:
         """Whether it also has a cold tier, and the objects of its bucket."""
         return self.version >= 5 and self.storage == "redb"
 
+    @property
+    def has_snapshots(self) -> bool:
+        """Whether it also has snapshots, and the rest of version6.py."""
+        return self.version >= 6
+
+    @property
+    def is_split(self) -> bool:
+        """Whether it was erased, and all its groups were split, between the chapters."""
+        return self.version >= 6 and self.storage == "redb"
+
+    @property
+    def is_series(self) -> bool:
+        """Whether it is a series of backups."""
+        return self.version >= 6 and self.is_backup
+
 
 RECORDINGS = {
     "redb-ended": Recording("redb", 1, False),
@@ -79,6 +97,10 @@ RECORDINGS = {
     "5/raised": Recording("redb", 1, False, 5, WEBHOOKS[10], "redb-killed"),
     "5/backup": Recording("redb", 1, False, 5, WEBHOOKS[11], is_backup=True),
     "5/cluster": Recording("redb", NODES, True, 5, PORTS[0]),
+    "6/redb-killed": Recording("redb", 1, True, 6, WEBHOOKS[12]),
+    "6/file-killed": Recording("file", 1, True, 6, WEBHOOKS[13]),
+    "6/backups": Recording("redb", 1, False, 6, WEBHOOKS[14], is_backup=True),
+    "6/cluster": Recording("redb", NODES, True, 6, PORTS[0]),
 }
 
 
@@ -105,6 +127,9 @@ def servers(recording: Recording, weir: Path, home: Path, more: Sequence[str] = 
                 "WEIR_AUTH_ANONYMOUS": tokens.ANONYMOUS,
                 "WEIR_WEBHOOK_NETWORKS": "loopback",
             }
+    if recording.has_snapshots:
+        for node in nodes:
+            node.variables["WEIR_STREAM_ROOTS"] = version6.STREAM_ROOTS
     return nodes
 
 
@@ -116,7 +141,7 @@ def _servers(recording: Recording, weir: Path, home: Path, more: Sequence[str]) 
         yield Node(weir, arguments, home / "node-1.log")
         return
     peers = [f"127.0.0.1:{port}" for port in PORTS[1:]]
-    nodes = ["--groups", "2", "--nodes", ",".join(peers)]
+    nodes = ["--groups", str(GROUPS), "--nodes", ",".join(peers)]
     for number, peer in enumerate(peers, 1):
         arguments = ["serve", *common, *nodes, "--peer-listen", peer, "--data-dir", str(home / f"node-{number}")]
         yield Node(weir, arguments, home / f"node-{number}.log")

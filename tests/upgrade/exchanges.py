@@ -24,6 +24,7 @@ TOLD = (
     "stream-ttl",
     "stream-expires-at",
     "stream-earliest-offset",
+    "stream-snapshot-offset",
     "weir-retain-bytes",
     "weir-retain-seconds",
     "producer-epoch",
@@ -40,10 +41,11 @@ POLICIES = "/v1/policies"
 USAGE = "/v1/usage"
 TOKENS = "/v1/tokens"
 SUBSCRIPTIONS = "/v1/stream/__ds/"
+ROOTED = "/v1/stream/teams/red/__ds/"
 # Streams that workers read to learn of wakes.
 WAKES = "/v1/stream/wakes/"
 # Their responses are compared field by field.
-IN_JSON = (LIST, TOKENS, POLICIES, USAGE, SUBSCRIPTIONS, WAKES)
+IN_JSON = (LIST, TOKENS, POLICIES, USAGE, SUBSCRIPTIONS, ROOTED, WAKES)
 # Fields that are different each time, or say in words what others say as well.
 VARYING: tuple[str, ...] = ("at", "failure", "failures", "last_failure", "message", "token", "ts", "wake_id")
 VARYING += ("lease_expires_at", "next_attempt_at")

@@ -9,15 +9,17 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import retention
+import series
 import story
 import subscriptions
 import tier
 import tokens
+import version6
 from bucket import Bucket
-from directories import Recording, servers, unpack
+from directories import GROUPS, Recording, servers, unpack
 from exchanges import address
 from launcher import Failure
-from nodes import Node, running, send, settle, upgrade
+from nodes import Node, running, send, settle, split, upgrade
 
 # Longer than the interval of checkpoints and of the removal of expired streams.
 UPKEEP_S = 8
@@ -47,6 +49,8 @@ def first_chapter(recording: Recording) -> Iterator[story.Write]:
         yield from subscriptions.first_chapter(recording.port or 0)
     if recording.has_retention:
         yield from retention.first_chapter()
+    if recording.has_snapshots:
+        yield from version6.first_chapter()
 
 
 def second_chapter(recording: Recording) -> Iterator[story.Write]:
@@ -58,14 +62,27 @@ def second_chapter(recording: Recording) -> Iterator[story.Write]:
         yield from subscriptions.second_chapter()
     if recording.has_retention:
         yield from retention.second_chapter()
+    if recording.has_snapshots:
+        yield from version6.second_chapter()
 
 
 def settle_first_chapter(recording: Recording, nodes: Sequence[Node], bucket: Bucket | None) -> None:
     """Waits for what the nodes do by themselves: they enforce limits, and fill the bucket."""
     if recording.has_retention:
         retention.wait_for_limits(nodes[0])
+    if recording.has_snapshots:
+        version6.wait_for_limits(nodes[0])
     if bucket:
         tier.fill(nodes[0], bucket, lambda writes: write(nodes, writes))
+    if recording.has_snapshots:
+        write(nodes, version6.dropped())
+
+
+def erase_and_split(recording: Recording, nodes: Sequence[Node]) -> None:
+    """Splits each group. That parts forks from their sources, subscriptions from their streams, and streams that share objects."""
+    if recording.is_split:
+        nodes[0].require("cluster", "erase", "--wait")
+        split(nodes, 1 if recording.nodes == 1 else GROUPS)
 
 
 def last_chapter(nodes: Sequence[Node], bucket: Bucket | None) -> None:
@@ -123,11 +140,18 @@ def fill_one(recording: Recording, weir: Path, home: Path, bucket: Bucket | None
         write([node], first_chapter(recording))
         settle_first_chapter(recording, [node], bucket)
         time.sleep(UPKEEP_S)
+        if recording.is_series:
+            # The last backup removes the first of these.
+            for _ in range(series.KEEP):
+                series.add(node, home / "backup")
+        erase_and_split(recording, [node])
         write([node], second_chapter(recording))
         clients = work(recording, node)
         last_chapter([node], bucket)
-        if recording.is_backup:
-            node.operate("cluster", "backup", str(home / "backup")).check_returncode()
+        if recording.is_series:
+            series.add(node, home / "backup")
+        elif recording.is_backup:
+            node.require("cluster", "backup", str(home / "backup"))
         if recording.is_killed:
             node.kill()
         else:
@@ -161,6 +185,7 @@ def fill_three(recording: Recording, weir: Path, home: Path, bucket: Bucket | No
         settle(nodes)
         if "install_full_snapshot" not in last.log.read_text():
             raise Failure("the last node got no snapshot")
+        erase_and_split(recording, nodes)
         write(nodes, second_chapter(recording))
         clients = work(recording, second)
         first.end()

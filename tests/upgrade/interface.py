@@ -18,6 +18,7 @@ import answers
 import commands
 import tier
 import tokens
+import version6
 from bucket import serving
 from launcher import Failure
 from listing import Parts, grouped, parse, render
@@ -64,6 +65,14 @@ def sections(weir: Path, home: Path) -> Iterator[Section]:
             metrics = (item for item in answers.metrics(node) if item[0].startswith("weir_tier_"))
             yield "metrics of the cold tier", "GET /metrics after that", metrics
             yield "recall", "requests to the admin port", answers.recall(node)
+        arguments = ["dev", *listen, *answers.SETTINGS, "--data-dir", str(home / "split")]
+        node = Node(weir, arguments, home / "split.log", {"WEIR_STREAM_ROOTS": version6.STREAM_ROOTS})
+        tier.connect([node], bucket, tier.NEVER)
+        with running([node]):
+            yield "routes", "GET /openapi.json", answers.routes(node)
+            yield "version 6", "requests to both ports of a server with a root", answers.version_6(node)
+            yield "printed JSON of version 6", "the fields of what --json prints", commands.printed_of_version_6(node)
+            yield "splits", "requests to the admin port after that", answers.splits(node)
     more = "the tables of the reference, which the program's own tests compare with it: not all can be had at will"
     yield "all codes of src/server", more, answers.documented(REFERENCE / "admin.md", REFERENCE / "commands.md")
     yield "all codes of src/http", more, answers.documented(REFERENCE / "errors.md")

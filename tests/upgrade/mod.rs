@@ -108,6 +108,26 @@ fn a_backup_with_tiered_data_is_restored_whole() {
 }
 
 #[test]
+fn version_6_split_store_opens_whole() {
+    check("recordings.py", &["6/redb-killed"]);
+}
+
+#[test]
+fn version_6_files_open_whole() {
+    check("recordings.py", &["6/file-killed"]);
+}
+
+#[test]
+fn version_6_split_cluster_opens_whole() {
+    check("recordings.py", &["6/cluster"]);
+}
+
+#[test]
+fn version_6_backup_series_is_restored_whole() {
+    check("recordings.py", &["6/backups"]);
+}
+
+#[test]
 fn nothing_that_programs_rely_on_is_gone() {
     check("interface.py", &[]);
 }

@@ -107,6 +107,13 @@ class Node:
         """Runs a command for operators, such as `cluster status`, on this node."""
         return run(self.program, [*arguments, "--admin-url", f"http://{self.admin}"], variables=self.variables)
 
+    def require(self, *arguments: str) -> str:
+        """The same for a command that must succeed. Returns its output."""
+        done = self.operate(*arguments)
+        if done.returncode != 0:
+            raise Failure(f"weir {' '.join(arguments)} ended with {done.returncode}: {done.stdout}{done.stderr}")
+        return done.stdout
+
     def kill(self) -> None:
         """Ends the process as a crash does."""
         if self._process is not None:
@@ -185,6 +192,14 @@ def scrub(node: Node) -> None:
         raise Failure(f"weir cluster scrub ended with {done.returncode}: {done.stdout}{done.stderr}")
 
 
+def split(nodes: Sequence[Node], count: int) -> None:
+    """Splits the largest groups, until there are `count` more."""
+    settle(nodes)
+    groups = json.loads(nodes[0].require("cluster", "status", "--json"))["groups"]
+    nodes[0].require("cluster", "split", "--to", str(groups + count), "--wait")
+    settle(nodes)
+
+
 def has_upgrade(program: Path) -> bool:
     """Whether there is a cluster version to raise."""
     return run(program, ["cluster", "upgrade", "--help"]).returncode == 0
@@ -192,9 +207,7 @@ def has_upgrade(program: Path) -> bool:
 
 def upgrade(node: Node) -> int:
     """Raises the cluster version to the newest one that all nodes know, and returns it once it is in force."""
-    done = node.operate("cluster", "upgrade")
-    if done.returncode != 0:
-        raise Failure(f"weir cluster upgrade ended with {done.returncode}: {done.stderr}")
+    node.require("cluster", "upgrade")
     status: dict[str, Any] = {}
 
     def is_upgraded() -> bool:

@@ -19,15 +19,17 @@ from typing import Protocol
 
 import probes
 import retention
+import series
 import subscriptions
 import tier
 import tokens
+import version6
 from bucket import TIER_URL, Bucket
 from directories import DATA, RECORDINGS, Recording, bucket_of, held, pack, servers, unpack
 from exchanges import IDENTITY, LIST, Probe, Recorded, compare, covers, lasting, record
 from filling import Clients, fill_one, fill_three
 from launcher import Failure
-from nodes import Node, compare_replicas, has_upgrade, run, running, scrub, upgrade
+from nodes import Node, compare_replicas, has_upgrade, run, running, scrub, split, upgrade
 
 
 class Examiner(Protocol):
@@ -37,7 +39,7 @@ class Examiner(Protocol):
         """Sends the requests of a part."""
 
     def take(self, part: str, found: Recorded) -> None:
-        """Takes what a server sent by itself."""
+        """Takes what a server sent by itself, or a command printed."""
 
 
 class Recorder:
@@ -60,7 +62,8 @@ class Comparer:
     def __init__(self, name: str) -> None:
         self.name = name
         self.told: dict[str, list[Recorded]] = json.loads((DATA / f"{name}.json").read_text())
-        tier.correct_torn_trim(self.told)
+        if RECORDINGS[name].version == 5:
+            tier.correct_torn_trim(self.told)
         if RECORDINGS[name].is_backup:
             # A restore begins new wakes, with random ids.
             self.told["webhook"] = lasting(self.told["webhook"], ("wake_id", "callback_token"))
@@ -111,6 +114,10 @@ def questions(recording: Recording, clients: Clients) -> Mapping[str, Sequence[P
         stored += retention.stored()
         writes += retention.writes(clients.incarnation)
         still += retention.stored_still()
+    if recording.has_snapshots:
+        stored += version6.stored()
+        writes += version6.writes()
+        still += version6.stored_still()
     if recording.has_tier:
         stored += tier.stored()
         writes += tier.writes()
@@ -144,14 +151,16 @@ def restore(weir: Path, home: Path, bucket: Bucket | None) -> None:
 
 def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> None:
     """Opens an unpacked recording twice, and asks for all that it holds, has it written on, and asks again: also after the
-    cluster version was raised, and after the cold tier was repacked and recalled."""
+    cluster version was raised and a group was split, and after the cold tier was repacked and recalled."""
     with tempfile.TemporaryDirectory(prefix="weir-") as directory, ExitStack() as stack:
         home = Path(directory)
         unpack(name, home)
         bucket = stack.enter_context(bucket_of(recording, home))
+        if recording.is_series:
+            examiner.take("backups", series.describe(weir, home / "backup"))
         if recording.is_backup:
             restore(weir, home, bucket)
-        objects = bucket.sizes() if bucket else {}
+        small = tier.small_objects(bucket) if bucket else set()
         port = stack.enter_context(held(recording.port))
         nodes = servers(recording, weir, home)
         if bucket:
@@ -171,21 +180,26 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
             examiner.ask("stored still", nodes)
             if has_upgrade(weir):
                 version = upgrade(nodes[0])
+                if recording.is_split:
+                    split(nodes, 1)
                 examiner.ask("stored still", nodes)
-                # Later programs also scrub the bucket, with the recorded objects in it.
-                if bucket and version > recording.version:
+                # From version 6 on, a scrub covers the bucket, with the recorded objects in it.
+                if bucket and version >= 6:
                     scrub(nodes[0])
             if recording.nodes > 1:
                 compare_replicas(nodes[0])
         if bucket:
             tier.connect(nodes, bucket, tier.AT_ONCE)
             with running(nodes):
-                tier.wait_for_repack(bucket, objects)
+                tier.wait_for_repack(bucket, small)
                 examiner.ask("stored still", nodes)
                 tier.recall(nodes[0])
                 examiner.ask("stored still", nodes)
                 if recording.nodes > 1:
                     compare_replicas(nodes[0])
+                # Last, as a backup delays the deletion of objects.
+                if recording.is_series:
+                    series.extend(nodes[0], home / "backup")
 
 
 def main() -> int:

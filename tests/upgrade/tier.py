@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import struct
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import deepcopy
@@ -19,12 +20,15 @@ from tokens import OPERATOR, login
 
 # Values of `tier_after`: all data moves at once, or none does.
 AT_ONCE, NEVER = "1s", "24h"
-# An object below this size is merged into its group's next one.
+# An object below this size before compression is merged into its group's next one.
 SMALL_BYTES = 2 << 20
 LARGE_BYTES = SMALL_BYTES + 200_000
 # With this many streams, each group has some.
 SHARED = 8
 DEAD, SURVIVOR = b"the part of an object that is repacked away", b"the part of an object that survives its repack"
+# How an object of cluster version 6 begins, and the payload's size in each entry of its index.
+INDEXED = b"weirtier\x02"
+ENTRY = struct.Struct("<16xI12x")
 
 Writer = Callable[[Iterable[Write]], None]
 
@@ -66,9 +70,21 @@ def fill(node: Node, bucket: Bucket, write: Writer) -> None:
         write(chapter())
         wait_for_uploads(node)
     write([trim("cold/repacked", len(_dead()))])
+    # Compressed objects cannot be searched. The erasure that follows repacks them.
+    if any(size < _payload_bytes(bucket.read(key)) for key, size in bucket.sizes().items()):
+        return
     wait_until(lambda: not objects_with(DEAD), "the object that is mostly dead to be repacked and deleted")
     if not objects_with(SURVIVOR) or max(bucket.sizes().values()) < LARGE_BYTES:
         raise Failure(f"the bucket lacks the repacked object or the large one: {bucket.sizes()}")
+
+
+def _payload_bytes(data: bytes) -> int:
+    """About the size of an object before compression."""
+    if not data.startswith(INDEXED):
+        return len(data)
+    (count,) = struct.unpack_from("<I", data, len(INDEXED))
+    entries = data[len(INDEXED) + 4 :][: count * ENTRY.size]
+    return sum(payload for (payload,) in ENTRY.iter_unpack(entries))
 
 
 def _dead() -> bytes:
@@ -146,17 +162,20 @@ def stored_still() -> Iterator[Probe]:
     yield Request("GET", f"{ROOT}new/of-tiered?offset=-1"), None
 
 
-def wait_for_repack(bucket: Bucket, recorded: dict[str, int]) -> None:
-    """Waits until the small ones among the recorded objects are merged into new ones, and deleted."""
-    small = {key for key, size in recorded.items() if size < SMALL_BYTES}
+def small_objects(bucket: Bucket) -> set[str]:
+    """The keys of the objects that the next uploads will repack."""
+    small = {key for key in bucket.sizes() if is_object(key) and _payload_bytes(bucket.read(key)) < SMALL_BYTES}
     if not small:
-        raise Failure(f"no object is small enough to be repacked: {recorded}")
+        raise Failure(f"no object is small enough to be repacked: {bucket.sizes()}")
+    return small
+
+
+def wait_for_repack(bucket: Bucket, small: set[str]) -> None:
+    """Waits until these objects are merged into new ones, and deleted."""
     wait_until(lambda: small.isdisjoint(bucket.sizes()), "the recorded small objects to be repacked and deleted")
 
 
 def recall(node: Node) -> None:
     """Brings all data back to the disks."""
-    done = node.operate("cluster", "tier", "recall")
-    if done.returncode != 0:
-        raise Failure(f"weir cluster tier recall ended with {done.returncode}: {done.stderr}")
+    node.require("cluster", "tier", "recall")
     wait_until(lambda: usage(node).get("tiered_bytes") == 0, "all data to be recalled")
