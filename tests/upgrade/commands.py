@@ -65,6 +65,7 @@ DEFAULTS = (
 VALUES = {
     "admin_hosts": "weir.example",
     "auth_anonymous": "read:public",
+    "auth_jwks": "https://example.org/jwks.json",
     "auth_jwt_grants": "read:public",
     "public_url": "https://example.org",
     "tier_url": "s3://bucket/a",
