@@ -58,11 +58,12 @@ pub use watch::{POLL_INTERVAL, read_if_changed};
 /// Installs ring as the process-wide crypto provider, for libraries that have none. Call this once at startup.
 pub fn install_provider() {
     // It fails only if there is one already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = Arc::unwrap_or_clone(provider()).install_default();
 }
 
 /// A client configuration without any trusted CA, for clients that only use plain HTTP.
 #[must_use]
+#[expect(deprecated, reason = "its replacement can fail, and this function cannot")]
 pub fn trust_nobody() -> ClientConfig {
     ClientConfig::builder()
         .with_root_certificates(RootCertStore::empty())
@@ -75,6 +76,10 @@ pub fn is_dns_name(name: &str) -> bool {
     DnsName::try_from(name).is_ok()
 }
 
+#[expect(
+    deprecated,
+    reason = "the other provider needs a C++ toolchain and CMake on some targets"
+)]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

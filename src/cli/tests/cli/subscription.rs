@@ -220,6 +220,7 @@ fn private_receiver() -> (String, String, mpsc::Receiver<String>) {
         .unwrap()
         .self_signed(&key)
         .unwrap();
+    #[expect(deprecated, reason = "the whole server uses ring")]
     let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = config
         .with_safe_default_protocol_versions()
