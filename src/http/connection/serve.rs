@@ -303,6 +303,8 @@ pub(super) fn builder(header_timeout: Duration) -> auto::Builder<TokioExecutor> 
         .initial_stream_window_size(H2_STREAM_WINDOW_BYTES)
         .initial_connection_window_size(H2_CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(MAX_H2_STREAMS)
+        // A gateway may cancel all its requests before a busy node has begun them. That must not end its connection.
+        .max_pending_accept_reset_streams(MAX_H2_STREAMS as usize)
         .max_header_list_size(MAX_H2_HEADER_LIST_BYTES)
         .keep_alive_interval(H2_PING_INTERVAL)
         .keep_alive_timeout(H2_PING_TIMEOUT);
