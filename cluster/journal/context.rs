@@ -13,7 +13,7 @@ use std::{
 use crate::{
     cache::Cache,
     disk::Disk,
-    error::{Failure, SubmitError},
+    error::{Damage, Failure, SubmitError},
     format::frame::{FRAME_ALIGN, FRAME_HEADER_BYTES},
     inline_commit::{InlineWaker, RecentFrames},
     limits::{INLINE_COMMIT_BYTES, Options, WRITE_TIME_BOUNDS_US},
@@ -54,6 +54,8 @@ pub(crate) struct Context {
     pub(crate) counters: Counters,
     pub(crate) recent_frames: RecentFrames,
     pub(crate) inline_waker: OnceLock<InlineWaker>,
+    /// The last damage that was found, until the owner takes it.
+    pub(crate) damage: Mutex<Option<Damage>>,
 }
 
 /// Counters behind [`crate::Stats`].
@@ -101,6 +103,7 @@ impl Context {
             counters: Counters::default(),
             recent_frames: RecentFrames::default(),
             inline_waker: OnceLock::new(),
+            damage: Mutex::default(),
         }
     }
 

@@ -1,7 +1,12 @@
 //! The journal's view of the file system: a small trait, so that tests can simulate a power loss, and the real
 //! implementation.
 
-use std::{fs, io, os::unix::fs::FileExt, path::Path, sync::Arc};
+use std::{
+    fs, io,
+    os::unix::fs::{FileExt, MetadataExt},
+    path::Path,
+    sync::Arc,
+};
 
 use crate::error::is_open_files;
 
@@ -55,6 +60,11 @@ pub trait DiskFile: Send + Sync {
     /// Drops the file from the page cache, so that the next read comes from the disk. A read during a direct write may
     /// have left an old page there.
     fn forget_cached(&self) {}
+    /// Whether `path` still leads to this file, as far as that can be told. An open file outlives its name.
+    fn is_at(&self, path: &Path) -> bool {
+        let _ = path;
+        true
+    }
 }
 
 /// The operating system's file system.
@@ -104,6 +114,10 @@ impl Disk for RealDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
+        // The data of a file that was moved to another disk must not stay there.
+        if path.is_symlink() && path.is_file() {
+            fs::remove_file(fs::canonicalize(path)?)?;
+        }
         fs::remove_file(path)
     }
 
@@ -167,6 +181,14 @@ impl DiskFile for RealFile {
     fn sync(&self) -> io::Result<()> {
         // fdatasync also writes the size, which is all the metadata that reads need.
         self.file.sync_data()
+    }
+
+    fn is_at(&self, path: &Path) -> bool {
+        match (self.file.metadata(), fs::metadata(path)) {
+            (Ok(open), Ok(named)) => (open.dev(), open.ino()) == (named.dev(), named.ino()),
+            (_, Err(error)) => error.kind() != io::ErrorKind::NotFound,
+            (Err(_), _) => true,
+        }
     }
 
     fn write_through(&self, pages: &[u8], offset: u64) -> io::Result<bool> {

@@ -8,7 +8,8 @@
 //! | `writer/` | group commit: fill a frame, write it, sync it, run the callbacks |
 //! | `inline_commit` | running the writer on a thread that is already awake, for a single caller |
 //! | `segment_gc` | freeing old segments, moving their live records forward |
-//! | `scrub` | verifying the segments of an open journal; retiring damaged ones |
+//! | `scrub` | verifying the segments of an open journal |
+//! | `damage` | retiring damaged segments |
 //! | `erase` | deleting the files that have purged entries |
 //! | `budget` | the size of new segments; which entries are over the budget |
 //! | `prepare` | creating and recycling segments ahead of need |
@@ -36,6 +37,7 @@
 mod budget;
 mod cache;
 mod context;
+mod damage;
 mod disk;
 mod erase;
 mod error;

@@ -23,7 +23,7 @@ pub enum Prepared {
     Worked,
     /// There is nothing to do.
     Idle,
-    /// There is no space for a segment, or the limit of open files is reached.
+    /// There is no space for a segment, its directory is missing, or the limit of open files is reached.
     Shortage,
     /// The journal failed or was closed.
     Stopped,
@@ -42,11 +42,7 @@ impl Preparer {
     pub(crate) fn step(&mut self) -> Prepared {
         let result = match self.leftovers.pop() {
             // Leftovers go first: the space they take may be the only space there is.
-            Some(name) => self
-                .context
-                .disk
-                .remove(&self.context.dir.join(name))
-                .map(|()| Prepared::Worked),
+            Some(name) => self.remove(&self.context.dir.join(name)),
             None => self.one_segment(),
         };
         match result {
@@ -84,18 +80,10 @@ impl Preparer {
         let made = match old {
             None if !wanted => return Ok(Prepared::Idle),
             // The file may be missing, too short, or on bad sectors, or have what must be erased.
-            Some(old) if old.number <= condemned => {
-                return match self.context.disk.remove(&old.path) {
-                    Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-                    _ => Ok(Prepared::Worked),
-                };
-            }
+            Some(old) if old.number <= condemned || !old.file.is_at(&old.path) => return self.remove(&old.path),
             // A reader may still use the file, and overwriting it would make a valid entry look damaged. So it is
             // deleted.
-            Some(old) if !wanted || !fits(&old) || Arc::strong_count(&old) > 1 => {
-                self.context.disk.remove(&old.path)?;
-                return Ok(Prepared::Worked);
-            }
+            Some(old) if !wanted || !fits(&old) || Arc::strong_count(&old) > 1 => return self.remove(&old.path),
             Some(old) => self.recycle(&old),
             None => create(&self.context, self.next_number, bytes),
         };
@@ -107,8 +95,12 @@ impl Preparer {
                 self.context.room.notify_all();
                 Ok(Prepared::Worked)
             }
-            // Both conditions are temporary.
-            Err(error) if is_space(&error) || is_open_files(&error) => {
+            // All these conditions are temporary.
+            Err(error) if is_space(&error) || is_open_files(&error) || error.kind() == io::ErrorKind::NotFound => {
+                if error.kind() == io::ErrorKind::NotFound {
+                    // The directory may have been deleted. If this fails, the next attempt gets here again.
+                    let _ = self.context.disk.create_dir(&self.context.dir);
+                }
                 // An incomplete file only takes space that others need. If deleting it fails, the next attempt
                 // overwrites it, or the next start deletes it.
                 let spare = segment::spare_path_of(&self.context.dir, self.next_number);
@@ -126,6 +118,13 @@ impl Preparer {
                 Ok(Prepared::Stopped)
             }
             Err(error) => Err(error),
+        }
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<Prepared> {
+        match self.context.disk.remove(path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(Prepared::Worked),
         }
     }
 

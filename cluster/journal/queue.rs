@@ -80,7 +80,7 @@ pub(crate) struct Queue {
     remaining: u64,
     /// Segments ready to be written, in order.
     ready: VecDeque<Arc<Segment>>,
-    /// The last segment that a scrub found damaged, or 0. It and those before it are freed as soon as possible.
+    /// The last segment that was found damaged, or 0. It and those before it are freed as soon as possible.
     retired: u32,
     /// The last segment whose file an erasure deletes, or 0. Their live entries move on.
     erased: u32,

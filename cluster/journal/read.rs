@@ -41,10 +41,10 @@ impl Journal {
     /// disk.
     ///
     /// # Errors
-    /// When the journal stopped, a segment cannot be read or a stored entry is damaged.
+    /// When the journal stopped, a segment cannot be read or a stored entry is damaged. Such a segment is retired.
     pub fn read(&self, key: ReplicaKey, range: Range<u64>, max_bytes: u64) -> Result<Vec<Entry>, ReadError> {
         let found = self.find(key, range, max_bytes, false)?.unwrap_or_default();
-        fetch(key, found)
+        fetch(&self.context, key, found)
     }
 
     /// Like [`Journal::read`], but never reads from the disk. Returns `None` when an entry is not in the cache.
@@ -58,7 +58,7 @@ impl Journal {
         max_bytes: u64,
     ) -> Result<Option<Vec<Entry>>, ReadError> {
         match self.find(key, range, max_bytes, true)? {
-            Some(found) => fetch(key, found).map(Some),
+            Some(found) => fetch(&self.context, key, found).map(Some),
             None => Ok(None),
         }
     }
@@ -149,26 +149,26 @@ fn locate(context: &Context, inner: &LogState, index: u64) -> Result<Stored, Rea
     })
 }
 
-fn fetch(key: ReplicaKey, found: Vec<Found>) -> Result<Vec<Entry>, ReadError> {
+fn fetch(context: &Context, key: ReplicaKey, found: Vec<Found>) -> Result<Vec<Entry>, ReadError> {
     let mut entries = Vec::with_capacity(found.len());
     let mut span: Vec<Stored> = Vec::new();
     for item in found {
         match item {
             Found::Stored(stored) => {
                 if !span.is_empty() && !continues(&span, &stored) {
-                    read_span(key, &span, &mut entries)?;
+                    read_span(context, key, &span, &mut entries)?;
                     span.clear();
                 }
                 span.push(stored);
             }
             Found::CachedEntry(entry) => {
-                read_span(key, &span, &mut entries)?;
+                read_span(context, key, &span, &mut entries)?;
                 span.clear();
                 entries.push(entry);
             }
         }
     }
-    read_span(key, &span, &mut entries)?;
+    read_span(context, key, &span, &mut entries)?;
     Ok(entries)
 }
 
@@ -186,7 +186,15 @@ fn continues(span: &[Stored], next: &Stored) -> bool {
         && end - u64::from(first.location.offset) <= READ_SPAN_BYTES
 }
 
-fn read_span(key: ReplicaKey, span: &[Stored], entries: &mut Vec<Entry>) -> Result<(), ReadError> {
+fn read_span(context: &Context, key: ReplicaKey, span: &[Stored], entries: &mut Vec<Entry>) -> Result<(), ReadError> {
+    let result = read_records(key, span, entries);
+    if let (Err(error), Some(first)) = (&result, span.first()) {
+        context.report(&first.segment, error);
+    }
+    result
+}
+
+fn read_records(key: ReplicaKey, span: &[Stored], entries: &mut Vec<Entry>) -> Result<(), ReadError> {
     let (Some(first), Some(last)) = (span.first(), span.last()) else {
         return Ok(());
     };
@@ -251,12 +259,13 @@ fn verify(key: ReplicaKey, stored: &Stored, bytes: &[u8]) -> Result<(), Damage> 
 
 /// Reads one entry, which the writer then moves.
 pub(crate) fn read_stored(
+    context: &Context,
     key: ReplicaKey,
     id: LogId,
     location: RecordLocation,
     segment: Arc<Segment>,
 ) -> Result<Bytes, ReadError> {
     let mut entries = Vec::with_capacity(1);
-    read_span(key, &[Stored { id, location, segment }], &mut entries)?;
+    read_span(context, key, &[Stored { id, location, segment }], &mut entries)?;
     Ok(entries.pop().map(|entry| entry.payload).unwrap_or_default())
 }

@@ -1,9 +1,8 @@
-//! Verifies the segments of an open journal, and retires those that are damaged.
-//!
-//! The index and the replicas' states are in memory, so an open journal does not need a damaged segment to continue. It
-//! leaves the segment, asks the replicas to purge their entries in it ([`Journal::over_budget`]), and deletes it.
+//! Verifies the segments of an open journal.
 
-use std::{io, sync::Arc, sync::atomic::Ordering, thread, time::Duration};
+use std::{io, sync::atomic::Ordering, thread, time::Duration};
+
+use rustix::io::Errno;
 
 use crate::{
     disk::DiskFile,
@@ -47,7 +46,7 @@ impl Journal {
     /// # Errors
     /// When a segment cannot be read. Damage is no error.
     pub fn scrub(&self, cursor: &mut ScrubCursor, max_bytes: u64) -> Result<Option<Scrubbed>, ReadError> {
-        let segments = self.needed_segments();
+        let segments = self.context.needed_segments();
         let last = *cursor
             .last
             .get_or_insert(segments.iter().map(|segment| segment.number).max().unwrap_or_default());
@@ -77,33 +76,11 @@ impl Journal {
         };
         let (bytes, damage) = match verified {
             Ok(end) => (end - from, None),
-            Err(_) if !self.is_needed(segment.number) => (0, None),
-            Err(ReadError::Damaged(damage)) => {
-                self.context.queue().retire(segment.number);
-                self.context.wake_all();
-                (0, Some(damage))
-            }
+            Err(_) if !self.context.is_needed(segment.number) => (0, None),
+            Err(error @ ReadError::Damaged(_)) => (0, self.context.report(&segment, &error)),
             Err(error) => return Err(error),
         };
         Ok(Some(Scrubbed { bytes, damage }))
-    }
-
-    /// Whether recovery still needs a segment that a scrub found damaged. If so, the journal would not open again.
-    pub fn is_damaged(&self) -> bool {
-        let retired = self.context.queue().retired();
-        self.is_needed(retired)
-    }
-
-    fn is_needed(&self, number: u32) -> bool {
-        let segments = self.context.segments.read();
-        segments.keys().next().is_some_and(|oldest| *oldest <= number)
-    }
-
-    /// The segments in use, and the prepared ones: recovery refuses those too if their headers are damaged.
-    fn needed_segments(&self) -> Vec<Arc<Segment>> {
-        let mut segments = self.context.queue().ready_segments();
-        segments.extend(self.context.segments.read().values().cloned());
-        segments
     }
 
     /// Verifies whole frames from the start of `range`, and returns where they end.
@@ -117,6 +94,7 @@ impl Journal {
         // By its name, as recovery would: the open file may have been deleted or replaced.
         let file = self.context.disk.open(&segment.path);
         let file = file.map_err(|error| read_error(segment, 0, error))?;
+        segment.verify_name()?;
         if forgets_cache {
             file.forget_cached();
         }
@@ -184,18 +162,17 @@ impl Window<'_> {
 }
 
 fn damage(segment: &Segment, offset: u64, expected: &str, found: &str) -> ReadError {
-    ReadError::Damaged(Damage {
-        path: segment.path.clone(),
-        offset,
-        expected: expected.to_owned(),
-        found: found.to_owned(),
-    })
+    segment.damage(offset, expected, found).into()
 }
 
 fn read_error(segment: &Segment, offset: u64, source: io::Error) -> ReadError {
     match source.kind() {
         io::ErrorKind::NotFound => damage(segment, offset, "a segment", "no such file"),
         io::ErrorKind::UnexpectedEof => damage(segment, offset, "a frame", "the end of the file"),
+        // A bad sector.
+        _ if Errno::from_io_error(&source) == Some(Errno::IO) => {
+            damage(segment, offset, "a frame", &source.to_string())
+        }
         _ => ReadError::Io {
             path: segment.path.clone(),
             source,

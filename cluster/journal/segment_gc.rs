@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use crate::{
     context::SUBMISSION_OVERHEAD,
-    error::Failure,
     limits::{MOVE_BYTES, SEGMENT_HEADER_BYTES},
     read::read_stored,
     replica_log::{ReplicaLog, record_bytes},
@@ -24,10 +23,10 @@ struct LiveEntries {
 
 impl Writer {
     /// Checks the old segments, and plans the next step towards freeing the oldest one.
-    pub(crate) fn make_plan(&mut self) -> Result<(), Failure> {
+    pub(crate) fn make_plan(&mut self) {
         self.look = false;
         if self.oldest == self.current.number {
-            return Ok(());
+            return;
         }
         let logs = self.context.all_logs();
         let live_entries = self.live_entries(&logs);
@@ -46,10 +45,9 @@ impl Writer {
             // Once the states are written, the segments can be freed. Then the next one may be worth moving.
             self.look = true;
         } else if self.should_move(&live_entries) {
-            self.plan.moves = self.choose_moves(&logs)?;
+            self.plan.moves = self.choose_moves(&logs);
             self.look = !self.plan.moves.is_empty();
         }
-        Ok(())
     }
 
     fn live_entries(&self, logs: &[Arc<ReplicaLog>]) -> LiveEntries {
@@ -120,9 +118,9 @@ impl Writer {
     }
 
     /// Reads back and checks a batch of live entries of the oldest segment.
-    fn choose_moves(&self, logs: &[Arc<ReplicaLog>]) -> Result<Vec<Move>, Failure> {
+    fn choose_moves(&self, logs: &[Arc<ReplicaLog>]) -> Vec<Move> {
         let Some(segment) = self.context.segment(self.oldest) else {
-            return Ok(Vec::new());
+            return Vec::new();
         };
         let limit = MOVE_BYTES.min(self.current.usable() / 8);
         // An entry that is too large for small segments stays until it is purged.
@@ -150,11 +148,9 @@ impl Writer {
                 chosen
             };
             for (id, from) in chosen {
-                let payload = match read_stored(log.key, id, from, segment.clone()) {
-                    Ok(payload) => payload,
-                    // The entry stays until its replica purges it.
-                    Err(_) if self.oldest <= self.context.queue().retired() => continue,
-                    Err(error) => return Err(Failure::new(format!("cannot move an old entry: {error}"))),
+                // A damaged entry stays until its replica purges it.
+                let Ok(payload) = read_stored(&self.context, log.key, id, from, segment.clone()) else {
+                    continue;
                 };
                 moves.push(Move {
                     log: log.clone(),
@@ -167,7 +163,7 @@ impl Writer {
                 break;
             }
         }
-        Ok(moves)
+        moves
     }
 
     /// Frees the segments that the synced frame recorded as not needed.

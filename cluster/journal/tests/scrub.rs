@@ -61,6 +61,35 @@ fn a_damaged_segment_is_found_and_retired() {
 }
 
 #[test]
+fn a_read_and_the_writer_retire_a_damaged_segment_as_a_scrub_does() {
+    for is_moved in [false, true] {
+        let disk = sim_disk(1);
+        let mut options = small();
+        options.cache_bytes = 0;
+        let (journal, _, mut stepper) = open(&disk, options);
+        (0..25).for_each(|index| put(&journal, &mut stepper, 1, index, vec![7; 500]));
+        let file = disk.open(&segment(1)).unwrap();
+        file.write_at(&[0xa5; 2000], 5000).unwrap();
+        if is_moved {
+            // An erasure has the writer move all live entries.
+            journal.erase();
+        } else {
+            journal.read(key(1), 0..25, u64::MAX).unwrap_err();
+        }
+        settle(&mut stepper);
+        assert_eq!(journal.take_damage().map(|damage| damage.path), Some(segment(1)));
+        put(&journal, &mut stepper, 1, 25, "later");
+        assert!(journal.is_damaged() && journal.failed().is_none());
+
+        let upto = journal.over_budget(key(1), u64::MAX, None).unwrap();
+        journal.purge(key(1), LogId::new(1, 1, upto), ignore()).unwrap();
+        settle(&mut stepper);
+        assert!(!journal.is_damaged());
+        assert_eq!(all(&journal, 1).len() as u64, 25 - upto);
+    }
+}
+
+#[test]
 fn segments_that_are_written_recycled_and_deleted_meanwhile_are_not_damaged() {
     let dir = tempfile::tempdir().unwrap();
     let (journal, _) = open_threads(dir.path(), small(), RealDisk);
@@ -80,6 +109,8 @@ fn segments_that_are_written_recycled_and_deleted_meanwhile_are_not_damaged() {
         });
         while !is_done.load(Ordering::Relaxed) && journal.failed().is_none() {
             assert_eq!(scrub(&journal).1, []);
+            journal.verify_names();
+            assert_eq!(journal.take_damage(), None);
         }
     });
     assert!(journal.stats().recycled_segments > 0);

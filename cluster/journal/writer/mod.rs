@@ -138,11 +138,8 @@ impl Writer {
             }
             self.plan.announce = true;
         }
-        if self.look
-            && self.plan.is_empty()
-            && let Err(failure) = self.make_plan()
-        {
-            return self.fail(failure);
+        if self.look && self.plan.is_empty() {
+            self.make_plan();
         }
         let built = self.build(is_starving);
         if built.records == 0 && !self.plan.announce {

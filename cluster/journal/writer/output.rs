@@ -4,7 +4,7 @@ use std::{io, sync::atomic::Ordering, time::Instant};
 
 use super::{Writer, fill::Built};
 use crate::{
-    error::{Failure, is_space},
+    error::{Failure, ReadError, is_space},
     format::frame::{FrameHeader, align},
     limits::MAX_THROUGH_BYTES,
 };
@@ -58,12 +58,19 @@ impl Writer {
     fn write_frame(&mut self) -> io::Result<Written> {
         let (segment, next) = (&self.current, self.next_offset());
         if self.goes_through && self.frame.len() <= MAX_THROUGH_BYTES {
-            let (pages, from) = self.pages.lay(segment, self.offset, &self.frame)?;
-            if from + pages.len() as u64 <= segment.bytes {
-                self.goes_through = segment.file.write_through(pages, from)?;
-                if self.goes_through {
-                    self.pages.keep(segment, from, next);
-                    return Ok(Written::Disk);
+            match self.pages.lay(segment, self.offset, &self.frame) {
+                Ok((pages, from)) if from + pages.len() as u64 <= segment.bytes => {
+                    self.goes_through = segment.file.write_through(pages, from)?;
+                    if self.goes_through {
+                        self.pages.keep(segment, from, next);
+                        return Ok(Written::Disk);
+                    }
+                }
+                Ok(_) => {}
+                // A write through the page cache does not need the bytes before the frame.
+                Err(source) => {
+                    let path = segment.path.clone();
+                    self.context.report(segment, &ReadError::Io { path, source });
                 }
             }
         }
