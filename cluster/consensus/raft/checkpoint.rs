@@ -59,6 +59,9 @@ impl Replica {
         let Some(upto) = self.purgeable() else {
             return Ok(());
         };
+        if !self.machine().is_in_place() {
+            return Ok(());
+        }
         let fatal = |fatal: openraft::errors::Fatal<TypeConfig>| stopped(fatal.to_string());
         self.raft().trigger().snapshot().await.map_err(fatal)?;
         self.raft().trigger().purge_log(upto).await.map_err(fatal)

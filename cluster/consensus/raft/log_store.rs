@@ -22,13 +22,14 @@ use weir_proto::raft as pb;
 
 use super::backlog::Backlog;
 use super::encode;
+use super::log_damage::LogDamage;
 use super::read_index::Standing;
 use super::replicated_state::ReplicatedState;
 use super::types::{Entry, LeaderId, LogId, Member, Membership, TypeConfig, Vote};
 use crate::blocking::blocking;
 
 /// Most payload bytes read from the log at once.
-const MAX_READ_BYTES: u64 = 4 * 1024 * 1024;
+pub(super) const MAX_READ_BYTES: u64 = 4 * 1024 * 1024;
 
 /// Pause before a refused append is retried on a full disk.
 const SPACE_PAUSE: Duration = Duration::from_millis(100);
@@ -47,6 +48,7 @@ pub(super) struct LogStore {
     pub(super) is_closed: Arc<AtomicBool>,
     standing: Arc<Standing>,
     backlog: Arc<Backlog>,
+    damage: Arc<LogDamage>,
 }
 
 impl LogStore {
@@ -58,6 +60,7 @@ impl LogStore {
             is_closed: Arc::default(),
             standing: Arc::default(),
             backlog: Arc::default(),
+            damage: Arc::default(),
         }
     }
 
@@ -67,6 +70,10 @@ impl LogStore {
 
     pub(super) fn backlog(&self) -> &Arc<Backlog> {
         &self.backlog
+    }
+
+    pub(super) fn damage(&self) -> &LogDamage {
+        &self.damage
     }
 
     /// While this is set, `try_get_log_entries` returns uncommitted commands as blank entries. On opening, openraft searches
@@ -102,14 +109,23 @@ impl LogStore {
         if end == 0 || applied.index <= begin {
             return Ok(());
         }
-        let own = self.read(applied.index..applied.index + 1, 0).await?;
-        if own.first().is_none_or(|own| own.log_id != applied) {
+        if self.journal.leader_at(self.key, applied.index) != Some(journal_id(&applied).leader) {
             let truncated = self
                 .journal
                 .truncate_after(self.key, Some(applied.index - 1), ignored());
             truncated.map_err(submit_error)?;
             store.purge(applied).await?;
             self.barrier().await?;
+        }
+        Ok(())
+    }
+
+    /// Purges the entries that a durable state has applied, if the journal is damaged. openraft reads some of them when it opens
+    /// the log.
+    pub(super) async fn purge_if_damaged(&self, applied: LogId) -> Result<(), io::Error> {
+        let (begin, end) = self.bounds();
+        if self.journal.is_damaged() && (begin + 1..=end).contains(&applied.index) {
+            self.clone().purge(applied).await?;
         }
         Ok(())
     }
@@ -128,16 +144,28 @@ impl LogStore {
         LogId::new(LeaderId::new(id.leader.term, id.leader.node), id.index)
     }
 
-    async fn read(&self, range: Range<u64>, max_bytes: u64) -> Result<Vec<Entry>, io::Error> {
-        let cached = self.journal.read_cached(self.key, range.clone(), max_bytes);
-        let entries = match cached.map_err(read_error)? {
-            Some(entries) => entries,
-            None => {
-                let (journal, key) = (Arc::clone(&self.journal), self.key);
-                let read = blocking(move || journal.read(key, range, max_bytes));
-                read.await?.map_err(read_error)?
-            }
-        };
+    /// Reads entries without which the replica cannot go on.
+    pub(super) async fn read(&self, range: Range<u64>, max_bytes: u64) -> Result<Vec<Entry>, io::Error> {
+        let stored = self.read_stored(range, max_bytes).await?;
+        self.decode(stored.map_err(|error| self.damage.record(error))?)
+    }
+
+    /// Returns at least the first entry, unless that one is damaged.
+    async fn read_stored(
+        &self,
+        range: Range<u64>,
+        max_bytes: u64,
+    ) -> io::Result<Result<Vec<weir_journal::Entry>, ReadError>> {
+        if let Some(cached) = self.journal.read_cached(self.key, range.clone(), max_bytes).transpose() {
+            return Ok(cached);
+        }
+        let journal = Arc::clone(&self.journal);
+        let key = self.key;
+        let read = move |max_bytes| journal.read(key, range.clone(), max_bytes);
+        blocking(move || read(max_bytes).or_else(|_| read(0))).await
+    }
+
+    fn decode(&self, entries: Vec<weir_journal::Entry>) -> Result<Vec<Entry>, io::Error> {
         let entry = |entry: weir_journal::Entry| {
             Ok(Entry {
                 log_id: self.log_id(entry.id),
@@ -235,10 +263,6 @@ fn journal_id(log_id: &LogId) -> weir_journal::LogId {
     weir_journal::LogId::new(log_id.leader_id.term(), *log_id.leader_id.node_id(), log_id.index)
 }
 
-fn read_error(error: ReadError) -> io::Error {
-    io::Error::other(error)
-}
-
 fn submit_error(error: SubmitError) -> io::Error {
     match error {
         SubmitError::StorageFull => io::Error::new(io::ErrorKind::StorageFull, error),
@@ -304,8 +328,22 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.entries(indexes(&range))
     }
 
+    /// openraft calls this to replicate, and stops on an error. See [`LogDamage`].
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        self.read(start..end, MAX_READ_BYTES).await
+        let is_committed = || {
+            self.journal
+                .state(self.key)
+                .committed
+                .is_some_and(|id| id.index >= start)
+        };
+        match self.read_stored(start..end, MAX_READ_BYTES).await? {
+            Ok(entries) => self.decode(entries),
+            Err(ReadError::Damaged(_) | ReadError::Io { .. }) if is_committed() => {
+                self.damage.skip(start).await;
+                Ok(Vec::new())
+            }
+            Err(error) => Err(self.damage.record(error)),
+        }
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

@@ -71,8 +71,10 @@ impl SnapshotMark {
     pub fn clear(&self, times_set: u64) -> io::Result<()> {
         let mut state = self.state();
         if let (Some(path), true) = (&self.path, *state == (true, times_set)) {
-            fs::remove_file(path)?;
-            state.0 = false;
+            match fs::remove_file(path) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => state.0 = false,
+            }
         }
         Ok(())
     }

@@ -10,6 +10,7 @@
 //! | `members` | membership changes |
 //! | `replicated_state` | the trait for what a replica replicates |
 //! | `state_machine` | openraft's adapter: feeds committed entries to a [`ReplicatedState`] |
+//! | `log_damage` | entries of the log that cannot be read |
 //! | `log_store` | the replica's log, in the node's journal |
 //! | `network` | messages to other replicas |
 //! | `pipeline` | append requests in flight to one replica, and the order of their responses |
@@ -30,6 +31,7 @@ mod backlog;
 mod checkpoint;
 mod encode;
 mod gate;
+mod log_damage;
 mod log_store;
 mod mark;
 mod members;

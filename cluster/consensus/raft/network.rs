@@ -153,6 +153,12 @@ impl Connection {
         }
     }
 
+    /// Whether a request has no entries because the next one cannot be read.
+    fn stands_for_damage(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let next = request.prev_log_id.map_or(0, |prev| prev.index + 1);
+        self.class == TrafficClass::Bulk && request.entries.is_empty() && self.log.damage().take_skipped(next)
+    }
+
     fn append_to_pb(&self, request: AppendEntriesRequest<TypeConfig>) -> pb::AppendRequest {
         // The follower may serve these entries before openraft tells the leader's own log that they are committed.
         self.log.standing().note_committed(request.leader_commit);
@@ -233,7 +239,12 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let connection = &*self;
         let requests = self.log.backlog().defer_commits(input).map(move |request| Sent {
             has_entries: !request.entries.is_empty(),
-            response: connection.start_append(request, timeout),
+            response: if connection.stands_for_damage(&request) {
+                let error = std::io::Error::other("the next entry is damaged; a snapshot follows");
+                Either::Left(std::future::ready(Err(unreachable(&error))))
+            } else {
+                Either::Right(connection.start_append(request, timeout))
+            },
         });
         let responses = Responses::new(requests).take_while(|_| std::future::ready(!connection.gate.is_closed()));
         Box::pin(async move { Ok(responses.boxed()) })

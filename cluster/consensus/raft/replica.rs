@@ -73,6 +73,14 @@ pub struct OpenReplicaError {
     reason: String,
     /// Whether the log is intact, and only the state is missing.
     pub is_state_lost: bool,
+    log_damage: Option<String>,
+}
+
+impl OpenReplicaError {
+    /// What is damaged, if a later state from another replica would make the log readable.
+    pub fn log_damage(&self) -> Option<&str> {
+        self.log_damage.as_deref()
+    }
 }
 
 /// The leader's replica id and node, if they are known.
@@ -173,13 +181,15 @@ impl Replica {
 
     async fn start(options: ReplicaOptions) -> Result<Arc<Self>, OpenReplicaError> {
         let (group, replica) = (options.group, options.replica);
-        let failed = |reason: String| OpenReplicaError {
+        let log = LogStore::new(options.journal, ReplicaKey { group, replica });
+        let opened_log = log.clone();
+        let failed = move |reason: String| OpenReplicaError {
             group,
             replica,
             reason,
             is_state_lost: false,
+            log_damage: opened_log.damage().cause(),
         };
-        let log = LogStore::new(options.journal, ReplicaKey { group, replica });
         let machine = Arc::clone(&options.machine);
         let mut state =
             StateMachine::open(Arc::clone(&machine), log.clone()).map_err(|error| failed(error.to_string()))?;
@@ -554,6 +564,11 @@ impl Replica {
         let state = &metrics.borrow_watched().running_state;
         let failure = state.as_ref().err().map(ToString::to_string);
         failure.filter(|_| !self.is_closed())
+    }
+
+    /// The damage in its log that stops this replica, if there is any.
+    pub fn log_damage(&self) -> Option<String> {
+        self.log.damage().cause()
     }
 
     /// Whether [`Self::close`] has begun.

@@ -67,6 +67,11 @@ pub trait ReplicatedState: Send + Sync + 'static {
     /// Applies committed entries in order. `position` is the position after the last of them. Need not be durable.
     fn apply(&self, entries: Vec<LogEntry>, position: Position) -> io::Result<Vec<ApplyResult>>;
 
+    /// Whether a restart would find the last checkpoint. Otherwise the log is not purged.
+    fn is_in_place(&self) -> bool {
+        true
+    }
+
     /// Whether applying a few small entries may block now, on a lock or on the disk. A cheap guess.
     fn may_block(&self) -> bool {
         false

@@ -10,11 +10,11 @@ use futures_util::{Stream, StreamExt as _};
 use openraft::storage::{EntryResponder, RaftLogStorage as _, RaftStateMachine};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::vote::RaftLeaderId as _;
-use openraft::{EntryPayload, OptionalSend, RaftLogReader as _, RaftSnapshotBuilder};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 
 use super::encode;
-use super::log_store::LogStore;
+use super::log_store::{LogStore, MAX_READ_BYTES};
 use super::replica::journal_leader;
 use super::replicated_state::{
     ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotSource, Staged,
@@ -148,13 +148,14 @@ impl StateMachine {
 
     /// See [`LogStore::fit_to_copied_state`].
     pub(super) async fn fit_log(&self) -> io::Result<()> {
-        match encode::maybe_log_id(self.position.log_id.as_ref())? {
-            // In a simulation every state counts as copied, and a log that does not fit must stay visible as a bug.
-            Some(applied) if has_threads() && self.machine.came_by_snapshot() => {
-                self.log.fit_to_copied_state(applied).await
-            }
-            _ => Ok(()),
+        let Some(applied) = encode::maybe_log_id(self.position.log_id.as_ref())? else {
+            return Ok(());
+        };
+        // In a simulation every state counts as copied, and a log that does not fit must stay visible as a bug.
+        if has_threads() && self.machine.came_by_snapshot() {
+            self.log.fit_to_copied_state(applied).await?;
         }
+        self.log.purge_if_damaged(applied).await
     }
 
     /// Applies the entries that are known to be committed, in chunks of a few MiB. openraft would read 64 entries at a
@@ -167,7 +168,7 @@ impl StateMachine {
             if next >= end {
                 return Ok(());
             }
-            let entries = self.log.limited_get_log_entries(next, end).await?;
+            let entries = self.log.read(next..end, MAX_READ_BYTES).await?;
             if entries.is_empty() {
                 return Ok(());
             }
