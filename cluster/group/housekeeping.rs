@@ -150,8 +150,12 @@ async fn expire(group: &Group, local: &LocalReplica) {
         group.log_steady().await;
     }
     let limit = EXPIRED_PER_COMMAND;
+    let mut reach = cutoff;
+    if group.rules().expires_by_life() {
+        reach.wall = earlier(now.wall);
+    }
     // An idle group must not write to its log every second.
-    if !matches!(local.machine.store().has_due(cutoff), Ok(true)) {
+    if !matches!(local.machine.store().has_due(reach), Ok(true)) {
         return;
     }
     while let Ok(Outcome::Expire(Expired { more: true, .. })) = group.propose(Op::Expire { cutoff, limit }).await {}

@@ -9,7 +9,7 @@ use crate::slots::{SlotTable, slot_of};
 use crate::tokens::TokenInfo;
 
 /// The newest cluster version that this program supports. It refuses a state with a newer one.
-pub const NEWEST_VERSION: u32 = 6;
+pub const NEWEST_VERSION: u32 = 7;
 
 /// The first cluster version with tokens.
 pub const TOKENS_VERSION: u32 = 3;

@@ -1,5 +1,7 @@
 //! The progress of [`Storage::erase`](crate::Storage::erase).
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use weir_protocol::StreamName;
 
 use crate::damage::continue_if;
@@ -9,7 +11,7 @@ use crate::rows::Rows;
 /// How many records one step counts.
 const PAGE_STREAMS: usize = 1024;
 
-/// What a store has dropped in its life. It changes with every delete, expiry and trim, and with nothing else.
+/// What a store has dropped in its life. It changes whenever anything leaves the store, and when the store is opened.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Dropped {
@@ -17,6 +19,31 @@ pub struct Dropped {
     pub streams: u64,
     /// The bytes that trims have freed in the others.
     pub bytes: u64,
+    generation: u64,
+}
+
+/// Changes whenever a store may have dropped something. No value occurs twice in a process, so a store that was just opened
+/// counts as not erased.
+#[derive(Debug)]
+pub(crate) struct DropGeneration(AtomicU64);
+
+impl DropGeneration {
+    pub(crate) fn new() -> Self {
+        Self(AtomicU64::new(Self::unused()))
+    }
+
+    pub(crate) fn advance(&self) {
+        self.0.store(Self::unused(), Ordering::SeqCst);
+    }
+
+    pub(crate) fn get(&self) -> u64 {
+        self.0.load(Ordering::SeqCst)
+    }
+
+    fn unused() -> u64 {
+        static NEXT: AtomicU64 = AtomicU64::new(1);
+        NEXT.fetch_add(1, Ordering::Relaxed)
+    }
 }
 
 /// An erasure of one store. Dropping it abandons what is unfinished.
@@ -52,7 +79,7 @@ pub(crate) enum Phase {
 }
 
 impl Erasure {
-    /// Begins an erasure. It writes nothing if the store has dropped no more than `erased`, the result of an earlier one.
+    /// Begins an erasure. It copies nothing if the store has dropped nothing since `erased`, the result of an earlier one.
     #[must_use]
     pub fn after(erased: Dropped) -> Self {
         Self {
@@ -73,8 +100,8 @@ impl Erasure {
         self.rewritten_bytes
     }
 
-    /// A step of [`Phase::Counting`]. Pages need no common view: both counts only grow, and the erasure follows them.
-    pub(crate) fn count(&mut self, view: &impl Rows) -> Result<(), StorageError> {
+    /// A step of [`Phase::Counting`]. Pages need no common view: all three values only grow, and the erasure follows them.
+    pub(crate) fn count(&mut self, view: &impl Rows, generation: u64) -> Result<(), StorageError> {
         let count = &mut self.count;
         let next_id = *count.next_id.get_or_insert(view.next_id()?);
         let (after, mut visited) = (count.after.take(), 0);
@@ -91,6 +118,7 @@ impl Erasure {
             let dropped = Dropped {
                 streams: next_id.saturating_sub(1 + count.streams),
                 bytes: count.freed_bytes,
+                generation,
             };
             let is_erased = std::mem::replace(&mut self.erased, dropped) == dropped;
             self.phase = if is_erased { Phase::Done } else { Phase::Due };

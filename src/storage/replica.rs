@@ -141,6 +141,12 @@ pub trait ReplicaStore: Send + Sync {
 
     // Copies and repair.
 
+    /// Whether the store's path still leads to the open file. If not, a scrub's first step reports damage, and
+    /// [`ReplicaStore::rewrite`] repairs it. May also be false while a copy takes the file's place.
+    fn is_in_place(&self) -> bool {
+        true
+    }
+
     /// A view of the whole store that can be read in chunks.
     fn export(&self) -> Result<Box<dyn Export>, StorageError>;
 

@@ -117,6 +117,19 @@ pub(crate) struct Mutations {
 }
 
 impl Mutations {
+    /// Whether they may remove or replace something that a user has written.
+    pub(crate) fn may_drop(&self) -> bool {
+        self.streams.iter().any(|(_, record)| record.is_none())
+            || self.producers.values().any(Option::is_none)
+            || self.forks.values().flatten().any(|(_, is_fork)| !is_fork)
+            || !self.outbox.is_empty()
+            || !self.entries.is_empty()
+            || !self.discarded.is_empty()
+            || !self.freed.is_empty()
+            // New rules may store less.
+            || self.rules.is_some()
+    }
+
     /// Whether there is nothing to commit.
     pub(crate) fn is_empty(&self) -> bool {
         self.streams.is_empty()

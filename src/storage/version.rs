@@ -12,6 +12,7 @@
 //! | 4 | a create does not replace a stream whose instant may not have passed (`rules/create`); limits on the length of a fork chain and on the producers that a stream remembers; limits on subscriptions and their links, their owners, the last response of a webhook, and replacing the key that signs it; subscriptions can watch an expired stream until it is removed |
 //! | 5 | conditional writes; trims, retention and quotas; the cold tier; the changes to subscriptions that [`Rules::V5`] lists |
 //! | 6 | the cold tier records its location, lost extents and the progress of scrubs; objects have an index, and compressed blocks; a block can be cut to what a trim has left; each group has its own steady clock, so a fork's reference is dated by the clock of the fork's group; groups can be split |
+//! | 7 | a stream whose life has passed on the steady clock is removed without waiting for the wall clock to be confirmed; a subscription without a wake forgets where the next one resumes; the owner stores no outcome that has users' text |
 
 use std::fmt;
 
@@ -27,7 +28,7 @@ impl RulesVersion {
     /// The version of a new store.
     pub const FIRST: Self = Self(1);
     /// The newest version that this program knows.
-    pub const NEWEST: Self = Self(6);
+    pub const NEWEST: Self = Self(7);
 
     /// # Errors
     /// [`StorageError::Newer`] when this program does not know it.
@@ -97,6 +98,18 @@ impl RulesVersion {
     #[must_use]
     pub fn has_splits(self) -> bool {
         self.0 >= 6
+    }
+
+    /// Whether nothing of a deleted stream or subscription has to stay in a store.
+    #[must_use]
+    pub fn erases_names(self) -> bool {
+        self.0 >= 7
+    }
+
+    /// Whether [`crate::Op::Expire`] also removes the streams past their instant whose life has passed on the steady clock.
+    #[must_use]
+    pub fn expires_by_life(self) -> bool {
+        self.0 >= 7
     }
 
     /// Whether fork chains and a stream's producers have a limit.

@@ -39,7 +39,14 @@ impl FileStorage {
     pub(super) fn erase_step(&self, erasure: &mut Erasure) -> Result<(), StorageError> {
         let _only_one = self.maintenance.lock().map_err(|_| StorageError::panicked())?;
         match &mut erasure.phase {
-            Phase::Counting => erasure.count(&self.view(&*read(&self.tables)?))?,
+            Phase::Counting => {
+                // A log has only its own stream, so the counts tell whether any must be copied.
+                erasure.count(&self.view(&*read(&self.tables)?), 0)?;
+                if erasure.result().is_some() {
+                    self.write(|writer| writer.reset(&self.tables, &self.files))?;
+                    erasure.phase = Phase::Logs(Vec::new());
+                }
+            }
             Phase::Due | Phase::Collecting | Phase::Copying(_) => {
                 // This empties the redo log, and moves the logs of removed streams to the trash.
                 self.write(|writer| writer.reset(&self.tables, &self.files))?;

@@ -88,7 +88,7 @@ impl RedbStorage {
     /// See [`crate::Storage::erase`].
     pub(super) fn erase_step(&self, erasure: &mut Erasure) -> Result<(), StorageError> {
         erasure.phase = match std::mem::take(&mut erasure.phase) {
-            Phase::Counting => return self.with_view(|view| erasure.count(view)),
+            Phase::Counting => return self.with_view(|view| erasure.count(view, self.store.drop_generation.get())),
             Phase::Due | Phase::Logs(_) => {
                 if self.store.space.free_bytes()? < ReplicaStore::copy_bytes(self)? {
                     return Err(StorageError::Full);

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ::redb::StorageBackend;
 use ::redb::backends::FileBackend;
@@ -50,11 +50,24 @@ pub trait SparseFile: Debug + Send + Sync {
     /// # Errors
     /// The file system's, also if it has no holes.
     fn punch_hole(&self, bytes: Range<u64>) -> io::Result<()>;
+
+    /// Whether `path` still leads to this file, as far as that can be told. An open file outlives its name.
+    fn is_at(&self, _path: &Path) -> bool {
+        true
+    }
 }
 
 impl SparseFile for File {
     fn disk_bytes(&self) -> io::Result<u64> {
         Ok(self.metadata()?.blocks() * 512)
+    }
+
+    fn is_at(&self, path: &Path) -> bool {
+        let id = |file: fs::Metadata| (file.dev(), file.ino());
+        match fs::metadata(path) {
+            Ok(named) => self.metadata().map(id).ok().is_none_or(|open| open == id(named)),
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        }
     }
 
     #[cfg(target_os = "linux")]
@@ -86,6 +99,15 @@ fn sync_dir_of(path: &Path) -> io::Result<()> {
     }
 }
 
+/// The file that `path` leads to, if it is a symbolic link. Its data must not stay behind when the link goes.
+fn linked_file(path: &Path) -> Option<PathBuf> {
+    if path.is_symlink() && path.is_file() {
+        fs::canonicalize(path).ok()
+    } else {
+        None
+    }
+}
+
 /// The operating system's files.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RealFiles;
@@ -114,6 +136,7 @@ impl StoreFiles for RealFiles {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
+        linked_file(path).map_or(Ok(()), fs::remove_file)?;
         fs::remove_file(path)
     }
 
@@ -122,19 +145,33 @@ impl StoreFiles for RealFiles {
     }
 
     fn replace(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let replaced = linked_file(to);
         fs::rename(from, to)?;
-        sync_dir_of(to)
+        sync_dir_of(to)?;
+        if let Some(path) = replaced
+            && let Err(error) = fs::remove_file(&path)
+        {
+            tracing::warn!(path = %path.display(), %error, "deleting a replaced store failed");
+        }
+        Ok(())
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        super::space::free_bytes(dir)
+        // A store whose directory was deleted goes on until it is repaired.
+        let mut results = dir.ancestors().map(super::space::free_bytes);
+        let is_missing = |result: &io::Result<u64>| {
+            result
+                .as_ref()
+                .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        };
+        let found = results.find(|result| !is_missing(result));
+        found.unwrap_or_else(|| super::space::free_bytes(Path::new(".")))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::{BTreeSet, HashMap};
-    use std::path::PathBuf;
     use std::sync::{Arc, Mutex, mpsc};
     use std::thread;
     use std::time::Duration;

@@ -212,6 +212,23 @@ impl RedbStorage {
         stream.map_or(Ok(()), |stream| self.store.ownership().require(stream.as_str()))
     }
 
+    /// Records it as damage if the file was deleted or replaced. It stays usable until it is closed.
+    fn verify_name(&self) -> Result<Option<Damage>, StorageError> {
+        // A copy takes the file's place under this lock.
+        let _file = self.store.lock_file()?;
+        let control = &self.store.open().control;
+        let cause = if !self.files.exists(&self.options.path)? {
+            "the file was deleted while it was open"
+        } else if !control.is_at(&self.options.path) {
+            "the file was replaced while it was open"
+        } else {
+            return Ok(None);
+        };
+        let damage = Damage::new(cause.to_owned());
+        control.record_damage(damage.clone());
+        Ok(Some(damage))
+    }
+
     /// Runs optional work. If it meets damage, it is rolled back, and the store keeps serving.
     fn housekeeping<T: Default>(&self, work: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
         self.store.latch(|| match work() {
@@ -382,11 +399,8 @@ impl Storage for RedbStorage {
         let file = self.store.open();
         let begins = matches!(cursor.0, Phase::Start);
         let mut step = scrub::scrub(&file, cursor, max_bytes)?;
-        // A deleted file stays readable until it is closed.
-        if begins && !self.files.exists(&self.options.path)? {
-            let damage = Damage::new("the file was deleted while it was open".to_owned());
-            file.control.record_damage(damage.clone());
-            step.damage.push(damage);
+        if begins {
+            step.damage.extend(self.verify_name()?);
         }
         Ok(step)
     }

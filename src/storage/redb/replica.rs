@@ -171,6 +171,10 @@ impl ReplicaStore for RedbStorage {
         self.housekeeping(|| self.store.shrink(&self.options, &self.files))
     }
 
+    fn is_in_place(&self) -> bool {
+        self.store.open().control.is_at(&self.options.path)
+    }
+
     fn export(&self) -> Result<Box<dyn Export>, StorageError> {
         let export = self.store.write(|_| {
             self.store.check_room()?;

@@ -22,6 +22,7 @@ use super::shrink::Measurement;
 use super::space::{Headroom, Space};
 use super::view::View;
 use super::{fault, latched};
+use crate::erasure::DropGeneration;
 use crate::error::StorageError;
 use crate::limits::{MAX_MEMTABLE_BYTES, MAX_REMOVED_FORKS};
 use crate::memtable_budget::{BudgetShare, MemtableBudget};
@@ -75,6 +76,7 @@ pub(super) struct Store {
     reusable_bytes: AtomicU64,
     /// Bytes that were ever removed from it.
     freed_bytes: AtomicU64,
+    pub(super) drop_generation: DropGeneration,
     /// The largest cache for a file that replaces the open one.
     pub(super) cache_limit: AtomicUsize,
     /// Set by the first write that failed, unless the disk was full.
@@ -163,6 +165,7 @@ impl Store {
             memtable_bytes: AtomicU64::new(0),
             reusable_bytes: AtomicU64::new(0),
             freed_bytes: AtomicU64::new(0),
+            drop_generation: DropGeneration::new(),
             cache_limit: AtomicUsize::new(usize::MAX),
             failure: OnceLock::new(),
         }
@@ -321,6 +324,9 @@ impl Store {
             self.space.check(&mutations, self.unsynced_bytes())?;
         }
         writer.is_dirty = true;
+        if mutations.may_drop() {
+            self.drop_generation.advance();
+        }
         writer.rules = mutations.rules.unwrap_or(writer.rules);
         if let Some(ownership) = &mutations.ownership {
             self.set_ownership(Arc::clone(ownership));

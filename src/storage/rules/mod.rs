@@ -178,7 +178,7 @@ fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outco
             touch::touch(overlay, &name, at)?;
             Outcome::Touch
         }
-        Op::Expire { cutoff, limit } => Outcome::Expire(expire::expire(overlay, cutoff, limit)?),
+        Op::Expire { cutoff, limit } => Outcome::Expire(expire::expire(overlay, cutoff, limit, at)?),
         Op::Retain(retain) => retain_source(overlay, retain, at, at.steady)?,
         Op::Release(reference) => {
             remote::release(overlay, reference)?;

@@ -58,7 +58,13 @@ pub(crate) fn apply<R: Rows>(
             let (change, result) = Subscription::apply(before.subscription(), command, now, rules);
             match change {
                 Change::None => {}
-                Change::Put(after) => before.replace(overlay, Some(*after), rules),
+                Change::Put(mut after) => {
+                    // Nothing is pending then, and the stream may be deleted.
+                    if after.wake.is_none() && overlay.rules().erases_names() {
+                        after.resume_at.clear();
+                    }
+                    before.replace(overlay, Some(*after), rules);
+                }
                 Change::Remove => before.replace(overlay, None, rules),
             }
             result.into()

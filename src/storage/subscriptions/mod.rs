@@ -23,8 +23,8 @@ pub(crate) mod watch;
 pub(crate) use apply::apply;
 pub use key::Queue;
 pub use read::{
-    Links, Place, QueueEntry, conditions, get, has_work, linked, list, list_linked, load, notes, notes_for, queued,
-    secrets, watches, without_quiet_links,
+    Links, Place, QueueEntry, Registrations, conditions, get, has_work, linked, list, list_linked, load, notes,
+    notes_for, queued, registrations, secrets, watches, without_quiet_links,
 };
 pub use repair::REPAIR_ID;
 pub(crate) use repair::{is_repairing, upgrade};

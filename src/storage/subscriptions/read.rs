@@ -1,7 +1,7 @@
 //! Reads subscription records, for requests and for the leader's background work.
 
 use weir_subscription::{
-    Condition, MAX_TOLD, Notification, Notifications, Page, Secrets, StreamPosition, Subscription, Watcher,
+    Condition, MAX_TOLD, Notification, Notifications, Page, Pattern, Secrets, StreamPosition, Subscription, Watcher,
 };
 
 use super::key::{EntryKey, Kind, Queue};
@@ -219,6 +219,44 @@ pub fn notes_for(storage: &dyn Storage, id: &str) -> Result<Option<Notifications
 pub fn watches(storage: &dyn Storage) -> Result<usize, StorageError> {
     let (from, until) = Kind::Watch.range();
     Ok(storage.entries(&from, &until, usize::MAX)?.len())
+}
+
+/// A page of what subscriptions have registered in a group.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Registrations {
+    /// Patterns.
+    pub patterns: Vec<Pattern>,
+    /// Watches, with their streams.
+    pub watches: Vec<(String, Watcher)>,
+    /// Where the next page begins; `None` after the last.
+    pub next: Option<String>,
+}
+
+/// Up to `limit` patterns and as many watches, from the key `from`, which is empty at first.
+pub fn registrations(storage: &dyn Storage, from: &str, limit: usize) -> Result<Registrations, StorageError> {
+    let mut page = Registrations::default();
+    let ownership = ownership(storage);
+    for (first, until) in [Kind::Pattern.range(), Kind::Watch.range()] {
+        if from >= until.as_str() {
+            continue;
+        }
+        let entries = storage.entries(from.max(&first), &until, limit)?;
+        for (key, value) in &entries {
+            match EntryKey::decode(key)? {
+                EntryKey::Pattern { .. } => page.patterns.push(entry::decode(value)?),
+                EntryKey::Watch { stream, .. } if ownership.owns(stream) => {
+                    page.watches.push((stream.to_owned(), entry::decode(value)?));
+                }
+                _ => {}
+            }
+        }
+        if entries.len() == limit {
+            page.next = entries.last().map(|(key, _)| entry::successor(key));
+            break;
+        }
+    }
+    Ok(page)
 }
 
 /// Whether any queue entry or notification is outstanding.

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use weir_protocol::{Lifetime, ReadFrom};
 use weir_storage::tier::{self, Block, ObjectId, Salvage};
 use weir_storage::{Dropped, Erasure, Op, RulesVersion};
+use weir_subscription::{Action, Command, Create, Nothing};
 
 use crate::support::*;
 use crate::tier::{Tiered, with_text};
@@ -67,6 +68,8 @@ fn what_is_deleted_trimmed_or_expired_leaves_the_files() {
             );
         });
         assert!(!is_in_files(&store, GONE) && bytes > 0, "{kind:?}");
+        store.created("new", text_stream().with(message(GONE)));
+        assert_eq!(erase(&store, dropped, || {}), (dropped, 0), "nothing was dropped since");
         store.reopen();
         assert_healthy(&**store.storage());
         for stream in ["s0", "s57"] {
@@ -77,11 +80,37 @@ fn what_is_deleted_trimmed_or_expired_leaves_the_files() {
             (vec!["<rest>".to_owned()], 3 << 20)
         );
 
-        store.created("new", text_stream().with(message(GONE)));
-        assert_eq!(erase(&store, dropped, || {}), (dropped, 0), "nothing was dropped since");
         store.delete("new").unwrap();
         erase(&store, dropped, || {});
         assert!(!is_in_files(&store, GONE), "{kind:?}");
+    }
+}
+
+#[test]
+fn a_deleted_subscription_leaves_the_files() {
+    let command = |action| {
+        Op::Subscription(Command {
+            key: GONE.to_owned(),
+            action: Some(action),
+            ..Command::default()
+        })
+    };
+    for kind in [Kind::File, Kind::Redb] {
+        for is_reopened in [false, true] {
+            let mut store = Store::new(kind);
+            store.apply(vec![
+                Op::Upgrade(RulesVersion::NEWEST),
+                command(Action::Create(Create::default())),
+            ]);
+            let (dropped, _) = erase(&store, Dropped::default(), || {});
+            assert!(is_in_files(&store, GONE));
+            store.apply(vec![command(Action::Delete(Nothing {}))]);
+            if is_reopened {
+                store.reopen();
+            }
+            erase(&store, dropped, || {});
+            assert!(!is_in_files(&store, GONE), "{kind:?}");
+        }
     }
 }
 

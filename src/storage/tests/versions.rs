@@ -12,6 +12,7 @@ crate::suite! {
     a_wall_clock_that_was_wrong_leaves_nothing_behind,
     a_create_keeps_what_a_wrong_clock_ends,
     a_create_replaces_what_has_certainly_expired,
+    a_sweep_removes_what_has_lived_its_life_from_version_7_on,
     each_deadline_is_due_on_its_own_clock,
     ttls_from_before_the_upgrade_end,
     a_ttl_that_never_ends_holds_up_no_other,
@@ -122,6 +123,35 @@ fn a_create_replaces_what_has_certainly_expired(store: &mut Store) {
     store.create("short", text_stream()).unwrap_err();
     store.doubt_ms = 0;
     store.created("short", text_stream());
+}
+
+fn a_sweep_removes_what_has_lived_its_life_from_version_7_on(store: &mut Store) {
+    let until = |seconds| text_stream().lasting(Lifetime::ExpiresAt(BEGIN.plus_seconds(seconds)));
+    // No time of day is confirmed.
+    let sweep = |store: &Store, limit| {
+        let cutoff = Moment {
+            steady: store.now,
+            ..Moment::default()
+        };
+        match store.apply(vec![Op::Expire { cutoff, limit }]).outcomes[..] {
+            [Outcome::Expire(Expired { removed, more })] => (removed, more),
+            ref other => panic!("{other:?}"),
+        }
+    };
+    upgrade(store, 6);
+    store.created("short", until(10));
+    store.created("hour", until(3600));
+    store.created("ttl", ttl(20));
+    store.pass_seconds(10);
+    assert_eq!(sweep(store, 9), (0, false));
+    upgrade(store, 7);
+    assert_eq!(sweep(store, 9), (1, false));
+    // A wrong clock removes nothing, and holds up nothing.
+    store.wall_ahead = 86_400_000;
+    store.pass_seconds(10);
+    assert_eq!([sweep(store, 1), sweep(store, 1)], [(1, true), (0, false)]);
+    store.wall_ahead = 0;
+    assert!(store.head("hour").is_ok());
 }
 
 fn each_deadline_is_due_on_its_own_clock(store: &mut Store) {

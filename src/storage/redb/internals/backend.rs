@@ -73,6 +73,11 @@ impl Control {
         file.ok_or_else(|| StorageError::Io("the file is not open".to_owned()))
     }
 
+    /// See [`SparseFile::is_at`].
+    pub(in crate::redb) fn is_at(&self, path: &Path) -> bool {
+        self.sparse.as_ref().is_none_or(|file| file.is_at(path))
+    }
+
     /// The disk space that the file takes.
     pub(in crate::redb) fn disk_bytes(&self) -> io::Result<u64> {
         self.sparse

@@ -200,7 +200,7 @@ impl World {
                 }
                 Outcome::Touch
             }
-            Op::Expire { cutoff, .. } => Outcome::Expire(self.expire(*cutoff)),
+            Op::Expire { cutoff, .. } => Outcome::Expire(self.expire(*cutoff, at)),
             Op::Upgrade(rules) => {
                 self.rules = *rules;
                 Outcome::Upgrade
@@ -477,8 +477,16 @@ impl World {
         }
     }
 
-    fn expire(&mut self, cutoff: Moment) -> Expired {
-        let is_due = |stream: &Stream| stream.life == Life::Live && stream.is_over(cutoff);
+    fn expire(&mut self, cutoff: Moment, at: Moment) -> Expired {
+        let unconfirmed = Moment {
+            settled: cutoff.wall,
+            ..at
+        };
+        let has_lived = |stream: &Stream| {
+            let has_instant = matches!(stream.lifetime, Lifetime::ExpiresAt(_));
+            self.rules.expires_by_life() && has_instant && stream.is_over(at) && stream.has_surely_ended(unconfirmed)
+        };
+        let is_due = |stream: &Stream| stream.life == Life::Live && (stream.is_over(cutoff) || has_lived(stream));
         let due: Vec<_> = self
             .streams
             .iter()
