@@ -5,7 +5,8 @@
 //! | `create` | creating a fork in steps: retain the source, create the fork, release the source if that failed |
 //! | `boundary` | finding the offset where a fork leaves its source, by reading |
 //! | `read` | reading data that a fork inherited from another group |
-//! | `ops` | reads in one group: inherited data, pending releases |
+//! | `ops` | reads in one group: inherited data |
+//! | `orphans` | releases references without a fork now, for an erasure |
 //! | `outbox_relay` | background work: releases the sources of deleted forks, and references without a fork |
 //! | `mutant` | a planted bug, in builds for fault tests only |
 //! | `tests/` | crashes between any two steps, reads across groups, random histories |
@@ -24,6 +25,7 @@ mod create;
 #[cfg(feature = "mutants")]
 mod mutant;
 mod ops;
+mod orphans;
 mod outbox_relay;
 mod read;
 #[cfg(test)]
@@ -34,7 +36,7 @@ use std::sync::Arc;
 use self::outbox_relay::OutboxRelay;
 use crate::replicas::Router;
 
-pub(crate) use ops::{await_releases, serve_fetch};
+pub(crate) use ops::serve_fetch;
 pub(crate) use outbox_relay::spawn;
 
 /// Handles forks whose source, or whose source's data, is in another group.

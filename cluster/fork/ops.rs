@@ -1,13 +1,7 @@
 //! Reads in one group for forks whose source is in another.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
-
 use bytes::Bytes;
-use futures_util::future::join_all;
 use prost::Message as _;
-use tokio::time::{sleep, timeout};
 use weir_consensus::peer::{MemoryPermit, Method, Status};
 use weir_proto::entry as pb;
 use weir_protocol::{Consistency, Fault, Offset, ReadError};
@@ -19,10 +13,6 @@ use crate::group::{Group, NOT_SERVING, ONE_GROUP, UNREACHABLE, read_reply};
 use crate::limits::READ_TIMEOUT;
 
 const MISSING: &str = "the source of a fork is missing";
-
-const AWAITED_RELEASES: usize = 1 << 16;
-const RELEASE_PAUSE: Duration = Duration::from_millis(50);
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads data of this group that a fork in another group inherited. That data never changes, so any replica that
 /// has it can serve it without asking the leader.
@@ -92,24 +82,4 @@ pub(crate) async fn serve_fetch(
         fetch_local(group, &range, from, max_bytes, permit).await,
         fetched_to_pb,
     ))
-}
-
-/// Waits until the sources in other groups know of the forks that are deleted in these. Gives up after a while: a source
-/// whose group is unreachable can be neither erased nor backed up.
-pub(crate) async fn await_releases(groups: Vec<Arc<Group>>) {
-    let outbox = |store: &dyn Storage| {
-        store
-            .replica()
-            .map_or(Ok(Vec::new()), |store| store.outbox(AWAITED_RELEASES))
-    };
-    let delivered = groups.into_iter().map(|group| async move {
-        let mut pending = group.read_after_barrier(outbox).await.unwrap_or_default();
-        while !pending.is_empty() {
-            sleep(RELEASE_PAUSE).await;
-            let queued = group.read_store(outbox).await.unwrap_or_default();
-            let queued = BTreeSet::from_iter(queued.iter().map(|release| release.fork_id));
-            pending.retain(|release| queued.contains(&release.fork_id));
-        }
-    });
-    let _ = timeout(RELEASE_TIMEOUT, join_all(Vec::from_iter(delivered))).await;
 }

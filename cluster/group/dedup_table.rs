@@ -5,12 +5,16 @@
 //! after a change of leader has a known id. Results below the low watermark are dropped.
 //!
 //! The table is part of the replicated state: all replicas have the same table after the same entry.
+//!
+//! An idle session keeps its last results for good, so those with users' text are stored as lost. They would outlast an erasure.
 
 use std::collections::BTreeMap;
 
 use prost::Message as _;
 use weir_proto::{entry, raft as pb};
-use weir_storage::Outcome;
+use weir_protocol::{AppendError, ContentType, CreateError, Fault};
+use weir_storage::{Outcome, RulesVersion};
+use weir_subscription::Response;
 
 use crate::codec::{Malformed, outcome_from_pb, outcome_to_pb};
 
@@ -123,12 +127,26 @@ impl DedupTable {
         }
     }
 
+    /// Whether any result has users' text.
+    pub(crate) fn has_user_text(&self) -> bool {
+        let mut outcomes = self
+            .sessions
+            .values()
+            .flat_map(|known| known.answered.values().flatten());
+        outcomes.any(has_user_text)
+    }
+
     /// Encodes the table. The `pending` proposals, given by client and request id, are included as applied with a lost
     /// result.
-    pub(crate) fn sessions_to_pb(&self, pending: impl IntoIterator<Item = (u64, u64)>) -> Vec<pb::ClientSession> {
+    pub(crate) fn sessions_to_pb(
+        &self,
+        pending: impl IntoIterator<Item = (u64, u64)>,
+        rules: RulesVersion,
+    ) -> Vec<pb::ClientSession> {
+        let is_stored = |outcome: &&Outcome| !rules.erases_names() || !has_user_text(outcome);
         let answered = |(id, outcome): (&u64, &Option<Outcome>)| pb::Answered {
             id: *id,
-            outcome: outcome_to_pb(outcome.as_ref()).encode_to_vec().into(),
+            outcome: outcome_to_pb(outcome.as_ref().filter(is_stored)).encode_to_vec().into(),
         };
         let client = |(client, known): (&u64, &ClientSession)| pb::ClientSession {
             client: *client,
@@ -178,6 +196,41 @@ impl DedupTable {
     }
 }
 
+/// Part of the rules, as it decides what replicas store.
+fn has_user_text(outcome: &Outcome) -> bool {
+    let is_custom = |content_type: &ContentType| {
+        !["application/json", "application/octet-stream", "text/plain"].contains(&content_type.as_str())
+    };
+    match outcome {
+        Outcome::Create(Ok(created)) => is_custom(&created.content_type),
+        Outcome::Create(Err(CreateError::SourceTypeMismatch(content_type)))
+        | Outcome::Retain(Err(CreateError::SourceTypeMismatch(content_type)))
+        | Outcome::Append(Err(AppendError::ContentTypeMismatch(content_type))) => is_custom(content_type),
+        Outcome::Create(Err(CreateError::Fault(fault)))
+        | Outcome::Retain(Err(CreateError::Fault(fault)))
+        | Outcome::Append(Err(AppendError::Fault(fault))) => matches!(fault, Fault::QuotaExceeded { .. }),
+        Outcome::Retain(Ok(_)) | Outcome::RetainTrimmed(..) => true,
+        Outcome::Subscription(reply) => {
+            matches!(reply.response, Some(Response::Subscription(_) | Response::Refused(_)))
+        }
+        Outcome::If(Ok(written)) => has_user_text(&written.result),
+        Outcome::Append(_)
+        | Outcome::Create(Err(_))
+        | Outcome::Retain(Err(_))
+        | Outcome::If(Err(_))
+        | Outcome::Delete(_)
+        | Outcome::Trim(_)
+        | Outcome::Touch
+        | Outcome::Expire(_)
+        | Outcome::Release
+        | Outcome::Acknowledge
+        | Outcome::Probe(_)
+        | Outcome::Upgrade
+        | Outcome::Retention { .. }
+        | Outcome::Tier => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -216,10 +269,13 @@ mod tests {
         assert_eq!(one_by_one.lookup(1, 299), Lookup::Forgotten);
         assert_eq!(one_by_one.lookup(1, 301), Lookup::Answered(Outcome::Release));
         assert_eq!(one_by_one.lookup(1000, 1), Lookup::New);
-        let (last_at, sessions) = (one_by_one.last_at(), one_by_one.sessions_to_pb([]));
+        let (last_at, sessions) = (
+            one_by_one.last_at(),
+            one_by_one.sessions_to_pb([], RulesVersion::NEWEST),
+        );
         assert_eq!(DedupTable::from_pb(last_at, sessions).unwrap(), one_by_one);
         // Two were being written to the store. One of them is below the low watermark.
-        let sessions = one_by_one.sessions_to_pb([(1, 299), (1, 303)]);
+        let sessions = one_by_one.sessions_to_pb([(1, 299), (1, 303)], RulesVersion::NEWEST);
         let reopened = DedupTable::from_pb(last_at, sessions).unwrap();
         assert_eq!(reopened.lookup(1, 301), Lookup::Answered(Outcome::Release));
         assert_eq!(
@@ -227,6 +283,25 @@ mod tests {
             (Lookup::Forgotten, Lookup::New)
         );
         assert!(!reopened.sessions[&1].answered.contains_key(&299));
+    }
+
+    #[test]
+    fn results_with_user_text_are_stored_as_lost_from_version_7_on() {
+        let mismatch = |text| Outcome::Append(Err(AppendError::ContentTypeMismatch(ContentType::parse(text).unwrap())));
+        let mut dedup_table = replay(&[(1000, 1, 1, 1)], 1);
+        dedup_table.answered(1, 2, mismatch("text/plain"));
+        assert!(!dedup_table.has_user_text());
+        dedup_table.answered(1, 3, mismatch("text/x-erika"));
+        assert!(dedup_table.has_user_text());
+        for (version, third) in [(6, Lookup::Answered(mismatch("text/x-erika"))), (7, Lookup::Forgotten)] {
+            let rules = RulesVersion::new(version).unwrap();
+            let stored = dedup_table.sessions_to_pb([], rules);
+            let reopened = DedupTable::from_pb(1000, stored.clone()).unwrap();
+            assert_eq!(reopened.lookup(1, 2), Lookup::Answered(mismatch("text/plain")));
+            assert_eq!(reopened.lookup(1, 3), third);
+            // A replica that has restarted has the same hash as one that has not.
+            assert_eq!(reopened.sessions_to_pb([], rules), stored);
+        }
     }
 
     #[test]

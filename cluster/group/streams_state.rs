@@ -19,8 +19,8 @@ use weir_proto::raft;
 use weir_protocol::Timestamp;
 use weir_storage::replica::ReplicaStore;
 use weir_storage::{
-    Applied, Batch, Export, ExtendedBatch, ExtendedOp, MemtableBudget, Moment, Outcome, ProducerTable, RedbOptions,
-    RedbStorage, RulesVersion, Storage, StorageError, StoreFiles,
+    Applied, Batch, Export, ExtendedBatch, ExtendedOp, MemtableBudget, Moment, Op, Outcome, ProducerTable, RedbOptions,
+    RedbStorage, Reference, RulesVersion, Storage, StorageError, StoreFiles,
 };
 use xxhash_rust::xxh3::Xxh3;
 
@@ -91,6 +91,8 @@ struct Replicated {
     /// See [`Stamp::leader`] and [`Stamp::is_stored`]. Replicas differ in these, and do not store them.
     stamped_by: Option<Leader>,
     is_stamp_stored: bool,
+    /// See [`StreamsState::last_cascade`]. Not stored either.
+    cascaded_at: u64,
 }
 
 /// Entries that are being written to the store.
@@ -121,6 +123,21 @@ fn may_release(outcome: &Outcome) -> bool {
         Outcome::If(Ok(written)) => may_release(&written.result),
         _ => false,
     }
+}
+
+fn released(op: &ExtendedOp) -> Option<Reference> {
+    match op {
+        ExtendedOp::Basic(op) => match &**op {
+            Op::Release(reference) => Some(reference.clone()),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+fn has_live_source(store: &dyn Storage, reference: &Reference) -> bool {
+    let source = store.head(&reference.source, Moment::default());
+    source.is_ok_and(|source| source.incarnation.id == reference.source_id)
 }
 
 pub(super) fn io_error(error: StorageError) -> io::Error {
@@ -274,6 +291,19 @@ impl StreamsState {
         self.replicated.lock()
     }
 
+    /// The index of the last applied entry, and one that is at least that of the last release which may have removed its
+    /// source. May block.
+    pub(crate) fn last_cascade(&self) -> (u64, u64) {
+        let replicated = self.replicated();
+        (replicated.position.index(), replicated.cascaded_at)
+    }
+
+    /// Whether the store keeps results with users' text, which no erasure removes. May block.
+    pub(crate) fn stores_user_text(&self) -> bool {
+        let replicated = self.replicated();
+        !replicated.rules.erases_names() && replicated.dedup_table.has_user_text()
+    }
+
     /// The producers' states in all streams, for simulations. Reads much of the store.
     pub(crate) fn producers(&self) -> io::Result<ProducerTable> {
         let (export, _) = self.export()?;
@@ -307,7 +337,9 @@ impl StreamsState {
         // each of its batches includes the whole deduplication table.
         let dedup_table = match self.mark {
             Some(_) => Vec::new(),
-            None => replicated.dedup_table.sessions_to_pb(chunk.pending.keys().copied()),
+            None => replicated
+                .dedup_table
+                .sessions_to_pb(chunk.pending.keys().copied(), replicated.rules),
         };
         let mut batch = ExtendedBatch::default();
         batch.commands = chunk.commands;
@@ -315,12 +347,16 @@ impl StreamsState {
         let store = self.store();
         let splits = batch.commands.iter().any(|(_, op)| matches!(op, ExtendedOp::Split(_)));
         let owned = splits.then(|| weir_storage::split::ownership(&*store));
+        let released = Vec::from_iter(batch.commands.iter().filter_map(|(_, op)| released(op)));
         let Applied {
             mut outcomes,
             changes,
             has_work,
         } = store.apply_extended(batch).map_err(io_error)?;
         self.watchers.notify(changes);
+        if released.iter().any(|reference| !has_live_source(&*store, reference)) {
+            replicated.cascaded_at = position.index();
+        }
         if let Some(before) = owned {
             let now = weir_storage::split::ownership(&*store);
             if now.foreign != before.foreign {
@@ -427,7 +463,7 @@ fn encode_whole(replicated: &Replicated) -> Bytes {
     encode(
         &replicated.position,
         dedup_table.last_at(),
-        dedup_table.sessions_to_pb([]),
+        dedup_table.sessions_to_pb([], replicated.rules),
     )
 }
 
@@ -466,6 +502,7 @@ fn load(store: &dyn Storage) -> io::Result<Replicated> {
             node: leader.replica,
         }),
         is_stamp_stored: true,
+        cascaded_at: applied.log_id.map_or(0, |id| id.index),
     })
 }
 
@@ -508,6 +545,10 @@ impl ReplicatedState for StreamsState {
         replicated.position = position;
         self.publish(&replicated);
         Ok(results)
+    }
+
+    fn is_in_place(&self) -> bool {
+        self.store().replica().is_none_or(ReplicaStore::is_in_place)
     }
 
     fn may_block(&self) -> bool {

@@ -267,6 +267,7 @@ impl Dispatcher {
             | Method::Fetch
             | Method::LocalBoundary
             | Method::ConfirmIntact
+            | Method::PendingDrops
             | Method::Policies
             | Method::Usage
             | Method::Ownership
@@ -327,6 +328,7 @@ impl Dispatcher {
             Method::LocalBoundary => tier::serve_local_boundary(&group, frame.body).await,
             Method::Subscription => subscription::serve_subscription(&group, frame.body).await,
             Method::ConfirmIntact => Ok(parts.tier.serve_confirm_intact(&group).await),
+            Method::PendingDrops => crate::repair::serve_pending_drops(&group, frame.body).await,
             Method::Policies => Ok(retention::serve_policies(&group).await),
             Method::Usage => crate::streams::serve_usage(&group, frame.body).await,
             Method::ChildTotals => retention::serve_child_totals(&group, frame.body).await,

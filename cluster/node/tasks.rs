@@ -20,7 +20,7 @@ use crate::control::{
 use crate::fork;
 use crate::group::Routing;
 use crate::limits::HOUSEKEEPING_INTERVAL;
-use crate::repair::Repairs;
+use crate::repair::{Holders, Repairs};
 use crate::replicas::{ReplicaManager, addresses, routing_table};
 use crate::retention;
 use crate::streams::ClusterStreams;
@@ -102,7 +102,7 @@ impl Tasks {
             own: self.own,
         };
         let failed = supervisor.failed().clone();
-        let failures = watch_failures(self.journal, self.meta, Arc::clone(&self.manager), failed);
+        let failures = watch_failures(self.journal, Arc::clone(&self.meta), Arc::clone(&self.manager), failed);
         // The first opens and closes replicas, and the second ends the process when storage fails.
         supervisor.spawn_critical("placement", follower.run());
         supervisor.spawn_critical("storage-watch", failures);
@@ -116,7 +116,11 @@ impl Tasks {
         supervisor.spawn("survey", survey, |(survey, machine)| control::survey(survey, machine));
         // Repairs work on the operating system's files, which simulations do not have.
         if has_threads() {
-            self.repairs.spawn(supervisor);
+            let holders = Holders {
+                subscriptions: Arc::clone(&self.subscriptions),
+                meta: Arc::clone(&self.meta),
+            };
+            self.repairs.spawn(supervisor, holders);
         }
         let router = &self.streams.router;
         let expiry = Duty::every(HOUSEKEEPING_INTERVAL, "expiry");

@@ -10,8 +10,7 @@
 //! | `rebuild` | replaces a store with a copy from a healthy replica |
 //! | `patch` | repairs a store in place, when no replica is healthy |
 //! | `source` | requests to the replica that is copied |
-//! | `erasure` | when a node erases deleted data: by its deadline, and on request |
-//! | `erase` | erases it from a store, the journal or the bucket |
+//! | `erasure/` | erases deleted data: by its deadline, and on request |
 //! | `space` | whether a rebuild fits on the disk, and helps a full one |
 //!
 //! Invariants:
@@ -19,7 +18,6 @@
 //! - A damaged store is kept until its replacement has been read back and verified.
 
 mod bucket;
-mod erase;
 mod erasure;
 mod node_files;
 mod old_files;
@@ -50,6 +48,7 @@ use crate::group::HealthIssue;
 use crate::replicas::{ReplicaManager, StorageKind, store_file};
 use crate::tier::Tier;
 
+pub(crate) use erasure::{Holders, await_releases, serve_pending_drops};
 pub(crate) use node_files::NodeFiles;
 pub(crate) use old_files::OldFiles;
 
@@ -144,10 +143,10 @@ impl Repairs {
     }
 
     /// Starts the background work.
-    pub(crate) fn spawn(self: &Arc<Self>, supervisor: &Supervisor) {
+    pub(crate) fn spawn(self: &Arc<Self>, supervisor: &Supervisor, holders: Holders) {
         supervisor.spawn("scrub", Arc::clone(self), async |repairs| repairs.run_scrubs().await);
-        supervisor.spawn("erasure", Arc::clone(self), async |repairs| {
-            repairs.run_erasures().await
+        supervisor.spawn("erasure", (Arc::clone(self), holders), async |(repairs, holders)| {
+            repairs.run_erasures(&holders).await
         });
         supervisor.spawn("health", Arc::clone(self), async |repairs| repairs.supervise().await);
         supervisor.spawn("node-files", Arc::clone(self), async |repairs| {

@@ -89,9 +89,10 @@ impl HostError {
         match self {
             Self::Store { source, .. } => source.damage(),
             Self::State { source, .. } => source.get_ref()?.downcast_ref::<StorageError>()?.damage(),
-            Self::Replica(error) => error
-                .is_state_lost
-                .then(|| "the file is missing, or older than the log".to_owned()),
+            Self::Replica(error) if error.is_state_lost => {
+                Some("the file is missing, or older than the log".to_owned())
+            }
+            Self::Replica(error) => error.log_damage().map(str::to_owned),
             Self::Directory { .. } | Self::LogLost { .. } => None,
         }
     }
@@ -409,11 +410,17 @@ impl ReplicaManager {
         }
     }
 
-    /// Removes replicas that this node lost while it was down. Keeps ids that are newer than the state.
+    /// Removes replicas that this node lost while it was down.
     async fn sweep(&self, state: &MetaState) {
-        let Ok(names) = self.options.disk.list(&self.options.dir) else {
-            return;
-        };
+        for (key, dir) in self.former_replicas(state) {
+            self.remove(key, &dir).await;
+        }
+    }
+
+    /// The replicas that still have a directory here, but are not in the state. Ids that are newer than it do not count.
+    pub(crate) fn former_replicas(&self, state: &MetaState) -> Vec<(ReplicaKey, PathBuf)> {
+        let names = self.options.disk.list(&self.options.dir).unwrap_or_default();
+        let mut former = Vec::new();
         let known: BTreeSet<(u64, u64)> = state
             .groups()
             .iter()
@@ -430,13 +437,15 @@ impl ReplicaManager {
                 continue;
             };
             if replica <= state.last_replica_id() && !known.contains(&(group, replica)) {
-                let key = ReplicaKey { group, replica };
-                self.remove(key, &self.options.dir.join(name)).await;
+                former.push((ReplicaKey { group, replica }, self.options.dir.join(name)));
             }
         }
+        former
     }
 
     fn remove_dir(&self, path: &Path) {
+        // This follows links to another disk. The next step reports a failure.
+        let _ = self.options.files.remove(&store_file(path));
         match self.options.disk.remove_dir(path) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 tracing::warn!(path = %path.display(), %error, "removing a replica's files failed");

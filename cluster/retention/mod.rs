@@ -15,6 +15,6 @@ mod ops;
 mod policies;
 mod sweep;
 
-pub(crate) use ops::{free_unpinned, serve_child_totals, serve_policies};
+pub(crate) use ops::{free_unpinned, has_policy_scans, serve_child_totals, serve_policies};
 pub(crate) use policies::{Copies, follow_children, follow_policies};
 pub(crate) use sweep::spawn_sweeps;

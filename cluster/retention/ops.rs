@@ -128,7 +128,7 @@ pub(super) fn policy_revision(group: &Group) -> Option<u64> {
     group.peek(retention::revision)
 }
 
-pub(super) fn has_policy_scans(group: &Group) -> bool {
+pub(crate) fn has_policy_scans(group: &Group) -> bool {
     group.peek(retention::has_scans).unwrap_or_default()
 }
 

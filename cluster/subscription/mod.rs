@@ -11,6 +11,7 @@
 //! | `webhook`, `in_flight` | round: posts webhooks; limits on concurrent ones |
 //! | `answers` | the last responses of webhooks, from all nodes |
 //! | `watch`, `pattern` | watches and patterns in the groups of streams |
+//! | `forget` | removes what is left of deleted streams and subscriptions, for an erasure |
 //! | `announce` | appends events to wake streams |
 //! | `positions`, `recheck` | fetches the positions of streams; updates them during a wake |
 //! | `base_url` | the address at which receivers reach the cluster |
@@ -36,6 +37,7 @@ mod counters;
 mod create;
 mod delete;
 mod duties;
+mod forget;
 mod get;
 mod in_flight;
 mod keys;

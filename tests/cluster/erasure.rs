@@ -15,11 +15,12 @@ use crate::harness::process::eventually;
 use crate::harness::s3::{Fault, S3};
 use crate::harness::scratch;
 
-const GONE: &str = "<gone>";
+/// Valid in names, content types and headers.
+pub(super) const GONE: &str = "zqgone";
 
 /// Much faster than a loop over windows in an unoptimised build, and journals are large.
 fn has_marker(mut data: &[u8]) -> bool {
-    while data.skip_until(b'<').unwrap() > 0 {
+    while data.skip_until(b'z').unwrap() > 0 {
         if data.starts_with(&GONE.as_bytes()[1..]) {
             return true;
         }
@@ -50,12 +51,15 @@ fn object_has_marker(object: &[u8]) -> bool {
         || (blocks.map(|extent| Block::extract(&extent, &data, 0).unwrap())).any(|block| has_marker(block.encoded()))
 }
 
+/// The files below `dir` that have the marker.
+pub(super) fn files_with_marker(dir: &Path) -> Vec<String> {
+    let found = files(dir).into_iter().filter(|(_, data)| has_marker(data));
+    found.map(|(path, _)| path.display().to_string()).collect()
+}
+
 /// The files and objects that have the marker.
-fn places(cluster: &Cluster, s3: &S3) -> Vec<String> {
-    let files = (0..NODES).flat_map(|node| files(cluster.data_dir(node)));
-    let files = files
-        .filter(|(_, data)| has_marker(data))
-        .map(|(path, _)| path.display().to_string());
+pub(super) fn places(cluster: &Cluster, s3: &S3) -> Vec<String> {
+    let files = (0..NODES).flat_map(|node| files_with_marker(cluster.data_dir(node)));
     let objects = s3.bucket().objects.clone().into_iter();
     let objects = objects.filter(|(_, object)| object_has_marker(object));
     files.chain(objects.map(|(key, _)| format!("object {key}"))).collect()
@@ -64,6 +68,10 @@ fn places(cluster: &Cluster, s3: &S3) -> Vec<String> {
 /// Takes a backup, and returns its size and whether any of its decoded frames has the marker.
 fn back_up(cluster: &Cluster, dir: &Path) -> (usize, bool) {
     command(cluster, 1, &["backup", dir.to_str().unwrap()]).unwrap();
+    search_backup(dir)
+}
+
+pub(super) fn search_backup(dir: &Path) -> (usize, bool) {
     let (mut bytes, mut is_found) = (0, false);
     for (path, data) in files(dir) {
         let mut rest = if path.extension().is_none() { &data[..] } else { &[] };
@@ -192,4 +200,56 @@ fn an_idle_cluster_erases_it_by_the_deadline_or_says_why_not() {
     eventually("it is erased", || !is_overdue() && places(&cluster, &s3).is_empty());
     assert_kept(&cluster, "a");
     assert!((0..NODES).all(|node| metric(&cluster, node, "weir_erasure_rewritten_bytes_total") > 0));
+}
+
+#[test]
+fn backup_waits_for_a_deleted_chain_of_forks() {
+    let cluster = Cluster::start(&["--groups", "3", "--replication-factor", "1"]);
+    let url = |number: usize| stream(&cluster, 0, &format!("version-{number}"));
+    create(&url(0), GONE);
+    for number in 1..150 {
+        fork(&url(number), &format!("version-{}", number - 1), GONE.len(), 0);
+    }
+    // The last delete releases the whole chain, from group to group and from node to node.
+    (0..150).for_each(|number| delete(&url(number)));
+    assert!(!back_up(&cluster, &scratch().path().join("backup")).1);
+}
+
+#[test]
+fn erasure_fails_while_a_worker_holds_a_deleted_name() {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    let subscription = stream(&cluster, 0, "__ds/subscriptions/index");
+    let send = |request: reqwest::blocking::RequestBuilder, body: &str| {
+        request.body(body.to_owned()).send().unwrap().status().is_success()
+    };
+    let wakes = client().put(stream(&cluster, 0, "wakes"));
+    assert!(send(wakes.header("content-type", "application/json"), "[]"));
+    let config = r#"{"type":"pull-wake","pattern":"users/*","wake_stream":"wakes","lease_ttl_ms":600000}"#;
+    assert!(send(client().put(&subscription), config));
+    create(&stream(&cluster, 0, "users/erika"), "hello");
+    eventually("a worker claims the wake", || {
+        send(client().post(format!("{subscription}/claim")), r#"{"worker":"slow"}"#)
+    });
+    delete(&stream(&cluster, 0, "users/erika"));
+    let said = command(&cluster, 0, &["erase", "--wait"]).unwrap_err();
+    assert!(said.contains("'index' still names a deleted stream"), "{said}");
+}
+
+#[test]
+fn deadline_holds_without_a_node_and_a_hanging_erasure_is_overdue() {
+    let mut cluster = Cluster::start(&["--groups", "1", "--erase-within", "8s"]);
+    cluster.kill(2);
+    eventually("the others have a leader", || cluster.leader_of(1) != 2);
+    create(&stream(&cluster, 0, "secret"), GONE);
+    delete(&stream(&cluster, 0, "secret"));
+    eventually("it is erased, and nothing is overdue", || {
+        (0..2).all(|node| {
+            files_with_marker(cluster.data_dir(node)).is_empty() && metric(&cluster, node, "weir_erasure_overdue") == 0
+        })
+    });
+    cluster.kill(1);
+    eventually("the status warns", || {
+        let warnings = status(&cluster, 0)["warnings"].to_string();
+        warnings.contains("node 1 has not erased deleted data within erase_within: the erasure is still running")
+    });
 }

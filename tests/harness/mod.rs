@@ -82,3 +82,10 @@ pub(crate) fn announce(line: &str) {
     out.write_all(format!("\n{line}\n").as_bytes()).unwrap();
     out.flush().unwrap();
 }
+
+/// A random generator. A failed test prints its seed, which `WEIR_TEST_SEED` sets.
+pub(crate) fn seeded() -> fastrand::Rng {
+    let seed = std::env::var("WEIR_TEST_SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap());
+    println!("WEIR_TEST_SEED={seed}");
+    fastrand::Rng::with_seed(seed)
+}

@@ -73,6 +73,8 @@ pub enum Method {
     Recent = 42,
     /// Ask whether the bucket has all objects of a group. Needs cluster version 6.
     ConfirmIntact = 43,
+    /// Get what a group has yet to do about streams that are gone. Needs cluster version 7.
+    PendingDrops = 44,
     /// List one level of a group's streams. This and the next method need cluster version 5.
     ListLevel = 26,
     /// Get the names of a stream's forks.
@@ -117,6 +119,7 @@ impl Method {
             41 => Self::ChildTotals,
             42 => Self::Recent,
             43 => Self::ConfirmIntact,
+            44 => Self::PendingDrops,
             26 => Self::ListLevel,
             27 => Self::ForkNames,
             30 => Self::Rejoin,
@@ -141,6 +144,7 @@ impl Method {
                 | Self::Policies
                 | Self::Usage
                 | Self::Ownership
+                | Self::PendingDrops
         )
     }
 

@@ -5,15 +5,20 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
+use weir_consensus::raft::Replica;
 use weir_protocol::Fault;
 use weir_storage::{Dropped, Erasure, StorageError, tier};
+use weir_subscription::{Code, Refusal};
 
-use super::Repairs;
+use super::Holders;
 use crate::group::{Group, HealthIssue, LocalReplica};
-use crate::retention::free_unpinned;
+use crate::repair::Repairs;
+use crate::replicas::calls::group_status;
+use crate::retention::{free_unpinned, has_policy_scans};
 use crate::tier::TierError;
 
 /// A store is copied at most this fast, and for at most half of the time.
@@ -21,10 +26,11 @@ const BYTES_PER_SECOND: u64 = 64 << 20;
 const MIN_PAUSE: Duration = Duration::from_millis(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a log stays for a member that lacks it, and would need a snapshot.
-const FOLLOWER_PATIENCE: Duration = Duration::from_secs(20);
+/// How often a part is tried in one pass, and the pause in between.
+const ATTEMPTS: u32 = 10;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long anything else may take without progress.
+/// How long a step may take without progress.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Why something is not erased.
@@ -37,6 +43,8 @@ pub(super) enum EraseError {
     #[error(transparent)]
     Group(#[from] Fault),
     #[error(transparent)]
+    Subscription(#[from] Refusal),
+    #[error(transparent)]
     Tier(#[from] TierError),
     #[error(transparent)]
     Storage(StorageError),
@@ -47,28 +55,60 @@ pub(super) enum EraseError {
 impl EraseError {
     /// Whether it may be no more than an election, or a replica that moves.
     pub(super) fn may_pass(&self) -> bool {
-        matches!(self, Self::Group(_) | Self::Tier(TierError::Group(_)))
+        match self {
+            Self::Group(_) | Self::Tier(TierError::Group(_)) => true,
+            Self::Subscription(refusal) => refusal.code != Code::AlreadyClaimed,
+            _ => false,
+        }
     }
 }
 
 const REPLACED: Fault = Fault::Unavailable("the store was replaced meanwhile");
 
-/// Waits until the local replica has all that is acknowledged now, and has removed what has expired. Returns its position.
+pub(super) async fn retried<T, F: Future<Output = Result<T, EraseError>>>(
+    part: impl Fn() -> F,
+) -> Result<T, EraseError> {
+    for _ in 1..ATTEMPTS {
+        match part().await {
+            Err(error) if error.may_pass() => sleep(RETRY_PAUSE).await,
+            result => return result,
+        }
+    }
+    part().await
+}
+
+/// Waits until the local replica has all that is acknowledged now. Returns its position.
 async fn catch_up(group: &Group) -> Result<u64, EraseError> {
     if let Some((_, HealthIssue::Damaged(_))) = group.health_issue() {
         return Err(EraseError::Prevented("its replica is damaged"));
     }
     group.read_after_barrier(|_| Ok(())).await?;
-    let (now, began) = (group.now(), Instant::now());
-    while group.read_store(move |store| store.has_due(now)).await? {
-        if began.elapsed() >= PATIENCE {
-            return Err(EraseError::Prevented("expired streams are not removed yet"));
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-    free_unpinned(group).await?;
-    group.read_after_barrier(|_| Ok(())).await?;
     Ok(group.applied())
+}
+
+/// Whether a replica's log is purged up to `index`. Otherwise its next checkpoint does that, unless a member still lacks the
+/// entries, and it is too early to send that a snapshot.
+fn try_purge(replica: &Replica, index: u64, kept_until: Instant) -> bool {
+    let is_needed = replica.replicated() < Some(index) && Instant::now() < kept_until;
+    !is_needed && replica.purge_until(index)
+}
+
+const LOG_IS_NEEDED: EraseError = EraseError::Prevented("its log cannot be purged: a snapshot or a repair needs it");
+
+impl Holders {
+    /// Has a group remove what its policies, subscriptions and pins still keep of what is deleted.
+    pub(super) async fn tidy(&self, group: &Group) -> Result<(), EraseError> {
+        catch_up(group).await?;
+        let began = Instant::now();
+        while has_policy_scans(group) {
+            if began.elapsed() >= PATIENCE {
+                return Err(EraseError::Prevented("a changed policy is still being applied"));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        free_unpinned(group).await?;
+        Ok(self.subscriptions.forget_deleted(group).await?)
+    }
 }
 
 impl Repairs {
@@ -122,10 +162,7 @@ impl Repairs {
                 .local()
                 .is_some_and(|local| local.machine.with_replica_store(is_due))
             {
-                // No store has dropped this much, so it is copied even if no stream has left.
-                let mut never = Dropped::default();
-                never.streams = u64::MAX;
-                if let Err(error) = self.erase_store(&group, never).await {
+                if let Err(error) = self.erase_store(&group, Dropped::default()).await {
                     tracing::debug!(group = id.0, %error, "a store keeps its cache from before a split for now");
                 }
             }
@@ -133,23 +170,46 @@ impl Repairs {
     }
 
     /// Purges a group's log up to all that is acknowledged now. [`Self::erase_journal`] must follow.
-    pub(super) async fn purge_log(&self, group: &Group, since: Instant) -> Result<(), EraseError> {
-        let (index, began) = (catch_up(group).await?, Instant::now());
-        while let Some(replica) = group.local().map(|local| Arc::clone(&local.replica)) {
-            let is_needed = replica.replicated() < Some(index) && since.elapsed() < FOLLOWER_PATIENCE;
-            if !is_needed && replica.purge_until(index) {
-                return Ok(());
-            }
-            drop(replica);
+    pub(super) async fn purge_log(&self, group: &Group, kept_until: Instant) -> Result<(), EraseError> {
+        let index = catch_up(group).await?;
+        let began = Instant::now();
+        while !try_purge(&group.local().ok_or(REPLACED)?.replica, index, kept_until) {
             if began.elapsed() >= PATIENCE {
-                return Err(EraseError::Prevented(
-                    "its log cannot be purged: a snapshot or a repair needs it",
-                ));
+                return Err(LOG_IS_NEEDED);
             }
             group.checkpoint().await;
             sleep(POLL_INTERVAL).await;
         }
-        Err(REPLACED.into())
+        Ok(())
+    }
+
+    /// The same for the meta group.
+    pub(super) async fn purge_meta_log(&self, meta: &Replica, kept_until: Instant) -> Result<(), EraseError> {
+        let own = meta.status();
+        let leader = if own.is_leader {
+            Some(own)
+        } else {
+            let peers = &self.manager.context().peers;
+            let asked = own
+                .members
+                .iter()
+                .map(|(replica, node)| group_status(peers, 0, *replica, *node));
+            let statuses = join_all(Vec::from_iter(asked)).await.into_iter().flatten();
+            statuses
+                .filter(|status| status.is_leader)
+                .max_by_key(|status| status.term)
+        };
+        let index = leader.ok_or(Fault::Unavailable("it has no leader"))?.applied;
+        let began = Instant::now();
+        while !try_purge(meta, index, kept_until) {
+            if began.elapsed() >= PATIENCE {
+                return Err(LOG_IS_NEEDED);
+            }
+            // A failure is left to the periodic checkpoint.
+            let _ = meta.checkpoint(true).await;
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     pub(super) async fn erase_journal(&self) -> Result<(), EraseError> {

@@ -1,0 +1,96 @@
+//! Releases references without a fork now, for an erasure. The relay would only do so a minute after the failed create.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::ready;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use tokio::time::{Instant, sleep};
+use weir_protocol::{Consistency, Fault, Offset, Streams as _};
+use weir_storage::{Moment, RETAINED_FOR_MS, Reference, ReferencePage, Storage};
+
+use super::Forks;
+use crate::group::Group;
+use crate::limits::{REFERENCES_PER_ROUND, RELEASES_PER_ROUND};
+use crate::streams::ClusterStreams;
+
+/// Long enough for the release of a fork that was just deleted, and for a create that is under way.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// A fork cannot be created for longer than this after its source was retained.
+const PATIENCE: Duration = Duration::from_millis(2 * RETAINED_FOR_MS);
+
+impl Forks {
+    /// Releases the references that keep deleted or trimmed data of a group for forks that do not exist. Returns whether there
+    /// were any.
+    pub(crate) async fn release_orphans(&self, streams: &ClusterStreams, group: &Group) -> Result<bool, Fault> {
+        let began = Instant::now();
+        let mut has_released = false;
+        let mut suspects = references_to_dropped(group).await?;
+        suspects = self.without_forks(streams, suspects).await?;
+        while !suspects.is_empty() {
+            if began.elapsed() >= PATIENCE {
+                return Err(Fault::Unavailable("a fork of a deleted stream may still be created"));
+            }
+            sleep(PAUSE).await;
+            let remaining = BTreeSet::from_iter(references_to_dropped(group).await?);
+            let mut undecided = Vec::new();
+            for reference in suspects.into_iter().filter(|reference| remaining.contains(reference)) {
+                let probed = self.probe(reference.clone()).await?;
+                if probed.exists {
+                    continue;
+                }
+                if probed.decided {
+                    self.release(reference).await?;
+                    has_released = true;
+                } else {
+                    undecided.push(reference);
+                }
+            }
+            suspects = undecided;
+        }
+        Ok(has_released)
+    }
+
+    /// Those of the references whose forks do not exist now.
+    async fn without_forks(
+        &self,
+        streams: &ClusterStreams,
+        references: Vec<Reference>,
+    ) -> Result<Vec<Reference>, Fault> {
+        let check = |reference: Reference| async move {
+            // A read is cheaper than a probe, but does not show tombstones.
+            let fork = streams.head(&reference.fork, Consistency::Eventual).await.ok();
+            let source = fork.and_then(|fork| fork.fork).map(|(source, _)| source);
+            let exists = source.as_ref() == Some(&reference.source) || self.probe(reference.clone()).await?.exists;
+            Ok((!exists).then_some(reference))
+        };
+        let checked = stream::iter(references).map(check).buffer_unordered(RELEASES_PER_ROUND);
+        checked.try_filter_map(|orphan| ready(Ok(orphan))).try_collect().await
+    }
+}
+
+/// The references to streams that are deleted, expired or trimmed.
+async fn references_to_dropped(group: &Group) -> Result<Vec<Reference>, Fault> {
+    let mut found = Vec::new();
+    let mut after = None;
+    loop {
+        let read = move |store: &dyn Storage| {
+            let Some(replica) = store.replica() else {
+                return Ok(ReferencePage::default());
+            };
+            let mut page = replica.references(after.as_ref(), REFERENCES_PER_ROUND)?;
+            page.references.retain(|reference| {
+                let source = store.head_described(&reference.source, Moment::default());
+                !source.is_ok_and(|source| source.window.earliest == Offset::default())
+            });
+            Ok(page)
+        };
+        let page = group.read_after_barrier(read).await?;
+        found.extend(page.references);
+        after = page.next;
+        if after.is_none() {
+            return Ok(found);
+        }
+    }
+}

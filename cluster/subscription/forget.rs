@@ -1,0 +1,174 @@
+//! Removes what a group's subscription records still have of deleted streams and subscriptions, for an erasure.
+//!
+//! Usually that goes by itself. But a pending link is not watched, and stays until its wake ends, which a failing receiver or a
+//! missing worker puts off for good. And a delete removes its watches and patterns only on a best-effort basis.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use tokio::time::{Instant, sleep};
+use weir_storage::Storage;
+use weir_storage::subscriptions::{self, Links};
+use weir_subscription::{
+    Acknowledge, Action, Code, Linked, Notification, Refusal, StreamPositions, Subscription, Watching,
+};
+
+use super::Service;
+use super::pattern::is_gone;
+use super::positions::Policy;
+use crate::group::Group;
+use crate::limits::{COUNT_PAGE_ENTRIES, SUBSCRIPTION_PAUSE, SUBSCRIPTION_STEPS_UNDER_WAY};
+
+/// How long a wake that no worker holds may end by itself. Then it is replaced by a new one.
+const DELIVERY_PATIENCE: Duration = Duration::from_secs(2);
+
+/// How long a worker may keep its wake. Longer than the default lease.
+const WORKER_PATIENCE: Duration = Duration::from_secs(40);
+
+/// One command tells a subscription that streams are gone, and another one ends its wake.
+const STEPS: u32 = 2;
+
+impl Service {
+    /// The group's notifications of deleted streams must have been delivered.
+    pub(crate) async fn forget_deleted(&self, group: &Group) -> Result<(), Refusal> {
+        self.forget_subscriptions(group).await?;
+        let began = Instant::now();
+        let mut first_failure = Ok(());
+        let mut after: Option<String> = None;
+        loop {
+            let read = move |store: &dyn Storage| subscriptions::list(store, "", after.as_deref(), COUNT_PAGE_ENTRIES);
+            let page = group.read_after_barrier(read).await?;
+            after = page.subscriptions.last().map(|last| last.id.clone());
+            let steps = stream::iter(page.subscriptions).map(|subscription| self.forget_streams(subscription, began));
+            let results: Vec<_> = steps.buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY).collect().await;
+            first_failure = first_failure.and(results.into_iter().collect());
+            if !page.more {
+                return first_failure;
+            }
+        }
+    }
+
+    /// Removes the watches and patterns of subscriptions that do not exist.
+    async fn forget_subscriptions(&self, group: &Group) -> Result<(), Refusal> {
+        let mut next = Some(String::new());
+        while let Some(from) = next {
+            let read = move |store: &dyn Storage| subscriptions::registrations(store, &from, COUNT_PAGE_ENTRIES);
+            let page = group.read_after_barrier(read).await?;
+            let of_patterns = page.patterns.iter().map(|pattern| (pattern.id.clone(), pattern.number));
+            let of_watches = page
+                .watches
+                .iter()
+                .map(|(_, watcher)| (watcher.id.clone(), watcher.number));
+            let deleted = self.deleted_among(of_patterns.chain(of_watches).collect()).await?;
+            let mut removals = Vec::new();
+            for pattern in page.patterns {
+                if deleted.contains(&(pattern.id.clone(), pattern.number)) {
+                    removals.push((String::new(), Action::DropPattern(pattern)));
+                }
+            }
+            for (stream, watcher) in page.watches {
+                if deleted.contains(&(watcher.id.clone(), watcher.number)) {
+                    let cancellation = Notification {
+                        stream: stream.clone(),
+                        seen: watcher.seen,
+                        watchers: vec![watcher],
+                        is_whole: false,
+                    };
+                    removals.push((stream, Action::Settle(cancellation)));
+                }
+            }
+            let remove =
+                |(key, action): (String, Action)| async move { self.propose(group, &key, action).await.map(drop) };
+            stream::iter(removals)
+                .map(Ok)
+                .try_for_each_concurrent(SUBSCRIPTION_STEPS_UNDER_WAY, remove)
+                .await?;
+            next = page.next;
+        }
+        Ok(())
+    }
+
+    /// Subscriptions are given by id and number.
+    async fn deleted_among(&self, subscriptions: BTreeSet<(String, u64)>) -> Result<BTreeSet<(String, u64)>, Refusal> {
+        let check = |(id, number): (String, u64)| async move {
+            let found = self.find(&id, Links::None).await?;
+            let is_deleted = found.is_none_or(|found| found.number != number);
+            Ok::<_, Refusal>(is_deleted.then_some((id, number)))
+        };
+        let checked = stream::iter(subscriptions)
+            .map(check)
+            .buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY);
+        Ok(checked.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
+    }
+
+    /// Returns once the subscription names none of the streams that were gone when this began.
+    async fn forget_streams(&self, mut subscription: Subscription, began: Instant) -> Result<(), Refusal> {
+        let mut names = unconfirmed_names(&subscription);
+        for attempt in 1.. {
+            let positions = self
+                .positions(Vec::from_iter(names), Some(&subscription), Policy::Required)
+                .await?;
+            let gone = positions.pairs().filter(|(_, position)| !position.exists());
+            let gone: StreamPositions = gone.map(|(name, position)| (name.clone(), *position)).collect();
+            if gone.streams.is_empty() {
+                break;
+            }
+            let id = subscription.id.clone();
+            if attempt > STEPS && began.elapsed() >= WORKER_PATIENCE {
+                let text = format!("the subscription '{id}' still names a deleted stream, as a worker holds its wake");
+                return Err(Refusal::new(Code::AlreadyClaimed, text));
+            }
+            if let Some(action) = next_step(&subscription, &gone, began.elapsed())
+                && let Err(refusal) = self.command(&id, action).await
+                && !is_gone(&refusal)
+                && refusal.code != Code::Fenced
+            {
+                return Err(refusal);
+            }
+            sleep(SUBSCRIPTION_PAUSE).await;
+            let Some(current) = self.find(&id, Links::Active).await? else {
+                return Ok(());
+            };
+            names = unconfirmed_names(&current);
+            let gone = BTreeSet::from_iter(gone.streams);
+            names.retain(|name| gone.contains(name));
+            subscription = current;
+        }
+        Ok(())
+    }
+}
+
+/// The streams that a subscription names although no client has given it their names, and of whose deletion it may not be
+/// notified.
+fn unconfirmed_names(subscription: &Subscription) -> BTreeSet<String> {
+    let is_unconfirmed = |link: &Linked| !link.watched || link.is_pending() || link.seen.gone;
+    let links = subscription.links.iter().filter(|(_, link)| is_unconfirmed(link));
+    let mut names = BTreeSet::from_iter(links.map(|(name, _)| name.clone()));
+    names.extend(subscription.wake.iter().map(|wake| wake.stream.clone()));
+    names.insert(subscription.resume_at.clone());
+    names.retain(|name| !name.is_empty() && !subscription.links.get(name).is_some_and(|link| link.explicit));
+    names
+}
+
+/// The command that brings a subscription closer to forgetting the streams that are `gone`. `None`: wait.
+fn next_step(subscription: &Subscription, gone: &StreamPositions, waited: Duration) -> Option<Action> {
+    let is_news = |name: &String| subscription.links.get(name).is_some_and(|link| link.seen.exists());
+    match &subscription.wake {
+        Some(wake) if !gone.streams.iter().any(is_news) => {
+            let may_end = wake.lease_until.is_none() && waited >= DELIVERY_PATIENCE;
+            let end = Acknowledge {
+                fence: subscription.fence(wake),
+                done: true,
+                is_callback: subscription.config.is_webhook(),
+                ..Acknowledge::default()
+            };
+            may_end.then_some(Action::Acknowledge(end))
+        }
+        _ => Some(Action::Watching(Watching {
+            number: subscription.number,
+            set: StreamPositions::default(),
+            moved: gone.clone(),
+        })),
+    }
+}
