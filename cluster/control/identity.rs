@@ -177,7 +177,14 @@ pub(crate) fn unseal<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
 /// Replaces a file atomically and durably. After a crash, it has either the old or the new content.
 pub(crate) fn write_atomically(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let temporary = dir.join(format!("{name}.new"));
-    let file = disk.create(&temporary)?;
+    let file = match disk.create(&temporary) {
+        // A running node has all that was in a deleted directory.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            disk.create_dir(dir)?;
+            disk.create(&temporary)?
+        }
+        file => file?,
+    };
     file.write_at(bytes, 0)?;
     file.sync()?;
     disk.rename(&temporary, &dir.join(name))?;

@@ -114,6 +114,13 @@ impl MetaGroupState {
         Ok((load(state_file)? != *saved).then(|| state_file.dir.join(&state_file.file)))
     }
 
+    /// Whether the state has a file that is not there now. A new replica has none yet.
+    pub(crate) fn lacks_file(&self) -> bool {
+        self.state_file
+            .as_ref()
+            .is_some_and(|state_file| !state_file.dir.join(&state_file.file).exists())
+    }
+
     /// Writes the last checkpoint again. The current state may be ahead of the durable log. Blocks.
     pub(crate) fn save_again(&self) -> io::Result<()> {
         let mut saved = self.turn_to_save();

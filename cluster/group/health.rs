@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use weir_consensus::blocking::has_threads;
-use weir_storage::Damage;
+use weir_consensus::raft::ReplicatedState as _;
+use weir_storage::{Damage, ScrubCursor};
 
 use super::{Group, LocalReplica, StreamsState};
 
@@ -29,6 +30,23 @@ pub(crate) struct Offline {
     pub(crate) machine: Weak<StreamsState>,
 }
 
+impl LocalReplica {
+    fn damage(&self) -> Option<Damage> {
+        let of_log = || self.replica.log_damage().map(Damage::new);
+        self.machine.store().damage().or_else(of_log)
+    }
+
+    /// Has the store record it as damage if its file was deleted or replaced. May block if so.
+    pub(crate) fn verify_name(&self) {
+        if !self.machine.is_in_place() && self.damage().is_none() {
+            // A snapshot replaces the file under this lock. A failure is left to the next scrub.
+            let _ = self
+                .machine
+                .replace_file(|store| store.scrub(&mut ScrubCursor::default(), 1));
+        }
+    }
+}
+
 impl Group {
     pub(crate) fn offline(&self) -> Option<Offline> {
         self.offline.lock().clone()
@@ -43,7 +61,7 @@ impl Group {
         let Some(local) = self.local() else {
             return self.offline().map(|offline| (offline.replica, offline.issue));
         };
-        let issue = if let Some(damage) = local.machine.store().damage() {
+        let issue = if let Some(damage) = local.damage() {
             HealthIssue::Damaged(damage)
         } else if local.lag.is_disk_full() || local.machine.is_short() {
             HealthIssue::DiskFull
@@ -62,7 +80,9 @@ impl Group {
 
     /// Whether a failure of `local` is left to the repair, and need not stop the node.
     pub(super) fn survives_failure(&self, local: &LocalReplica) -> bool {
-        local.machine.store().damage().is_some() && self.can_be_rebuilt()
+        // A missing file may be the cause.
+        local.verify_name();
+        local.damage().is_some() && self.can_be_rebuilt()
     }
 
     /// Whether damage keeps the local replica from applying or storing entries.

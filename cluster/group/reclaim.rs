@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use weir_consensus::blocking::blocking;
+use weir_consensus::raft::ReplicatedState as _;
 use weir_storage::{DiskPressure, Reclaimed, Storage, StorageError};
 
 use super::{Group, LocalReplica};
@@ -54,7 +55,7 @@ async fn copy_if(
         return Ok(());
     }
     let _turn = group.context.disk.shrinking.lock().await;
-    if is_wanted() && group.is_current(local) {
+    if is_wanted() && group.is_current(local) && local.machine.is_in_place() {
         let machine = Arc::clone(&local.machine);
         blocking(move || machine.replace_file(copy)).await??;
     }

@@ -83,7 +83,7 @@ impl NodeFiles {
 
     fn report(&self, part: Part, file: &Path, cause: String) {
         let mut all = self.damaged.lock();
-        if all.get(&part).is_none_or(|known| known.file != file) {
+        if !all.contains_key(&part) {
             tracing::error!(group = 0, file = %file.display(), cause, "replica is damaged");
         }
         all.entry(part).or_insert_with(|| Damaged {
@@ -130,6 +130,7 @@ impl Repairs {
         if let Some(files) = self.files.get() {
             tokio::join!(
                 self.scrub_node_files_periodically(),
+                self.verify_names(files),
                 self.repair_node_files(files),
                 self.follow_peers(files),
                 self.delete_old_files(&files.dir)
@@ -147,6 +148,39 @@ impl Repairs {
             } else if states.changed().await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Looks for open files that were deleted or replaced, the stores' included. A scrub would come too late: they are lost when
+    /// the process ends.
+    async fn verify_names(&self, files: &Arc<NodeFiles>) {
+        loop {
+            rest(ROUND_PAUSE * 2).await;
+            let manager = Arc::clone(&self.manager);
+            let meta = Arc::clone(&self.meta);
+            let identity = files.dir.join(IDENTITY_FILE);
+            let lacks_small_file = blocking(move || {
+                manager.context().journal.verify_names();
+                for local in manager.groups().iter().filter_map(|group| group.local()) {
+                    local.verify_name();
+                }
+                !identity.exists() || meta.lacks_file()
+            });
+            if lacks_small_file.await.unwrap_or_default() {
+                // A failure is left to the next round.
+                let _ = self.scrub_small_files(files).await;
+            }
+        }
+    }
+
+    /// Reports what the journal has found, in a scrub or otherwise.
+    fn report_journal(&self, files: &NodeFiles) {
+        if let Some(damage) = self.manager.context().journal.take_damage() {
+            let cause = format!(
+                "at byte {}: expected {}, found {}",
+                damage.offset, damage.expected, damage.found
+            );
+            files.report(Part::Journal, &damage.path, cause);
         }
     }
 
@@ -198,11 +232,7 @@ impl Repairs {
             let Some(step) = step.map_err(io::Error::other)? else {
                 return Ok(());
             };
-            if let Some(damage) = step.damage {
-                let (offset, expected, found) = (damage.offset, damage.expected, damage.found);
-                let cause = format!("at byte {offset}: expected {expected}, found {found}");
-                files.report(Part::Journal, &damage.path, cause);
-            }
+            self.report_journal(files);
             self.scrubbed_bytes.fetch_add(step.bytes, Ordering::Relaxed);
             on_step(step.bytes);
             sleep(pause_after(step.bytes, began.elapsed())).await;
@@ -212,11 +242,18 @@ impl Repairs {
     async fn repair_node_files(&self, files: &Arc<NodeFiles>) {
         loop {
             rest(ROUND_PAUSE).await;
+            self.report_journal(files);
             let parts: Vec<Part> = files.damaged.lock().keys().copied().collect();
             for part in parts {
                 let (own, meta) = (Arc::clone(files), Arc::clone(&self.meta));
                 let written = match part {
-                    Part::Journal => Ok(()),
+                    Part::Journal => {
+                        // Until the logs are purged, a restart would cost the node its files.
+                        for group in self.manager.groups() {
+                            group.checkpoint().await;
+                        }
+                        Ok(())
+                    }
                     Part::Identity => blocking(move || own.save_identity()).await.flatten(),
                     Part::MetaState => blocking(move || meta.save_again()).await.flatten(),
                 };

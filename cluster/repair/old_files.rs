@@ -2,19 +2,20 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::time::sleep;
 use weir_consensus::blocking::blocking;
+use weir_journal::{Disk as _, RealDisk};
 use weir_meta::{NodeState, NodeUuid};
 use weir_proto::control::replica_problem::Kind;
 
 use super::Repairs;
 use crate::control::{IDENTITY_FILE, in_use};
 use crate::disk::{DiskSpace, JOURNAL_DIR, META_DIR};
-use crate::replicas::GROUPS_DIR;
+use crate::replicas::{GROUPS_DIR, store_file};
 
 /// Has a subdirectory for each former node, named by its UUID.
 const DIR: &str = "damaged";
@@ -74,12 +75,64 @@ impl OldFiles {
         fs::create_dir_all(&self.path)?;
         for name in [GROUPS_DIR, META_DIR, JOURNAL_DIR, IDENTITY_FILE] {
             let (from, to) = (self.data_dir.join(name), self.path.join(name));
-            if from.symlink_metadata().is_ok() && !to.try_exists()? {
+            if from.symlink_metadata().is_err() || to.symlink_metadata().is_ok() {
+                continue;
+            }
+            if self.is_elsewhere(&from) {
+                symlink(self.set_aside_within(&from)?, to)?;
+            } else {
                 fs::rename(from, to)?;
             }
         }
         let dirs = [&self.path, &self.data_dir.join(DIR), &self.data_dir];
         dirs.into_iter().try_for_each(|dir| File::open(dir)?.sync_all())
+    }
+
+    /// Whether a directory is a link or a mount point. The new node's files must go there as well.
+    fn is_elsewhere(&self, dir: &Path) -> bool {
+        let device = |path: &Path| fs::metadata(path).map(|metadata| metadata.dev()).ok();
+        dir.is_dir() && (dir.is_symlink() || device(dir) != device(&self.data_dir))
+    }
+
+    /// Moves the node's files into a subdirectory of theirs, and returns that. Others' files may share the disk.
+    fn set_aside_within(&self, dir: &Path) -> io::Result<PathBuf> {
+        let aside = fs::canonicalize(dir)?.join(self.name_elsewhere());
+        fs::create_dir_all(&aside)?;
+        for name in RealDisk.list(dir)?.into_iter().filter(|name| is_own_name(name)) {
+            fs::rename(dir.join(&name), aside.join(&name))?;
+        }
+        File::open(&aside)?.sync_all()?;
+        File::open(dir)?.sync_all()?;
+        Ok(aside)
+    }
+
+    fn name_elsewhere(&self) -> String {
+        format!("{DIR}-{}", self.uuid)
+    }
+
+    /// Deletes what is only linked from here.
+    fn delete_elsewhere(&self) -> io::Result<()> {
+        let listed = |name: &str| {
+            let dir = self.path.join(name);
+            RealDisk
+                .list(&dir)
+                .unwrap_or_default()
+                .into_iter()
+                .map(move |name| dir.join(name))
+        };
+        let stores = listed(GROUPS_DIR).map(|replica| store_file(&replica));
+        for file in stores.chain(listed(JOURNAL_DIR)).filter(|file| file.is_file()) {
+            RealDisk.remove(&file)?;
+        }
+        for name in [GROUPS_DIR, META_DIR, JOURNAL_DIR] {
+            if let Ok(target) = fs::read_link(self.path.join(name))
+                && target.ends_with(self.name_elsewhere())
+                && target.exists()
+            {
+                fs::remove_dir_all(target)?;
+            }
+        }
+        Ok(())
     }
 
     /// Deletes the files unless as much again fits beside them. Returns whether they stay. The caller has just learned that
@@ -93,6 +146,7 @@ impl OldFiles {
     }
 
     fn delete(&self, reason: &str) -> io::Result<()> {
+        self.delete_elsewhere()?;
         fs::remove_dir_all(&self.path)?;
         // Fails if the files of another former node are left.
         let _ = fs::remove_dir(self.data_dir.join(DIR));
@@ -102,6 +156,18 @@ impl OldFiles {
 }
 
 const NO_ROOM: &str = "the disk has no room for them, and every group has a healthy majority";
+
+/// Whether a node gives this name to something in one of its directories.
+fn is_own_name(name: &str) -> bool {
+    let is_number = |text: &str| text.parse::<u64>().is_ok();
+    match (name.split_once('-'), name.split_once('.')) {
+        (Some((group, replica)), None) => is_number(group) && is_number(replica),
+        (None, Some((stem, suffix))) if is_number(stem) => {
+            ["seg", "spare"].contains(&suffix) || suffix.starts_with("state")
+        }
+        _ => name == "watermark" || name.starts_with("erased.json"),
+    }
+}
 
 fn allocated_bytes(path: &Path) -> u64 {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
@@ -172,5 +238,40 @@ impl Repairs {
                 return;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn linked_directories_keep_their_disk_and_others_files() {
+        let (data_dir, disk) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let own = [
+            "stores/1-2/streams.redb",
+            "log/0000000001.seg",
+            "log/watermark",
+            "state/1.state",
+        ];
+        let foreign = ["stores/2026-photos/a.jpg", "log/notes.txt"];
+        for file in own.iter().chain(&foreign).map(|file| disk.path().join(file)) {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "x").unwrap();
+        }
+        let links = [(GROUPS_DIR, "stores"), (JOURNAL_DIR, "log"), (META_DIR, "state")];
+        for (name, target) in links {
+            symlink(disk.path().join(target), data_dir.path().join(name)).unwrap();
+        }
+        let files = OldFiles::of(data_dir.path(), uuid::Uuid::new_v4().to_string().parse().unwrap());
+        files.set_aside().unwrap();
+        files.set_aside().unwrap();
+        assert!(own.iter().all(|file| !disk.path().join(file).exists()));
+        assert!(files.path().join("groups/1-2/streams.redb").exists());
+
+        files.delete("of a test").unwrap();
+        let left = links.map(|(name, _)| RealDisk.list(&data_dir.path().join(name)).unwrap());
+        assert_eq!(left, [vec!["2026-photos"], vec!["notes.txt"], vec![]]);
+        assert_eq!(OldFiles::remaining(data_dir.path()), None);
     }
 }

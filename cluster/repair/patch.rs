@@ -26,7 +26,6 @@ impl Repairs {
             lost.truncate(MAX_RANGES);
         });
         scrubbed.await?;
-        let local = group.local().ok_or(RepairError::NoIntactCopy)?;
         let sources = Source::all(&self.manager.context().peers, group);
         let mut patched = Ok(());
         // A range without an intact copy does not keep the others from being repaired.
@@ -34,6 +33,12 @@ impl Repairs {
             patched = patched.and(patch_range(&store, &sources, range).await);
         }
         patched?;
+        self.rewrite(group).await
+    }
+
+    /// Copies the open store into a new file.
+    pub(super) async fn rewrite(&self, group: &Group) -> Result<(), RepairError> {
+        let local = group.local().ok_or(RepairError::NoIntactCopy)?;
         // A store is copied as of a checkpoint.
         local.replica.checkpoint(true).await.map_err(std::io::Error::other)?;
         let disk = Arc::clone(&self.manager.context().disk);

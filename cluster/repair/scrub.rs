@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -161,13 +162,15 @@ impl Repairs {
     ) -> Result<(), RepairError> {
         let mut cursor = ScrubCursor::default();
         while !cursor.is_done() {
-            let Some(store) = group.local().map(|local| local.machine.store()) else {
+            let Some(machine) = group.local().map(|local| Arc::clone(&local.machine)) else {
                 break;
             };
             let (step, took);
             (step, cursor, took) = blocking(move || {
                 let began = std::time::Instant::now();
-                (store.scrub(&mut cursor, STEP_BYTES), cursor, began.elapsed())
+                // A file that a snapshot has just replaced must not count as damaged.
+                let step = machine.replace_file(|store| store.scrub(&mut cursor, STEP_BYTES));
+                (step, cursor, began.elapsed())
             })
             .await?;
             let step = step?;

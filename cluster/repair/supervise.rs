@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use weir_consensus::raft::rest;
+use weir_consensus::blocking::blocking;
+use weir_consensus::raft::{ReplicatedState as _, rest};
 
 use super::source::Source;
 use super::{RepairError, Repairs};
@@ -132,6 +133,14 @@ impl Repairs {
     }
 
     async fn repair(&self, group: &Arc<Group>, replica: u64, issue: HealthIssue) -> Result<(), RepairError> {
+        let disk = Arc::clone(&self.manager.options().disk);
+        let dir = self.manager.replica_dir(group.id(), replica);
+        blocking(move || disk.create_dir(&dir)).await??;
+        // A file that has only lost its name needs no other replica.
+        let is_displaced = group.local().is_some_and(|local| !local.machine.is_in_place());
+        if is_displaced && !group.is_stopped_by_damage() && self.rewrite(group).await.is_ok() {
+            return Ok(());
+        }
         let sources = self.healthy_sources(group).await;
         let has_healthy_majority = sources.len() * 2 > group.other_replicas().len() + 1;
         let mut error = RepairError::NoIntactCopy;

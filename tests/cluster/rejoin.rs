@@ -6,7 +6,8 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use super::operator::{admin, append, assert_holds, command, create, metric, status, stream, text};
+use super::erasure::{GONE, files_with_marker};
+use super::operator::{admin, append, assert_holds, command, create, delete, metric, status, stream, text};
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
 use crate::harness::disk::Disk;
@@ -369,4 +370,58 @@ fn periodic_scrubs_repair_the_journals_of_all_nodes_at_once() {
     cluster.start_all();
     assert_eq!(node_states(&cluster, 0), ["active"; NODES]);
     (0..NODES).for_each(|node| assert_holds(&stream(&cluster, node, "kept"), DATA));
+}
+
+#[test]
+fn leader_sends_a_snapshot_instead_of_a_damaged_entry() {
+    for is_new in [false, true] {
+        let mut cluster = Cluster::start(&["--groups", "1"]);
+        let leader = cluster.leader_of(1);
+        let absent = (leader + 1) % NODES;
+        cluster.stop(absent);
+        let url = stream(&cluster, leader, "kept");
+        create(&url, DATA);
+        // These push the entry out of the journal's cache.
+        let padding = text(1 << 20);
+        (0..20).for_each(|number| create(&stream(&cluster, leader, &format!("padding-{number}")), &padding));
+        let place = Place::in_journal(&cluster, leader);
+        place.flip();
+        if is_new {
+            fs::remove_dir_all(cluster.data_dir(absent)).unwrap();
+        }
+        cluster.start_all();
+        eventually("replication meets the damage, and the journal is repaired", || {
+            has_logged(&cluster, leader, &["is repaired", place.name()])
+        });
+        cluster.wait_until_settled();
+        eventually("the replicas are equal", || {
+            command(&cluster, leader, &["groups", "--hash"]).is_ok()
+        });
+        assert_holds(&stream(&cluster, absent, "kept"), DATA);
+        cluster.kill(leader);
+        cluster.start_all();
+        assert_eq!(metric(&cluster, leader, "weir_rejoins_total"), 0);
+    }
+}
+
+#[test]
+fn rejoin_keeps_linked_folders_and_empties_them() {
+    let mut cluster = filled(Cluster::start(&FLAGS));
+    let disk = scratch();
+    create(&stream(&cluster, 0, "secret"), GONE);
+    cluster.assert_replicas_equal();
+    cluster.stop(2);
+    Place::in_identity(&cluster, 2).flip();
+    let folders = ["groups", "journal", "meta"].map(|name| (cluster.data_dir(2).join(name), disk.path().join(name)));
+    for (link, target) in &folders {
+        fs::rename(link, target).unwrap();
+        std::os::unix::fs::symlink(target, link).unwrap();
+    }
+    cluster.start_all();
+    assert_returns(&cluster, 2, 1);
+    assert!(folders.iter().all(|(link, _)| link.is_symlink()));
+    assert!(!files_with_marker(disk.path()).is_empty());
+    delete(&stream(&cluster, 0, "secret"));
+    command(&cluster, 0, &["erase", "--wait"]).unwrap();
+    assert_eq!(files_with_marker(disk.path()), [""; 0]);
 }
