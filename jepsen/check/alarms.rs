@@ -6,7 +6,16 @@ use crate::history::{Alarm, History, Observation, Stage};
 
 /// The faults that change or remove stored bytes, by the beginning of their names. The survivor of a forced new cluster
 /// misses objects that the lost nodes have deleted.
-const DAMAGING: [&str; 7] = ["damage", "bit-rot", "old-copy", "rejoin", "journals", "object", "force"];
+const DAMAGING: [&str; 8] = [
+    "damage",
+    "bit-rot",
+    "old-copy",
+    "old-entry",
+    "rejoin",
+    "journals",
+    "object",
+    "force",
+];
 
 /// The faults that hit a frame which recovery needs. Other damage to files may hit unused bytes.
 const NOTICEABLE: [&str; 2] = ["rejoin-journal", "rejoin-running"];

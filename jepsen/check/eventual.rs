@@ -35,7 +35,7 @@ pub(crate) fn check(view: &View<'_>) -> Check {
 fn moves(view: &View<'_>) -> Vec<(u64, u64)> {
     let faults = &view.history.faults;
     let begins = faults.iter().filter(|(_, _, fault)| {
-        let moves = ["member", "replace", "wipe", "damage", "old-copy", "rejoin"]
+        let moves = ["member", "replace", "wipe", "damage", "old-copy", "old-entry", "rejoin"]
             .iter()
             .any(|kind| fault.name.starts_with(kind));
         moves && fault.stage == Stage::Begin

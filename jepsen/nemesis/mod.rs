@@ -14,6 +14,7 @@
 //! | `damage` | Files with flipped bits, and truncated files |
 //! | `bit_rot` | Flipped bits in stores, which the cluster must repair, with backups and replaced nodes |
 //! | `rejoin` | A damaged journal, identity or meta state, on one node or on a majority |
+//! | `old_entry` | Damaged entries in the journals of running nodes, which another node needs |
 //! | `object` | A lost or damaged object of the cold tier |
 //! | `force` | A lost majority, and a forced new cluster |
 //! | `canary` | Streams with known content, at which damage is aimed |
@@ -33,6 +34,7 @@ pub(crate) mod force;
 pub(crate) mod member;
 pub(crate) mod object;
 pub(crate) mod old_copy;
+pub(crate) mod old_entry;
 pub(crate) mod operator;
 pub(crate) mod packet;
 pub(crate) mod partition;
@@ -78,10 +80,11 @@ pub(crate) enum Kind {
     Journals,
     Object,
     Force,
+    OldEntry,
 }
 
 /// All kinds, with their names and descriptions.
-pub(crate) const KINDS: [(Kind, &str, &str); 23] = [
+pub(crate) const KINDS: [(Kind, &str, &str); 24] = [
     (
         Kind::Kill,
         "kill",
@@ -157,6 +160,11 @@ pub(crate) const KINDS: [(Kind, &str, &str); 23] = [
         "force",
         "at the end, the loss of all nodes but one, which forces a new cluster",
     ),
+    (
+        Kind::OldEntry,
+        "old-entry",
+        "a damaged entry in the journals of running nodes, while another node is behind or new",
+    ),
 ];
 
 impl Kind {
@@ -173,7 +181,7 @@ impl Kind {
         match self {
             Self::Kill | Self::Pause | Self::Partition | Self::Transfer | Self::Restart => None,
             Self::Damage | Self::BitRot | Self::OldCopy | Self::Wipe | Self::Amnesia | Self::Member => None,
-            Self::Rejoin | Self::Journals | Self::Object | Self::Force => None,
+            Self::Rejoin | Self::Journals | Self::Object | Self::Force | Self::OldEntry => None,
             Self::Packet => machine.switch.missing(),
             Self::Clock | Self::OneClock => machine.faketime.missing(),
             Self::Power | Self::PowerAll => machine.power.missing(),
@@ -196,7 +204,7 @@ impl Kind {
     pub(crate) const fn picks_files(self) -> bool {
         matches!(
             self,
-            Self::Damage | Self::BitRot | Self::Rejoin | Self::Journals | Self::Object | Self::Force
+            Self::Damage | Self::BitRot | Self::Rejoin | Self::Journals | Self::Object | Self::Force | Self::OldEntry
         )
     }
 
@@ -237,6 +245,7 @@ impl Kind {
             Self::Transfer => transfer::strike(stage).await,
             Self::Rejoin => rejoin::one(stage).await,
             Self::Journals => rejoin::majority(stage).await,
+            Self::OldEntry => old_entry::strike(stage).await,
             Self::Object => object::strike(stage).await,
             // The run injects it after the final reads.
             Self::Force => Ok(()),

@@ -16,7 +16,7 @@ use crate::cluster::{Cluster, Error};
 use crate::history::Observation;
 
 /// Several pages, because a running node writes the journal's last page again.
-const CANARY_BYTES: usize = 32 << 10;
+pub(super) const CANARY_BYTES: usize = 32 << 10;
 
 /// A node may have no replica of a canary's group.
 const CANARIES: usize = 8;
@@ -25,7 +25,7 @@ const CANARIES: usize = 8;
 const REPLICATION_LIMIT: Duration = Duration::from_secs(3);
 
 /// Time limit for a node to return, and for its predecessor to be removed.
-const RETURN_LIMIT: Duration = Duration::from_secs(90);
+pub(super) const RETURN_LIMIT: Duration = Duration::from_secs(90);
 
 /// How long a damaged majority is left to itself.
 const TEMPTATION: Duration = Duration::from_secs(6);
@@ -33,12 +33,20 @@ const TEMPTATION: Duration = Duration::from_secs(6);
 const IDENTITY: &str = "identity.json";
 
 /// A byte of a file.
-struct Spot {
+pub(super) struct Spot {
     path: PathBuf,
     at: u64,
 }
 
 impl Spot {
+    /// The middle of a canary in a node's journal.
+    pub(super) fn in_journal(data_dir: &Path, canary: &Canary) -> Option<Self> {
+        files(&data_dir.join("journal"), "seg").into_iter().find_map(|path| {
+            let at = canary.find_in(&fs::read(&path).ok()?)? as u64;
+            Some(Self { path, at })
+        })
+    }
+
     fn read(&self) -> io::Result<u8> {
         let mut byte = [0];
         File::open(&self.path)?.read_exact_at(&mut byte, self.at)?;
@@ -46,7 +54,7 @@ impl Spot {
     }
 
     /// Flips its lowest bit, and returns the new byte.
-    fn flip(&self) -> Result<u8, Error> {
+    pub(super) fn flip(&self) -> Result<u8, Error> {
         let flip = || {
             let (byte, file) = (self.read()? ^ 1, File::options().write(true).open(&self.path)?);
             file.write_all_at(&[byte], self.at)?;
@@ -157,12 +165,9 @@ async fn entry_in_journal(stage: &mut Stage, id: u32) -> Option<Spot> {
     let mut found = None;
     for _ in 0..CANARIES {
         let canary = Canary::create(stage, id, CANARY_BYTES).await?;
-        let (journal, mut spot) = (stage.cluster.node(id).data_dir().join("journal"), None);
+        let mut spot = None;
         let is_there = async || {
-            spot = files(&journal, "seg").into_iter().find_map(|path| {
-                let at = canary.find_in(&fs::read(&path).ok()?)? as u64;
-                Some(Spot { path, at })
-            });
+            spot = Spot::in_journal(stage.cluster.node(id).data_dir(), &canary);
             spot.is_some()
         };
         stage.until(REPLICATION_LIMIT, is_there).await;
@@ -204,7 +209,7 @@ async fn restart(cluster: &Cluster, id: u32) -> usize {
 }
 
 /// `None` if the node is the only member at its address, the cluster has settled, and a scrub finds nothing.
-async fn what_is_missing(cluster: &Cluster, id: u32) -> Option<String> {
+pub(super) async fn what_is_missing(cluster: &Cluster, id: u32) -> Option<String> {
     let check = async {
         cluster.admin(id).ready().await?;
         let view = cluster.view_of_others(&[id]).await?;

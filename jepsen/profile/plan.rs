@@ -90,7 +90,7 @@ pub(super) fn plans(profile: Profile, seed: u64) -> Box<dyn Iterator<Item = Plan
 }
 
 fn ci(seed: u64) -> Vec<Plan> {
-    use Kind::{BitRot, Clock, Force, Journals, Kill, Object, Packet, Partition, Pause, PowerAll, Rejoin};
+    use Kind::{BitRot, Clock, Force, Journals, Kill, Object, OldEntry, Packet, Partition, Pause, PowerAll, Rejoin};
     vec![
         Plan {
             splits: true,
@@ -103,7 +103,7 @@ fn ci(seed: u64) -> Vec<Plan> {
         Plan::new(Workload::Tail, &[Pause, Clock], 26, seed + 2),
         Plan::new(Workload::Live, &[Partition], 22, seed + 3),
         Plan::new(Workload::Queue, &[PowerAll], 22, seed + 4),
-        Plan::new(Workload::Producer, &[BitRot], 25, seed + 5),
+        Plan::new(Workload::Producer, &[BitRot, OldEntry], 25, seed + 5),
         Plan::new(Workload::Retention, &[Partition], 12, seed + 6),
         Plan::new(Workload::Retention, &[Object, Rejoin, Journals, Force], 20, seed + 7),
         Plan {

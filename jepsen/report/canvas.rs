@@ -21,7 +21,7 @@ pub(super) const FAIL: &str = "#9a9a9a";
 pub(super) const INFO: &str = "#e08a1e";
 pub(super) const BAD: &str = "#c0152f";
 
-const FAULTS: [(&str, &str); 19] = [
+const FAULTS: [(&str, &str); 20] = [
     ("crash", BAD),
     ("kill", "#cc6677"),
     ("pause", "#b8a227"),
@@ -33,6 +33,7 @@ const FAULTS: [(&str, &str); 19] = [
     ("damage", "#774411"),
     ("bit-rot", "#774411"),
     ("old-copy", "#774411"),
+    ("old-entry", "#774411"),
     ("rejoin", "#774411"),
     ("journals", "#774411"),
     ("object", "#774411"),

@@ -38,7 +38,7 @@ use crate::nemesis::Kind;
 use crate::workload::Workload;
 
 /// The others need the harness's own bucket, or leave clocks wrong beyond the end of a round.
-const FAULTS: [Kind; 17] = {
+const FAULTS: [Kind; 18] = {
     use Kind::*;
     [
         Kill,
@@ -58,6 +58,7 @@ const FAULTS: [Kind; 17] = {
         Restart,
         Amnesia,
         Rejoin,
+        OldEntry,
     ]
 };
 
