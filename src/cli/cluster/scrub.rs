@@ -58,6 +58,19 @@ impl Scrub {
         self.nodes_in("running").next().is_some() || self.damage().any(|problem| problem.repair_error.is_none())
     }
 
+    /// Has no size, so that it is not taken for the result.
+    fn progress(&self) -> String {
+        let done: u64 = self.nodes.iter().map(|node| node.stores_done).sum();
+        let stores: u64 = self.nodes.iter().map(|node| node.stores).sum();
+        if done < stores {
+            format!("scrubbing: {done} of {stores} stores so far")
+        } else if self.nodes_in("running").next().is_some() {
+            "scrubbing: the journals, and any objects".to_owned()
+        } else {
+            "waiting for repairs".to_owned()
+        }
+    }
+
     fn summary(&self) -> String {
         let sum = |of: fn(&NodeScrub) -> u64| self.nodes.iter().map(of).sum::<u64>();
         let objects = match sum(|node| node.objects) {
@@ -92,7 +105,7 @@ pub(super) async fn scrub(client: &Client, json: bool) -> Result<(), ClientError
         {
             progress.note(&problem.to_string());
         }
-        progress.show(scrub.summary());
+        progress.show(scrub.progress());
         let is_reachable = scrub.nodes_in("unreachable").next().is_none();
         if is_reachable {
             reachable_at = Instant::now();
@@ -118,5 +131,18 @@ pub(super) async fn scrub(client: &Client, json: bool) -> Result<(), ClientError
         Ok(())
     } else {
         Err(ClientError::Unhealthy(failures.join("; ")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_result_has_a_total() {
+        let node = json!({"node": 1, "state": "running", "stores": 4, "stores_done": 1, "bytes": 2048, "repaired": 0, "problems": []});
+        let scrub = Scrub::deserialize(json!({"nodes": [node]})).unwrap();
+        assert_eq!(scrub.progress(), "scrubbing: 1 of 4 stores so far");
+        assert!(scrub.summary().contains(&size(2048)));
     }
 }
