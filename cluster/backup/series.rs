@@ -311,11 +311,14 @@ impl Series {
         {
             let folder = self.0.join(name).map_err(|source| failed(self.0.path(), source))?;
             let files = entries_if_allowed(&folder)?;
-            // A folder with nothing but a user's files is what pruning leaves.
-            if files
-                .as_ref()
-                .is_none_or(|files| files.is_empty() || files.iter().any(|file| is_of_weir(&file.name)))
-            {
+            let is_backup = match files.as_deref() {
+                None => true,
+                // A backup begins by creating its directory. In a bucket with versioning, MinIO lists removed ones as empty.
+                Some([]) => !folder.is_bucket(),
+                // A folder with nothing but a user's files is what pruning leaves.
+                Some(files) => files.iter().any(|file| is_of_weir(&file.name)),
+            };
+            if is_backup {
                 let name = name.clone();
                 members.push(Member { name, folder, files });
             }

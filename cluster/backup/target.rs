@@ -207,6 +207,10 @@ fn claim(folder: &Folder) -> io::Result<Claim> {
 fn leftovers(folder: &Folder) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in folder.entries()?.into_iter().filter(|entry| entry.name != "lost+found") {
+        // In a bucket with versioning, MinIO goes on to list a folder whose objects were all deleted.
+        if entry.bytes.is_none() && folder.is_bucket() && folder.join(&entry.name)?.entries()?.is_empty() {
+            continue;
+        }
         if entry.bytes.is_none() || !is_unfinished(folder, &entry.name)? {
             return Err(io::Error::other(
                 "it is not empty. Give an empty location, or use --keep for a series of backups",

@@ -1,13 +1,14 @@
 //! An S3 server in memory, with the faults that tests ask for. The end-to-end tests include this file too.
 //!
-//! It is stricter than S3 where that finds mistakes: a listing has two entries per page, and parts must be of equal size.
+//! It is stricter than S3 where that finds mistakes: a listing has two entries per page, parts must be of equal size, and
+//! a part gets another entity tag whenever it is sent, as with SSE-KMS.
 //!
 //! With `WEIR_TEST_S3=http://127.0.0.1:PORT`, requests that pass the faults go on to that server instead. It needs the bucket
 //! [`BUCKET`], and must accept [`ACCESS_KEY`] with [`SECRET_KEY`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
@@ -67,6 +68,15 @@ pub(crate) struct Bucket {
     pub(crate) completed_uploads: u64,
     /// Puts need a checksum header, as with Object Lock.
     pub(crate) is_locked: bool,
+    /// Listings still have a folder whose objects are all deleted, as on MinIO with versioning.
+    pub(crate) keeps_folders: bool,
+    /// A late request replaces the last part of the next upload, just before its completion.
+    pub(crate) replaces_part: bool,
+    /// The keys that were stored or deleted twice within a second, which some servers refuse.
+    pub(crate) hasty_keys: BTreeSet<String>,
+    written_at: BTreeMap<String, Instant>,
+    /// The entity tags of parts, by key and number.
+    part_tags: BTreeMap<String, BTreeMap<u32, u64>>,
     /// The metadata that identifies an upload, by key: of objects, and of unfinished uploads.
     upload_ids: BTreeMap<String, String>,
     pending_ids: BTreeMap<String, String>,
@@ -149,7 +159,13 @@ async fn serve(State(bucket): State<Arc<Mutex<Bucket>>>, request: Request) -> Re
             }
             response
         }
-        Err(_) => bucket.lock().unwrap().respond(&parts, &query, body),
+        Err(_) => {
+            let mut bucket = bucket.lock().unwrap();
+            if parts.method == Method::POST && query.contains_key("uploadId") && !bucket.has_tags(&parts, &body) {
+                return error(StatusCode::BAD_REQUEST, "InvalidPart");
+            }
+            bucket.respond(&parts, &query, body)
+        }
     };
     match fault {
         Fault::Unconfirmed if parts.method == Method::PUT && !parts.uri.path().contains("/0/") => {
@@ -182,7 +198,8 @@ async fn forward(server: &str, parts: &Parts, body: Bytes) -> Response {
 impl Bucket {
     fn respond(&mut self, parts: &Parts, query: &BTreeMap<String, String>, body: Bytes) -> Response {
         let header = |name: &str| parts.headers.get(name).map(|value| value.to_str().unwrap());
-        if !header("authorization").is_some_and(|signed| signed.contains(&format!("Credential={ACCESS_KEY}/"))) {
+        let credential = header("authorization").or(query.get("X-Amz-Credential").map(String::as_str));
+        if !credential.is_some_and(|credential| credential.split(['=', '/']).any(|part| part == ACCESS_KEY)) {
             return error(StatusCode::FORBIDDEN, "InvalidAccessKeyId");
         }
         let path = &parts.uri.path()[1..];
@@ -193,9 +210,17 @@ impl Bucket {
         let stored_id = self.upload_ids.get(&key).cloned().unwrap_or_default();
         let tag = [("etag", format!("\"1{stored_id}\"")), (UPLOAD_ID, stored_id)];
         let is_taken = header("if-none-match") == Some("*") && self.objects.contains_key(&key);
-        match (parts.method.as_str(), query.contains_key("uploadId")) {
+        let request = (parts.method.as_str(), query.contains_key("uploadId"));
+        if matches!(request, ("PUT" | "DELETE", false) | ("POST", true)) {
+            let previous = self.written_at.insert(key.clone(), Instant::now());
+            if previous.is_some_and(|at| at.elapsed() < Duration::from_secs(1)) {
+                self.hasty_keys.insert(key.clone());
+            }
+        }
+        match request {
             (_, true) if !self.uploads.contains_key(&key) => error(StatusCode::NOT_FOUND, "NoSuchUpload"),
             _ if is_taken => error(StatusCode::PRECONDITION_FAILED, "PreconditionFailed"),
+            ("GET", true) => self.list_parts(&key, query).into_response(),
             ("GET", _) if key.is_empty() => self.list(query).into_response(),
             ("GET", _) if self.archived.contains(&key) => error(StatusCode::FORBIDDEN, "InvalidObjectState"),
             ("GET", _) => match self.objects.get(&key) {
@@ -213,13 +238,15 @@ impl Bucket {
             }
             ("POST", false) => {
                 self.pending_ids.insert(key.clone(), id);
+                self.part_tags.remove(&key);
                 self.uploads.entry(key).or_default();
                 "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>".into_response()
             }
             ("PUT", true) => {
                 let number = query["partNumber"].parse().unwrap();
                 self.uploads.get_mut(&key).unwrap().insert(number, body);
-                tag.into_response()
+                self.part_tags.entry(key).or_default().insert(number, self.requests);
+                [("etag", format!("\"part-{}-\"", self.requests))].into_response()
             }
             ("POST", true) => self.complete(key),
             ("DELETE", true) => {
@@ -228,6 +255,28 @@ impl Bucket {
             }
             _ => error(StatusCode::NOT_IMPLEMENTED, "NotImplemented"),
         }
+    }
+
+    /// Whether a completion names the current tags of the parts.
+    fn has_tags(&mut self, parts: &Parts, body: &[u8]) -> bool {
+        let key = parts.uri.path().trim_start_matches(&format!("/{BUCKET}/"));
+        let Some(tags) = self.part_tags.get_mut(key) else {
+            return true;
+        };
+        if std::mem::take(&mut self.replaces_part) {
+            *tags.values_mut().last().unwrap() = self.requests;
+        }
+        let body = String::from_utf8_lossy(body);
+        let mut named = tags.values().zip(body.split("<Part>").skip(1));
+        named.all(|(tag, part)| part.contains(&format!("part-{tag}-")))
+    }
+
+    /// Has one part per page.
+    fn list_parts(&self, key: &str, query: &BTreeMap<String, String>) -> String {
+        let number = query["part-number-marker"].parse::<u32>().unwrap() + 1;
+        let tag = self.part_tags[key][&number];
+        let part = format!("<PartNumber>{number}</PartNumber><ETag>&quot;part-{tag}-&quot;</ETag>");
+        format!("<ListPartsResult><Part>{part}</Part></ListPartsResult>")
     }
 
     fn complete(&mut self, key: String) -> Response {
@@ -252,6 +301,9 @@ impl Bucket {
             Some(slash) => &name[..=slash],
             None => name,
         });
+        let written = self.written_at.keys().filter_map(|key| key.strip_prefix(prefix));
+        let folders = written.filter_map(|name| Some(&name[..=name.find('/')?]));
+        let names = names.chain(folders.filter(|_| self.keeps_folders && given("delimiter") == "/"));
         let left = BTreeSet::from_iter(names.filter(|name| *name > given("continuation-token")));
         let page = Vec::from_iter(left.iter().take(PAGE_ENTRIES));
         let entry = |name: &&&str| match self.objects.get(&format!("{prefix}{name}")) {

@@ -160,6 +160,9 @@ fn each_passing_fault_costs_a_request_and_not_the_transfer() {
     at_node.add(2, &["GET", "/downloads/"], Fate::ResponseLost);
     at_bucket.add(1, &["PUT", "partNumber=1"], Fate::ResponseLost);
     at_bucket.add(1, &["PUT", "partNumber=2"], Fate::Refused(400, "RequestTimeout"));
+    at_bucket.add(1, &["POST", "uploadId="], Fate::Refused(200, "ServiceUnavailable"));
+    s3.bucket().replaces_part = true;
+    at_bucket.add(1, &["POST", "uploadId="], Fate::Passes);
     at_bucket.add(1, &["POST", "uploadId="], Fate::ResponseLost);
     at_bucket.add(1, &["PUT", "/backup.json "], Fate::ResponseLost);
     at_bucket.add(1, &["GET", "/group-1 "], Fate::Stalls(10));
@@ -202,6 +205,30 @@ fn a_backup_works_with_older_nodes_load_balancers_and_simpler_buckets() {
     assert!(said.contains("may have later backups"), "{said}");
     let said = exits(1, &run(&admin.url, &variables, &["verify", &s3.url("series")]));
     assert!(said.contains("AccessDenied"), "{said}");
+}
+
+#[test]
+fn series_ignores_the_folders_of_removed_backups() {
+    let s3 = S3::start();
+    let (weir, _) = node(0);
+    s3.bucket().keeps_folders = true;
+    let series = s3.url("series");
+    let cluster = |args: &[&str]| {
+        let output = run(&weir.admin_url(), &s3.variables(), args);
+        exits(0, &output) + &String::from_utf8_lossy(&output.stdout)
+    };
+    for removed in [0, 1, 1] {
+        let said = cluster(&["backup", &series, "--keep", "1"]);
+        assert_eq!(said.matches("removed").count(), removed, "{said}");
+    }
+    for command in ["backups", "verify"] {
+        let said = cluster(&[command, &series]);
+        assert!(!said.contains("unfinished"), "{said}");
+    }
+    // What is left of a series does not keep a single backup out.
+    s3.bucket().objects.clear();
+    cluster(&["backup", &series]);
+    assert_eq!(s3.bucket().hasty_keys.first(), None);
 }
 
 #[test]
