@@ -10,15 +10,15 @@ use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
-use weir_bucket::{Bucket, BucketError};
+use weir_bucket::{Bucket, BucketError, WRITE_INTERVAL, idle_timeout};
 use weir_consensus::blocking::by_size;
 use weir_proto::control as pb;
 use weir_storage::tier::{self, Block, Extent, Object, ObjectId};
 
 use super::cache::decoded_bytes;
 
-/// The time limit of one request with its retries. A whole object needs 140 KiB/s.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a request with its retries may make no progress.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often something is read again before it counts as missing or damaged.
 pub(super) const CONFIRMATIONS: usize = 2;
@@ -43,8 +43,14 @@ pub(crate) struct Client {
     health: Mutex<Health>,
     /// Signalled when a request fails.
     pub(super) failed: Notify,
-    /// Held during a check, as all use one key.
-    checking: tokio::sync::Mutex<()>,
+    /// This node's nonce, while the bucket has it. Locked during a check, as all use one key.
+    nonce: tokio::sync::Mutex<Option<Nonce>>,
+    nonce_used: Notify,
+}
+
+struct Nonce {
+    value: Bytes,
+    stored_at: Instant,
 }
 
 #[derive(Default)]
@@ -64,7 +70,8 @@ impl Client {
             cluster,
             health: Mutex::default(),
             failed: Notify::new(),
-            checking: tokio::sync::Mutex::default(),
+            nonce: tokio::sync::Mutex::default(),
+            nonce_used: Notify::new(),
         }
     }
 
@@ -144,8 +151,7 @@ impl Client {
         action: &str,
         request: impl Future<Output = Result<T, BucketError>>,
     ) -> Result<T, BucketError> {
-        let late = || Err(BucketError::Failed(format!("no response within {REQUEST_TIMEOUT:?}")));
-        let result = timeout(REQUEST_TIMEOUT, request).await.unwrap_or_else(|_| late());
+        let result = idle_timeout(IDLE_TIMEOUT, request).await.flatten();
         result.map_err(|error| {
             let error = match error {
                 // Only a read can find no object.
@@ -301,7 +307,8 @@ impl Client {
 
     /// Tries each kind of request that the tier needs.
     pub(super) async fn check(&self, node: u64) -> Result<(), BucketError> {
-        let _checking = self.checking.lock().await;
+        let mut stored = self.nonce.lock().await;
+        *stored = None;
         self.put_nonce(node).await?;
         self.list(0)?.next().await?;
         self.delete_key(&self.nonce_key(node)).await?;
@@ -311,19 +318,42 @@ impl Client {
         Ok(())
     }
 
-    /// Stores a new nonce of this node, and runs `work` while it is there. Fails unless the bucket returns it. Only then is it
-    /// an object's fault that it cannot be read.
+    /// Runs `work` while the bucket has a fresh nonce of this node. Fails unless the bucket returns it. Only then is it an
+    /// object's fault that it cannot be read.
+    ///
+    /// A scrub calls this for every group. Calls share a nonce for as long as its key could not be written again.
     pub(super) async fn with_nonce<F: Future>(
         &self,
         node: u64,
         work: impl FnOnce(Bytes) -> F,
     ) -> Result<F::Output, BucketError> {
-        let _checking = self.checking.lock().await;
-        let nonce = self.put_nonce(node).await?;
-        let output = work(nonce).await;
-        // A failure is reported, and says nothing about reads.
-        let _ = self.delete_key(&self.nonce_key(node)).await;
-        Ok(output)
+        let mut stored = self.nonce.lock().await;
+        self.nonce_used.notify_one();
+        let nonce = match stored
+            .as_ref()
+            .filter(|nonce| nonce.stored_at.elapsed() < WRITE_INTERVAL)
+        {
+            Some(nonce) if self.has_nonce(node, &nonce.value).await? => nonce.value.clone(),
+            _ => {
+                let value = self.put_nonce(node).await?;
+                let stored_at = Instant::now();
+                stored.insert(Nonce { value, stored_at }).value.clone()
+            }
+        };
+        Ok(work(nonce).await)
+    }
+
+    /// Deletes the nonce of [`Client::with_nonce`] whenever it has fallen out of use.
+    pub(super) async fn delete_unused_nonces(&self, node: u64) {
+        loop {
+            self.nonce_used.notified().await;
+            while timeout(WRITE_INTERVAL, self.nonce_used.notified()).await.is_ok() {}
+            let mut stored = self.nonce.lock().await;
+            if stored.take().is_some() {
+                // A failure is reported, and the next check deletes it.
+                let _ = self.delete_key(&self.nonce_key(node)).await;
+            }
+        }
     }
 
     /// Whether the bucket has this nonce of a node.
@@ -391,5 +421,65 @@ impl Listing<'_> {
                 id => return Ok(id.flatten()),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use async_trait::async_trait;
+    use futures_util::stream;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    /// A bucket for one key.
+    #[derive(Default)]
+    struct OneObject(Mutex<Option<Bytes>>);
+
+    #[async_trait]
+    impl Bucket for OneObject {
+        fn url(&self) -> String {
+            "s3://test".to_owned()
+        }
+
+        async fn put(&self, _: &str, data: Bytes) -> Result<(), BucketError> {
+            *self.0.lock() = Some(data);
+            Ok(())
+        }
+
+        async fn get(&self, _: &str, _: Range<u64>) -> Result<Bytes, BucketError> {
+            self.0.lock().clone().ok_or(BucketError::Missing)
+        }
+
+        async fn delete(&self, _: &str) -> Result<(), BucketError> {
+            *self.0.lock() = None;
+            Ok(())
+        }
+
+        fn list(&self, _: &str) -> BoxStream<'static, Result<String, BucketError>> {
+            stream::empty().boxed()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nonce_is_shared_for_a_second_and_deleted_when_unused() {
+        let bucket = Arc::new(OneObject::default());
+        let client = Arc::new(Client::new(Some(Arc::clone(&bucket) as _), "cluster".to_owned()));
+        let cleaner = Arc::clone(&client);
+        tokio::spawn(async move { cleaner.delete_unused_nonces(1).await });
+        let use_nonce = async || client.with_nonce(1, std::future::ready).await.unwrap();
+        for _ in 0..30 {
+            assert_eq!(Some(use_nonce().await), *bucket.0.lock());
+            sleep(WRITE_INTERVAL / 10).await;
+        }
+        assert_eq!((client.traffic().puts, client.traffic().deletes), (3, 0));
+
+        // One that the bucket has lost proves nothing.
+        let lost = use_nonce().await;
+        *bucket.0.lock() = None;
+        assert_ne!(use_nonce().await, lost);
+
+        sleep(2 * WRITE_INTERVAL).await;
+        assert_eq!(*bucket.0.lock(), None);
     }
 }

@@ -49,6 +49,9 @@ pub(crate) fn spawn(
         return;
     }
     supervisor.spawn("tier-check", shared(), monitor::check_bucket);
+    supervisor.spawn("tier-nonce", shared(), |(tier, manager)| async move {
+        tier.client.delete_unused_nonces(manager.context().node).await;
+    });
     supervisor.spawn("tier-pending", shared(), monitor::examine_pending);
     let with_rules = || {
         let tier = Arc::clone(tier);

@@ -1,7 +1,10 @@
 //! The cold tier: the same responses from the bucket, a bucket that fails, deleting, backups, and the way back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -10,6 +13,7 @@ use serde_json::Value;
 use super::operator::{admin, append, assert_holds, client, command, create, delete, metric, status, stream, text};
 use crate::harness::cluster::{Cluster, NODES};
 use crate::harness::process::eventually;
+use crate::harness::proxy::Fate;
 use crate::harness::s3::{Fault, S3};
 use crate::harness::scratch;
 
@@ -144,11 +148,8 @@ fn responses_are_the_same_from_the_bucket_and_after_a_recall() {
     let tier_url = s3.url("tier");
     restart_all(&mut cluster, &["--tier-url", &tier_url, "--tier-after", "1s"]);
     wait_until_tiered(&cluster);
-    assert!(
-        s3.keys("tier").len() <= 6,
-        "small streams share objects: {:?}",
-        s3.keys("tier")
-    );
+    let objects = Vec::from_iter(s3.keys("tier").into_iter().filter(|key| !key.contains("/0/")));
+    assert!(objects.len() <= 6, "small streams share objects: {objects:?}");
     (0..NODES).for_each(|node| assert_same(&cluster, node));
     for number in 0..4 {
         let name = format!("late-fork-{number}");
@@ -259,6 +260,46 @@ fn a_failing_bucket_affects_cold_reads_only() {
         sleep(Duration::from_secs(5));
         s3.bucket().requests == before
     });
+}
+
+#[test]
+fn slow_and_throttling_bucket_is_given_time() {
+    let s3 = S3::start();
+    let puts = Arc::new(Mutex::new(Vec::new()));
+    let seen = Arc::clone(&puts);
+    let throttled_listings = Arc::new(AtomicUsize::new(0));
+    let throttled = Arc::clone(&throttled_listings);
+    let (_proxy, variables) = s3.behind(move |head: &str| {
+        let line = head.lines().next().unwrap();
+        if line.starts_with("PUT") && line.contains("/1/") {
+            seen.lock().unwrap().push(line.to_owned());
+            // The object is in the sockets' buffers meanwhile, as on a slow link.
+            sleep(Duration::from_secs(3));
+        }
+        let take_one = |left: usize| left.checked_sub(1);
+        if line.contains("list-type") && throttled.fetch_update(SeqCst, SeqCst, take_one).is_ok() {
+            return Fate::Refused(429, "TooManyRequests");
+        }
+        Fate::Passes
+    });
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let cluster = Cluster::start_with_variables(&flags, variables);
+    let mut data = vec![0; 1 << 20];
+    fastrand::fill(&mut data);
+    let created = client().put(stream(&cluster, 0, "cold")).body(data).send().unwrap();
+    assert_eq!(created.status(), 201);
+    wait_until_tiered(&cluster);
+    let puts = puts.lock().unwrap().clone();
+    assert_eq!(BTreeSet::from_iter(&puts).len(), puts.len(), "{puts:?}");
+
+    throttled_listings.store(4, SeqCst);
+    command(&cluster, 0, &["scrub"]).unwrap();
+    assert_eq!(throttled_listings.load(SeqCst), 0);
+    assert_eq!(tier(&cluster, "failures"), 0);
+    eventually("the nonces are deleted", || {
+        !s3.keys("tier").iter().any(|key| key.contains("/0/"))
+    });
+    assert_eq!(s3.bucket().hasty_keys.first(), None);
 }
 
 #[test]
