@@ -72,6 +72,10 @@ impl Group {
         let deadline = Instant::now() + timeout;
         let (mut attempt, mut damaged, mut failure) = (0, Vec::new(), UNREACHABLE);
         while Instant::now() < deadline && !self.is_out_of_reach(&damaged) {
+            if self.has_only_replica() {
+                // It has moved here meanwhile. The router tries again, and finds it.
+                return Err(weir_storage::split::WRONG_GROUP);
+            }
             if let Some((replica, node)) = self.next_reader(attempt, &damaged) {
                 let address = Address {
                     node,
@@ -116,6 +120,10 @@ impl Group {
         Err(failure)
     }
 
+    fn has_only_replica(&self) -> bool {
+        self.serving().is_some() && self.other_replicas().is_empty()
+    }
+
     /// Whether all other nodes with a replica have been silent for a while, or are among the `damaged` ones.
     fn is_out_of_reach(&self, damaged: &[u64]) -> bool {
         let (others, reach) = (self.other_replicas(), self.context.peers.reachability());
@@ -150,7 +158,8 @@ impl Group {
 
 /// A watch on a stream without a local replica. It long-polls a node that has one.
 ///
-/// The first event arrives at once, with the stream's current tail.
+/// The first event arrives at once, with the stream's current tail. The watch ends once a replica on this node serves reads: the
+/// others may be gone by then, and the subscriber's next watch is a local one.
 pub(super) struct RemoteWatch {
     group: Arc<Group>,
     name: StreamName,
@@ -172,7 +181,7 @@ impl RemoteWatch {
 #[async_trait]
 impl TailWatch for RemoteWatch {
     async fn changed(&mut self) -> TailEvent {
-        while !self.gone {
+        while !self.gone && self.group.serving().is_none() {
             let (after, was_closed) = self.seen.unwrap_or_default();
             let request = pb::WaitRequest {
                 name: self.name.to_string(),

@@ -194,10 +194,12 @@ impl StreamService for ClusterStreams {
             })
         };
         match routed(read).await {
-            // A replica that lags may not know an offset that another replica returned, or even its stream. Only an
-            // up-to-date one can tell that the offset does not exist.
-            Err(ReadError::OffsetBeyondTail | ReadError::NotFound)
-                if read.consistency == Consistency::Eventual && matches!(read.from, ReadFrom::At(_)) =>
+            // A replica that lags may not know an offset that another replica returned, or may still have an earlier stream
+            // of that name. Only an up-to-date one can refuse the offset.
+            Err(error)
+                if read.consistency == Consistency::Eventual
+                    && matches!(read.from, ReadFrom::At(_))
+                    && !matches!(error, ReadError::Fault(_)) =>
             {
                 let consistency = Consistency::Linearizable;
                 Box::pin(routed(Read { consistency, ..read })).await

@@ -10,13 +10,15 @@
 //! | `old_copy` | A follower whose directory is replaced by an older copy |
 //! | `repair` | Damaged stores in a cluster: failover, scrubs, rebuilds |
 //! | `rejoin` | A damaged journal, identity or meta state in a cluster |
+//! | `displaced` | Files and folders that are replaced, deleted or linked under a running node |
 //! | `full_follower` | One disk that is smaller than the data |
 //! | `backup` | Backups with a dying node or a slow client, and mistakes around a restore |
 //! | `retention` | Trims, limits, policies and quotas, with forks, subscriptions, a killed node and a backup |
 //! | `bucket_backup`, `tier` | Backups and the cold tier in an S3 server that fails |
 //! | `bad_network` | Backups and restores through proxies that fail, and backups that race |
 //! | `tier_loss`, `tier_location` | Objects that are lost, damaged or stalled; a wrong `tier_url`, and a forced new cluster |
-//! | `erasure` | Deleted data leaves all files, objects and new backups |
+//! | `erasure`, `erasure_fields` | Deleted data leaves all files, objects and new backups, whatever field it was in |
+//! | `readers` | Every kind of read gets each message once, while replicas lag, move and split |
 //! | `splits` | Splits with a tier, backups, kills and a forced new cluster |
 //! | `applications` | Snapshots, lists by last update, policies for each child, roots |
 //! | `operator` | Commands and requests that those share |
@@ -33,9 +35,11 @@ mod backup;
 mod bad_network;
 mod bucket_backup;
 mod damage;
+mod displaced;
 mod encrypted;
 mod ends;
 mod erasure;
+mod erasure_fields;
 mod faults;
 mod full_disk;
 mod full_follower;
@@ -45,6 +49,7 @@ mod moved;
 mod old_copy;
 mod operator;
 mod quorum;
+mod readers;
 mod rejoin;
 mod repair;
 mod retention;
