@@ -67,6 +67,27 @@ test("the overview shows a cold tier, its problem and the last backup", async (t
   await shows(/Last backup \d+ s ago/)
 })
 
+test("the overview and the groups have their streams and bytes, if the node reports them", async (t) => {
+  await open("")
+  await eventually(async () => {
+    const { streams } = await admin("usage")
+    assert.match(await page.locator(".facts-tiles").first().innerText(), new RegExp(`^Streams\\s+${streams}\\s`))
+  })
+
+  const sized = (await groups()).map((group) => ({ ...group, streams: 1000 * group.id, bytes: 2e6 * group.id }))
+  await page.route("**/v1/cluster/groups", (route) => route.fulfill({ json: { groups: sized } }))
+  t.after(() => page.unroute("**/v1/cluster/groups"))
+  await open("cluster")
+  await shows("4 MB 2,000 streams", row("Group 2"))
+  await open("")
+  await shows("Streams 6,000 Size of the streams 12 MB")
+  Object.assign(sized[1], { streams: undefined, bytes: undefined })
+  await open("cluster")
+  await shows("Available –", row("Group 2"))
+  await open("")
+  await shows("Streams – Size of the streams –")
+})
+
 test("the cluster page transfers a group and decommissions a node", async () => {
   await open("cluster")
   await shows("zone-a zone-b zone-c", card("Groups"))

@@ -15,6 +15,7 @@ import {
   showsMessages,
 } from "./support/browser.mjs"
 import { append, create, encoded, read } from "./support/cluster.mjs"
+import { eventually } from "./support/options.mjs"
 
 const range = (from, to) => Array.from({ length: to - from }, (_, index) => from + index)
 const TEXT = { "Content-Type": "text/plain" }
@@ -50,7 +51,7 @@ test("a long stream is followed, paused, paged and entered at an offset", async 
   await shows("“soon” is not an offset")
 
   await append("long", undefined, { "Weir-Trim-Before": "0000000000000000_0000000000000060" })
-  await shows("Trimmed before 60")
+  await shows("Earliest offset 60")
   await jump("6")
   await shows(/trimmed/, page.getByRole("alert"))
   await button("First").click()
@@ -83,6 +84,18 @@ test("huge messages are shown in parts", async () => {
   await page.locator(".line", { hasText: "xxx" }).click()
   await shows("400 kB")
   assert.ok((await main.textContent()).length < 10_000)
+})
+
+test("pages that their size cuts follow each other backwards", async () => {
+  // A page has 256 KiB, so two of these.
+  await create("large", JSON.stringify(range(0, 5).map((n) => [n, "x".repeat(100_000)])))
+  const numbers = async () => (await page.locator(".clipped").allTextContents()).map((text) => Number(text[1]))
+  await open("stream", { name: "large" })
+  await eventually(async () => assert.deepEqual(await numbers(), [3, 4]))
+  for (const expected of [[1, 2], [0]]) {
+    await button("Earlier").click()
+    await eventually(async () => assert.deepEqual(await numbers(), expected))
+  }
 })
 
 test("text is shown by lines, also where appends split a character", async () => {
@@ -121,7 +134,7 @@ test("a snapshot and a fork's inherited messages are marked", async () => {
   await fill("Message", '"three "')
   await page.getByLabel("Mark as a snapshot").check()
   await confirm("Append")
-  await shows("Snapshot at 14")
+  await shows("Snapshot offset 14")
 
   await create("marks/fork", undefined, { "Stream-Forked-From": `/v1/stream/${encoded(source)}` })
   await append("marks/fork", '"four"')

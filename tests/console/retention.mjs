@@ -34,12 +34,22 @@ test("usage leads to a prefix, whose policy is previewed, set, edited and delete
   assert.deepEqual([policy.retain_bytes, policy.retain_seconds, policy.max_streams], [500, 2_592_000, 1])
 
   await open("")
-  await shows("A quota is used up")
+  await shows(`A quota is used up Affected: ${prefix} (1 of 1 stream)`)
   await link("View policies").click()
   await button("Delete").click()
   await shows("This ends: retain 500 B, retain 30 d, at most 1 stream.", dialog)
   await confirm("Delete policy")
   await shows("No policies yet")
+})
+
+test("a quota that is nearly full is marked", async (t) => {
+  await create("nearly/log", "x".repeat(950), { "Content-Type": "text/plain" })
+  await admin("policies", { prefix: "nearly", max_bytes: 1000, max_streams: 2 })
+  t.after(() => admin("policies/delete", { prefix: "nearly" }))
+  await open("policies")
+  await shows(/950 B of 1 kB Nearly full 1 of 2 Edit/, row("nearly"))
+  await open("")
+  await shows("A quota is nearly full Affected: nearly (950 B of 1 kB) Once")
 })
 
 test("a policy for each child is set and edited, and shown as inherited where it applies", async (t) => {

@@ -41,12 +41,12 @@ test("a search shows its progress, stops, continues and follows the tail", async
   const release = await holdLaterPages(t)
   await open("stream", { name: "haystack" })
   await search("Search the stream", "NEEDLE")
-  await shows(/1 match · at 1.0\d MB of 2.5 MB Searching/)
+  await shows(/1 match · searched 1.0\d MB of 2.5 MB Searching/)
   await button("Stop").click()
   await shows("Stopped")
   release()
   await button("Continue").click()
-  await shows("2 matches · at 2.5 MB of 2.5 MB Live")
+  await shows("2 matches · searched 2.5 MB of 2.5 MB Live")
   HAYSTACK.push('"a live needle"')
   await append("haystack", HAYSTACK.at(-1))
   await eventually(async () => assert.deepEqual(await marks(), ["Needle", "needle", "needle"]))
@@ -61,10 +61,10 @@ test("a search shows its progress, stops, continues and follows the tail", async
 test("a filter compares fields exactly, and its matches come in pages", async () => {
   await open("stream", { name: "haystack" })
   await search("Filter", "id=9007199254740993")
-  await shows("1 match · at 2.5 MB")
+  await shows("1 match · searched 2.5 MB")
   await showsMessages(['{"id": 9007199254740993, "text": "first Needle"}'])
   await search("Filter", 'id text!="first Needle"')
-  await shows(/1 match · at 2.5 MB.*last needle/)
+  await shows(/1 match · searched 2.5 MB.*last needle/)
   await search("Filter", "n=")
   await shows("“n=” is not a condition")
 
@@ -90,13 +90,14 @@ test("a phrase is found across deltas, long replies, lines and hex rows", async 
   ])
   assert.deepEqual(await downloaded("Download matches"), {
     name: "phrases-json.txt",
-    content: "Token\nAsk the blue whale.\n\nLong\n whale\n\n",
+    content: `Token\nAsk the blue whale.\n\nLong\n${"x".repeat(50_000)}blue whale\n\n`,
   })
 
   // The viewer cuts a line after 2,048 bytes.
   await create("phrases/text", `blue\nwhale\n${"x".repeat(2044)}blue whale\n${MARKUP} blue whale`, TEXT)
   await open("stream", { name: "phrases/text", find: "blue whale" })
   await showsMessages([" whale", `${MARKUP} blue whale`])
+  assert.equal((await downloaded("Download matches")).content, `${"x".repeat(2044)}blue whale\n${MARKUP} blue whale`)
   await create("phrases/binary", "0123456789abblue whale", { "Content-Type": "application/octet-stream" })
   await open("stream", { name: "phrases/binary", find: "blue whale" })
   await shows(/1 match.* 16 20 77 68/)
@@ -112,12 +113,15 @@ test("a download has the exact messages, or the matches", async () => {
   assert.equal((await downloaded("Download matches")).content, `[\n${HAYSTACK[0]}\n]\n`)
 })
 
-test("a line that spans two reads is filtered whole", async () => {
-  const lines = Array.from({ length: 120 }, (_, n) => `${JSON.stringify({ pad: "é".repeat(5000), n })}\n`)
+test("a line that spans several reads is filtered whole", async () => {
+  const lines = [5000, 1_200_000, 5].map(
+    (length) => `${JSON.stringify({ pad: "é".repeat(length), a: { "b.c": 1 } })}\n`,
+  )
   const bytes = Buffer.from(lines.join(""))
   await create("ndjson", bytes.subarray(0, 700_001), TEXT)
   await append("ndjson", bytes.subarray(700_001), TEXT)
-  await open("stream", { name: "ndjson", where: "n" })
+  await open("stream", { name: "ndjson", where: "a.b.c=1" })
+  await shows("2 matches, and more")
   assert.ok((await downloaded("Download matches")).content === lines.join(""))
 })
 

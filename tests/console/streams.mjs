@@ -99,17 +99,17 @@ test("streams are browsed by folder, page and prefix", async () => {
   await link("Next page").click()
   await shows("c application/json 2 messages 4 B")
   assert.equal(await row().count(), 1)
-  await fill("Search by prefix", "tree/b")
+  await fill("Search by name or id", "tree/b")
   await link("b/").click()
   await link("2").waitFor()
   await page.reload()
   await link("2").waitFor()
   assert.equal(await page.getByRole("searchbox").inputValue(), "tree/b/")
-  await fill("Search by prefix", "tree/z")
+  await fill("Search by name or id", "tree/z")
   await shows("No streams match")
-  await fill("Search by prefix", "https://example.org:4437/v1/stream/tree/%62/")
+  await fill("Search by name or id", "https://example.org:4437/v1/stream/tree/%62/")
   await link("2").waitFor()
-  await fill("Search by prefix", "tree/*")
+  await fill("Search by name or id", "tree/*")
   await shows("the prefix “tree/” selects")
   await button("New stream").click()
   await fill("Name", "v1/stream/typed")
@@ -118,6 +118,32 @@ test("streams are browsed by folder, page and prefix", async () => {
   await fill("Name", "/v1/stream/typed%20path")
   await confirm("Create")
   await page.getByRole("heading", { name: "typed path" }).waitFor()
+})
+
+test("a stream is found by a part of its name, in a search that can be stopped", async (t) => {
+  const names = () => page.locator("tbody .name").allTextContents()
+  await Promise.all(["ids/7f3a", "ids/ada/chat-7F3A", "ids/bob/chat-9c"].map((name) => create(name)))
+  await open("streams")
+  await fill("Search by name or id", "chat-7f")
+  await eventually(async () => assert.deepEqual(await names(), ["ids/ada/chat-7F3A"]))
+  await fill("Search by name or id", "ids/7f")
+  await link("Find “7f” anywhere in a name").click()
+  await eventually(async () => assert.deepEqual(await names(), ["7f3a", "ada/chat-7F3A"]))
+
+  // Each page of the search has two names, and the second one waits.
+  const isSearch = ({ searchParams }) => searchParams.get("limit") === "1000"
+  let isHeld = true
+  await page.route(isSearch, (route) => {
+    const url = route.request().url()
+    if (!isHeld || !url.includes("after=")) return route.continue({ url: url.replace("limit=1000", "limit=2") })
+  })
+  t.after(() => page.unroute(isSearch))
+  await fill("Search by name or id", "ids/chat")
+  await shows("1 match for “chat” below ids/ · searched 2 names Searching")
+  await Promise.all([page.waitForEvent("requestfailed"), button("Stop").click()])
+  isHeld = false
+  await button("Continue").click()
+  await shows(/2 matches .* searched 3 names Name.*bob\/chat-9c/)
 })
 
 test("folders have counts and sizes", async () => {
@@ -139,7 +165,7 @@ test("streams are listed by last update, in pages, unless they are too many", as
   await link("Next page").click()
   await eventually(async () => assert.equal((await names()).length, 3))
   assert.equal(new Set([...first, ...(await names())]).size, 53)
-  await fill("Search by prefix", "tree/b/")
+  await fill("Search by name or id", "tree/b/")
   await eventually(async () => assert.equal((await names())[0], MARKUP))
 
   // The server refuses beyond 100,000 streams.

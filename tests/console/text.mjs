@@ -27,6 +27,11 @@ const REPLY = [
 ]
 const THOUGHTS = ["Hm, ", "yes"]
 const WORDS = [HEAD, TAIL]
+const ITEMS = [
+  { id: "r", type: "reasoning", summary: [{ type: "summary_text", text: THOUGHTS.join("") }] },
+  { id: "m", type: "message", content: [{ type: "output_text", text: MARKUP }] },
+  { id: "f", type: "function_call", name: MARKUP, arguments: ARGUMENTS },
+]
 const FORMATS = {
   vercel: [
     { type: "start" },
@@ -60,7 +65,7 @@ const FORMATS = {
     { type: "response.output_text.done", item_id: "m", content_index: 0, text: MARKUP },
     { type: "response.output_item.added", item: { id: "f", type: "function_call", name: MARKUP } },
     ...ARGUMENT_DELTAS.map((delta) => ({ type: "response.function_call_arguments.delta", item_id: "f", delta })),
-    ...["r", "m", "f"].map((id) => ({ type: "response.output_item.done", item: { id } })),
+    { type: "response.completed", response: { output: ITEMS } },
   ],
   anthropic: [
     ...block(0, { type: "thinking" }, ...THOUGHTS.map((thinking) => ({ type: "thinking_delta", thinking }))),
@@ -102,7 +107,29 @@ test("server-sent events in a text stream are joined, also on long lines", async
   const events = [HEAD, TAIL, long].map((content) => `event: chunk\ndata: ${stringify(chunk({ content }))}\n\n`)
   await create("replies/sse", `data: {"broken\\x"}\n${events.join("")}data: [DONE]\n`, { "Content-Type": "text/plain" })
   await open("stream", { name: "replies/sse", as: "text" })
-  await showsText([["Assistant", MARKUP + long]])
+  await showsText([
+    ["Not interpreted", 'data: {"broken\\x"}'],
+    ["Other fields", "event: chunk"],
+    ["Assistant", MARKUP + long],
+    ["Other fields", "event: chunk × 2"],
+  ])
+})
+
+test("what is not understood is shown and found", async () => {
+  const failed = { ...chunk({ content: "" }, "error"), error: { message: "Overloaded" }, provider: MARKUP }
+  await create("replies/failed", stringify([chunk({ content: "Your" }), failed, { type: "data-retry", in: 5 }]))
+  await open("stream", { name: "replies/failed", as: "text" })
+  const otherFields = ["Other fields", JSON.stringify({ provider: MARKUP })]
+  await showsText([
+    ["Assistant", "Your"],
+    ["Stopped: error", ""],
+    ["Error", "Overloaded"],
+    otherFields,
+    ["Not interpreted: data-retry", '{"type":"data-retry","in":5}'],
+  ])
+  await shows("Assistant offset 0")
+  await open("stream", { name: "replies/failed", as: "text", find: MARKUP })
+  await showsText([otherFields])
 })
 
 test("the text grows live, and leads to its messages", async () => {
@@ -137,11 +164,12 @@ test("a chosen field is joined, or holds an SDK's message", async () => {
   await shows("These messages have no text")
   await fill("Field with the text", "data.words[0]")
   await page.keyboard.press("Enter")
-  await showsText([MARKUP, "again"].map((text) => ["Assistant", text]))
+  const raw = (...indexes) => ["Not interpreted", indexes.map((index) => JSON.stringify(messages[index])).join("\n")]
+  await showsText([["Assistant", MARKUP], raw(2), ["Assistant", "again"]])
   assert.match(page.url(), /field=data.words/)
   await fill("Field with the text", "event")
   await button("Apply").click()
-  await showsText([["Assistant", "wrapped"]])
+  await showsText([raw(0, 1), ["Assistant", "wrapped"], raw(3)])
 })
 
 test("pages of text begin and end between replies", async () => {

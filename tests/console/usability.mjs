@@ -65,6 +65,7 @@ test("no page is wider than a narrow window, or cuts its text", async (t) => {
   for (const [text, ...route] of [
     ["Nodes responding", ""],
     ["2 messages", "streams", { prefix: name }],
+    ["1 match for", "streams", { prefix: word }],
     [MARKUP.slice(0, 10), "stream", { name }],
     [word + MARKUP, "stream", { name, as: "text" }],
     ["In context", "stream", { name, find: "img" }],

@@ -1,4 +1,5 @@
 import { type ApiRequest, jsonOf, post, send } from "./http"
+import type { Totals } from "./retention"
 
 export interface ClusterNode {
   id: number
@@ -72,7 +73,8 @@ export interface Cluster {
   backed_up_at?: number
 }
 
-export interface Group {
+/** Older nodes report no totals, and neither does a group without a leader. */
+export interface Group extends Partial<Totals> {
   id: number
   /** Of 4,096. */
   slots: number
@@ -99,6 +101,17 @@ export async function getLayout(signal: AbortSignal): Promise<{ cluster: Cluster
   const [cluster, groups] = await Promise.all([getCluster(signal), listGroups(signal)])
   cluster.nodes.sort((a, b) => a.zone.localeCompare(b.zone) || a.id - b.id)
   return { cluster, groups }
+}
+
+/** The streams and bytes of the whole cluster, if every group has reported its own. */
+export function totalsOf(groups: Group[]): Totals | undefined {
+  const totals = { streams: 0, bytes: 0 }
+  for (const { streams, bytes } of groups) {
+    if (typeof streams !== "number" || typeof bytes !== "number") return undefined
+    totals.streams += streams
+    totals.bytes += bytes
+  }
+  return totals
 }
 
 export const transferLeadership = (group: number, node: number): ApiRequest =>

@@ -71,6 +71,14 @@ export async function listStreams(
   }
 }
 
+/** The largest page of all streams below the prefix, by name. */
+export function listAllLevels(
+  query: { prefix: string; after?: string },
+  signal: AbortSignal,
+): Promise<MaybeStale<StreamList>> {
+  return readAvailable({ path: "v1/streams", query: { ...query, limit: 1000 } }, jsonOf<StreamList>, signal)
+}
+
 /** All streams below the prefix, the newest first. The server visits each of them, and refuses if they are too many. */
 export function listByUpdate(
   query: { prefix: string; after?: string },

@@ -40,7 +40,14 @@ function Page({ view, params }: Route) {
     case "":
       return <Home />
     case "streams":
-      return <StreamsPage prefix={prefix} after={after} order={params.order === "updated" ? "updated" : undefined} />
+      return (
+        <StreamsPage
+          prefix={prefix}
+          after={after}
+          order={params.order === "updated" ? "updated" : undefined}
+          anywhere={params.match === "anywhere"}
+        />
+      )
     case "usage":
       return <UsagePage prefix={prefix} />
     case "policies":

@@ -1,5 +1,5 @@
 import type { Cluster, Group, Splits } from "../api/cluster"
-import { formatBytes, formatCount } from "../lib/format"
+import { formatBytes, formatCount, plural } from "../lib/format"
 import { Badge } from "../ui/Badge"
 import { Card } from "../ui/Card"
 import type { Transfer } from "./dialogs"
@@ -33,7 +33,7 @@ export function GroupMatrix({ cluster, groups, onTransfer, onSplit }: Props) {
                     <span>{zone || "No zone"}</span>
                   </th>
                 ))}
-                <td colspan={5} />
+                <td colspan={6} />
               </tr>
             )}
             <tr>
@@ -44,6 +44,9 @@ export function GroupMatrix({ cluster, groups, onTransfer, onSplit }: Props) {
                 </th>
               ))}
               <th scope="col">State</th>
+              <th scope="col" class="end">
+                Size
+              </th>
               <th scope="col" class="end">
                 Term
               </th>
@@ -64,7 +67,7 @@ export function GroupMatrix({ cluster, groups, onTransfer, onSplit }: Props) {
                   <MetaReplica node={node} leads={node.id === cluster.meta_leader} />
                 </td>
               ))}
-              <td colspan={5} class="state">
+              <td colspan={6} class="state">
                 <State leader_node={cluster.meta_leader} margin={bareMetaMajority(cluster)} />
               </td>
             </tr>
@@ -78,6 +81,10 @@ export function GroupMatrix({ cluster, groups, onTransfer, onSplit }: Props) {
                 ))}
                 <td class="state">
                   <State {...group} splits={cluster.splits} margin={bareMajority(group, cluster)} />
+                </td>
+                <td class="end size" data-title="Size">
+                  {typeof group.bytes === "number" ? formatBytes(group.bytes) : "–"}
+                  {typeof group.streams === "number" && <small>{plural(group.streams, "stream")}</small>}
                 </td>
                 <td class="end" data-title="Term">
                   {group.leader_node === null ? "–" : group.term}

@@ -98,7 +98,7 @@ function Entry({ item, stream, view, fork, onAction }: ViewerProps & { item: Ite
       ) : (
         <TextPart part={item} find={view.find}>
           <a class="muted" title="Show the raw messages" href={viewHref(stream, {}, anchor)}>
-            at {item.start}
+            offset {item.start}
           </a>
           {notes}
         </TextPart>

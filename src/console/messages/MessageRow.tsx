@@ -4,11 +4,12 @@ import { useMemo, useState } from "preact/hooks"
 import { formatOffset } from "../api/offset"
 import { formatBytes } from "../lib/format"
 import { Highlighted } from "../search/Highlighted"
-import { patternOf, unescaped } from "../search/match"
+import { patternOf } from "../search/match"
 import { CopyButton } from "../ui/CopyButton"
+import { unescaped } from "./json"
 import { JsonText } from "./JsonText"
 import { JsonTree } from "./JsonTree"
-import { type Format, HEX_ROW_BYTES, type Span } from "./rows"
+import { type Format, HEX_ROW_BYTES, lineIn, type Span } from "./rows"
 import type { RowAction } from "./view"
 
 const PREVIEW_CHARACTERS = 180
@@ -25,10 +26,11 @@ interface Props {
   children: ComponentChildren
 }
 
-export function MessageRow(props: Props) {
-  const { row, format, find, children } = props
-  if (format === "json") return <JsonRow {...props} />
-  const text = format === "binary" ? hexDump(row) : decoder.decode(row.bytes).replace(/\r?\n$/, "")
+export const MessageRow = (props: Props) => (props.format === "json" ? <JsonRow {...props} /> : <PlainRow {...props} />)
+
+function PlainRow({ row, format, find, children }: Props) {
+  // A line that a filter has matched may have any length.
+  const text = useMemo(() => (format === "binary" ? hexDump(row) : lineIn(row)), [row, format])
   return (
     <div class="entry">
       <div class="line">

@@ -3,6 +3,7 @@ import { useMemo } from "preact/hooks"
 import { formatOffset } from "../api/offset"
 import { streamPath } from "../api/streams"
 import { formatBytes } from "../lib/format"
+import { isRaw } from "../text/join"
 import { TextPages } from "../text/pages"
 import { Badge } from "../ui/Badge"
 import { CopyAsCurl } from "../ui/CopyAsCurl"
@@ -13,7 +14,7 @@ import { MessageList } from "./MessageList"
 import { MessagePager } from "./MessagePager"
 import { endOf, MAX_ROWS, rowsOf, slice, type Span } from "./rows"
 import { useMessages } from "./useMessages"
-import { formatFor, type Item, viewHref, type ViewerProps } from "./view"
+import { formatFor, isRow, type Item, viewHref, type ViewerProps } from "./view"
 
 /** One page of the stream, as rows or as text. */
 function usePage({ stream, view }: ViewerProps, loaded: Span | undefined): { span?: Span; items: Item[] } {
@@ -54,12 +55,20 @@ export function Timeline(props: ViewerProps) {
       <div class="viewport">
         <ErrorNotice error={error} />
         {!span && !error && <Loading />}
+        {items.length > 0 && items.every((item) => !isRow(item) && isRaw(item)) && (
+          <small class="bar with-icon">
+            <MessageSquareOff />
+            {view.field
+              ? "These messages have no text in this field."
+              : "These messages have no text in a known format. If they have any, give the field that holds it."}
+          </small>
+        )}
         {items.length > 0 && (
           <MessageList {...props} items={items} edge={view.offset ? "top" : "bottom"} onInspect={pause} />
         )}
         {span && span.bytes.length > 0 && items.length === 0 && (
           <Empty icon={MessageSquareOff} title="These messages have no text">
-            {view.field ? "None of them has text in this field." : "If they have, give the field that holds it."}
+            They only begin or end replies. The raw view shows them.
           </Empty>
         )}
         {span?.bytes.length === 0 && (

@@ -85,13 +85,10 @@ export class Reader {
     return { span: this.lastRows(concat(shown, slice(page, endOf(shown)))), closed: page.closed }
   }
 
-  /** Asks for fewer and fewer messages until they fit into a page. */
-  private async messagesBefore(position?: number): Promise<Span> {
-    const before = position === undefined ? undefined : formatOffset(position)
-    for (let tail = this.maxRows; ; tail = Math.ceil(tail / 3)) {
-      const page = await this.read({ offset: "-1", tail, before })
-      if (page.upToDate || endOf(page) === position || tail === 1) return page
-    }
+  /** With `before`, the server keeps the last messages if they do not all fit into a page. */
+  private messagesBefore(position?: number): Promise<Span> {
+    const before = position === undefined ? "now" : formatOffset(position)
+    return this.read({ offset: "-1", tail: this.maxRows, before })
   }
 
   /** Text and binary streams can be read from any position. */

@@ -3,11 +3,10 @@ import { Json, splitTopLevel } from "./json"
 export const MAX_ROWS = 100
 export const HEX_ROW_BYTES = 16
 const MAX_LINE_BYTES = 2048
-const MAX_WHOLE_LINE_BYTES = 256 * 1024
 export const LINE_FEED = 10
 const decoder = new TextDecoder()
 
-/** `lines` is text whose lines may hold JSON, and are therefore cut much later. */
+/** `lines` is text in whole lines, where `text` cuts long ones into several rows. */
 export type Format = "json" | "text" | "lines" | "binary"
 
 /** Stored bytes and the position of the first. A stored JSON message ends with a comma. */
@@ -24,12 +23,21 @@ export function slice(span: Span, from: number, to = Infinity): Span {
   return { start, bytes: span.bytes.subarray(start - span.start, Math.max(start, to) - span.start) }
 }
 
-export function concat(first: Span, second: Span): Span {
-  const bytes = new Uint8Array(first.bytes.length + second.bytes.length)
-  bytes.set(first.bytes)
-  bytes.set(second.bytes, first.bytes.length)
-  return { start: first.start, bytes }
+export function joinBytes(pieces: Uint8Array[]): Uint8Array<ArrayBuffer> {
+  const bytes = new Uint8Array(pieces.reduce((sum, { length }) => sum + length, 0))
+  let position = 0
+  for (const piece of pieces) {
+    bytes.set(piece, position)
+    position += piece.length
+  }
+  return bytes
 }
+
+/** Joins spans that follow each other. */
+export const concat = (...spans: Span[]): Span => ({
+  start: spans[0]?.start ?? 0,
+  bytes: joinBytes(spans.map(({ bytes }) => bytes)),
+})
 
 export function formatOf(contentType: string): Exclude<Format, "lines"> {
   const essence = contentType.replace(/;.*/, "").trim().toLowerCase()
@@ -43,14 +51,17 @@ export function rowsOf(span: Span, format: Format): Span[] {
   return Array.from(ROW_LENGTHS[format](span), (length) => slice(span, start, (start += length)))
 }
 
-/** A JSON message, or the object on a line of NDJSON or server-sent events. */
+/** A row of text, without its line end. */
+export const lineIn = ({ bytes }: Span): string => decoder.decode(bytes).replace(/\r?\n$/, "")
+
+/** A JSON message, or the object or array on a line of NDJSON or server-sent events. */
 export function jsonIn({ bytes }: Span, format: Format): Json | undefined {
   if (format === "json") return new Json(decoder.decode(bytes.subarray(0, -1)).trim())
   const line = decoder
     .decode(bytes)
     .replace(/^data:/, "")
     .trim()
-  return line.startsWith("{") && line.endsWith("}") ? new Json(line) : undefined
+  return ["{}", "[]"].includes(line.slice(0, 1) + line.slice(-1)) ? new Json(line) : undefined
 }
 
 const ROW_LENGTHS: Record<Format, (span: Span) => Iterable<number>> = {
@@ -59,7 +70,7 @@ const ROW_LENGTHS: Record<Format, (span: Span) => Iterable<number>> = {
     for (const message of splitTopLevel(new TextDecoder("latin1").decode(bytes), ",")) yield message.length + 1
   },
   text: ({ bytes }) => lineLengths(bytes, MAX_LINE_BYTES),
-  lines: ({ bytes }) => lineLengths(bytes, MAX_WHOLE_LINE_BYTES),
+  lines: ({ bytes }) => lineLengths(bytes, Infinity),
   *binary({ start, bytes }) {
     for (let index = -(start % HEX_ROW_BYTES); bytes.length > Math.max(index, 0); index += HEX_ROW_BYTES) {
       yield HEX_ROW_BYTES + Math.min(index, 0)

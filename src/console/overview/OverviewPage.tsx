@@ -1,5 +1,6 @@
-import { getLayout } from "../api/cluster"
+import { getLayout, totalsOf } from "../api/cluster"
 import { getMetrics } from "../api/metrics"
+import { listPolicies } from "../api/retention"
 import { listSubscriptions } from "../api/subscriptions"
 import { formatBytes, formatCount, formatDuration } from "../lib/format"
 import { useQuery } from "../lib/useQuery"
@@ -14,8 +15,10 @@ import { Health } from "./Health"
 export function OverviewPage() {
   const query = useQuery(getLayout, [], 2000)
   const subscriptions = useQuery(listSubscriptions, [true, {}], 10_000).data?.subscriptions
+  const policies = useQuery(listPolicies, [], 10_000).data
   const metrics = useQuery(getMetrics, [], 2000).data
   const freeBytes = metrics?.series("weir_disk_free_bytes")[0]?.value
+  const totals = query.data && totalsOf(query.data.groups)
   const node = query.data ? `node ${query.data.cluster.answered_by}` : "this node"
   return (
     <>
@@ -25,8 +28,19 @@ export function OverviewPage() {
           <>
             <Health
               cluster={cluster}
-              findings={diagnose(cluster, groups, metrics, subscriptions)}
+              findings={diagnose(cluster, groups, metrics, subscriptions, policies)}
               outdated={!!query.error}
+            />
+            <Facts
+              layout="tiles"
+              facts={{
+                Streams: totals ? formatCount(totals.streams) : "–",
+                "Size of the streams": totals ? formatBytes(totals.bytes) : "–",
+                "Last backup":
+                  metrics &&
+                  cluster.backed_up_at &&
+                  `${formatDuration(Math.max(0, metrics.atSeconds - cluster.backed_up_at))} ago`,
+              }}
             />
             <Facts
               layout="tiles"
@@ -35,10 +49,6 @@ export function OverviewPage() {
                 "Groups with a leader": `${cluster.groups - cluster.groups_without_leader.length} of ${cluster.groups}`,
                 [`Readers on ${node}`]: metrics && formatCount(metrics.sum("weir_http_live_subscribers")),
                 [`Free disk on ${node}`]: freeBytes !== undefined && formatBytes(freeBytes),
-                "Last backup":
-                  metrics &&
-                  cluster.backed_up_at &&
-                  `${formatDuration(Math.max(0, metrics.atSeconds - cluster.backed_up_at))} ago`,
               }}
             />
             {cluster.tier && <ColdTier tier={cluster.tier} />}

@@ -1,10 +1,12 @@
 // Turns the cluster's status and the node's metrics into problems with advice. The advice follows src/docs/failures.md.
 import type { Cluster, ClusterNode, Group, ReplicaProblem } from "../api/cluster"
 import type { Metrics } from "../api/metrics"
+import type { PolicyState } from "../api/retention"
 import type { Subscription } from "../api/subscriptions"
 import { bareMajority } from "../cluster/margin"
-import { formatDuration, formatReasons, plural, sentence } from "../lib/format"
+import { formatBytes, formatCount, formatDuration, formatReasons, plural, sentence } from "../lib/format"
 import type { View } from "../lib/route"
+import { type Fullness, fullnessOf } from "../policies/fullness"
 
 const CERTIFICATE_WARNING_SECONDS = 14 * 86_400
 const SEVERITIES = ["bad", "warning", "info"] as const
@@ -26,6 +28,7 @@ export function diagnose(
   groups: Group[],
   metrics?: Metrics,
   subscriptions: Subscription[] = [],
+  policies: PolicyState[] = [],
 ): Finding[] {
   const ofCluster = [
     ...quorumFindings(cluster),
@@ -40,6 +43,7 @@ export function diagnose(
     })),
     ...tierFindings(cluster),
     ...(metrics ? metricFindings(metrics) : []),
+    ...quotaFindings(policies, metrics),
     ...subscriptionFindings(subscriptions, metrics),
   ]
   return SEVERITIES.flatMap((tone) => findings.filter((finding) => finding.tone === tone))
@@ -191,12 +195,6 @@ const ALARMS: Record<string, Finding> = {
     advice: "Enlarge the disk, or trim or delete streams.",
     view: "usage",
   },
-  weir_quotas_exceeded: {
-    tone: "warning",
-    title: "a quota is used up",
-    advice: "Writes below its prefix get 413. Raise the quota, or trim or delete streams.",
-    view: "policies",
-  },
   weir_split_failed: {
     tone: "warning",
     title: "a split was aborted",
@@ -230,6 +228,46 @@ function* metricFindings(metrics: Metrics): Iterable<Finding> {
   }
 }
 
+const listAffected = (names: string[]): string | undefined =>
+  names.length > 0 ? `Affected: ${names.slice(0, 5).join(", ")}${names.length > 5 ? " and more" : ""}` : undefined
+
+function quotasThatAre(fullness: Fullness, policies: PolicyState[]): string[] {
+  return policies.flatMap(({ prefix, used_bytes, max_bytes, used_streams, max_streams }) => {
+    const quotas: string[] = []
+    if (fullnessOf(used_bytes, max_bytes) === fullness) {
+      quotas.push(`${prefix} (${formatBytes(used_bytes ?? 0)} of ${formatBytes(max_bytes ?? 0)})`)
+    }
+    if (fullnessOf(used_streams, max_streams) === fullness) {
+      quotas.push(`${prefix} (${formatCount(used_streams ?? 0)} of ${plural(max_streams ?? 0, "stream")})`)
+    }
+    return quotas
+  })
+}
+
+/** The metric is there without a quorum too, when the policies are not. */
+function* quotaFindings(policies: PolicyState[], metrics?: Metrics): Iterable<Finding> {
+  const usedUp = quotasThatAre("used up", policies)
+  if (usedUp.length > 0 || metrics?.sum("weir_quotas_exceeded")) {
+    yield {
+      tone: "warning",
+      title: "a quota is used up",
+      detail: listAffected(usedUp),
+      advice: "Writes below its prefix get 413. Raise the quota, or trim or delete streams.",
+      view: "policies",
+    }
+  }
+  const nearlyFull = quotasThatAre("nearly full", policies)
+  if (nearlyFull.length > 0) {
+    yield {
+      tone: "warning",
+      title: "a quota is nearly full",
+      detail: listAffected(nearlyFull),
+      advice: "Once it is used up, writes below its prefix get 413. Raise the quota, or trim or delete streams.",
+      view: "policies",
+    }
+  }
+}
+
 const STUCK_SUBSCRIPTIONS = {
   failing: {
     title: "subscriptions are failing",
@@ -243,9 +281,7 @@ function* subscriptionFindings(subscriptions: Subscription[], metrics?: Metrics)
   for (const [condition, finding] of Object.entries(STUCK_SUBSCRIPTIONS)) {
     const ids = subscriptions.filter((each) => each.condition === condition).map(({ id }) => id)
     if (ids.length > 0 || metrics?.sum("weir_subscriptions", (labels) => labels.condition === condition)) {
-      const detail =
-        ids.length > 0 ? `Affected: ${ids.slice(0, 5).join(", ")}${ids.length > 5 ? " and more" : ""}` : undefined
-      yield { ...finding, tone: "warning", detail, view: "subscriptions" }
+      yield { ...finding, tone: "warning", detail: listAffected(ids), view: "subscriptions" }
     }
   }
 }

@@ -21,7 +21,7 @@ export function MatchList(props: ViewerProps) {
         <small role="status">
           {formatCount(items.length)} {items.length === 1 ? "match" : "matches"}
           {view.offset && view.offset !== "-1" && ` from offset ${view.offset}`}
-          {stage === "full" && ", and more"} · at {formatBytes(read)} of {formatBytes(total)}
+          {stage === "full" && ", and more"} · searched {formatBytes(read)} of {formatBytes(total)}
         </small>
         {isActive && (
           <div class="row">

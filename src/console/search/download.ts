@@ -1,6 +1,6 @@
 // Writes what the viewer has selected to a file, without holding it in memory.
 import { headStream, type Stream } from "../api/streams"
-import type { Span } from "../messages/rows"
+import { joinBytes, type Span } from "../messages/rows"
 import { formatFor, isRow, isSearch, type Item, type Selection } from "../messages/view"
 import { titleOf } from "../text/join"
 import { Scan } from "./scan"
@@ -8,6 +8,8 @@ import { Selector } from "./select"
 
 /** Above this, the download goes straight into a file where the browser can do that. */
 const MAX_BLOB_BYTES = 100e6
+/** A file has whole replies, where the screen cuts them. This only bounds the memory for one that never ends. */
+const MAX_PART_CHARACTERS = 100e6
 const LAG_PAUSE_MS = 250
 /** The browser opens the URL some time after the click. */
 const URL_LIFETIME_MS = 60_000
@@ -43,17 +45,18 @@ async function* contentOf(stream: Stream, selection: Selection, spans: AsyncIter
     for await (const { bytes } of spans) yield bytes.slice()
     return
   }
-  const [encoder, decoder] = [new TextEncoder(), new TextDecoder("utf-8", { ignoreBOM: true })]
+  const encoder = new TextEncoder()
   const isArray = format === "json" && selection.as !== "text"
   let count = 0
-  const print = (item: Item) => {
-    if (!isRow(item)) return `${titleOf(item)}\n${item.text}\n\n`
-    return isArray ? `${count++ ? "," : ""}\n${decoder.decode(item.bytes.subarray(0, -1))}` : decoder.decode(item.bytes)
+  const print = (item: Item): Uint8Array[] => {
+    if (!isRow(item)) return [encoder.encode(`${titleOf(item)}\n${item.text}\n\n`)]
+    return isArray ? [encoder.encode(count++ ? ",\n" : "\n"), item.bytes.subarray(0, -1)] : [item.bytes]
   }
-  const selector = new Selector(format, selection)
+  const selector = new Selector(format === "text" ? "lines" : format, selection, MAX_PART_CHARACTERS)
   if (isArray) yield encoder.encode("[")
-  for await (const span of spans) yield encoder.encode(selector.add(span).map(print).join(""))
-  yield encoder.encode(isArray ? "\n]\n" : selector.unfinished().map(print).join(""))
+  for await (const span of spans) yield joinBytes(selector.add(span, false).flatMap(print))
+  yield joinBytes(selector.unfinished(true).flatMap(print))
+  if (isArray) yield encoder.encode("\n]\n")
 }
 
 /** Browsers move the blob of a response to the disk as it grows, unlike one that is built from arrays. */

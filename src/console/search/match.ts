@@ -4,11 +4,7 @@ import { Json } from "../messages/json"
 /** Matches `text` literally, in either case. */
 export const patternOf = (text: string): RegExp => new RegExp(text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"), "iu")
 
-/** JSON as a reader sees it: `\u00e9` is `é`, and `\"` is `"`. */
-export const unescaped = (source: string): string =>
-  source.replace(/\\(?:u[\da-fA-F]{4}|["\\/bfnrt])/g, (escape) => JSON.parse(`"${escape}"`) as string)
-
-const CONDITION = /^([^=!"]+)(?:(!?=)("(?:\\.|[^"\\])*"|[^"=][^"]*))?$/
+const CONDITION = /^((?:[^=!"]|"(?:\\.|[^"\\])*")+)(?:(!?=)("(?:\\.|[^"\\])*"|[^"=][^"]*))?$/
 
 /** Parses conditions such as `type=error user.id!=7 usage`, all of which a message must meet. */
 export function parseFilter(text: string): (message: Json) => boolean {

@@ -36,7 +36,7 @@ class Search {
 
   async step(signal: AbortSignal): Promise<void> {
     const { span, upToDate, closed } = await this.scan.next(signal)
-    for (const item of this.selector.add(span)) {
+    for (const item of this.selector.add(span, upToDate)) {
       const isFull = this.found.length >= MAX_ROWS || this.bytes >= MAX_MATCH_BYTES
       // The parts of one message stay together, as a page can only begin at a message.
       if (isFull && item.start !== this.found.at(-1)?.start) {
@@ -48,7 +48,8 @@ class Search {
       this.bytes += isRow(item) ? item.bytes.length : item.text.length
     }
     const stage = !upToDate ? "searching" : closed ? "ended" : "following"
-    this.matches = { items: [...this.found, ...this.selector.unfinished()], position: this.scan.position, stage }
+    const items = [...this.found, ...this.selector.unfinished(upToDate)]
+    this.matches = { items, position: this.scan.position, stage }
   }
 }
 

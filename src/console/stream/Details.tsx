@@ -13,13 +13,13 @@ export function Details({ stream, entry }: { stream: Stream; entry?: StreamEntry
     Type: stream.contentType,
     Size: formatBytes(stream.tail - stream.earliest),
     "Messages appended": entry && formatCount(entry.message_count),
-    "Trimmed before": stream.earliest > 0 && stream.earliest,
-    "Snapshot at": stream.snapshot !== undefined && (
+    "Earliest offset": stream.earliest > 0 && stream.earliest,
+    "Snapshot offset": stream.snapshot !== undefined && (
       <a href={href("stream", { name: stream.name, offset: "snapshot" })}>{stream.snapshot}</a>
     ),
     "Tail offset": stream.tail,
     Source: entry?.forked_from && <StreamLink name={entry.forked_from} />,
-    "Forked at": entry?.fork_offset && parseOffset(entry.fork_offset),
+    "Fork offset": entry?.fork_offset && parseOffset(entry.fork_offset),
     Retains: formatRetention(stream.retainBytes, stream.retainSeconds) || "Everything",
     TTL: formatQuantity(stream.ttlSeconds, SECONDS),
     Expires: entry?.expires_at && <Time at={entry.expires_at} />,

@@ -18,7 +18,7 @@ export function Forks({ name }: { name: string }) {
         streams.map((fork) => (
           <li key={fork.name} class="spread">
             <StreamLink name={fork.name} />
-            <small>at {parseOffset(fork.fork_offset ?? "0")}</small>
+            <small>from offset {parseOffset(fork.fork_offset ?? "0")}</small>
           </li>
         ))
       }

@@ -1,7 +1,6 @@
 import { Plus, RefreshCw, Rows3, SearchX } from "lucide-preact"
 import { useState } from "preact/hooks"
 import { listByUpdate, listStreams, type StreamList } from "../api/streams"
-import { prefixAdvice } from "../lib/input"
 import { href } from "../lib/route"
 import { parentOf } from "../lib/url"
 import { useQuery } from "../lib/useQuery"
@@ -14,6 +13,7 @@ import { Pager } from "../ui/Pager"
 import { PrefixSearch } from "../ui/PrefixSearch"
 import { Segments } from "../ui/Segments"
 import { CreateDialog } from "./CreateDialog"
+import { NameMatches } from "./NameMatches"
 import { StreamTable } from "./StreamTable"
 import { StreamTabs } from "./StreamTabs"
 
@@ -33,30 +33,38 @@ interface Props {
   prefix: string
   after?: string
   order?: "updated"
+  /** Whether the prefix's last segment may be anywhere in a name. */
+  anywhere: boolean
 }
 
-export function StreamsPage({ prefix, after, order }: Props) {
+export function StreamsPage({ prefix, after, order, anywhere }: Props) {
   // Not polled: the server visits every stream below the prefix.
-  const byUpdate = useQuery(listByUpdate, order ? [{ prefix, after }] : null)
+  const byUpdate = useQuery(listByUpdate, order && !anywhere ? [{ prefix, after }] : null)
   const refusal = ORDER_REFUSALS[byUpdate.error?.code ?? ""]
-  const byName = useQuery(listStreams, order && !refusal ? null : [{ prefix, after: order ? undefined : after }], 3000)
+  const byName = useQuery(
+    listStreams,
+    anywhere || (order && !refusal) ? null : [{ prefix, after: order ? undefined : after }],
+    3000,
+  )
   const shownOrder = refusal ? undefined : order
   const [creating, setCreating] = useState(false)
   const folder = parentOf(prefix)
-  const empty =
-    prefix || after ? (
-      <Empty icon={SearchX} title="No streams match">
-        {prefixAdvice(prefix) ?? "The search matches the beginning of the whole name, and is case-sensitive."}
-      </Empty>
-    ) : (
-      <Empty icon={Rows3} title="No streams yet">
-        Create one here, or with <code>weir stream create</code>. Slashes in names group streams into folders.
-      </Empty>
-    )
+  const nameMatches = <NameMatches key={prefix} text={prefix} />
+  const empty = after ? (
+    <Empty icon={SearchX} title="No more streams">
+      The list ends before this page.
+    </Empty>
+  ) : prefix ? (
+    nameMatches
+  ) : (
+    <Empty icon={Rows3} title="No streams yet">
+      Create one here, or with <code>weir stream create</code>. Slashes in names group streams into folders.
+    </Empty>
+  )
   return (
     <>
       <PageHeader title="Streams">
-        {shownOrder && (
+        {shownOrder && !anywhere && (
           <button class="button" onClick={byUpdate.reload}>
             <RefreshCw />
             Refresh
@@ -77,23 +85,35 @@ export function StreamsPage({ prefix, after, order }: Props) {
             value={order}
             onValue={(order) => location.assign(href("streams", { prefix, order }))}
           />
-          <PrefixSearch view="streams" prefix={prefix} params={{ order }} />
+          <PrefixSearch label="Search by name or id" view="streams" prefix={prefix} params={{ order }} />
         </div>
       </div>
       {refusal && <Notice tone="info">{refusal} They are listed by name.</Notice>}
-      <Loaded query={shownOrder ? byUpdate : byName}>
-        {(list) => (
-          <>
-            {lastName(list) ? <StreamTable list={list} folder={folder} /> : empty}
-            <Pager
-              view="streams"
-              params={{ prefix, order: shownOrder }}
-              after={after}
-              next={list.more ? (list.next ?? lastName(list)) : undefined}
-            />
-          </>
-        )}
-      </Loaded>
+      {anywhere ? (
+        nameMatches
+      ) : (
+        <Loaded query={shownOrder ? byUpdate : byName}>
+          {(list) => (
+            <>
+              {lastName(list) ? <StreamTable list={list} folder={folder} /> : empty}
+              {lastName(list) && prefix !== folder && (
+                <small class="name">
+                  These names begin with “{prefix}”.{" "}
+                  <a href={href("streams", { prefix, match: "anywhere" })}>
+                    Find “{prefix.slice(folder.length)}” anywhere in a name
+                  </a>
+                </small>
+              )}
+              <Pager
+                view="streams"
+                params={{ prefix, order: shownOrder }}
+                after={after}
+                next={list.more ? (list.next ?? lastName(list)) : undefined}
+              />
+            </>
+          )}
+        </Loaded>
+      )}
       {creating && <CreateDialog prefix={prefix} onClose={() => setCreating(false)} />}
     </>
   )

@@ -6,8 +6,15 @@ import type { Params } from "../lib/url"
 
 const DEBOUNCE_MS = 200
 
+interface Props {
+  view: View
+  prefix: string
+  params?: Params
+  label?: string
+}
+
 /** Edits the URL's `prefix`, and keeps `params`. The key `/` focuses it. */
-export function PrefixSearch({ view, prefix, params }: { view: View; prefix: string; params?: Params }) {
+export function PrefixSearch({ view, prefix, params, label = "Search by prefix" }: Props) {
   const input = useRef<HTMLInputElement>(null)
   const timer = useRef(0)
   const searched = useRef<string | null>(null)
@@ -47,8 +54,8 @@ export function PrefixSearch({ view, prefix, params }: { view: View; prefix: str
       <input
         ref={input}
         type="search"
-        aria-label="Search by prefix"
-        placeholder="Search by prefix"
+        aria-label={label}
+        placeholder={label}
         spellcheck={false}
         autocapitalize="off"
         onInput={(event) => search(event.currentTarget.value)}
