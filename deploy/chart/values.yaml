@@ -133,9 +133,10 @@ grafanaDashboard:
   # For example the sidecar's annotation for a folder.
   annotations: {}
 
-# The rest is passed to the pods as written.
+# For the nodes' pods. Those of backups have their own.
 podLabels: {}
 podAnnotations: {}
+# The rest is passed to the pods of nodes and backups as written.
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
@@ -148,7 +149,8 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
-# For values from Secrets, and for files that settings name, such as auth_jwt_secret_file.
+# For values from Secrets, and for files that settings name, such as auth_jwt_secret_file. Backups get no WEIR_* variables.
+# If you set a proxy, add .svc to NO_PROXY, so that backups reach the nodes.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

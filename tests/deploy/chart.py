@@ -46,7 +46,12 @@ CUSTOM = {
         "auth_jwt_issuer": ISSUER,
         "auth_jwt_secret_file": "/etc/jwt/secret",
     },
-    "extraEnv": [{"name": "RUST_BACKTRACE", "value": "1"}],
+    "extraEnv": [
+        {"name": "RUST_BACKTRACE", "value": "1"},
+        {"name": "AWS_ROLE_SESSION_NAME", "value": "$(POD_NAME)"},
+        {"name": "WEIR_TOKEN_FILE", "value": "/etc/jwt/other"},
+        {"name": "MEMORY", "valueFrom": {"resourceFieldRef": {"containerName": "weir", "resource": "limits.memory"}}},
+    ],
     "extraVolumes": [{"name": "jwt", "secret": {"secretName": "jwt"}}],
     "extraVolumeMounts": [{"name": "jwt", "mountPath": "/etc/jwt"}],
 }
@@ -185,6 +190,7 @@ def broken_backups(custom, plain):
     keys, ingress = [{"secretRef": {"name": "bucket-keys"}}], custom.all("NetworkPolicy")[0]["spec"]["ingress"]
     admitted = {"ports": [{"port": "admin"}], "from": [{"podSelector": {"matchLabels": labels}}]}
     annotations = custom.all("ServiceAccount")[0]["metadata"]["annotations"]
+    memory = {"resource": "limits.memory"}
     service = custom.named("Service", environment["WEIR_ADMIN_URL"].split("//")[1].split(".")[0])["spec"]
     for what, actual, expected in [
         ("asks pods that are not ready", service.get("publishNotReadyAddresses", False), False),
@@ -195,6 +201,11 @@ def broken_backups(custom, plain):
         ("memory for two parts of 512 MiB", container["resources"]["limits"]["memory"], "1536Mi"),
         ("keys", (container["envFrom"], custom.container["envFrom"]), (keys, keys)),
         ("region", environment["AWS_REGION"], "eu-west-1"),
+        ("extraEnv", environment.get("RUST_BACKTRACE"), "1"),
+        ("extraEnv with the pod's name", environment.get("AWS_ROLE_SESSION_NAME"), "backup"),
+        ("extraEnv with a container", container["env"][-1]["valueFrom"], {"resourceFieldRef": memory}),
+        ("extraEnv for nodes", environment["WEIR_TOKEN_FILE"], "/etc/weir/logins/token"),
+        ("pod", {key: pod["spec"].get(key) for key in PASSED_TO_THE_POD}, PASSED_TO_THE_POD),
         ("workload identity", annotations, CUSTOM["serviceAccount"]["annotations"]),
         ("service account", pod["spec"]["serviceAccountName"], custom.pod["serviceAccountName"]),
         ("admitted", admitted in ingress, True),

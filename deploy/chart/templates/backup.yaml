@@ -42,7 +42,7 @@ spec:
           automountServiceAccountToken: false
           enableServiceLinks: false
           securityContext: {{- toYaml .Values.podSecurityContext | nindent 12 }}
-          {{- range $field, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+          {{- range $field, $value := pick .Values "imagePullSecrets" "nodeSelector" "priorityClassName" "tolerations" }}
           {{- if $value }}
           {{- dict $field $value | toYaml | nindent 10 }}
           {{- end }}
@@ -54,6 +54,9 @@ spec:
               args: [cluster, backup, {{ include "weir.setting" $backup.url | quote }}, --keep, "{{ int $backup.keep }}"]
               {{- include "weir.bucketKeys" . | nindent 14 }}
               env:
+                {{- /* As in the nodes' pods, where extraEnv may refer to it. */}}
+                - name: POD_NAME
+                  valueFrom: {fieldRef: {fieldPath: metadata.name}}
                 - name: WEIR_ADMIN_URL
                   value: {{ .Values.tls.enabled | ternary "https" "http" }}://{{ $name }}-ready.{{ .Release.Namespace }}.svc:4439
                 {{- if .Values.tls.enabled }}
@@ -66,6 +69,14 @@ spec:
                 {{- end }}
                 {{- with include "weir.bucketEnvironment" . }}
                 {{- . | trim | nindent 16 }}
+                {{- end }}
+                {{- range .Values.extraEnv | default list | deepCopy }}
+                {{- /* Weir's own variables configure a node, and could override those above. */}}
+                {{- if not (hasPrefix "WEIR_" .name) }}
+                {{- /* This container has another name than the nodes'. */}}
+                {{- with (.valueFrom).resourceFieldRef }}{{ $_ := unset . "containerName" }}{{ end }}
+                {{- list . | toYaml | nindent 16 }}
+                {{- end }}
                 {{- end }}
               resources: {{- toYaml $backup.resources | nindent 16 }}
               securityContext:
