@@ -26,6 +26,8 @@ pub(crate) async fn pass<F: Future<Output = Response>>(
 ) -> Response {
     let started = Instant::now();
     let operation = Operation::of(&request);
+    let is_client_port = app.on_admin_port.get().is_none();
+    let pending = is_client_port.then(|| app.meters.begin(operation, started));
     let is_head = request.method() == Method::HEAD;
     observe::note_operation(&request, operation);
     let origin = app.cors.allows(request.headers());
@@ -46,16 +48,18 @@ pub(crate) async fn pass<F: Future<Output = Response>>(
     // Keeps browsers from guessing another content type.
     let nosniff = const { HeaderValue::from_static("nosniff") };
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, nosniff);
-    let (status, elapsed) = (response.status(), started.elapsed());
+    let status = response.status();
     tracing::debug!(
         operation = operation.label(),
         status = status.as_u16(),
-        ?elapsed,
+        elapsed = ?started.elapsed(),
         "answered"
     );
-    if app.on_admin_port.get().is_none() {
+    if is_client_port {
         app.cors.guard(origin, response.headers_mut());
-        app.meters.answered(operation, status, elapsed);
+    }
+    if let Some(pending) = pending {
+        pending.answered(status);
     }
     response
 }

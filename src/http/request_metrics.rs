@@ -2,11 +2,11 @@
 //! is too expensive for every append.
 
 use std::sync::OnceLock;
-use std::time::Duration;
 
 use axum::extract::Request;
 use http::{Method, StatusCode};
 use metrics::{Counter, Histogram};
+use tokio::time::Instant;
 
 use weir_protocol::headers;
 use weir_protocol::name::STREAM_ROOT;
@@ -104,6 +104,9 @@ const STATUSES: [u16; 22] = [
     200, 201, 204, 304, 400, 401, 403, 404, 405, 408, 409, 410, 412, 413, 414, 415, 417, 429, 500, 501, 503, 507,
 ];
 
+/// The status of a request whose client left before the response's head, as in nginx. It is never sent.
+const ABANDONED: u16 = 499;
+
 #[derive(Debug, Default)]
 struct OperationMetrics {
     duration: OnceLock<Histogram>,
@@ -115,10 +118,37 @@ struct OperationMetrics {
 pub(crate) struct RequestMetrics([OperationMetrics; OPERATIONS]);
 
 impl RequestMetrics {
-    /// Records one response.
-    pub(crate) fn answered(&self, operation: Operation, status: StatusCode, elapsed: Duration) {
-        let meter = &self.0[operation as usize];
-        match STATUSES.binary_search(&status.as_u16()) {
+    /// Begins to measure a request.
+    pub(crate) fn begin(&self, operation: Operation, started: Instant) -> PendingRequest<'_> {
+        PendingRequest {
+            metrics: self,
+            operation,
+            started,
+            status: ABANDONED,
+        }
+    }
+}
+
+/// Records a request when it is dropped, because the server drops the future of a request whose client has left.
+pub(crate) struct PendingRequest<'a> {
+    metrics: &'a RequestMetrics,
+    operation: Operation,
+    started: Instant,
+    status: u16,
+}
+
+impl PendingRequest<'_> {
+    /// Records the response.
+    pub(crate) fn answered(mut self, status: StatusCode) {
+        self.status = status.as_u16();
+    }
+}
+
+impl Drop for PendingRequest<'_> {
+    fn drop(&mut self) {
+        let Self { operation, status, .. } = *self;
+        let meter = &self.metrics.0[operation as usize];
+        match STATUSES.binary_search(&status) {
             Ok(at) => meter.responses[at]
                 .get_or_init(|| counter(operation, status))
                 .increment(1),
@@ -127,14 +157,12 @@ impl RequestMetrics {
         meter
             .duration
             .get_or_init(|| metrics::histogram!("weir_http_request_duration_seconds", "operation" => operation.label()))
-            .record(elapsed);
+            .record(self.started.elapsed());
     }
 }
 
-fn counter(operation: Operation, status: StatusCode) -> Counter {
-    metrics::counter!(
-        "weir_http_requests_total", "operation" => operation.label(), "status" => status.as_str().to_owned()
-    )
+fn counter(operation: Operation, status: u16) -> Counter {
+    metrics::counter!("weir_http_requests_total", "operation" => operation.label(), "status" => status.to_string())
 }
 
 #[cfg(test)]

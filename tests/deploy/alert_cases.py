@@ -56,6 +56,7 @@ HEALTHY: dict[str, Value] = {
     "weir_tier_lost_bytes": 0,
 }
 UNAVAILABLE = 'weir_http_requests_total{operation="append",status="503"}'
+ABANDONED = 'weir_http_requests_total{operation="append",status="499"}'
 
 
 @dataclass
@@ -120,6 +121,9 @@ def ordinary_events() -> Iterator[Case]:
     for step, node in enumerate(NODES * 3):
         case.restart(node, 10 + 2 * step)
     yield case
+
+    left = 'weir_http_requests_total{operation="long-poll",status="499"}'
+    yield Case("readers that leave their long-polls").set(left, counter(500), start=0)
 
     yield Case("a pod that waits four minutes for a machine").gone("weir-1", end=14)
 
@@ -279,8 +283,13 @@ def buckets() -> Iterator[Case]:
 
 
 def clients() -> Iterator[Case]:
+    summary = "more than one request in 100 gets a 5xx, or is abandoned by its client"
     case = Case("one request in 50 fails").set(UNAVAILABLE, counter(22), start=0)
-    yield case.fires("WeirErrors", 6, "more than one request in 100 gets a 5xx")
+    yield case.fires("WeirErrors", 6, summary)
+    case = Case("one request in 50 times out").set(ABANDONED, counter(22), start=0)
+    yield case.fires("WeirErrors", 6, summary)
+    case = Case("one request in 140 fails, and as many time out").set(UNAVAILABLE, counter(8), start=0)
+    yield case.set(ABANDONED, counter(8), start=0).fires("WeirErrors", 6, summary)
 
     case = Case("two quotas are used up").set("weir_quotas_exceeded", 2)
     yield case.fires("WeirQuotaExceeded", 15, "2 quotas are used up: writes below their prefixes are refused")

@@ -24,6 +24,7 @@ Object = dict[str, Any]
 RUNBOOK = "src/docs/runbook.md"
 # It looks like a metric's name, in which the chart inserts the job.
 JOB = "weir_eu/2"
+NAMESPACE = "streams"
 BASE_URL = "https://git.example.org/weir/blob/main/"
 INSTALLED = helm.MONITORED | {
     "serviceMonitor": {"enabled": True, "job": JOB},
@@ -47,7 +48,7 @@ def broken(folder: Path) -> Iterator[str]:
     yield from failures
     yield from broken_dashboard(dashboard)
     if not failures:
-        yield from promtool("alerts.yaml", spec, [unit_test(case, spec, "weir") for case in CASES])
+        yield from promtool("alerts.yaml", spec, [unit_test(case, spec, {"job": "weir"}) for case in CASES])
         yield from broken_chart(root / "deploy/chart", spec, dashboard)
 
 
@@ -103,7 +104,8 @@ def broken_dashboard(dashboard: Object) -> Iterator[str]:
             yield f"dashboard.json: {panel['title']} shows nothing"
 
 
-def input_series(case: Case, job: str) -> Iterator[Object]:
+def input_series(case: Case, target: dict[str, str]) -> Iterator[Object]:
+    common = ",".join(f'{label}="{value}"' for label, value in target.items())
     for (series, instance), samples in case.samples.items():
         name, _, labels = series.removesuffix("}").partition("{")
         words = []
@@ -111,19 +113,20 @@ def input_series(case: Case, job: str) -> Iterator[Object]:
             repeats = len(list(run)) - 1
             # Prometheus marks a series as stale when a scrape lacks it, instead of using the last value for 5 minutes.
             words += ["stale", *["_"] * repeats] if value is None else [f"{value}+0x{repeats}"]
-        yield {"series": f'{name}{{job="{job}",instance="{instance}",{labels}}}', "values": " ".join(words)}
+        yield {"series": f'{name}{{{common},instance="{instance}",{labels}}}', "values": " ".join(words)}
 
 
-def unit_test(case: Case, spec: Object, job: str) -> Object:
-    """Each alert begins and ends in exactly its minutes, with its labels and summary, and no other alert ever fires."""
+def unit_test(case: Case, spec: Object, target: dict[str, str]) -> Object:
+    """Each alert begins and ends in exactly its minutes, with its summary, its labels and all those of `target`. No other
+    alert ever fires."""
     rules = {rule["alert"]: rule for rule in rules_of(spec)}
     edges = {(alert.name, edge) for alert in case.alerts for edge in (alert.start, alert.end) if edge is not None}
     checks = []
     for name, minute in sorted(edges | {(name, edge - 1) for name, edge in edges if edge}):
         expected = [
             {
-                "exp_labels": rules[name]["labels"] | alert.labels | {"job": job},
-                "exp_annotations": rules[name]["annotations"] | {"summary": alert.summary.format(job=job)},
+                "exp_labels": rules[name]["labels"] | alert.labels | target,
+                "exp_annotations": rules[name]["annotations"] | {"summary": alert.summary.format_map(target)},
             }
             for alert in case.alerts
             if alert.name == name and alert.start <= minute < (alert.end or case.minutes + 1)
@@ -138,7 +141,7 @@ def unit_test(case: Case, spec: Object, job: str) -> Object:
     return {
         "name": case.name,
         "interval": "1m",
-        "input_series": list(input_series(case, job)),
+        "input_series": list(input_series(case, target)),
         "alert_rule_test": checks,
         "promql_expr_test": [ever_fired],
     }
@@ -161,7 +164,7 @@ def broken_chart(chart: Path, spec: Object, dashboard: Object) -> Iterator[str]:
     with tempfile.TemporaryDirectory() as directory:
         command = ["helm", "package", str(chart), "--destination", directory]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL, timeout=600)
-        release = helm.render(next(Path(directory).glob("*.tgz")), INSTALLED)
+        release = helm.render(next(Path(directory).glob("*.tgz")), INSTALLED, namespace=NAMESPACE)
     plain = helm.render(chart, {"prometheusRule": {"enabled": True}, "grafanaDashboard": {"enabled": True}})
     default = helm.render(chart, {})
     # What `helm upgrade --reuse-values` passes for a release of the chart 0.1.0.
@@ -191,11 +194,11 @@ def broken_chart(chart: Path, spec: Object, dashboard: Object) -> Iterator[str]:
         if not holds:
             yield f"chart: expected that {what}"
 
-    # One fault for each rule. A second cluster has it too, and must add no alert.
-    faults, tests = {alert.name: case for case in reversed(CASES) for alert in case.alerts}, []
-    for case in faults.values():
-        tests.append(unit_test(case, rule["spec"], JOB))
-        tests[-1]["input_series"] += input_series(case, "weir")
+    # Every alert must have the namespace. A second cluster has each fault too, and must add no alert.
+    tests = []
+    for case in (case for case in CASES if case.alerts):
+        tests.append(unit_test(case, rule["spec"], {"namespace": NAMESPACE, "job": JOB}))
+        tests[-1]["input_series"] += input_series(case, {"namespace": NAMESPACE, "job": "weir"})
     yield from promtool("the chart's PrometheusRule", rule["spec"], tests)
 
     for values, message in BAD_VALUES:

@@ -1,4 +1,5 @@
 # Alert rules for Prometheus. They assume a job named weir, one target per node: port 4439, path /metrics.
+# They keep the label namespace, if targets have it, because the Prometheus Operator routes alerts by it.
 # Each runbook_url is relative to the repository's root. The tests are in tests/deploy/alert_cases.py.
 groups:
   - name: weir
@@ -14,7 +15,7 @@ groups:
 
       # A pod that cannot be scheduled has no address, and so no target that could be down.
       - alert: WeirNodeMissing
-        expr: max by (job) (weir_cluster_nodes{state="active"}) - count by (job) (up) > 0
+        expr: max by (namespace, job) (weir_cluster_nodes{state="active"}) - count by (namespace, job) (up) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -23,7 +24,7 @@ groups:
           runbook_url: src/docs/runbook.md#weirnodemissing
 
       - alert: WeirClusterDown
-        expr: max by (job) (up{job="weir"}) == 0 or absent(up{job="weir"})
+        expr: max by (namespace, job) (up{job="weir"}) == 0 or absent(up{job="weir"})
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -33,7 +34,7 @@ groups:
 
       # A node that waits for its cluster reports on no group, so the alerts on groups stay silent.
       - alert: WeirClusterNotReady
-        expr: max by (job) (weir_ready) == 0
+        expr: max by (namespace, job) (weir_ready) == 0
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -61,7 +62,7 @@ groups:
 
       # A leader to which no other node can connect still counts itself.
       - alert: WeirGroupWithoutLeader
-        expr: avg by (job, group) (weir_group_has_leader) <= 0.5
+        expr: avg by (namespace, job, group) (weir_group_has_leader) <= 0.5
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -72,8 +73,9 @@ groups:
       # Only its replicas report on a group.
       - alert: WeirGroupMissing
         expr: |
-          max by (job) (weir_cluster_groups)
-            - (count by (job) (count by (job, group) (weir_group_has_leader{group!="0"})) or 0 * max by (job) (weir_cluster_groups)) > 0
+          max by (namespace, job) (weir_cluster_groups)
+            - (count by (namespace, job) (count by (namespace, job, group) (weir_group_has_leader{group!="0"}))
+              or 0 * max by (namespace, job) (weir_cluster_groups)) > 0
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -83,7 +85,7 @@ groups:
 
       # Such a node stays ready, and may still be scraped.
       - alert: WeirNodeCutOff
-        expr: max by (job, instance) (weir_group_has_leader) == 0 and on (job) max by (job) (weir_group_has_leader) == 1
+        expr: max by (namespace, job, instance) (weir_group_has_leader) == 0 and on (namespace, job) max by (namespace, job) (weir_group_has_leader) == 1
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -104,7 +106,7 @@ groups:
       - alert: WeirReplicaRepaired
         expr: |
           increase(weir_repairs_total[1h]) > 0
-            or (weir_repairs_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600)
+            or (weir_repairs_total > 0 and on (namespace, job, instance) time() - process_start_time_seconds < 3600)
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has rebuilt a replica that was damaged or out of space"
@@ -116,7 +118,7 @@ groups:
         expr: |
           weir_rejoins_total > 0 unless (
             max_over_time(weir_rejoins_total[1h] offset 1h) > 0
-              and on (job, instance) time() - process_start_time_seconds >= 3600
+              and on (namespace, job, instance) time() - process_start_time_seconds >= 3600
           )
         labels: { severity: warning }
         annotations:
@@ -164,7 +166,7 @@ groups:
       - alert: WeirVolumeFillsUp
         expr: |
           predict_linear(weir_disk_free_bytes[6h], 86400) < 0 unless (
-            predict_linear(weir_disk_free_bytes[15m], 86400) > 0 and on (job) max_over_time(weir_cluster_moves[6h]) > 0
+            predict_linear(weir_disk_free_bytes[15m], 86400) > 0 and on (namespace, job) max_over_time(weir_cluster_moves[6h]) > 0
           )
         for: 30m
         labels: { severity: warning }
@@ -174,7 +176,7 @@ groups:
           runbook_url: src/docs/runbook.md#weirvolumefillsup
 
       - alert: WeirSlowDisk
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(weir_journal_write_seconds_bucket[5m]))) > 0.25
+        expr: histogram_quantile(0.99, sum by (namespace, job, instance, le) (rate(weir_journal_write_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -183,7 +185,7 @@ groups:
           runbook_url: src/docs/runbook.md#weirslowdisk
 
       - alert: WeirReplicaLags
-        expr: max by (job, group) (weir_group_worst_lag) > 50000
+        expr: max by (namespace, job, group) (weir_group_worst_lag) > 50000
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -194,8 +196,8 @@ groups:
       # A restart transfers leaderships away and back, and each transfer begins a term.
       - alert: WeirLeadersChange
         expr: |
-          max by (job, group) (weir_group_term) - max by (job, group) (weir_group_term offset 15m) > 5
-            unless on (job) time() - process_start_time_seconds < 900
+          max by (namespace, job, group) (weir_group_term) - max by (namespace, job, group) (weir_group_term offset 15m) > 5
+            unless on (namespace, job) time() - process_start_time_seconds < 900
         labels: { severity: warning }
         annotations:
           summary: "group {{ $labels.group }} keeps electing new leaders"
@@ -204,8 +206,8 @@ groups:
 
       - alert: WeirSubscriptionsStuck
         expr: |
-          sum by (job, condition) (weir_subscriptions{condition=~"failing|unclaimed"}) > 0
-            or label_replace(sum by (job) (weir_subscription_steps_failing) > 0, "condition", "held up", "", "")
+          sum by (namespace, job, condition) (weir_subscriptions{condition=~"failing|unclaimed"}) > 0
+            or label_replace(sum by (namespace, job) (weir_subscription_steps_failing) > 0, "condition", "held up", "", "")
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -215,8 +217,8 @@ groups:
 
       - alert: WeirLeasesExpire
         expr: |
-          sum by (job) (rate(weir_subscription_leases_expired_total[15m]))
-            > 0.5 * sum by (job) (rate(weir_subscription_wakes_total[15m]))
+          sum by (namespace, job) (rate(weir_subscription_leases_expired_total[15m]))
+            > 0.5 * sum by (namespace, job) (rate(weir_subscription_wakes_total[15m]))
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -225,7 +227,7 @@ groups:
           runbook_url: src/docs/runbook.md#weirleasesexpire
 
       - alert: WeirQuotaExceeded
-        expr: max by (job) (weir_quotas_exceeded) > 0
+        expr: max by (namespace, job) (weir_quotas_exceeded) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -235,7 +237,7 @@ groups:
 
       # 26 hours fit a daily backup. Change both rules for another schedule.
       - alert: WeirBackupTooOld
-        expr: time() - max by (job) (weir_backup_completed_timestamp_seconds > 0) > 26 * 3600
+        expr: time() - max by (namespace, job) (weir_backup_completed_timestamp_seconds > 0) > 26 * 3600
         labels: { severity: warning }
         annotations:
           summary: "the last complete backup is {{ $value | humanizeDuration }} old"
@@ -243,7 +245,7 @@ groups:
           runbook_url: src/docs/runbook.md#weirbackuptooold
 
       - alert: WeirNeverBackedUp
-        expr: max by (job) (weir_backup_completed_timestamp_seconds) == 0
+        expr: max by (namespace, job) (weir_backup_completed_timestamp_seconds) == 0
         for: 26h
         labels: { severity: warning }
         annotations:
@@ -261,7 +263,7 @@ groups:
           runbook_url: src/docs/runbook.md#weirerasureoverdue
 
       - alert: WeirSplitFails
-        expr: max by (job) (weir_split_failed) == 1
+        expr: max by (namespace, job) (weir_split_failed) == 1
         for: 30m
         labels: { severity: warning }
         annotations:
@@ -270,7 +272,7 @@ groups:
           runbook_url: src/docs/runbook.md#weirsplitfails
 
       - alert: WeirColdTierLostData
-        expr: sum by (job) (weir_tier_lost_bytes) > 0
+        expr: sum by (namespace, job) (weir_tier_lost_bytes) > 0
         labels: { severity: critical }
         annotations:
           summary: "the bucket has lost {{ $value | humanize1024 }}B of streams: reads of them get 500, and backups fail"
@@ -289,20 +291,23 @@ groups:
       - alert: WeirTaskPanicked
         expr: |
           increase(weir_task_panics_total[30m]) > 0
-            or (weir_task_panics_total > 0 and on (job, instance) time() - process_start_time_seconds < 1800)
+            or (weir_task_panics_total > 0 and on (namespace, job, instance) time() - process_start_time_seconds < 1800)
         labels: { severity: warning }
         annotations:
           summary: "the background task {{ $labels.task }} on {{ $labels.instance }} has panicked, and was restarted"
           action: "This is a bug in Weir. Report it with the node's log, which has the message and its source location."
           runbook_url: src/docs/runbook.md#weirtaskpanicked
 
+      # 499 stands for a client that left before its response. That is the ordinary end of a long-poll.
       - alert: WeirErrors
         expr: |
-          sum by (job) (rate(weir_http_requests_total{status=~"5.."}[5m]))
-            / sum by (job) (rate(weir_http_requests_total[5m])) > 0.01
+          sum by (namespace, job) (
+            rate(weir_http_requests_total{status=~"5.."}[5m])
+              or rate(weir_http_requests_total{status="499", operation!="long-poll"}[5m])
+          ) / sum by (namespace, job) (rate(weir_http_requests_total[5m])) > 0.01
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "more than one request in 100 gets a 5xx"
+          summary: "more than one request in 100 gets a 5xx, or is abandoned by its client"
           action: "The dashboard shows the operation and the status. Every 500 is logged with its cause."
           runbook_url: src/docs/runbook.md#weirerrors

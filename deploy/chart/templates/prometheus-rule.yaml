@@ -6,6 +6,9 @@
     {{- /* Selects this release's job in each of Weir's metrics, or two releases would raise every alert twice. */}}
     {{- $expr := regexReplaceAll `\b(weir_\w+)\{` .expr `${1}{job="weir", ` }}
     {{- $expr = regexReplaceAll `\b(weir_\w+)([^\w{]|$)` $expr `${1}{job="weir"}${2}` }}
+    {{- /* Without targets, no series has the namespace by which alerts are routed. */}}
+    {{- $labelled := printf `label_replace(${0}, "namespace", %q, "", "")` $.Release.Namespace }}
+    {{- $expr = regexReplaceAll `absent\([^)]*\)` $expr $labelled }}
     {{- $_ := set . "expr" (replace `job="weir"` (printf "job=%q" $.Values.serviceMonitor.job) $expr) }}
     {{- if $values.runbookBaseUrl }}
       {{- $url := printf "%s/%s" (trimSuffix "/" $values.runbookBaseUrl) .annotations.runbook_url }}

@@ -1,9 +1,10 @@
 //! The middleware: names, paths, methods, CORS, security headers, metrics.
 
+use futures_util::FutureExt as _;
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use weir_http::Settings;
 
-use crate::support::{Front, path};
+use crate::support::{Front, fed, path};
 
 #[tokio::test(start_paused = true)]
 async fn every_answer_may_be_seen_by_browsers_and_is_taken_for_nothing_else() {
@@ -245,6 +246,12 @@ async fn requests_are_counted_by_operation_and_status() {
         front.append("s", "text/plain", "x").await;
     }
     front.get(&path("missing")).await;
+    // The client leaves before the response.
+    let (_sender, body) = fed();
+    let abandoned = front
+        .send("POST", &path("s"), &[("content-type", "text/plain")], body)
+        .now_or_never();
+    assert!(abandoned.is_none());
     // Nothing serves subscriptions here.
     for (method, target) in [("PUT", "x"), ("GET", "x"), ("POST", "x/claim"), ("DELETE", "x")] {
         let target = path(&format!("__ds/subscriptions/{target}"));
@@ -264,6 +271,12 @@ async fn requests_are_counted_by_operation_and_status() {
         })
         .collect();
     seen.sort();
-    let expected = [("append 204", 3), ("create 201", 1), ("other 501", 4), ("read 404", 1)];
+    let expected = [
+        ("append 204", 3),
+        ("append 499", 1),
+        ("create 201", 1),
+        ("other 501", 4),
+        ("read 404", 1),
+    ];
     assert_eq!(seen, expected.map(|(labels, count)| (labels.to_owned(), count)));
 }
