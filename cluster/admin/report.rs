@@ -43,7 +43,7 @@ pub struct Report {
 pub struct ReplicaReport {
     /// Its group.
     pub group: u64,
-    /// Whether it leads.
+    /// Whether it leads, and a majority has acknowledged that lately.
     pub leads: bool,
     /// Whether it has a leader that responds, along with a majority.
     pub has_leader: bool,
@@ -63,14 +63,16 @@ impl ReplicaReport {
         let others = status.voters.iter().flatten().filter(|id| **id != status.replica);
         let has = |id: &u64| status.matched.get(id).copied().unwrap_or_default();
         let lags = others.map(|id| status.last_log.saturating_sub(has(id)));
+        // A leader that is cut off does not learn of its successor.
+        let leads = status.is_leader && replica.is_acknowledged();
         Self {
             group,
-            leads: status.is_leader,
+            leads,
             has_leader: leading_node(replica, peers).is_some(),
             term: status.term,
             last_log: status.last_log,
             applied: status.applied,
-            worst_lag: status.is_leader.then(|| lags.max().unwrap_or_default()),
+            worst_lag: leads.then(|| lags.max().unwrap_or_default()),
         }
     }
 }

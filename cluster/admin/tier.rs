@@ -144,7 +144,14 @@ impl Admin {
     /// This node's requests, and the groups that it leads, for its metrics.
     #[must_use]
     pub fn own_tier(&self) -> Option<TierStatus> {
-        TierStatus::of(&self.own_tier_report(), |group| group.leads)
+        // A leader that is cut off would count the same data as its successor.
+        let is_acknowledged = |group: u64| {
+            let local = self.manager.group(group).and_then(|group| group.local());
+            local.is_some_and(|local| local.replica.is_acknowledged())
+        };
+        TierStatus::of(&self.own_tier_report(), |group| {
+            group.leads && is_acknowledged(group.group)
+        })
     }
 
     pub(super) fn tier_warnings(&self) -> Vec<String> {

@@ -233,7 +233,7 @@ impl Lines {
         self.per_group(
             report,
             "weir_group_leads",
-            "1 where this node's replica leads",
+            "1 where this node's replica leads a majority",
             |replica| Some(replica.leads.into()),
         );
         self.per_group(
