@@ -5,7 +5,8 @@
 //! | `status` | the status of the cluster, its nodes and its groups |
 //! | `health` | unhealthy replicas, warnings, scrubs |
 //! | `report` | this node's measurements, for its metrics |
-//! | `samples` | the last hour of each node's load |
+//! | `samples` | what the server measures on each node: the last hour of its load, and its warnings |
+//! | `sizes` | the streams and bytes of each group |
 //! | `erase` | erasing deleted data now |
 //! | `split` | splitting groups |
 //! | `retention` | policies and usage |
@@ -23,6 +24,7 @@ mod report;
 mod retention;
 mod samples;
 mod shutdown;
+mod sizes;
 mod split;
 mod status;
 mod tier;
@@ -42,12 +44,13 @@ use weir_consensus::raft::ReplicatedState;
 use weir_meta::{GroupId, MetaCommand, MetaError, MetaOutcome, MetaState, NodeId, TOKENS_VERSION};
 use weir_subscription::{Code, Subscriptions};
 
+use crate::backup;
 use crate::control::{CommandError, Commands, FailureDetector, MetaGroupState, UpgradeError, Upgrader};
 use crate::group::HealthIssue;
+use crate::repair::await_releases;
 use crate::replicas::ReplicaManager;
 use crate::replicas::calls::transfer_leadership;
 use crate::tier::Tier;
-use crate::{backup, fork};
 
 pub use erase::{ErasureProgress, NodeErasure};
 pub use health::{Health, NodeScrub, RepairReport, ReplicaProblem};
@@ -79,6 +82,7 @@ pub struct Admin {
     hashing: Arc<tokio::sync::Mutex<()>>,
     /// Held while the replicas of all groups are asked for their status. These requests share links with heartbeats.
     asking: Arc<tokio::sync::Mutex<()>>,
+    sizes: Arc<sizes::GroupSizes>,
 }
 
 /// Why an admin request failed.
@@ -158,6 +162,7 @@ impl Admin {
             node,
             hashing: Arc::default(),
             asking: Arc::default(),
+            sizes: Arc::default(),
         }
     }
 
@@ -299,8 +304,16 @@ impl Admin {
         let known = self.manager.group(group).filter(|group| group.local().is_some());
         let unknown = || AdminError::Unknown(format!("there is no replica of group {group} on this node"));
         let known = known.ok_or_else(unknown)?;
-        fork::await_releases(self.manager.groups()).await;
-        let mut export = tier_repair::export(Arc::clone(&self.tier), Arc::clone(&known)).boxed();
+        let streams = Arc::clone(&self.subscriptions.streams);
+        let prepared = tier_repair::export(Arc::clone(&self.tier), Arc::clone(&known));
+        let mut export = async move {
+            // The source of a deleted fork must not be backed up.
+            let released = await_releases(&streams.router).await;
+            released
+                .map_err(|error| AdminError::Unavailable(format!("group {group} cannot be copied now: {error}")))?;
+            prepared.await
+        }
+        .boxed();
         let patience = if known.rules().has_bucket_state() {
             BACKUP_PREPARE_TIMEOUT
         } else {

@@ -29,6 +29,28 @@ pub enum NotReady {
     DiskFull,
 }
 
+/// [`NotReady`], with the causes that it does not tell apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+enum Cause {
+    #[error("starting: {0}")]
+    Starting(NotReady),
+    #[error("a local replica has fallen far behind its group")]
+    Lagging,
+    #[error("the other nodes cannot connect to this node's peer port: check firewalls and peer_advertise")]
+    Blocked,
+    #[error(transparent)]
+    Other(NotReady),
+}
+
+impl From<Cause> for NotReady {
+    fn from(cause: Cause) -> Self {
+        match cause {
+            Cause::Starting(reason) | Cause::Other(reason) => reason,
+            Cause::Lagging | Cause::Blocked => Self::Behind,
+        }
+    }
+}
+
 impl Admin {
     /// Whether this node hosts every replica that it should, and each has caught up with a leader since it was opened. This
     /// includes replicas that it is about to get for groups that lack one. A rolling restart must wait for this before it
@@ -38,6 +60,21 @@ impl Admin {
     /// # Errors
     /// The reason why the node is not ready.
     pub fn is_ready(&self) -> Result<(), NotReady> {
+        Ok(self.check_replicas()?)
+    }
+
+    /// Why [`Admin::is_ready`] fails, if it does, in one line for an operator.
+    #[must_use]
+    pub fn why_not_ready(&self) -> Option<String> {
+        let cause = match self.check_replicas().err()? {
+            // A blocked node receives nothing, so waiting does not help.
+            Cause::Starting(_) | Cause::Lagging if self.upgrader.fitness.is_blocked() => Cause::Blocked,
+            cause => cause,
+        };
+        Some(cause.to_string())
+    }
+
+    fn check_replicas(&self) -> Result<(), Cause> {
         let state = self.state();
         let own = state
             .groups()
@@ -45,35 +82,35 @@ impl Admin {
             .filter_map(|(id, info)| Some((id, info.replica_on(self.node)?)));
         let mut own = own.peekable();
         if self.is_missed(&state, own.peek().is_some()) {
-            return Err(NotReady::Replicas);
+            return Err(Cause::Starting(NotReady::Replicas));
         }
         // Checked before the replicas: a node that was taken out hears from no leader, so its replicas never catch up.
         if !state.node(self.node).is_some_and(|info| info.state.in_use()) {
-            return Err(NotReady::TakenOut);
+            return Err(Cause::Other(NotReady::TakenOut));
         }
         let is_blocked = self.upgrader.fitness.is_blocked();
         for (id, replica) in own {
-            let group = self.manager.group(id.0).ok_or(NotReady::Replicas)?;
+            let group = self.manager.group(id.0).ok_or(Cause::Starting(NotReady::Replicas))?;
             let local = group.local();
             match group.health_issue().map(|(_, issue)| issue) {
-                Some(HealthIssue::DiskFull) => return Err(NotReady::DiskFull),
-                Some(HealthIssue::Lagging) => return Err(NotReady::Behind),
-                Some(HealthIssue::Damaged(_)) if local.is_none() => return Err(NotReady::Rebuilding),
+                Some(HealthIssue::DiskFull) => return Err(Cause::Other(NotReady::DiskFull)),
+                Some(HealthIssue::Lagging) => return Err(Cause::Lagging),
+                Some(HealthIssue::Damaged(_)) if local.is_none() => return Err(Cause::Other(NotReady::Rebuilding)),
                 // A damaged replica that is open still votes, and serves what is intact. It may be the only one.
                 Some(HealthIssue::Damaged(_)) | None => {}
             }
             match local.filter(|local| local.replica.id() == replica.id.0) {
-                None => return Err(NotReady::Replicas),
+                None => return Err(Cause::Starting(NotReady::Replicas)),
                 Some(local) if !local.is_caught_up() => {
                     return Err(if self.upgrader.versions.is_refused() {
-                        NotReady::OtherVersion
+                        Cause::Other(NotReady::OtherVersion)
                     } else {
-                        NotReady::Behind
+                        Cause::Starting(NotReady::Behind)
                     });
                 }
                 // No leader on another node can send it entries. But if it leads, no other node can serve the group.
                 Some(local) if is_blocked && !(local.replica.is_leader() && local.replica.is_acknowledged()) => {
-                    return Err(NotReady::Behind);
+                    return Err(Cause::Blocked);
                 }
                 Some(_) => {}
             }

@@ -1,4 +1,4 @@
-//! Samples of each node's load, which the server takes and reads.
+//! What the server measures on each node, and reads on any: samples of the load, and warnings.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +9,7 @@ use crate::control::in_use;
 use crate::recent::{Entry, Query};
 
 const TOPIC: &str = "samples";
+const WARNINGS_TOPIC: &str = "warnings";
 
 impl Admin {
     /// The time of day that the nodes agree on, in milliseconds.
@@ -36,5 +37,31 @@ impl Admin {
             .into_iter()
             .map(|node| (node, found.remove(&node).map(pairs)))
             .collect()
+    }
+
+    /// Replaces the warnings of this node's process, such as about its certificates. Each is one line.
+    pub fn publish_warnings(&self, warnings: &[String]) {
+        let entry = Entry {
+            at: self.time_of_day_ms(),
+            value: warnings.join("\n").into(),
+        };
+        self.manager.context().recent.push(WARNINGS_TOPIC.to_owned(), entry, 1);
+    }
+
+    /// The warnings that all responding nodes have published last, each with the name of its node.
+    pub async fn published_warnings(&self) -> Vec<String> {
+        let nodes = Vec::from_iter(in_use(&self.state()).map(|(node, _)| node));
+        let query = Query {
+            topic: WARNINGS_TOPIC.to_owned(),
+            after: 0,
+        };
+        let mut warnings = Vec::new();
+        for (node, entries) in self.manager.context().gather(nodes, &query).await {
+            for entry in entries {
+                let text = String::from_utf8_lossy(&entry.value);
+                warnings.extend(text.lines().map(|warning| format!("node {node}: {warning}")));
+            }
+        }
+        warnings
     }
 }

@@ -7,7 +7,7 @@ use prost::Message as _;
 use weir_consensus::peer::{Method, Status};
 use weir_protocol::usage::{MAX_SCANNED_STREAMS, PrefixUsage, TOO_MANY_STREAMS};
 use weir_protocol::{Consistency, Fault};
-use weir_storage::retention::{Usage, UsageQuery};
+use weir_storage::retention::{Totals, Usage, UsageQuery};
 
 use super::ClusterStreams;
 use crate::codec::Malformed;
@@ -36,6 +36,22 @@ pub(crate) async fn add_up(router: &Router, query: &UsageQuery, max_streams: u64
         Ok(usage)
     };
     router.on_all(Consistency::Linearizable, add_up).await
+}
+
+impl ClusterStreams {
+    /// All streams of one group. Reads the record of each.
+    pub(crate) async fn totals_of(group: &Group) -> Result<Totals, Fault> {
+        let mut query = UsageQuery::default();
+        let mut totals = Totals::default();
+        loop {
+            let page = page(group, &query).await?;
+            totals += page.total;
+            query.after = page.next;
+            if query.after.is_none() {
+                return Ok(totals);
+            }
+        }
+    }
 }
 
 async fn page(group: &Group, query: &UsageQuery) -> Result<Usage, Fault> {

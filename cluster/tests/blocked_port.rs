@@ -41,6 +41,25 @@ async fn until_handed_over(node: &Node, from: u64) {
     append(node, "a", "served").await;
 }
 
+async fn until_leads_nothing(node: &Node) {
+    until("the node reports no leadership", || async {
+        let replicas = node.admin().report().replicas;
+        replicas
+            .iter()
+            .all(|replica| !replica.leads && replica.worst_lag.is_none())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn isolated_leader_reports_no_leadership() {
+    let partition = Partition::default();
+    let (places, nodes, _) = three(&partition).await;
+    assert!(nodes[0].admin().report().replicas[1].leads);
+    partition.isolate(&places[0].address);
+    until_leads_nothing(&nodes[0]).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_with_a_blocked_port_hands_its_group_over() {
     let partition = Partition::default();
@@ -51,6 +70,9 @@ async fn a_leader_with_a_blocked_port_hands_its_group_over() {
     })
     .await;
     until_handed_over(&nodes[1], id).await;
+    let reason = nodes[0].admin().why_not_ready().unwrap();
+    assert!(reason.starts_with("the other nodes cannot connect"), "{reason}");
+    until_leads_nothing(&nodes[0]).await;
 
     partition.heal();
     until("the node is ready", || async { nodes[0].admin().is_ready().is_ok() }).await;

@@ -50,7 +50,8 @@ fn a_full_follower_forwards_reads_and_recovers_after_deletes_or_with_more_space(
         eventually("the node reports its disk", || {
             // A follower that applies slowly may have taken everything into its journal. It is behind once it refuses an entry.
             append(&stream(cluster, 0, "big/0"), "x");
-            admin(cluster, SMALL, "/readyz").1.contains("the disk is full")
+            let (_, reason) = admin(cluster, SMALL, "/readyz");
+            reason.starts_with("a local replica is behind because the disk is full")
         });
         let status = status(cluster, 0);
         assert_eq!(

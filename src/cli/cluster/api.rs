@@ -138,6 +138,9 @@ pub(super) struct Group {
     #[serde(default)]
     pub(super) slots: usize,
     pub(super) parent: Option<u64>,
+    /// `None` from an older server, and before the group is counted. So is `bytes`.
+    pub(super) streams: Option<u64>,
+    pub(super) bytes: Option<u64>,
 }
 
 /// One replica.

@@ -12,7 +12,7 @@ use super::api::{self, Group, Node, Status};
 use super::split::Splits;
 use super::tier::Tier;
 use super::wait;
-use crate::format::{count, table};
+use crate::format::{count, size, table};
 
 /// Show an overview of the cluster.
 #[derive(Debug, Args)]
@@ -207,6 +207,10 @@ fn state(node: &Node) -> String {
 
 pub(super) async fn groups(client: &Client, json: bool) -> Result<(), ClientError> {
     let (value, groups) = api::groups(client).await?;
+    report(json, &value, &groups_table(&groups))
+}
+
+fn groups_table(groups: &[Group]) -> String {
     let row = |group: &Group| {
         // Only a leader reports these, and a 0 would look like lost data.
         let known = |number: u64| {
@@ -216,7 +220,7 @@ pub(super) async fn groups(client: &Client, json: bool) -> Result<(), ClientErro
         };
         let leader = group
             .leader_node
-            .map_or_else(|| "none".to_owned(), |node| node.to_string());
+            .map_or_else(|| "none".to_owned(), |node| format!("node {node}"));
         let replicas = group.replicas.iter().map(|replica| {
             let lag = match replica.lag {
                 _ if !replica.answers => " (no response)".to_owned(),
@@ -224,7 +228,7 @@ pub(super) async fn groups(client: &Client, json: bool) -> Result<(), ClientErro
                 Some(lag) => format!(" ({lag} behind)"),
                 None => " (unknown)".to_owned(),
             };
-            format!("{} on node {}{lag}", replica.id, replica.node)
+            format!("node {}{lag}", replica.node)
         });
         [
             group.id.to_string(),
@@ -235,12 +239,16 @@ pub(super) async fn groups(client: &Client, json: bool) -> Result<(), ClientErro
             Some(group.slots.to_string())
                 .filter(|_| group.slots > 0)
                 .unwrap_or_default(),
+            group.streams.map(|streams| streams.to_string()).unwrap_or_default(),
+            group.bytes.map(size).unwrap_or_default(),
             group.change.clone().unwrap_or_default(),
         ]
     };
     let rows: Vec<_> = groups.iter().map(row).collect();
-    let heading = ["GROUP", "LEADER", "TERM", "APPLIED", "REPLICAS", "SLOTS", "MOVE"];
-    report(json, &value, &table(heading, &rows))
+    let heading = [
+        "GROUP", "LEADER", "TERM", "APPLIED", "REPLICAS", "SLOTS", "STREAMS", "SIZE", "MOVE",
+    ];
+    table(heading, &rows)
 }
 
 pub(super) async fn add(client: &Client, json: bool) -> Result<(), ClientError> {
@@ -322,6 +330,17 @@ mod tests {
             let said = pending(&status(&changes), 0).unwrap();
             assert!(said.contains(reason), "{said}");
         }
+    }
+
+    #[test]
+    fn groups_table_names_nodes_and_sizes() {
+        let group = json!({
+            "id": 1, "leader_node": 1, "term": 2, "applied": 9, "slots": 4096, "streams": 12, "bytes": 1500,
+            "replicas": [{"id": 4, "node": 1, "answers": true, "lag": 0}, {"id": 5, "node": 2, "answers": true, "lag": 3}],
+        });
+        let expected = "GROUP  LEADER  TERM  APPLIED  REPLICAS                   SLOTS  STREAMS  SIZE    MOVE\n\
+                        1      node 1  2     9        node 1, node 2 (3 behind)  4096   12       1.5 kB";
+        assert_eq!(groups_table(&[serde_json::from_value(group).unwrap()]), expected);
     }
 
     #[test]

@@ -11,8 +11,8 @@ use serde_json::json;
 use weir_cluster::meta::GroupId;
 use weir_cluster::{ClusterStatus, Health, TierStatus};
 
-use super::Admin;
 use super::problem::{Code, Problem};
+use super::{Admin, credentials};
 
 /// Routes for reading.
 pub(super) fn routes() -> Router<Admin> {
@@ -42,6 +42,14 @@ struct Status {
     /// Present while a split is in progress or wanted.
     #[serde(skip_serializing_if = "Option::is_none")]
     splits: Option<weir_cluster::SplitStatus>,
+    group_sizes: Vec<GroupSize>,
+}
+
+#[derive(Serialize)]
+struct GroupSize {
+    group: u64,
+    streams: u64,
+    bytes: u64,
 }
 
 impl Status {
@@ -56,13 +64,23 @@ impl Status {
             tier: None,
             backed_up_at: None,
             splits: None,
+            group_sizes: Vec::new(),
         }
     }
 }
 
 async fn status(State(admin): State<Admin>) -> Result<Response, Problem> {
     let node = node(&admin)?;
-    let cluster = node.status().await;
+    credentials::publish_warnings(node, &admin.metrics.render_recorded());
+    let sizes = node.group_sizes().await;
+    let (cluster, published_warnings) = tokio::join!(node.status(), node.published_warnings());
+    let mut health = node.health();
+    health.warnings.extend(published_warnings);
+    let group_sizes = sizes.into_iter().map(|(group, size)| GroupSize {
+        group,
+        streams: size.streams,
+        bytes: size.bytes,
+    });
     let state = node.states().borrow().clone();
     let status = Status {
         splits: if node.is_splitting(&state) {
@@ -72,7 +90,8 @@ async fn status(State(admin): State<Admin>) -> Result<Response, Problem> {
         },
         tier: node.tier(),
         backed_up_at: Some(state.backed_up_at()).filter(|at| *at > 0),
-        ..Status::new(cluster, node.health(), admin.readiness.named())
+        group_sizes: group_sizes.collect(),
+        ..Status::new(cluster, health, admin.readiness.named())
     };
     Ok(response(StatusCode::OK, &status))
 }
@@ -82,12 +101,17 @@ async fn nodes(State(admin): State<Admin>) -> Result<Response, Problem> {
 }
 
 async fn groups(State(admin): State<Admin>) -> Result<Response, Problem> {
+    let sizes = node(&admin)?.group_sizes().await;
     let state = node(&admin)?.states().borrow().clone();
     let slots = state.slot_counts();
     let groups = node(&admin)?.groups().await.into_iter().map(|group| {
         let mut fields = json!(group);
         fields["parent"] = json!(state.splits().parents.get(&GroupId(group.id)).map(|parent| parent.0));
         fields["slots"] = json!(slots.get(&GroupId(group.id)));
+        if let Some(size) = sizes.get(&group.id) {
+            fields["streams"] = json!(size.streams);
+            fields["bytes"] = json!(size.bytes);
+        }
         if let Some(info) = state.groups().get(&GroupId(group.id))
             && let Some(change) = info.change
         {

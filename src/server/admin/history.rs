@@ -11,9 +11,9 @@ use axum::routing::get;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::Admin;
 use super::cluster::{node, response};
 use super::problem::{Code, Problem};
+use super::{Admin, credentials};
 use crate::telemetry::Metrics;
 
 const INTERVAL_MS: u64 = 10_000;
@@ -120,12 +120,16 @@ fn quantile(times: &BTreeMap<u64, u64>, part: f64) -> Option<f64> {
     Some(below.0)
 }
 
-/// Takes a sample whenever the time of day is a multiple of the interval, so that those of all nodes line up.
+/// Takes a sample whenever the time of day is a multiple of the interval, so that those of all nodes line up. Also
+/// publishes the warnings that the metrics show.
 pub(crate) async fn sample((node, metrics): (weir_cluster::Admin, Metrics)) {
     let mut before = Sample::default();
     loop {
         tokio::time::sleep(Duration::from_millis(INTERVAL_MS - node.time_of_day_ms() % INTERVAL_MS)).await;
-        let (totals, report) = (Sample::parse(&metrics.render_recorded()), node.report());
+        let recorded = metrics.render_recorded();
+        credentials::publish_warnings(&node, &recorded);
+        let totals = Sample::parse(&recorded);
+        let report = node.report();
         let mut sample = totals.clone().combine(&before, u64::saturating_sub);
         sample.bytes = [
             report.stores.live_bytes + report.stores.reusable_bytes,

@@ -6,6 +6,7 @@
 //! | `changes` | changing the cluster |
 //! | `audit` | a line in the log for every change |
 //! | `history` | the last hour of the cluster's load |
+//! | `credentials` | warnings about unusable certificates and keys |
 //! | `tokens` | tokens of clients and operators |
 //! | `subscriptions` | the list of subscriptions |
 //! | `policies`, `usage` | retention and quotas; bytes and streams by prefix |
@@ -26,6 +27,7 @@ mod browser;
 mod changes;
 mod cluster;
 mod console;
+mod credentials;
 mod downloads;
 pub(crate) mod history;
 mod keys;
@@ -52,7 +54,6 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
-use weir_cluster::NotReady;
 use weir_http::FrontEnd;
 
 use crate::config::ShownSettings;
@@ -210,10 +211,9 @@ async fn livez() -> Response {
 /// Whether this node should receive requests.
 async fn readyz(State(admin): State<Admin>) -> Response {
     match (admin.readiness.phase(), admin.readiness.node()) {
-        (Phase::Ready, Some(node)) => match node.is_ready() {
-            Ok(()) => text(StatusCode::OK, "ready\n"),
-            Err(NotReady::TakenOut) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", NotReady::TakenOut)),
-            Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("starting: {reason}\n")),
+        (Phase::Ready, Some(node)) => match node.why_not_ready() {
+            None => text(StatusCode::OK, "ready\n"),
+            Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
         },
         (Phase::Starting | Phase::Ready, _) => text(
             StatusCode::SERVICE_UNAVAILABLE,

@@ -132,7 +132,7 @@ fn one_node_is_a_cluster() {
     let groups = server.cluster(&["groups"]).ok();
     assert_eq!(groups.lines().count(), 3, "{groups}");
     assert!(
-        groups.lines().skip(1).all(|line| line.contains(" on node 1")),
+        groups.lines().skip(1).all(|line| line.matches("node 1").count() == 2),
         "{groups}"
     );
 

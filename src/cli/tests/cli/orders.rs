@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::alarms::{Injected, declare};
+use crate::logins::OPERATOR;
 use crate::many::{Ports, process, three};
 use crate::support::{Server, Signal, cluster, cluster_json, eventually, kill};
 
@@ -131,4 +133,40 @@ fn nodes_are_replaced_and_decommissioned_and_removed() {
         assert_eq!(nodes, [1, 4, 5], "{group}");
     }
     assert_eq!(fifth.stream(&["read", "log"]).ok(), "kept");
+}
+
+#[test]
+fn status_has_group_sizes() {
+    let home = tempfile::tempdir().unwrap();
+    let server = Server::start_with(home.path(), &["--storage", "redb", "--groups", "2"]);
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        let create = ["create", name, "--content-type", "text/plain", "--data", "12345"];
+        server.stream(&create).ok();
+    }
+    let sum = |groups: &[Value], field: &str| groups.iter().filter_map(|group| group[field].as_u64()).sum::<u64>();
+    eventually("both groups are counted", || {
+        let status = cluster_json(&server.admin, &["status", "--json"]);
+        let sizes = status["group_sizes"].as_array().unwrap();
+        sum(sizes, "streams") == 6 && sum(sizes, "bytes") == 30
+    });
+    for group in groups(&server.admin) {
+        let streams = group["streams"].as_u64().unwrap();
+        assert!(streams < 6, "{group}");
+        assert_eq!(group["bytes"], streams * 5);
+    }
+}
+
+#[test]
+fn status_warns_of_unusable_keys_on_all_nodes() {
+    declare(Injected::Fault);
+    let home = tempfile::tempdir().unwrap();
+    let ports = Ports::choose();
+    let [token, keys] = ["token", "keys"].map(|name| home.path().join(name).to_str().unwrap().to_owned());
+    std::fs::write(&token, OPERATOR).unwrap();
+    let flags = ["--auth", "true", "--auth-token-file", &token, "--auth-jwks", &keys];
+    let _nodes = three(&ports, &home.path().join("three"), &flags);
+    eventually("the status names all nodes", || {
+        let status = cluster(&ports.admin(1), &["status", "--token-file", &token]).ok();
+        (1..=3).all(|node| status.contains(&format!("warning       node {node}: auth_jwks cannot be used")))
+    });
 }
