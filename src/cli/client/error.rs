@@ -122,7 +122,11 @@ pub(crate) enum ClientError {
         exit: Exit,
     },
     /// Some of the input was appended before an error.
-    #[error("{cause} (appended: the first {} of the input)", count(*appended_bytes, "byte"))]
+    #[error(
+        "{cause} (the first {} of the input {} appended)",
+        count(*appended_bytes, "byte"),
+        if *appended_bytes == 1 { "was" } else { "were" }
+    )]
     Partly {
         /// How many bytes of the input are in the stream.
         appended_bytes: u64,
