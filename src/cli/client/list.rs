@@ -4,8 +4,8 @@ use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::time::Duration;
 
-use clap::Args;
-use serde_json::Value;
+use clap::{Args, ValueEnum};
+use serde_json::{Value, json};
 use weir_protocol::{Offset, StreamName};
 
 use crate::client::error::ClientError;
@@ -14,18 +14,49 @@ use crate::client::retry;
 use crate::client::stream_name::{self, Prefix};
 use crate::format::{Table, size};
 
-/// List streams by name.
+/// List streams, by name or by their last update.
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
     /// Only names that begin with this; also as a path or URL
     #[arg(default_value = "", value_parser = stream_name::prefix)]
     pub(super) prefix: Prefix,
+    /// The order of the list
+    #[arg(long, value_enum, default_value_t = Order::Name)]
+    order: Order,
+    /// List one level: a folder such as chat/ stands for all streams below it
+    #[arg(long)]
+    folders: bool,
     /// At most this many; by default all
     #[arg(long, value_name = "COUNT")]
     limit: Option<usize>,
     /// Print JSON, one object per line
     #[arg(long)]
     json: bool,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Order {
+    /// By name
+    Name,
+    /// The last updated first
+    Updated,
+}
+
+impl ListArgs {
+    /// The parameters that select and order the streams.
+    fn query(&self) -> Result<Vec<(&str, &str)>, ClientError> {
+        let mut query = vec![("prefix", self.prefix.value.as_str())];
+        match (self.order, self.folders) {
+            (Order::Name, false) => {}
+            (Order::Name, true) => query.push(("delimiter", "/")),
+            (Order::Updated, false) => query.push(("order", "updated")),
+            (Order::Updated, true) => {
+                let text = "folders have no time of their own: use --folders or --order updated";
+                return Err(ClientError::Argument(text.to_owned()));
+            }
+        }
+        Ok(query)
+    }
 }
 
 /// Something that the server lists page by page.
@@ -37,6 +68,22 @@ pub(crate) struct Listing {
     pub(crate) name: &'static str,
     /// How many one request asks for.
     pub(crate) page: usize,
+}
+
+impl Listing {
+    /// The entries of a page, with its folders among them as `{"prefix": NAME}`.
+    fn entries_of(&self, page: &Value) -> Option<Vec<Value>> {
+        let mut entries = page[self.entries].as_array()?.clone();
+        if let Some(folders) = page["prefixes"].as_array() {
+            entries.extend(folders.iter().map(|folder| json!({ "prefix": folder })));
+            entries.sort_by(|left, right| self.name_of(left).cmp(self.name_of(right)));
+        }
+        Some(entries)
+    }
+
+    fn name_of<'a>(&self, entry: &'a Value) -> &'a str {
+        entry[self.name].as_str().unwrap_or_else(|| text(entry, "prefix"))
+    }
 }
 
 pub(super) const STREAMS: Listing = Listing {
@@ -57,7 +104,15 @@ pub(crate) async fn run(client: &Client, args: &ListArgs) -> Result<(), ClientEr
             print_lines(table.lines(&streams.iter().map(row).collect::<Vec<_>>()))
         }
     };
-    each_page(client, &STREAMS, &args.prefix.value, args.limit, print).await?;
+    each_page_within(
+        client,
+        &STREAMS,
+        &args.query()?,
+        args.limit,
+        retry::READ_RETRY_TIME,
+        print,
+    )
+    .await?;
     if is_empty {
         stream_name::refuse_mistake(&args.prefix)?;
     }
@@ -80,7 +135,7 @@ pub(super) async fn names_within(
         names.extend(streams.iter().map(|stream| StreamName::new(text(stream, "name"))));
         Ok(())
     };
-    each_page_within(client, &STREAMS, prefix, None, patience, collect).await?;
+    each_page_within(client, &STREAMS, &[("prefix", prefix)], None, patience, collect).await?;
     let names: Result<_, _> = names.into_iter().collect();
     names.map_err(|_| ClientError::NoStreamServer("list of valid names"))
 }
@@ -93,13 +148,21 @@ pub(crate) async fn each_page(
     limit: Option<usize>,
     print: impl FnMut(&[Value]) -> io::Result<()>,
 ) -> Result<(), ClientError> {
-    each_page_within(client, listing, prefix, limit, retry::READ_RETRY_TIME, print).await
+    each_page_within(
+        client,
+        listing,
+        &[("prefix", prefix)],
+        limit,
+        retry::READ_RETRY_TIME,
+        print,
+    )
+    .await
 }
 
 async fn each_page_within(
     client: &Client,
     listing: &Listing,
-    prefix: &str,
+    selection: &[(&str, &str)],
     limit: Option<usize>,
     patience: Duration,
     mut print: impl FnMut(&[Value]) -> io::Result<()>,
@@ -108,18 +171,19 @@ async fn each_page_within(
     let mut after: Option<String> = None;
     while left > 0 {
         let limit = left.min(listing.page).to_string();
-        let mut query = vec![("prefix", prefix), ("limit", &limit)];
+        let mut query = selection.to_vec();
+        query.push(("limit", &limit));
         query.extend(after.as_deref().map(|after| ("after", after)));
         let response = retry::begin_within(client, patience, || client.list(listing.path, &query)).await?;
-        let page: Option<Value> = serde_json::from_slice(&response.body).ok();
-        let entries = page.as_ref().and_then(|page| page.get(listing.entries)?.as_array());
-        let entries = entries.ok_or(ClientError::NoStreamServer("list"))?;
+        let page: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+        let entries = listing.entries_of(&page).ok_or(ClientError::NoStreamServer("list"))?;
         if !entries.is_empty() {
-            print(entries)?;
+            print(&entries)?;
         }
         left = left.saturating_sub(entries.len());
-        after = entries.last().map(|entry| text(entry, listing.name).to_owned());
-        let more = page.as_ref().is_some_and(|page| page["more"] == true);
+        let last = entries.last().map(|entry| listing.name_of(entry));
+        after = page["next"].as_str().or(last).map(ToOwned::to_owned);
+        let more = page["more"] == true;
         if !more || after.is_none() {
             break;
         }
@@ -140,20 +204,23 @@ pub(crate) fn print_lines(lines: impl IntoIterator<Item: Display>) -> io::Result
 /// The server says `name`, and all other commands say `stream`.
 fn with_stream_field(entry: &Value) -> Value {
     let mut entry = entry.clone();
-    if let Some(fields) = entry.as_object_mut() {
-        fields.insert("stream".to_owned(), fields.get("name").cloned().unwrap_or_default());
+    if let Some(name) = entry.get("name").cloned() {
+        entry["stream"] = name;
     }
     entry
 }
 
 fn row(stream: &Value) -> [String; 5] {
+    if let Some(folder) = stream["prefix"].as_str() {
+        return ["-", "-", "folder", "-", folder].map(ToOwned::to_owned);
+    }
     let [size, messages] = totals(stream);
     let state = if stream["closed"] == true { "closed" } else { "open" };
     let [content_type, name] = ["content_type", "name"].map(|key| text(stream, key).to_owned());
     [size, messages, state.to_owned(), content_type, name]
 }
 
-/// The size and the number of messages. The server counts only a fork's own.
+/// The size and the number of messages. The server counts only a fork's own, and keeps counting trimmed messages.
 pub(super) fn totals(stream: &Value) -> [String; 2] {
     let number = |key| stream.get(key).and_then(Value::as_u64).unwrap_or_default();
     let position = |key| Offset::parse(text(stream, key)).map_or(0, Offset::position);
@@ -161,9 +228,29 @@ pub(super) fn totals(stream: &Value) -> [String; 2] {
     // A trim that has reached the fork's own bytes has left nothing of the others.
     let inherits = base > 0 && base + bytes == position("next_offset");
     let more = if inherits { " + inherited" } else { "" };
-    [size(bytes), number("message_count").to_string()].map(|own| own + more)
+    let is_trimmed = base + bytes < position("next_offset");
+    let messages = match number("message_count") {
+        _ if is_trimmed && bytes == 0 => "0".to_owned(),
+        count if is_trimmed => format!("{count} incl. trimmed"),
+        count => count.to_string(),
+    };
+    [size(bytes), messages].map(|own| own + more)
 }
 
 fn text<'a>(stream: &'a Value, key: &str) -> &'a str {
     stream.get(key).and_then(Value::as_str).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn totals_tell_of_trimmed_messages() {
+        for (bytes, expected) in [(6, "3"), (4, "3 incl. trimmed"), (0, "0")] {
+            let tail = "0000000000000000_0000000000000006";
+            let stream = json!({"total_bytes": bytes, "message_count": 3, "next_offset": tail});
+            assert_eq!(totals(&stream)[1], expected);
+        }
+    }
 }

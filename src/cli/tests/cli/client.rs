@@ -231,3 +231,26 @@ fn info_describes_a_stream() {
     assert!(info["name"] == "a" && info["stream"] == "a", "{info}");
     server.stream(&["info", "b"]).refused(4);
 }
+
+#[test]
+fn list_by_update_and_by_folder() {
+    let server = Server::start();
+    for name in ["c", "b/1", "b/2/x", "a"] {
+        server.stream(&["create", name]).ok();
+    }
+    let names = |args: &[&str]| {
+        let table = server.stream(&[&["list"], args].concat()).ok();
+        let names = table.lines().skip(1).filter_map(|line| line.split(' ').next_back());
+        names.collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(names(&["--folders"]), "a b/ c");
+    assert_eq!(names(&["--folders", "--limit=2"]), "a b/");
+    assert_eq!(names(&["--folders", "b/"]), "b/1 b/2/");
+    let folder = server.stream(&["list", "b", "--folders", "--json"]).json();
+    assert_eq!(folder, serde_json::json!({"prefix": "b/"}));
+    crate::support::eventually("the append is the last update", || {
+        server.stream(&["append", "c", "x"]).ok();
+        names(&["--order=updated", "--limit=1"]) == "c"
+    });
+    server.stream(&["list", "--folders", "--order=updated"]).refused(2);
+}

@@ -37,6 +37,8 @@ fn readers_begin_where_a_stream_was_trimmed() {
         "{info}"
     );
     assert_eq!(server.stream(&["read", "log"]).ok(), "two\n");
+    let text = server.stream(&["info", "log"]).ok();
+    assert!(text.contains("\nmessages         2 incl. trimmed\n"), "{text}");
     let early = server
         .stream(&["read", "log", "--offset", &offset.replace('4', "0")])
         .refused(4);
