@@ -21,6 +21,7 @@
 //! | 1 | `background` | runs background work, also for each group that the node leads; restarts it after a panic |
 //! | 1 | `codec` | encoding of commands, outcomes and reads |
 //! | 1 | `disk` | free space, damaged files, a disk in memory |
+//! | 1 | `text` | wording that messages share |
 //! | 1 | `recent` | short histories in each node's memory |
 //! | 1 | `time` | the cluster's clocks |
 //! | 0 | `limits` | fixed limits and timeouts |
@@ -54,6 +55,7 @@ mod retention;
 mod split;
 mod streams;
 mod subscription;
+mod text;
 mod tier;
 mod time;
 

@@ -209,9 +209,9 @@ fn zone_warnings(state: &MetaState) -> impl Iterator<Item = String> {
             *groups_by_zone.entry(zone.clone()).or_default() += 1;
         }
     }
-    let all = state.groups().len();
+    let all = crate::text::count(state.groups().len() as u64, "group");
     groups_by_zone.into_iter().map(move |(zone, count)| {
-        format!("zone {zone} holds a majority of the replicas in {count} of {all} groups: they stop if that zone fails")
+        format!("zone {zone} holds a majority of the replicas in {count} of {all}: they stop if that zone fails")
     })
 }
 

@@ -12,6 +12,7 @@ use weir_storage::tier::Command;
 
 use super::{Admin, AdminError};
 use crate::group::Group;
+use crate::text;
 use crate::tier::{LOSS_ADVICE, Location, LostStream, propose_tier};
 
 const NEEDS_VERSION: &str = "the cold tier needs cluster version 5: finish the upgrade";
@@ -108,15 +109,16 @@ impl TierStatus {
         let mut warnings = Vec::from_iter(named.map(|lost| format!("stream {:?}: {}", lost.stream, lost.describe())));
         if self.lost_bytes > 0 {
             warnings.push(format!(
-                "the cold tier has lost {} bytes of {} streams, which `weir cluster tier lost` lists: {LOSS_ADVICE}",
-                self.lost_bytes, self.lost_streams
+                "the cold tier has lost {} of {}, which `weir cluster tier lost` lists: {LOSS_ADVICE}",
+                text::count(self.lost_bytes, "byte"),
+                text::count(self.lost_streams, "stream")
             ));
         }
         if self.unknown_objects > 0 {
             warnings.push(format!(
-                "the cold tier keeps {} objects of another cluster with this id, as after a forced new cluster: once that one is \
+                "the cold tier keeps {} of another cluster with this id, as after a forced new cluster: once that one is \
                  gone for good, `weir cluster tier prune` deletes them",
-                self.unknown_objects
+                text::count(self.unknown_objects, "object")
             ));
         }
         warnings

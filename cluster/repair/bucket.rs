@@ -69,8 +69,12 @@ impl Repairs {
             repair_error: Some(LOSS_ADVICE.to_owned()),
         };
         let more = losses.streams - losses.named.len() as u64;
-        let more =
-            (more > 0).then(|| format!("{more} more streams have lost data; `weir cluster tier lost` lists them"));
+        let more = (more > 0).then(|| {
+            format!(
+                "data is lost in {}; `weir cluster tier lost` lists all",
+                crate::text::count(more, "more stream")
+            )
+        });
         let named = losses.named.into_iter().map(|lost| LostStream::of(group, lost));
         let named = named.map(|lost| problem(Some(lost.stream.clone()), lost.describe()));
         named.chain(more.map(|cause| problem(None, cause))).collect()
