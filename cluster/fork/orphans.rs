@@ -6,13 +6,12 @@ use std::time::Duration;
 use futures_util::future::ready;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::{Instant, sleep};
-use weir_protocol::{Consistency, Fault, Offset, Streams as _};
+use weir_protocol::{Consistency, Fault, Offset, Streams};
 use weir_storage::{Moment, RETAINED_FOR_MS, Reference, ReferencePage, Storage};
 
 use super::Forks;
 use crate::group::Group;
 use crate::limits::{REFERENCES_PER_ROUND, RELEASES_PER_ROUND};
-use crate::streams::ClusterStreams;
 
 /// Long enough for the release of a fork that was just deleted, and for a create that is under way.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -23,7 +22,7 @@ const PATIENCE: Duration = Duration::from_millis(2 * RETAINED_FOR_MS);
 impl Forks {
     /// Releases the references that keep deleted or trimmed data of a group for forks that do not exist. Returns whether there
     /// were any.
-    pub(crate) async fn release_orphans(&self, streams: &ClusterStreams, group: &Group) -> Result<bool, Fault> {
+    pub(crate) async fn release_orphans(&self, streams: &dyn Streams, group: &Group) -> Result<bool, Fault> {
         let began = Instant::now();
         let mut has_released = false;
         let mut suspects = references_to_dropped(group).await?;
@@ -53,11 +52,7 @@ impl Forks {
     }
 
     /// Those of the references whose forks do not exist now.
-    async fn without_forks(
-        &self,
-        streams: &ClusterStreams,
-        references: Vec<Reference>,
-    ) -> Result<Vec<Reference>, Fault> {
+    async fn without_forks(&self, streams: &dyn Streams, references: Vec<Reference>) -> Result<Vec<Reference>, Fault> {
         let check = |reference: Reference| async move {
             // A read is cheaper than a probe, but does not show tombstones.
             let fork = streams.head(&reference.fork, Consistency::Eventual).await.ok();

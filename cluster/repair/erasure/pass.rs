@@ -123,7 +123,7 @@ impl Repairs {
         let mut prepared = Prepared::default();
         let mut fail = |group: u64, error: EraseError| prepared.errors.push(format!("group {group}: {error}"));
         let release = |(group, _): (Arc<Group>, u64)| async move {
-            let released = retried(|| async { Ok(streams.forks.release_orphans(streams, &group).await?) });
+            let released = retried(|| async { Ok(streams.forks.release_orphans(&**streams, &group).await?) });
             (group.id(), released.await)
         };
         let released = stream::iter(self.hosted())
