@@ -134,7 +134,8 @@ impl Repairs {
             let is_time = !within.is_zero() && checked_at.elapsed() >= pause.max(CHECK_INTERVAL.min(within / 32));
             let has_version =
                 || RulesVersion::new(self.state().cluster_version()).is_ok_and(RulesVersion::has_bucket_state);
-            if !is_requested && !(is_time && has_version()) {
+            let is_due = is_requested || is_time && has_version();
+            if !is_due {
                 if fitted_at.elapsed() >= FIT_INTERVAL {
                     let began = Instant::now();
                     self.fit_caches().await;

@@ -158,13 +158,14 @@ impl Repairs {
                 store.limit_cache(share);
                 store.cache_bytes() > share + share / 2 && store.ownership().split.is_none()
             };
-            if group
+            if !group
                 .local()
                 .is_some_and(|local| local.machine.with_replica_store(is_due))
             {
-                if let Err(error) = self.erase_store(&group, Dropped::default()).await {
-                    tracing::debug!(group = id.0, %error, "a store keeps its cache from before a split for now");
-                }
+                continue;
+            }
+            if let Err(error) = self.erase_store(&group, Dropped::default()).await {
+                tracing::debug!(group = id.0, %error, "a store keeps its cache from before a split for now");
             }
         }
     }
