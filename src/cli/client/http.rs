@@ -117,8 +117,12 @@ impl Client {
                 .build()
                 .map_err(|cause| ClientError::Setup(cause.to_string()))
         };
+        let http = reqwest::Client::builder().read_timeout(READ_TIMEOUT);
+        // The default would end a request that a busy server has not read for 30 s.
+        #[cfg(target_os = "linux")]
+        let http = http.tcp_user_timeout(READ_TIMEOUT);
         Ok(Self {
-            http: build(reqwest::Client::builder().read_timeout(READ_TIMEOUT))?,
+            http: build(http)?,
             live: build(reqwest::Client::builder())?,
             url: without_login(base.clone()),
             base: Redacted::new(base),
