@@ -7,7 +7,7 @@ use futures_util::future::ready;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 use weir_protocol::{Consistency, Fault, Offset, Streams};
-use weir_storage::{Moment, RETAINED_FOR_MS, Reference, ReferencePage, Storage};
+use weir_storage::{RETAINED_FOR_MS, Reference, ReferencePage, Storage};
 
 use super::Forks;
 use crate::group::Group;
@@ -69,6 +69,7 @@ impl Forks {
 async fn references_to_dropped(group: &Group) -> Result<Vec<Reference>, Fault> {
     let mut found = Vec::new();
     let mut after = None;
+    let now = group.now();
     loop {
         let read = move |store: &dyn Storage| {
             let Some(replica) = store.replica() else {
@@ -76,7 +77,7 @@ async fn references_to_dropped(group: &Group) -> Result<Vec<Reference>, Fault> {
             };
             let mut page = replica.references(after.as_ref(), REFERENCES_PER_ROUND)?;
             page.references.retain(|reference| {
-                let source = store.head_described(&reference.source, Moment::default());
+                let source = store.head_described(&reference.source, now);
                 !source.is_ok_and(|source| source.window.earliest == Offset::default())
             });
             Ok(page)

@@ -28,6 +28,7 @@
 //! | `ownership` | the slots that the group owns |
 //! | `routing` | the routing table: slots, groups and replicas |
 //! | `streams_state`, `dedup_table` | the replicated state machine: the streams, and recent results for retries |
+//! | `cascades` | when releases last removed a fork, for erasures |
 //! | `snapshot`, `staging` | sending and receiving snapshots; the files of those being received |
 //! | `housekeeping`, `upgrade` | checkpoints, expiry, store maintenance; switching to a new version |
 //! | `trace` | spans of forwarding, commit and apply |
@@ -37,6 +38,7 @@
 
 mod attempt;
 mod batch;
+mod cascades;
 mod clock;
 mod cold_read;
 mod copy;
@@ -97,6 +99,7 @@ use crate::limits::{HOUSEKEEPING_INTERVAL, LEADER_PAUSE, MIN_REUSABLE_BYTES};
 use crate::recent::{self, Recent};
 use crate::time::ClusterTime;
 
+pub(crate) use cascades::Cascades;
 pub(crate) use cold_read::ColdTier;
 pub(crate) use copy::MAX_COPIED_ROWS_BYTES;
 pub(crate) use failover::{NOT_SERVING, plain_reply, read_reply};

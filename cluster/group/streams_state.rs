@@ -19,11 +19,12 @@ use weir_proto::raft;
 use weir_protocol::Timestamp;
 use weir_storage::replica::ReplicaStore;
 use weir_storage::{
-    Applied, Batch, Export, ExtendedBatch, ExtendedOp, MemtableBudget, Moment, Op, Outcome, ProducerTable, RedbOptions,
-    RedbStorage, Reference, RulesVersion, Storage, StorageError, StoreFiles,
+    Applied, Batch, Export, ExtendedBatch, ExtendedOp, MemtableBudget, Moment, Outcome, ProducerTable, RedbOptions,
+    RedbStorage, RulesVersion, Storage, StorageError, StoreFiles,
 };
 use xxhash_rust::xxh3::Xxh3;
 
+use super::cascades::{Cascades, Release};
 use super::clock::Stamp;
 use super::dedup_table::{DedupTable, Lookup};
 use super::snapshot::{Outgoing, Sink, UnsupportedSnapshot};
@@ -91,8 +92,7 @@ struct Replicated {
     /// See [`Stamp::leader`] and [`Stamp::is_stored`]. Replicas differ in these, and do not store them.
     stamped_by: Option<Leader>,
     is_stamp_stored: bool,
-    /// See [`StreamsState::last_cascade`]. Not stored either.
-    cascaded_at: u64,
+    cascades: Cascades,
 }
 
 /// Entries that are being written to the store.
@@ -123,21 +123,6 @@ fn may_release(outcome: &Outcome) -> bool {
         Outcome::If(Ok(written)) => may_release(&written.result),
         _ => false,
     }
-}
-
-fn released(op: &ExtendedOp) -> Option<Reference> {
-    match op {
-        ExtendedOp::Basic(op) => match &**op {
-            Op::Release(reference) => Some(reference.clone()),
-            _ => None,
-        },
-        _ => None,
-    }
-}
-
-fn has_live_source(store: &dyn Storage, reference: &Reference) -> bool {
-    let source = store.head(&reference.source, Moment::default());
-    source.is_ok_and(|source| source.incarnation.id == reference.source_id)
 }
 
 pub(super) fn io_error(error: StorageError) -> io::Error {
@@ -291,11 +276,10 @@ impl StreamsState {
         self.replicated.lock()
     }
 
-    /// The index of the last applied entry, and one that is at least that of the last release which may have removed its
-    /// source. May block.
-    pub(crate) fn last_cascade(&self) -> (u64, u64) {
+    /// The index of the last applied entry, and the cascades up to it. May block.
+    pub(crate) fn cascades(&self) -> (u64, Cascades) {
         let replicated = self.replicated();
-        (replicated.position.index(), replicated.cascaded_at)
+        (replicated.position.index(), replicated.cascades.clone())
     }
 
     /// Whether the store keeps results with users' text, which no erasure removes. May block.
@@ -347,15 +331,15 @@ impl StreamsState {
         let store = self.store();
         let splits = batch.commands.iter().any(|(_, op)| matches!(op, ExtendedOp::Split(_)));
         let owned = splits.then(|| weir_storage::split::ownership(&*store));
-        let released = Vec::from_iter(batch.commands.iter().filter_map(|(_, op)| released(op)));
+        let releases = Vec::from_iter(batch.commands.iter().filter_map(|(_, op)| Release::of(op, &*store)));
         let Applied {
             mut outcomes,
             changes,
             has_work,
         } = store.apply_extended(batch).map_err(io_error)?;
         self.watchers.notify(changes);
-        if released.iter().any(|reference| !has_live_source(&*store, reference)) {
-            replicated.cascaded_at = position.index();
+        for release in &releases {
+            replicated.cascades.note(release, &*store, position.index());
         }
         if let Some(before) = owned {
             let now = weir_storage::split::ownership(&*store);
@@ -502,7 +486,7 @@ fn load(store: &dyn Storage) -> io::Result<Replicated> {
             node: leader.replica,
         }),
         is_stamp_stored: true,
-        cascaded_at: applied.log_id.map_or(0, |id| id.index),
+        cascades: Cascades::unknown_until(applied.log_id.map_or(0, |id| id.index)),
     })
 }
 

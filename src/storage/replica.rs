@@ -55,6 +55,12 @@ pub trait ReplicaStore: Send + Sync {
     /// References to streams of this store from forks in other groups, after `after`. Examines about `limit` entries.
     fn references(&self, after: Option<&ReferenceCursor>, limit: usize) -> Result<ReferencePage, StorageError>;
 
+    /// How many forks lie between a stream and the root of its chain, itself included. Works on tombstones. `u32::MAX` if the
+    /// store has not counted them.
+    fn fork_depth(&self, _name: &StreamName) -> Result<Option<u32>, StorageError> {
+        Ok(Some(u32::MAX))
+    }
+
     // The cold tier.
 
     /// As [`Storage::read_described`], with blocks from the cold tier. Both fail with [`crate::tier::TIERED`] if they need

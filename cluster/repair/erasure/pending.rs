@@ -2,8 +2,9 @@
 //!
 //! Removing a fork releases its source in another group, which may remove that source and release the next one. The groups
 //! cannot be read at one moment, so a release may pass from one that is not read yet to one that was read already. Hence the
-//! wait ends only after a further round has shown that no release has removed a stream since the wait began. Otherwise it
-//! begins again, as a new generation.
+//! wait ends only after a further round has shown that no release has removed a fork since the wait began. Otherwise it
+//! begins again, as a new generation. Each generation shortens every chain, so the depth of the removed forks bounds their number,
+//! even while clients keep deleting other chains.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use weir_storage::{MAX_FORK_DEPTH, Moment, RulesVersion, Storage, StorageError, 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::codec::Malformed;
-use crate::group::{Group, NOT_SERVING, Scope, plain_reply};
+use crate::group::{Cascades, Group, NOT_SERVING, Scope, plain_reply};
 use crate::limits::READ_TIMEOUT;
 use crate::replicas::Router;
 
@@ -62,9 +63,8 @@ struct PendingDrops {
     /// The index of the last entry that all the rest reflects.
     #[prost(uint64, tag = "1")]
     applied: u64,
-    /// No release after this index has removed a stream.
-    #[prost(uint64, tag = "2")]
-    cascaded_at: u64,
+    #[prost(message, required, tag = "2")]
+    cascades: Cascades,
     /// Whether streams wait for the expiry sweep.
     #[prost(bool, tag = "3")]
     has_due: bool,
@@ -151,13 +151,13 @@ async fn pending_drops_local(group: &Group, request: Request) -> Result<PendingD
     let machine = Arc::clone(&group.local().ok_or(NOT_SERVING)?.machine);
     let read = move |store: &dyn Storage, now: Moment| {
         // In the order of cause and effect: what one read misses because it is done, a later one finds.
-        let (applied, cascaded_at) = machine.last_cascade();
+        let (applied, cascades) = machine.cascades();
         let cutoff = request
             .erasure_age_ms
             .map_or_else(Moment::default, |age_ms| earlier(now, age_ms));
         let mut pending = PendingDrops {
             applied,
-            cascaded_at,
+            cascades,
             has_due: store.has_due(cutoff)?,
             ..PendingDrops::default()
         };
@@ -205,6 +205,8 @@ impl PendingDrops {
 #[derive(Default)]
 struct Wait {
     current: Option<Generation>,
+    /// At most how many generations are needed, the current one included, if that is known.
+    remaining: Option<u32>,
     finished: u32,
 }
 
@@ -237,14 +239,9 @@ impl Wait {
                 .retain(|message| listed.contains(message) || may_have_more(&message.0));
             return generation.step();
         }
-        let is_quiet = |(group, pending): (&u64, &PendingDrops)| {
-            generation
-                .applied
-                .get(group)
-                .is_some_and(|applied| pending.cascaded_at <= *applied)
-        };
-        // Each generation shortens every chain. So this ends even while clients keep deleting chains.
-        if round.iter().all(is_quiet) || self.finished >= MAX_FORK_DEPTH {
+        let depth = generation.depth_of_removed(round);
+        self.remaining = depth.map(|depth| self.remaining.map_or(depth, |remaining| depth.min(remaining - 1)));
+        if self.remaining == Some(0) || self.finished >= MAX_FORK_DEPTH {
             return Step::Done;
         }
         self.current = None;
@@ -270,6 +267,15 @@ impl Wait {
 }
 
 impl Generation {
+    /// At most how many sources lie above any fork that was removed since the start. `None` if that is unknown.
+    fn depth_of_removed(&self, round: &Round) -> Option<u32> {
+        let mut deepest = 0;
+        for (group, pending) in round {
+            deepest = deepest.max(pending.cascades.depth_after(*self.applied.get(group)?)?);
+        }
+        Some(deepest)
+    }
+
     fn step(&self) -> Step {
         match self.awaited.first() {
             Some((group, _)) => Step::Wait(PendingError::Delivery(*group)),
@@ -294,7 +300,7 @@ mod tests {
     fn round(groups: &[(u64, u64, &[u64])]) -> Round {
         let pending = |(applied, cascaded_at, messages): &(u64, u64, &[u64])| PendingDrops {
             applied: *applied,
-            cascaded_at: *cascaded_at,
+            cascades: Cascades::unknown_until(*cascaded_at),
             messages: messages.to_vec(),
             ..PendingDrops::default()
         };
@@ -362,10 +368,27 @@ mod tests {
         );
     }
 
-    #[test]
-    fn endless_cascades_end_after_the_longest_chain() {
+    /// How many generations it takes while every round shows the removal of a fork of the depth that `depth` returns.
+    fn generations(depth: impl Fn(u32) -> u32) -> u32 {
         let mut wait = Wait::default();
-        let last = (1..).find(|index| wait.observe(&round(&[(*index, *index, &[])])) == Step::Done);
-        assert_eq!(last, Some(2 * (u64::from(MAX_FORK_DEPTH) + 1)));
+        for index in 1.. {
+            let mut round = round(&[(index, 0, &[])]);
+            round.get_mut(&1).unwrap().cascades.record(depth(wait.finished), index);
+            if wait.observe(&round) == Step::Done {
+                break;
+            }
+        }
+        wait.finished + 1
+    }
+
+    #[test]
+    fn endless_cascades_end_after_the_depth_of_their_chains() {
+        assert_eq!(generations(|_| 1), 2);
+        assert_eq!(generations(|_| 30), 32);
+        // Deeper chains that are deleted later do not count.
+        assert_eq!(generations(|generation| if generation == 0 { 3 } else { 5000 }), 4);
+        // The forks of early releases have no depth.
+        assert_eq!(generations(|generation| if generation == 1 { u32::MAX } else { 1 }), 4);
+        assert_eq!(generations(|_| u32::MAX), MAX_FORK_DEPTH + 1);
     }
 }

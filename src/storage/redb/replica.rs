@@ -13,7 +13,7 @@ use super::export::RedbExport;
 use super::{RedbStorage, patch, shrink};
 use crate::replica::ReplicaStore;
 use crate::retention::ranges;
-use crate::rows::{Mutations, Rows as _};
+use crate::rows::{Lookup as _, Mutations, Rows as _};
 use crate::split::{Ownership, Size, SlotSet};
 use crate::tier::LeavingPage;
 use crate::tier::read::WithBlocks;
@@ -187,6 +187,15 @@ impl ReplicaStore for RedbStorage {
 
     fn copy_bytes(&self) -> Result<u64, StorageError> {
         Ok(self.size_of(&SlotSet::default().complement())?.file_bytes)
+    }
+
+    fn fork_depth(&self, name: &StreamName) -> Result<Option<u32>, StorageError> {
+        let record = self.with_view(|view| view.stream(name))?;
+        Ok(record.map(|record| match record.fork {
+            None => 0,
+            Some(fork) if fork.depth == 0 => u32::MAX,
+            Some(fork) => fork.depth,
+        }))
     }
 
     fn size_of(&self, slots: &SlotSet) -> Result<Size, StorageError> {
