@@ -2,8 +2,12 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::fs::Mode;
 use rustix::process::umask;
 use thiserror::Error;
@@ -36,7 +40,40 @@ const NO_DATA: [&str; 6] = [
 #[derive(Debug)]
 pub struct DataDir {
     dir: PathBuf,
-    lock: File,
+    lock: Arc<Mutex<File>>,
+}
+
+/// Interval between checks of the lock file. Shorter than the time in which a node repairs its other files.
+const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+impl DataDir {
+    /// Takes the lock again whenever its file is deleted or replaced, until this is dropped.
+    pub(crate) fn keep_locked(&self) -> impl Future<Output = ()> + use<> {
+        let dir = self.dir.clone();
+        let lock = Arc::downgrade(&self.lock);
+        async move {
+            let mut has_failed = false;
+            loop {
+                tokio::time::sleep(LOCK_CHECK_INTERVAL).await;
+                let Some(lock) = lock.upgrade() else { return };
+                let dir = dir.clone();
+                let renewed = tokio::task::spawn_blocking(move || renew(&dir, &lock)).await;
+                if let (Ok(Err(error)), false) = (&renewed, has_failed) {
+                    tracing::error!(%error, "the lock on the data directory is lost");
+                }
+                has_failed = matches!(renewed, Ok(Err(_)));
+            }
+        }
+    }
+}
+
+fn renew(dir: &Path, lock: &Mutex<File>) -> Result<(), DataDirError> {
+    let id = |file: fs::Metadata| (file.dev(), file.ino());
+    let mut lock = lock.lock();
+    if fs::metadata(dir.join(LOCK_FILE)).map(id).ok() != lock.metadata().map(id).ok() {
+        *lock = lock_file(dir)?;
+    }
+    Ok(())
 }
 
 impl Drop for DataDir {
@@ -47,7 +84,7 @@ impl Drop for DataDir {
             let _ = fs::remove_file(self.dir.join(STORAGE_FILE));
         }
         // Closing the file is not enough: a child process shares the lock between its fork and its exec.
-        let _ = self.lock.unlock();
+        let _ = self.lock.lock().unlock();
     }
 }
 
@@ -221,10 +258,6 @@ fn check(taken: DataDir, storage: Storage) -> Result<DataDir, DataDirError> {
 }
 
 fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
-    let unusable = |cause| DataDirError::Unusable {
-        dir: dir.to_owned(),
-        cause,
-    };
     if is_of_several(dir) && !is_of_one(dir) {
         return Err(DataDirError::OfSeveral { dir: dir.to_owned() });
     }
@@ -232,6 +265,17 @@ fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
         return Err(DataDirError::Backup { dir: dir.to_owned() });
     }
     create_files_private();
+    Ok(DataDir {
+        dir: dir.to_owned(),
+        lock: Arc::new(Mutex::new(lock_file(dir)?)),
+    })
+}
+
+fn lock_file(dir: &Path) -> Result<File, DataDirError> {
+    let unusable = |cause| DataDirError::Unusable {
+        dir: dir.to_owned(),
+        cause,
+    };
     fs::create_dir_all(dir).map_err(unusable)?;
     let mut file = OpenOptions::new()
         .read(true)
@@ -255,10 +299,7 @@ fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
         Err(cause) if cause.kind() == io::ErrorKind::StorageFull => {}
         signed => signed.map_err(unusable)?,
     }
-    Ok(DataDir {
-        dir: dir.to_owned(),
-        lock: file,
-    })
+    Ok(file)
 }
 
 /// Locks a directory for a restore. It must be empty, or left from an unfinished restore. It cannot be served until

@@ -279,7 +279,7 @@ impl<'a> Process<'a> {
             poster: Arc::new(poster(config, mode)?),
             object_storage: ObjectStorage::new(config).map_err(RunError::Bucket)?,
             readiness: Readiness::default(),
-            _data_dir: take_data_dir(config)?,
+            _data_dir: take_data_dir(config)?.inspect(|dir| drop(tokio::spawn(dir.keep_locked()))),
         })
     }
 
