@@ -13,7 +13,7 @@ use weir_consensus::raft::{
     Staged, StateHash,
 };
 use weir_consensus::version::Versions;
-use weir_journal::Disk;
+use weir_journal::{Disk, is_lost_name};
 use weir_meta::{Bootstrap, ExtendedCommand, MetaCommand, MetaState, StateError};
 use weir_proto::{control as pb, raft};
 use xxhash_rust::xxh3::xxh3_128;
@@ -111,14 +111,18 @@ impl MetaGroupState {
         let (Some(state_file), saved) = (&self.state_file, self.turn_to_save()) else {
             return Ok(None);
         };
-        Ok((load(state_file)? != *saved).then(|| state_file.dir.join(&state_file.file)))
+        let is_damaged = match load(state_file) {
+            Err(error) if is_lost_name(&error) => true,
+            stored => stored? != *saved,
+        };
+        Ok(is_damaged.then(|| state_file.dir.join(&state_file.file)))
     }
 
-    /// Whether the state has a file that is not there now. A new replica has none yet.
-    pub(crate) fn lacks_file(&self) -> bool {
+    /// The state's file, unless the node keeps everything in memory.
+    pub(crate) fn path(&self) -> Option<PathBuf> {
         self.state_file
             .as_ref()
-            .is_some_and(|state_file| !state_file.dir.join(&state_file.file).exists())
+            .map(|state_file| state_file.dir.join(&state_file.file))
     }
 
     /// Writes the last checkpoint again. The current state may be ahead of the durable log. Blocks.
@@ -229,7 +233,11 @@ impl ReplicatedState for MetaGroupState {
     fn begin_checkpoint(&self, log_end: u64) -> io::Result<PendingCheckpoint> {
         let mut saved = self.turn_to_save();
         let current = self.current().clone();
-        self.save(&mut saved, encode(&current))?;
+        match self.save(&mut saved, encode(&current)) {
+            // As on a full disk, the log keeps what the file lacks. The repair reports the file.
+            Err(error) if is_lost_name(&error) => return Err(io::Error::new(io::ErrorKind::StorageFull, error)),
+            saved => saved?,
+        }
         let mark = self.mark.as_ref().filter(|_| current.position.index() <= log_end);
         mark.map_or(Ok(()), |mark| mark.clear(mark.times_set()))?;
         Ok(Box::new(|| Ok(())))

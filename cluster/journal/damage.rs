@@ -24,7 +24,7 @@ impl Journal {
         self.context.damage.lock().take()
     }
 
-    /// Looks for segments whose files were deleted or replaced. That is much cheaper than a scrub. Blocks.
+    /// Looks for segments whose files were deleted, replaced or truncated. That is much cheaper than a scrub. Blocks.
     pub fn verify_names(&self) {
         for segment in self.context.needed_segments() {
             if let Err(error) = segment.verify_name() {
@@ -36,10 +36,17 @@ impl Journal {
 
 impl Segment {
     pub(crate) fn verify_name(&self) -> Result<(), ReadError> {
-        if self.file.is_at(&self.path) {
-            return Ok(());
+        if !self.file.is_at(&self.path) {
+            return Err(self.damage(0, "the open segment", "another file, or none").into());
         }
-        Err(self.damage(0, "the open segment", "another file, or none").into())
+        match self.file.size() {
+            Ok(size) if size != self.bytes => {
+                let expected = format!("{} bytes", self.bytes);
+                Err(self.damage(0, &expected, &format!("a file of {size} bytes")).into())
+            }
+            // A scrub's reads report a failure.
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn damage(&self, offset: u64, expected: &str, found: &str) -> Damage {

@@ -186,7 +186,7 @@ impl DiskFile for RealFile {
     fn is_at(&self, path: &Path) -> bool {
         match (self.file.metadata(), fs::metadata(path)) {
             (Ok(open), Ok(named)) => (open.dev(), open.ino()) == (named.dev(), named.ino()),
-            (_, Err(error)) => error.kind() != io::ErrorKind::NotFound,
+            (_, Err(_)) => false,
             (Err(_), _) => true,
         }
     }

@@ -20,6 +20,19 @@ impl Journal {
         Erasing { last_segment }
     }
 
+    /// Deletes the erased segments that the journal does not know, as when an old copy of its directory was put back. Call this
+    /// only if the erasure does not end by itself: it may disturb a recycling that was under way at its start. Blocks.
+    pub fn remove_orphans(&self, erasing: Erasing) {
+        let names = self.context.disk.list(&self.context.dir).unwrap_or_default();
+        for name in names {
+            if parse_name(&name).is_some_and(|number| number <= erasing.last_segment && !self.context.is_needed(number))
+            {
+                // If this fails, the erasure does not end.
+                let _ = self.context.disk.remove(&self.context.dir.join(name));
+            }
+        }
+    }
+
     /// Whether no file has those entries any more. Blocks.
     ///
     /// # Errors

@@ -170,3 +170,12 @@ pub(crate) fn is_open_files(error: &io::Error) -> bool {
 pub(crate) fn is_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
+
+/// Whether a path no longer leads to a file that this process may use: something on the way was deleted or replaced.
+pub fn is_lost_name(error: &io::Error) -> bool {
+    use io::ErrorKind::{AlreadyExists, IsADirectory, NotADirectory, NotFound, PermissionDenied};
+    matches!(
+        error.kind(),
+        NotFound | PermissionDenied | NotADirectory | IsADirectory | AlreadyExists
+    ) || Errno::from_io_error(error) == Some(Errno::LOOP)
+}

@@ -62,7 +62,7 @@ mod writer;
 
 pub use disk::{Disk, DiskFile, RealDisk};
 pub use erase::Erasing;
-pub use error::{Damage, Failure, OpenError, ReadError, SubmitError};
+pub use error::{Damage, Failure, OpenError, ReadError, SubmitError, is_lost_name};
 pub use journal::{Journal, Recovered, Stepper};
 pub use limits::{Identity, MAX_SEGMENT_BYTES, MAX_VOTE_BYTES, MIN_SEGMENT_BYTES, Options, WRITE_TIME_BOUNDS_US};
 pub use prepare::Prepared;

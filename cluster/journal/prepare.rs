@@ -9,7 +9,7 @@ use std::{
 use crate::{
     context::Context,
     disk::DiskFile,
-    error::{Failure, is_open_files, is_space},
+    error::{Failure, is_lost_name, is_open_files, is_space},
     format::header::SegmentHeader,
     limits::{LARGE_FRAME_BYTES, PREWRITE_BYTES, PREWRITE_PIECE_BYTES, SEGMENT_HEADER_BYTES},
     pages::aligned_zeros,
@@ -23,7 +23,7 @@ pub enum Prepared {
     Worked,
     /// There is nothing to do.
     Idle,
-    /// There is no space for a segment, its directory is missing, or the limit of open files is reached.
+    /// There is no space for a segment, its directory is missing or closed to this process, or the limit of open files is reached.
     Shortage,
     /// The journal failed or was closed.
     Stopped,
@@ -96,8 +96,8 @@ impl Preparer {
                 Ok(Prepared::Worked)
             }
             // All these conditions are temporary.
-            Err(error) if is_space(&error) || is_open_files(&error) || error.kind() == io::ErrorKind::NotFound => {
-                if error.kind() == io::ErrorKind::NotFound {
+            Err(error) if is_space(&error) || is_open_files(&error) || is_lost_name(&error) => {
+                if is_lost_name(&error) {
                     // The directory may have been deleted. If this fails, the next attempt gets here again.
                     let _ = self.context.disk.create_dir(&self.context.dir);
                 }
@@ -123,7 +123,7 @@ impl Preparer {
 
     fn remove(&self, path: &Path) -> io::Result<Prepared> {
         match self.context.disk.remove(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            Err(error) if !is_lost_name(&error) => Err(error),
             _ => Ok(Prepared::Worked),
         }
     }

@@ -6,7 +6,7 @@ use rustix::io::Errno;
 
 use crate::{
     disk::DiskFile,
-    error::{Damage, ReadError},
+    error::{Damage, ReadError, is_lost_name},
     format::{
         frame::{FRAME_HEADER_BYTES, FrameHeader},
         header::SegmentHeader,
@@ -127,11 +127,6 @@ impl Journal {
 
 fn verify_header(window: &mut Window<'_>) -> Result<(), ReadError> {
     let segment = window.segment;
-    let size = window.file.size().map_err(|error| read_error(segment, 0, error))?;
-    if size != segment.bytes {
-        let (expected, found) = (format!("{} bytes", segment.bytes), format!("a file of {size} bytes"));
-        return Err(damage(segment, 0, &expected, &found));
-    }
     match SegmentHeader::decode(window.get(0, SEGMENT_HEADER_BYTES as usize, 0)?) {
         Ok((_, seed)) if seed == segment.seed => Ok(()),
         _ => Err(damage(segment, 0, "the segment's header", "other bytes")),
@@ -169,6 +164,7 @@ fn read_error(segment: &Segment, offset: u64, source: io::Error) -> ReadError {
     match source.kind() {
         io::ErrorKind::NotFound => damage(segment, offset, "a segment", "no such file"),
         io::ErrorKind::UnexpectedEof => damage(segment, offset, "a frame", "the end of the file"),
+        _ if is_lost_name(&source) => damage(segment, offset, "a segment", &source.to_string()),
         // A bad sector.
         _ if Errno::from_io_error(&source) == Some(Errno::IO) => {
             damage(segment, offset, "a frame", &source.to_string())

@@ -4,7 +4,9 @@
 //! the meta state again, and the journal retires a damaged segment. Their damage is reported as that of group 0.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
 use weir_consensus::raft::rest;
-use weir_journal::{Disk, ScrubCursor};
+use weir_journal::{Disk, ScrubCursor, is_lost_name};
 use weir_proto::control::{self as pb, replica_problem::Kind};
 
 use super::Repairs;
@@ -98,7 +100,7 @@ impl NodeFiles {
         let identity = self.identity.lock();
         match Identity::read(&*self.disk, &self.dir) {
             Ok(stored) => Ok(stored.uuid == identity.uuid && stored.member.is_some()),
-            Err(error) if is_damage(&error) || error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) if is_damage(&error) || is_lost_name(&error) => Ok(false),
             Err(error) => Err(error),
         }
     }
@@ -154,21 +156,23 @@ impl Repairs {
     /// Looks for open files that were deleted or replaced, the stores' included. A scrub would come too late: they are lost when
     /// the process ends.
     async fn verify_names(&self, files: &Arc<NodeFiles>) {
+        let mut verified = None;
         loop {
             rest(ROUND_PAUSE * 2).await;
             let manager = Arc::clone(&self.manager);
-            let meta = Arc::clone(&self.meta);
-            let identity = files.dir.join(IDENTITY_FILE);
-            let lacks_small_file = blocking(move || {
+            let small_files = [Some(files.dir.join(IDENTITY_FILE)), self.meta.path()];
+            let changed_at = blocking(move || {
                 manager.context().journal.verify_names();
                 for local in manager.groups().iter().filter_map(|group| group.local()) {
                     local.verify_name();
                 }
-                !identity.exists() || meta.lacks_file()
+                let changed_at = |file: fs::Metadata| (file.ino(), file.ctime(), file.ctime_nsec());
+                small_files.map(|path| fs::metadata(path?).map(changed_at).ok())
             });
-            if lacks_small_file.await.unwrap_or_default() {
-                // A failure is left to the next round.
-                let _ = self.scrub_small_files(files).await;
+            let changed_at = changed_at.await.ok();
+            // The small files are read after any change. A failure is left to the next round.
+            if changed_at != verified && self.scrub_small_files(files).await.is_ok() {
+                verified = changed_at;
             }
         }
     }

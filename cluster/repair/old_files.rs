@@ -98,7 +98,7 @@ impl OldFiles {
     fn set_aside_within(&self, dir: &Path) -> io::Result<PathBuf> {
         let aside = fs::canonicalize(dir)?.join(self.name_elsewhere());
         fs::create_dir_all(&aside)?;
-        for name in RealDisk.list(dir)?.into_iter().filter(|name| is_own_name(name)) {
+        for name in RealDisk.list(dir)?.into_iter().filter(|name| is_own(dir, name)) {
             fs::rename(dir.join(&name), aside.join(&name))?;
         }
         File::open(&aside)?.sync_all()?;
@@ -114,11 +114,9 @@ impl OldFiles {
     fn delete_elsewhere(&self) -> io::Result<()> {
         let listed = |name: &str| {
             let dir = self.path.join(name);
-            RealDisk
-                .list(&dir)
-                .unwrap_or_default()
-                .into_iter()
-                .map(move |name| dir.join(name))
+            let mut names = RealDisk.list(&dir).unwrap_or_default();
+            names.retain(|name| is_own(&dir, name));
+            names.into_iter().map(move |name| dir.join(name))
         };
         let stores = listed(GROUPS_DIR).map(|replica| store_file(&replica));
         for file in stores.chain(listed(JOURNAL_DIR)).filter(|file| file.is_file()) {
@@ -157,11 +155,13 @@ impl OldFiles {
 
 const NO_ROOM: &str = "the disk has no room for them, and every group has a healthy majority";
 
-/// Whether a node gives this name to something in one of its directories.
-fn is_own_name(name: &str) -> bool {
+/// Whether something in one of a node's directories is the node's.
+fn is_own(dir: &Path, name: &str) -> bool {
     let is_number = |text: &str| text.parse::<u64>().is_ok();
     match (name.split_once('-'), name.split_once('.')) {
-        (Some((group, replica)), None) => is_number(group) && is_number(replica),
+        (Some((group, replica)), None) => {
+            is_number(group) && is_number(replica) && store_file(&dir.join(name)).is_file()
+        }
         (None, Some((stem, suffix))) if is_number(stem) => {
             ["seg", "spare"].contains(&suffix) || suffix.starts_with("state")
         }
@@ -254,7 +254,7 @@ mod tests {
             "log/watermark",
             "state/1.state",
         ];
-        let foreign = ["stores/2026-photos/a.jpg", "log/notes.txt"];
+        let foreign = ["stores/2026-12/a.jpg", "log/notes.txt"];
         for file in own.iter().chain(&foreign).map(|file| disk.path().join(file)) {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, "x").unwrap();
@@ -271,7 +271,7 @@ mod tests {
 
         files.delete("of a test").unwrap();
         let left = links.map(|(name, _)| RealDisk.list(&data_dir.path().join(name)).unwrap());
-        assert_eq!(left, [vec!["2026-photos"], vec!["notes.txt"], vec![]]);
+        assert_eq!(left, [vec!["2026-12"], vec!["notes.txt"], vec![]]);
         assert_eq!(OldFiles::remaining(data_dir.path()), None);
     }
 }

@@ -1,5 +1,6 @@
 //! Reacts to the issues of this node's replicas. Quick reactions and repairs are separate loops, as a repair can take hours.
 
+use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use super::{RepairError, Repairs};
 use crate::background::Backoff;
 use crate::control::{in_use, transfer_target};
 use crate::group::{Group, HealthIssue};
+use crate::replicas::store_file;
 
 const ROUND_PAUSE: Duration = Duration::from_millis(250);
 
@@ -133,11 +135,20 @@ impl Repairs {
     }
 
     async fn repair(&self, group: &Arc<Group>, replica: u64, issue: HealthIssue) -> Result<(), RepairError> {
+        let is_displaced = group.local().is_some_and(|local| !local.machine.is_in_place());
         let disk = Arc::clone(&self.manager.options().disk);
         let dir = self.manager.replica_dir(group.id(), replica);
-        blocking(move || disk.create_dir(&dir)).await??;
+        let prepared = blocking(move || {
+            // A file that was linked in the open one's place is the operator's, and must not be deleted with the link.
+            let store = store_file(&dir);
+            if is_displaced && let Ok(target) = fs::read_link(&store) {
+                tracing::warn!(file = %target.display(), "removing a link that replaced an open store; its target stays");
+                fs::remove_file(store)?;
+            }
+            disk.create_dir(&dir)
+        });
+        prepared.await??;
         // A file that has only lost its name needs no other replica.
-        let is_displaced = group.local().is_some_and(|local| !local.machine.is_in_place());
         if is_displaced && !group.is_stopped_by_damage() && self.rewrite(group).await.is_ok() {
             return Ok(());
         }

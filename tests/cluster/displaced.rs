@@ -12,6 +12,9 @@ use crate::harness::cluster::Cluster;
 use crate::harness::process::{eventually, program};
 use crate::harness::{Storage, Weir, scratch};
 
+/// The exit code of a process whose data directory another one has.
+const IN_USE: i32 = 11;
+
 fn cluster_command(weir: &Weir, args: &[&str]) -> String {
     let output = program()
         .arg("cluster")
@@ -53,7 +56,7 @@ fn sole_node_writes_its_files_again_without_a_scrub() {
     let mut data = "first".to_owned();
     create(&url, &data);
     declare(Injected::Damage);
-    let slips: [(&str, &dyn Fn()); 7] = [
+    let slips: [(&str, &dyn Fn()); 10] = [
         ("replaced stores", &|| {
             stores(&dir).iter().for_each(|store| replace_by_copy(store))
         }),
@@ -65,6 +68,15 @@ fn sole_node_writes_its_files_again_without_a_scrub() {
             segments(&dir).iter().for_each(|segment| replace_by_copy(segment))
         }),
         ("the journal", &|| remove_folder(&dir.join("journal"))),
+        ("truncated segments", &|| {
+            segments(&dir)
+                .iter()
+                .for_each(|segment| fs::write(segment, "").unwrap())
+        }),
+        ("a truncated identity", &|| {
+            fs::write(dir.join("identity.json"), "").unwrap()
+        }),
+        ("the whole directory", &|| remove_folder(&dir)),
         ("the meta state", &|| remove_folder(&dir.join("meta"))),
         ("the identity", &|| fs::remove_file(dir.join("identity.json")).unwrap()),
     ];
@@ -78,6 +90,18 @@ fn sole_node_writes_its_files_again_without_a_scrub() {
         data += what;
         eventually(what, || count("replica is repaired") > repaired);
         assert!(cluster_command(&weir, &["scrub"]).contains("0 damaged"), "{what}");
+        let second = program()
+            .args([
+                "dev",
+                "--listen",
+                "127.0.0.1:0",
+                "--admin-listen",
+                "127.0.0.1:0",
+                "--data-dir",
+            ])
+            .arg(&dir)
+            .output();
+        assert_eq!(second.unwrap().status.code(), Some(IN_USE), "{what}");
         weir.kill();
         weir.restart();
         assert_holds(&url, &data);
@@ -85,26 +109,57 @@ fn sole_node_writes_its_files_again_without_a_scrub() {
 }
 
 #[test]
-fn store_that_is_moved_to_another_disk_is_erased_there() {
-    let weir = Weir::start_with(Storage::Redb, &["--groups", "1"], None);
+fn linked_store_is_erased_only_if_the_node_has_used_it() {
+    let mut weir = Weir::start_with(Storage::Redb, &["--groups", "1"], None);
     let disk = scratch();
     create(&weir.stream_url("secret"), GONE);
-    cluster_command(&weir, &["erase", "--wait"]);
+    weir.stop();
     let store = stores(&weir.data_dir()).remove(0);
-    let moved = disk.path().join("streams.redb");
-    let link = store.with_extension("link");
-    declare(Injected::Damage);
-    fs::copy(&store, &moved).unwrap();
-    symlink(&moved, &link).unwrap();
-    assert_eq!(files_with_marker(disk.path()).len(), 1);
-    fs::rename(link, store).unwrap();
+    let [used, saved] = ["used.redb", "saved.redb"].map(|name| disk.path().join(name));
+    fs::copy(&store, &saved).unwrap();
+    fs::rename(&store, &used).unwrap();
+    symlink(&used, &store).unwrap();
+    weir.restart();
     delete(&weir.stream_url("secret"));
-    cluster_command(&weir, &["scrub"]);
     cluster_command(&weir, &["erase", "--wait"]);
-    assert_eq!(
-        [files_with_marker(disk.path()), files_with_marker(&weir.data_dir())].concat(),
-        [""; 0]
-    );
+
+    declare(Injected::Damage);
+    let link = store.with_extension("link");
+    symlink(&saved, &link).unwrap();
+    fs::rename(link, store).unwrap();
+    assert!(cluster_command(&weir, &["scrub"]).contains("0 damaged"));
+    assert_eq!(files_with_marker(&weir.data_dir()), [""; 0]);
+    assert_eq!(files_with_marker(disk.path()), [saved.display().to_string()]);
+}
+
+#[test]
+fn sole_node_waits_for_folders_that_it_cannot_create() {
+    let mut weir = Weir::start_with(Storage::Redb, &["--groups", "1"], None);
+    let url = weir.stream_url("orders");
+    create(&url, "first");
+    cluster_command(&weir, &["erase", "--wait"]);
+    declare(Injected::Damage);
+    let folders = ["groups", "journal", "meta"].map(|name| weir.data_dir().join(name));
+    for folder in &folders {
+        remove_folder(folder);
+        // The node may have created it again already.
+        while fs::write(folder, "a file in its place").is_err() {
+            remove_folder(folder);
+        }
+    }
+    eventually("the node reports all three", || {
+        weir.log().matches("replica is damaged").count() >= 3
+    });
+    eventually("a repair fails", || weir.log().contains("cannot be repaired now"));
+    assert_holds(&url, "first");
+    folders.iter().for_each(|folder| fs::remove_file(folder).unwrap());
+    eventually("all is repaired", || {
+        weir.log().matches("replica is repaired").count() >= 3
+    });
+    append(&url, " second");
+    weir.kill();
+    weir.restart();
+    assert_holds(&url, "first second");
 }
 
 #[test]

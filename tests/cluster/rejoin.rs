@@ -319,7 +319,12 @@ fn a_scrub_finds_and_repairs_damage_in_a_running_node() {
         place.flip();
         let output = command(&cluster, 0, &["scrub"]).unwrap();
         let is_found = has_logged(&cluster, 2, &["is damaged", place.name()]);
-        assert_eq!(output.contains("1 repaired"), is_found, "{output}");
+        // The node may notice the change, and repair it, before the scrub begins.
+        assert_eq!(
+            metric(&cluster, 2, "weir_repairs_total"),
+            u64::from(is_found),
+            "{output}"
+        );
         is_found
     });
     let kinds = [Place::in_journal, Place::in_identity];

@@ -72,7 +72,7 @@ impl SnapshotMark {
         let mut state = self.state();
         if let (Some(path), true) = (&self.path, *state == (true, times_set)) {
             match fs::remove_file(path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                Err(error) if !weir_journal::is_lost_name(&error) => return Err(error),
                 _ => state.0 = false,
             }
         }

@@ -43,3 +43,21 @@ fn purged_entries_leave_used_and_recycled_segments() {
         assert_eq!(journal.state(key(2)).vote, Some("vote".into()));
     }
 }
+
+#[test]
+fn an_old_segment_that_was_put_back_is_erased() {
+    let disk = sim_disk(1);
+    let (journal, _, mut stepper) = open(&disk, small());
+    put(&journal, &mut stepper, 1, 0, "kept");
+    let erasing = journal.erase();
+    journal.remove_orphans(erasing);
+    settle(&mut stepper);
+    disk.create(Path::new("/j/0000000001.seg"))
+        .unwrap()
+        .write_at(GONE, 0)
+        .unwrap();
+    assert!(!journal.is_erased(erasing).unwrap());
+    journal.remove_orphans(erasing);
+    assert!(journal.is_erased(erasing).unwrap() && !is_in_files(&disk));
+    assert_eq!(all(&journal, 1).len(), 1);
+}

@@ -30,6 +30,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ATTEMPTS: u32 = 10;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// How long the journal takes to delete its own segments, on a busy disk.
+const JOURNAL_TIME: Duration = Duration::from_secs(10);
+
 /// How long a step may take without progress.
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -218,7 +221,14 @@ impl Repairs {
         let (erasing, began) = (journal.erase(), Instant::now());
         while began.elapsed() < PATIENCE {
             let journal = Arc::clone(journal);
-            if blocking(move || journal.is_erased(erasing)).await?? {
+            let is_late = began.elapsed() >= JOURNAL_TIME;
+            let is_erased = blocking(move || {
+                if is_late {
+                    journal.remove_orphans(erasing);
+                }
+                journal.is_erased(erasing)
+            });
+            if is_erased.await?? {
                 return Ok(());
             }
             sleep(POLL_INTERVAL).await;

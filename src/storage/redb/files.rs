@@ -64,10 +64,8 @@ impl SparseFile for File {
 
     fn is_at(&self, path: &Path) -> bool {
         let id = |file: fs::Metadata| (file.dev(), file.ino());
-        match fs::metadata(path) {
-            Ok(named) => self.metadata().map(id).ok().is_none_or(|open| open == id(named)),
-            Err(error) => error.kind() != io::ErrorKind::NotFound,
-        }
+        let is_open = |named| self.metadata().map(id).ok().is_none_or(|open| open == named);
+        fs::metadata(path).map(id).is_ok_and(is_open)
     }
 
     #[cfg(target_os = "linux")]
@@ -157,15 +155,9 @@ impl StoreFiles for RealFiles {
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        // A store whose directory was deleted goes on until it is repaired.
-        let mut results = dir.ancestors().map(super::space::free_bytes);
-        let is_missing = |result: &io::Result<u64>| {
-            result
-                .as_ref()
-                .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
-        };
-        let found = results.find(|result| !is_missing(result));
-        found.unwrap_or_else(|| super::space::free_bytes(Path::new(".")))
+        // A store whose directory was deleted or replaced goes on until it is repaired.
+        let found = dir.ancestors().find_map(|dir| super::space::free_bytes(dir).ok());
+        found.map_or_else(|| super::space::free_bytes(Path::new(".")), Ok)
     }
 }
 

@@ -217,14 +217,15 @@ impl RedbStorage {
         // A copy takes the file's place under this lock.
         let _file = self.store.lock_file()?;
         let control = &self.store.open().control;
-        let cause = if !self.files.exists(&self.options.path)? {
-            "the file was deleted while it was open"
-        } else if !control.is_at(&self.options.path) {
-            "the file was replaced while it was open"
-        } else {
-            return Ok(None);
+        let is_at = control.is_at(&self.options.path);
+        let cause = match self.files.exists(&self.options.path) {
+            Ok(true) if is_at => return Ok(None),
+            Ok(true) => "the file was replaced while it was open".to_owned(),
+            Ok(false) => "the file was deleted while it was open".to_owned(),
+            Err(error) if is_at => return Err(error.into()),
+            Err(error) => format!("the file's path leads nowhere: {error}"),
         };
-        let damage = Damage::new(cause.to_owned());
+        let damage = Damage::new(cause);
         control.record_damage(damage.clone());
         Ok(Some(damage))
     }
