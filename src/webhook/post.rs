@@ -64,7 +64,7 @@ impl Poster {
             .header("webhook-signature", webhook.signature)
             .body(webhook.body);
         for (name, value) in headers.iter() {
-            let mut value = HeaderValue::try_from(value).map_err(|error| error.to_string())?;
+            let mut value = HeaderValue::from_bytes(value.as_bytes()).map_err(|error| error.to_string())?;
             value.set_sensitive(true);
             request = request.header(name, value);
         }

@@ -87,7 +87,7 @@ impl Client {
             } else {
                 "the token contains invalid characters"
             };
-            let value = HeaderValue::try_from(format!("Bearer {}", token.expose()));
+            let value = HeaderValue::from_bytes(format!("Bearer {}", token.expose()).as_bytes());
             let mut value = value.map_err(|_| ClientError::BadInput(defect.to_owned()))?;
             value.set_sensitive(true);
             Ok::<_, ClientError>(value)

@@ -24,6 +24,8 @@ pub(crate) struct Scanner {
     begun: Vec<u8>,
     /// How many request lines have arrived.
     requests: u64,
+    /// How much has arrived of a head that is not complete.
+    head_bytes: usize,
 }
 
 /// What the next bytes are.
@@ -60,6 +62,18 @@ pub(crate) struct Fragments {
 }
 
 impl Scanner {
+    /// The most bytes that the parser may get next. It checks its limit only on incomplete heads, so it would accept a longer
+    /// one that a single read completes.
+    pub(crate) fn room(&self) -> usize {
+        let body_bytes = match self.next {
+            Next::Data(left, _) => usize::try_from(left).unwrap_or(usize::MAX),
+            _ => 0,
+        };
+        body_bytes
+            .saturating_add(MAX_HEAD_BYTES.saturating_sub(self.head_bytes))
+            .max(1)
+    }
+
     /// Scans further bytes.
     pub(crate) fn scan(&mut self, mut bytes: &[u8], found: &Fragments) {
         while !bytes.is_empty() {
@@ -72,7 +86,11 @@ impl Scanner {
             if matches!(self.next, Next::Invalid) {
                 return;
             }
-            let Some(end) = memchr::memchr(b'\n', bytes) else {
+            let end = memchr::memchr(b'\n', bytes);
+            if matches!(self.next, Next::RequestLine | Next::Header(_)) {
+                self.head_bytes += end.map_or(bytes.len(), |end| end + 1);
+            }
+            let Some(end) = end else {
                 self.begun.extend_from_slice(bytes);
                 if self.begun.len() > MAX_HEAD_BYTES {
                     self.begun = Vec::new();
@@ -95,6 +113,9 @@ impl Scanner {
     /// Takes a line without its LF.
     fn take(&mut self, line: &[u8], found: &Fragments) {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
+        if line.is_empty() && matches!(self.next, Next::Header(_)) {
+            self.head_bytes = 0;
+        }
         self.next = match self.next {
             // The parser skips empty lines before a request.
             Next::RequestLine if line.is_empty() => Next::RequestLine,

@@ -1,13 +1,13 @@
 //! A client's socket with two deadlines that hyper lacks.
 //!
-//! - A client may connect and send nothing, or only the start of HTTP/2's preface. The protocol is still unknown then,
-//!   so no timeout of either protocol runs.
+//! - A client may connect and send nothing, or only the start of HTTP/2's preface. That start is withheld until the
+//!   protocol is known, as hyper would refuse it as a request of HTTP/1.1.
 //! - A client may stop reading its response and thereby keep it in memory for ever.
 
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -52,18 +52,28 @@ struct Opening {
 }
 
 impl Opening {
-    /// Whether these further bytes settle the protocol: they complete the preface, or differ from it.
-    fn is_settled_by(&mut self, bytes: &[u8]) -> bool {
-        let expected = H2_PREFACE.get(self.matched..).unwrap_or_default();
-        self.matched += bytes.len();
-        bytes.len() >= expected.len() || !expected.starts_with(bytes)
-    }
-
-    /// Whether the protocol is HTTP/2, once it is settled.
-    fn is_h2(&self, last: &[u8]) -> bool {
-        let before = self.matched - last.len();
-        let expected = H2_PREFACE.get(before..).unwrap_or_default();
-        !expected.is_empty() && last.starts_with(expected)
+    /// Reads until the bytes complete the preface, differ from it, or end. Then `buf` has them all.
+    fn poll_read(&mut self, socket: &mut Socket, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = buf.filled().len();
+        loop {
+            buf.put_slice(&H2_PREFACE[..self.matched]);
+            let read = socket.poll_read(cx, buf);
+            let arrived = &buf.filled()[before..];
+            let has_grown = arrived.len() > self.matched;
+            let is_undecided = arrived.len() < H2_PREFACE.len() && H2_PREFACE.starts_with(arrived);
+            if read.is_ready() && !(has_grown && is_undecided) {
+                return read;
+            }
+            self.matched = arrived.len();
+            buf.set_filled(before);
+            if read.is_pending() {
+                return self
+                    .deadline
+                    .as_mut()
+                    .poll(cx)
+                    .map(|()| Err(io::ErrorKind::TimedOut.into()));
+            }
+        }
     }
 }
 
@@ -143,8 +153,23 @@ impl GuardedIo {
 impl AsyncRead for GuardedIo {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
-        let read = self.socket.poll_read(cx, buf);
         let this = &mut *self;
+        let room = this.scanner.as_ref().map_or(usize::MAX, Scanner::room);
+        if let Some(opening) = &mut this.opening {
+            ready!(opening.poll_read(&mut this.socket, cx, buf))?;
+            this.opening = None;
+            if buf.filled()[before..].starts_with(H2_PREFACE) {
+                this.scanner = None;
+                this.arrival.end();
+            }
+        } else if room < buf.remaining() {
+            let mut part = ReadBuf::new(buf.initialize_unfilled_to(room));
+            ready!(this.socket.poll_read(cx, &mut part))?;
+            let bytes = part.filled().len();
+            buf.advance(bytes);
+        } else {
+            ready!(this.socket.poll_read(cx, buf))?;
+        }
         if let Some(scanner) = &mut this.scanner {
             scanner.scan(&buf.filled()[before..], &this.fragments);
             if this.has_answered && buf.filled().len() > before {
@@ -152,25 +177,7 @@ impl AsyncRead for GuardedIo {
                 this.arrival.begin();
             }
         }
-        let Some(opening) = &mut this.opening else {
-            return read;
-        };
-        if read.is_pending() {
-            return opening
-                .deadline
-                .as_mut()
-                .poll(cx)
-                .map(|()| Err(io::ErrorKind::TimedOut.into()));
-        }
-        let arrived = &buf.filled()[before..];
-        if opening.is_settled_by(arrived) {
-            if opening.is_h2(arrived) {
-                this.scanner = None;
-                this.arrival.end();
-            }
-            this.opening = None;
-        }
-        read
+        Poll::Ready(Ok(()))
     }
 }
 

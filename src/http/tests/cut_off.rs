@@ -364,3 +364,37 @@ async fn http_2_empty_frames_keep_the_connection() {
         }
     }
 }
+
+#[tokio::test]
+async fn http_2_preface_may_arrive_in_pieces() {
+    let server = start(PATIENCE).await;
+    let opening = h2_connection(&[]);
+    for cut in 1..H2_PREFACE.len() {
+        let mut stream = send(&server, &opening[..cut]).await;
+        sleep(Duration::from_millis(10)).await;
+        stream.write_all(&opening[cut..]).await.unwrap();
+        let mut head = [0; 9];
+        timeout(PATIENCE, stream.read_exact(&mut head)).await.unwrap().unwrap();
+        assert_eq!(head[3], SETTINGS, "{cut}");
+    }
+}
+
+#[tokio::test]
+async fn limit_of_a_head_is_exact_also_after_a_large_body() {
+    const LIMIT: usize = 64 << 10;
+    let server = start(PATIENCE).await;
+    let body = "1".repeat(300_000);
+    let append = format!(
+        "POST /v1/stream/old HTTP/1.1\r\nhost: h\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    for (bytes, status) in [(LIMIT, "HTTP/1.1 200"), (LIMIT + 1, "HTTP/1.1 431")] {
+        let start = "HEAD /v1/stream/old HTTP/1.1\r\nhost: h\r\nconnection: close\r\nx: ";
+        let head = format!("{start}{}\r\n\r\n", "x".repeat(bytes - start.len() - 4));
+        let mut stream = send(&server, format!("{append}{head}").as_bytes()).await;
+        let mut responses = Vec::new();
+        // A refusal may end with a reset.
+        let _ = timeout(PATIENCE, stream.read_to_end(&mut responses)).await.unwrap();
+        assert!(String::from_utf8(responses).unwrap().contains(status), "{bytes}");
+    }
+}

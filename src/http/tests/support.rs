@@ -91,7 +91,7 @@ impl Front {
             request = request.header("host", "weir.test:4437");
         }
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         let request = request.body(body.into()).unwrap();
         self.front_end.clone().oneshot(request).await.unwrap()
