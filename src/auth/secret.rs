@@ -153,12 +153,22 @@ fn hide(text: &str, mut secrets: Vec<Range<usize>>) -> Cow<'_, str> {
     Cow::Owned(shown)
 }
 
+/// Takes linear time, as clients choose much of the text.
 fn find_secrets(text: &str) -> Vec<Range<usize>> {
     let mut secrets = Vec::new();
+    let mut outer_end = 0;
     for (at, separator) in text.match_indices("://") {
-        let url = run(text, at + separator.len(), |char| {
+        let start = at + separator.len();
+        // A URL within another, as in a list, ends at the next one.
+        let next = if at < outer_end {
+            text[start..].find("://")
+        } else {
+            None
+        };
+        let url = run(&text[..next.map_or(text.len(), |next| start + next)], start, |char| {
             !char.is_whitespace() && !char.is_control() && !matches!(char, '"' | '\\')
         });
+        outer_end = outer_end.max(url.end);
         let length = text[url.clone()].trim_end_matches(['\'', ')', ',', ';', ':']).len();
         secrets.extend(login_and_query(text, url.start..url.start + length));
     }
@@ -239,12 +249,15 @@ fn login_and_query(text: &str, url: Range<usize>) -> [Range<usize>; 2] {
 }
 
 fn begins_with_host(text: &str) -> bool {
-    let authority = text.split(['/', '?', '#']).next().unwrap_or_default();
+    let (authority, rest) = text.split_at(text.find(['/', '?', '#', '@']).unwrap_or(text.len()));
+    if rest.starts_with('@') {
+        return false;
+    }
     let host = match authority.rsplit_once(':') {
         Some((host, port)) if port.parse::<u16>().is_ok() => host,
         _ => authority,
     };
-    let is_ipv6 = host.starts_with('[') && host.ends_with(']') && !host.contains('@');
+    let is_ipv6 = host.starts_with('[') && host.ends_with(']');
     is_ipv6 || host.chars().all(is_in_token)
 }
 
@@ -272,6 +285,17 @@ mod tests {
             assert_eq!(url.to_string(), shown);
             assert_eq!(format!("{url:?}"), format!("{shown:?}"));
         }
+    }
+
+    /// With more than linear time, this would not end.
+    #[test]
+    fn redact_copes_with_megabytes_of_separators() {
+        let text = format!("{}{}", "://!".repeat(300_000), "@!".repeat(300_000));
+        assert_eq!(redact(&text), "://***@!");
+        assert_eq!(
+            redact("http://a:b@x/,http://c:d@y/,http://z"),
+            "http://***@x/,http://***@y/,http://z"
+        );
     }
 
     #[test]
