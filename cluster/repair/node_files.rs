@@ -23,7 +23,7 @@ use super::Repairs;
 use super::scrub::{STEP_BYTES, pause_after};
 use crate::control::{IDENTITY_FILE, Identity};
 use crate::disk::is_damage;
-use crate::replicas::addresses;
+use crate::replicas::{StorageKind, addresses};
 
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
 const RECORD_RETRY_PAUSE: Duration = Duration::from_secs(10);
@@ -156,23 +156,34 @@ impl Repairs {
     /// Looks for open files that were deleted or replaced, the stores' included. A scrub would come too late: they are lost when
     /// the process ends.
     async fn verify_names(&self, files: &Arc<NodeFiles>) {
+        // Other stores cannot be written again, so a directory that was only moved away must stay missing.
+        if self.manager.options().kind != StorageKind::Redb {
+            return;
+        }
+        let mut seen = None;
         let mut verified = None;
         loop {
             rest(ROUND_PAUSE * 2).await;
-            let manager = Arc::clone(&self.manager);
             let small_files = [Some(files.dir.join(IDENTITY_FILE)), self.meta.path()];
-            let changed_at = blocking(move || {
+            let version = |file: fs::Metadata| (file.ino(), file.ctime(), file.ctime_nsec());
+            let versions = blocking(move || small_files.map(|path| fs::metadata(path?).map(version).ok()));
+            let versions = versions.await.ok();
+            let identity = versions.map(|[identity, _]| identity);
+            // The whole directory may be another node's now. The server has a round's time to notice that.
+            if std::mem::replace(&mut seen, identity) != identity {
+                continue;
+            }
+            let manager = Arc::clone(&self.manager);
+            let _ = blocking(move || {
                 manager.context().journal.verify_names();
                 for local in manager.groups().iter().filter_map(|group| group.local()) {
                     local.verify_name();
                 }
-                let changed_at = |file: fs::Metadata| (file.ino(), file.ctime(), file.ctime_nsec());
-                small_files.map(|path| fs::metadata(path?).map(changed_at).ok())
-            });
-            let changed_at = changed_at.await.ok();
+            })
+            .await;
             // The small files are read after any change. A failure is left to the next round.
-            if changed_at != verified && self.scrub_small_files(files).await.is_ok() {
-                verified = changed_at;
+            if versions != verified && self.scrub_small_files(files).await.is_ok() {
+                verified = versions;
             }
         }
     }

@@ -13,6 +13,7 @@ use rustix::process::umask;
 use thiserror::Error;
 
 use crate::config::Storage;
+use crate::exit::Exit;
 
 const LOCK_FILE: &str = "LOCK";
 
@@ -43,37 +44,62 @@ pub struct DataDir {
     lock: Arc<Mutex<File>>,
 }
 
-/// Interval between checks of the lock file. Shorter than the time in which a node repairs its other files.
-const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval between checks of the lock file. Shorter than the time that a node waits before it repairs a replaced directory.
+const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(400);
 
 impl DataDir {
     /// Takes the lock again whenever its file is deleted or replaced, until this is dropped.
+    ///
+    /// Ends the process at once if the directory has become another node's. A graceful shutdown would write into it.
     pub(crate) fn keep_locked(&self) -> impl Future<Output = ()> + use<> {
         let dir = self.dir.clone();
         let lock = Arc::downgrade(&self.lock);
         async move {
-            let mut has_failed = false;
-            loop {
-                tokio::time::sleep(LOCK_CHECK_INTERVAL).await;
-                let Some(lock) = lock.upgrade() else { return };
+            let mut owner = None;
+            while let Some(lock) = lock.upgrade() {
                 let dir = dir.clone();
-                let renewed = tokio::task::spawn_blocking(move || renew(&dir, &lock)).await;
-                if let (Ok(Err(error)), false) = (&renewed, has_failed) {
-                    tracing::error!(%error, "the lock on the data directory is lost");
+                let known = owner.clone();
+                match tokio::task::spawn_blocking(move || renew(&dir, &lock, known)).await {
+                    Ok(Ok(found)) => owner = found,
+                    Ok(Err(cause)) => {
+                        tracing::error!(cause, "the data directory was replaced by another node's; exiting");
+                        std::process::exit(Exit::DataDir as i32);
+                    }
+                    Err(_) => return,
                 }
-                has_failed = matches!(renewed, Ok(Err(_)));
+                tokio::time::sleep(LOCK_CHECK_INTERVAL).await;
             }
         }
     }
 }
 
-fn renew(dir: &Path, lock: &Mutex<File>) -> Result<(), DataDirError> {
+/// `known` is the node that had the directory at the last check. Returns the one that has it now, or why it is another's.
+fn renew(dir: &Path, lock: &Mutex<File>, known: Option<String>) -> Result<Option<String>, String> {
     let id = |file: fs::Metadata| (file.dev(), file.ino());
     let mut lock = lock.lock();
-    if fs::metadata(dir.join(LOCK_FILE)).map(id).ok() != lock.metadata().map(id).ok() {
-        *lock = lock_file(dir)?;
+    let found = node_of(dir);
+    if fs::metadata(dir.join(LOCK_FILE)).map(id).ok() == lock.metadata().map(id).ok() {
+        return Ok(found.or(known));
     }
-    Ok(())
+    if found.is_some() && known.is_some() && found != known {
+        return Err(format!("{} has another identity", dir.display()));
+    }
+    match lock_file(dir) {
+        Ok(file) => *lock = file,
+        Err(error @ DataDirError::Held { .. }) => return Err(error.to_string()),
+        // The node reports a directory that is missing or closed, and the next check tries again.
+        Err(_) => {}
+    }
+    Ok(known)
+}
+
+/// The UUID in a directory's identity.
+fn node_of(dir: &Path) -> Option<String> {
+    let identity = fs::read(dir.join("identity.json")).ok()?;
+    let file: serde_json::Value = serde_json::from_slice(&identity).ok()?;
+    // The first releases wrote no checksum around it.
+    let identity = file.get("identity").unwrap_or(&file);
+    identity["uuid"].as_str().map(str::to_owned)
 }
 
 impl Drop for DataDir {
@@ -265,6 +291,10 @@ fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
         return Err(DataDirError::Backup { dir: dir.to_owned() });
     }
     create_files_private();
+    fs::create_dir_all(dir).map_err(|cause| DataDirError::Unusable {
+        dir: dir.to_owned(),
+        cause,
+    })?;
     Ok(DataDir {
         dir: dir.to_owned(),
         lock: Arc::new(Mutex::new(lock_file(dir)?)),
@@ -276,7 +306,6 @@ fn lock_file(dir: &Path) -> Result<File, DataDirError> {
         dir: dir.to_owned(),
         cause,
     };
-    fs::create_dir_all(dir).map_err(unusable)?;
     let mut file = OpenOptions::new()
         .read(true)
         .write(true)
@@ -396,6 +425,32 @@ mod tests {
         assert_eq!(error.to_string(), expected);
         drop(lock);
         take(&path, Storage::Redb).unwrap();
+    }
+
+    #[test]
+    fn a_replaced_directory_is_locked_again_unless_it_is_another_nodes() {
+        let home = tempfile::tempdir().unwrap();
+        let dir = home.path().join("data");
+        let taken = take(&dir, Storage::Redb).unwrap();
+        let renew = || renew(&dir, &taken.lock, Some("own".to_owned()));
+        let replace_by = |uuid: &str| {
+            fs::remove_dir_all(&dir).unwrap();
+            assert!(renew().is_ok() && !dir.exists());
+            fs::create_dir(&dir).unwrap();
+            fs::write(
+                dir.join("identity.json"),
+                format!(r#"{{"identity":{{"uuid":"{uuid}"}}}}"#),
+            )
+            .unwrap();
+        };
+        replace_by("own");
+        renew().unwrap();
+        take(&dir, Storage::Redb).expect_err("it is locked");
+        replace_by("other");
+        assert!(renew().unwrap_err().contains("another identity"));
+        replace_by("own");
+        let _other = take(&dir, Storage::Redb).unwrap();
+        assert!(renew().unwrap_err().contains("in use by another process"));
     }
 
     #[test]
