@@ -11,12 +11,13 @@ use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
 use weir_consensus::raft::Replica;
 use weir_protocol::Fault;
-use weir_storage::{Dropped, Erasure, StorageError, tier};
+use weir_storage::{Dropped, Erasure, ScrubCursor, Storage, StorageError, tier};
 use weir_subscription::{Code, Refusal};
 
 use super::Holders;
 use crate::group::{Group, HealthIssue, LocalReplica};
 use crate::repair::Repairs;
+use crate::repair::scrub::STEP_BYTES;
 use crate::replicas::calls::group_status;
 use crate::retention::{free_unpinned, has_policy_scans};
 use crate::tier::TierError;
@@ -96,6 +97,19 @@ fn try_purge(replica: &Replica, index: u64, kept_until: Instant) -> bool {
     !is_needed && replica.purge_until(index)
 }
 
+fn erase_step(store: &dyn Storage, erasure: &mut Erasure) -> Result<(), StorageError> {
+    store.erase(erasure)?;
+    if erasure.result().is_none() || erasure.rewritten_bytes() > 0 {
+        return Ok(());
+    }
+    // Skipping a store trusts its file. The start of a scrub shows whether that was replaced or overwritten.
+    let scrubbed = store.scrub(&mut ScrubCursor::default(), STEP_BYTES)?;
+    match scrubbed.damage.first() {
+        Some(damage) => Err(StorageError::Damaged(damage.to_string())),
+        None => Ok(()),
+    }
+}
+
 const LOG_IS_NEEDED: EraseError = EraseError::Prevented("its log cannot be purged: a snapshot or a repair needs it");
 
 impl Holders {
@@ -131,7 +145,7 @@ impl Repairs {
                     return Err(EraseError::NoSpace);
                 }
                 let is_current = || Arc::ptr_eq(&machine.store(), &store);
-                match machine.replace_file(|store| is_current().then(|| store.erase(&mut erasure))) {
+                match machine.replace_file(|store| is_current().then(|| erase_step(store, &mut erasure))) {
                     Some(Ok(())) => Ok(erasure),
                     Some(Err(StorageError::Full)) => Err(EraseError::NoSpace),
                     Some(Err(error)) => Err(EraseError::Storage(error)),
