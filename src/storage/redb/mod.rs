@@ -214,7 +214,11 @@ impl RedbStorage {
 
     /// Records it as damage if the file was deleted or replaced. It stays usable until it is closed.
     fn verify_name(&self) -> Result<Option<Damage>, StorageError> {
-        // A copy takes the file's place under this lock.
+        let is_in_place = self.store.open().control.is_at(&self.options.path);
+        if is_in_place && self.files.exists(&self.options.path)? {
+            return Ok(None);
+        }
+        // A copy takes the file's place under this lock. A checkpoint holds it for as long as the disk is full.
         let _file = self.store.lock_file()?;
         let control = &self.store.open().control;
         let is_at = control.is_at(&self.options.path);
