@@ -147,7 +147,8 @@ fn claim(value: &str) -> Option<String> {
     if value.contains("{tenantid}") {
         return Some("write the tenant's id in place of {tenantid}".to_owned());
     }
-    unexpanded(value)
+    // Any text can be a claim, so only the commonest form of a variable is taken for one.
+    if value.contains("${") { unexpanded(value) } else { None }
 }
 
 fn public_url(value: &str) -> Option<String> {
