@@ -198,5 +198,5 @@ fn nodes_that_do_not_answer_are_named() {
     );
     let server = Server::start();
     let complaint = cluster(&server.url, &["nodes"]).refused(4);
-    assert!(complaint.contains("Nothing is served under this path"), "{complaint}");
+    assert!(complaint.contains("is a client port: --admin-url"), "{complaint}");
 }
