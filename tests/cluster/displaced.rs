@@ -176,3 +176,22 @@ fn replica_without_its_folder_is_repaired_in_a_cluster() {
     cluster.assert_replicas_equal();
     assert_holds(&stream(&cluster, leader, "orders"), "first");
 }
+
+#[test]
+fn erasure_does_not_pass_a_store_that_was_overwritten_with_an_old_copy() {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    create(&stream(&cluster, 0, "secret"), GONE);
+    command(&cluster, 0, &["erase", "--wait"]).unwrap();
+    let store = stores(cluster.data_dir(2)).remove(0);
+    let old = fs::read(&store).unwrap();
+    delete(&stream(&cluster, 0, "secret"));
+    for _ in 0..2 {
+        command(&cluster, 0, &["erase", "--wait"]).unwrap();
+    }
+    declare(Injected::Damage);
+    fs::write(&store, old).unwrap();
+    eventually("an erasure succeeds", || {
+        command(&cluster, 0, &["erase", "--wait"]).is_ok()
+    });
+    assert_eq!(files_with_marker(cluster.data_dir(2)), [""; 0]);
+}

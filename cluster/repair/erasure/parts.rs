@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
 use weir_consensus::raft::Replica;
 use weir_protocol::Fault;
-use weir_storage::{Dropped, Erasure, ScrubCursor, Storage, StorageError, tier};
+use weir_storage::{Dropped, Erasure, ScrubCursor, StorageError, tier};
 use weir_subscription::{Code, Refusal};
 
 use super::Holders;
@@ -67,6 +67,7 @@ impl EraseError {
     }
 }
 
+const DAMAGED: EraseError = EraseError::Prevented("its replica is damaged");
 const REPLACED: Fault = Fault::Unavailable("the store was replaced meanwhile");
 
 pub(super) async fn retried<T, F: Future<Output = Result<T, EraseError>>>(
@@ -84,7 +85,7 @@ pub(super) async fn retried<T, F: Future<Output = Result<T, EraseError>>>(
 /// Waits until the local replica has all that is acknowledged now. Returns its position.
 async fn catch_up(group: &Group) -> Result<u64, EraseError> {
     if let Some((_, HealthIssue::Damaged(_))) = group.health_issue() {
-        return Err(EraseError::Prevented("its replica is damaged"));
+        return Err(DAMAGED);
     }
     group.read_after_barrier(|_| Ok(())).await?;
     Ok(group.applied())
@@ -95,19 +96,6 @@ async fn catch_up(group: &Group) -> Result<u64, EraseError> {
 fn try_purge(replica: &Replica, index: u64, kept_until: Instant) -> bool {
     let is_needed = replica.replicated() < Some(index) && Instant::now() < kept_until;
     !is_needed && replica.purge_until(index)
-}
-
-fn erase_step(store: &dyn Storage, erasure: &mut Erasure) -> Result<(), StorageError> {
-    store.erase(erasure)?;
-    if erasure.result().is_none() || erasure.rewritten_bytes() > 0 {
-        return Ok(());
-    }
-    // Skipping a store trusts its file. The start of a scrub shows whether that was replaced or overwritten.
-    let scrubbed = store.scrub(&mut ScrubCursor::default(), STEP_BYTES)?;
-    match scrubbed.damage.first() {
-        Some(damage) => Err(StorageError::Damaged(damage.to_string())),
-        None => Ok(()),
-    }
 }
 
 const LOG_IS_NEEDED: EraseError = EraseError::Prevented("its log cannot be purged: a snapshot or a repair needs it");
@@ -145,7 +133,7 @@ impl Repairs {
                     return Err(EraseError::NoSpace);
                 }
                 let is_current = || Arc::ptr_eq(&machine.store(), &store);
-                match machine.replace_file(|store| is_current().then(|| erase_step(store, &mut erasure))) {
+                match machine.replace_file(|store| is_current().then(|| store.erase(&mut erasure))) {
                     Some(Ok(())) => Ok(erasure),
                     Some(Err(StorageError::Full)) => Err(EraseError::NoSpace),
                     Some(Err(error)) => Err(EraseError::Storage(error)),
@@ -156,11 +144,36 @@ impl Repairs {
             let bytes = erasure.rewritten_bytes() - before;
             self.erasures.count(bytes);
             if let Some(dropped) = erasure.result() {
+                if erasure.rewritten_bytes() == 0 {
+                    self.verify_skipped(group).await?;
+                }
                 return Ok(dropped);
             }
             let at_rate = Duration::from_micros(bytes * 1_000_000 / BYTES_PER_SECOND);
             sleep(began.elapsed().max(at_rate).max(MIN_PAUSE)).await;
         }
+    }
+
+    /// A store that was not copied may have been replaced or overwritten, as with a copy from before its last erasure.
+    async fn verify_skipped(&self, group: &Group) -> Result<(), EraseError> {
+        let mut cursor = ScrubCursor::default();
+        while !cursor.is_done() {
+            let machine = Arc::clone(&group.local().ok_or(REPLACED)?.machine);
+            let began = Instant::now();
+            let step;
+            (step, cursor) = blocking(move || {
+                (
+                    machine.replace_file(|store| store.scrub(&mut cursor, STEP_BYTES)),
+                    cursor,
+                )
+            })
+            .await?;
+            if !step.map_err(EraseError::Storage)?.damage.is_empty() {
+                return Err(DAMAGED);
+            }
+            sleep(began.elapsed().max(MIN_PAUSE)).await;
+        }
+        catch_up(group).await.map(drop)
     }
 
     /// Copies the stores that still have the cache from before a split. Only a new file can get a smaller one.
