@@ -4,10 +4,9 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use rustix::fs::Mode;
 use rustix::process::umask;
 use thiserror::Error;
@@ -41,56 +40,84 @@ const NO_DATA: [&str; 6] = [
 #[derive(Debug)]
 pub struct DataDir {
     dir: PathBuf,
-    lock: Arc<Mutex<File>>,
+    lock: Arc<Mutex<Lock>>,
+}
+
+#[derive(Debug)]
+struct Lock {
+    file: File,
+    /// The directory is locked too, as somebody may delete the file. `None` where the file system does not allow that.
+    directory: Option<File>,
+    /// The node that had the directory at the last check.
+    node: Option<String>,
 }
 
 /// Interval between checks of the lock file. Shorter than the time that a node waits before it repairs a replaced directory.
 const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(400);
 
 impl DataDir {
-    /// Takes the lock again whenever its file is deleted or replaced, until this is dropped.
-    ///
-    /// Ends the process at once if the directory has become another node's. A graceful shutdown would write into it.
+    /// Calls [`Self::verify`] periodically, until this is dropped.
     pub(crate) fn keep_locked(&self) -> impl Future<Output = ()> + use<> {
         let dir = self.dir.clone();
         let lock = Arc::downgrade(&self.lock);
         async move {
-            let mut owner = None;
             while let Some(lock) = lock.upgrade() {
                 let dir = dir.clone();
-                let known = owner.clone();
-                match tokio::task::spawn_blocking(move || renew(&dir, &lock, known)).await {
-                    Ok(Ok(found)) => owner = found,
-                    Ok(Err(cause)) => {
-                        tracing::error!(cause, "the data directory was replaced by another node's; exiting");
-                        std::process::exit(Exit::DataDir as i32);
-                    }
-                    Err(_) => return,
-                }
+                let _ = tokio::task::spawn_blocking(move || verify(&dir, &lock)).await;
                 tokio::time::sleep(LOCK_CHECK_INTERVAL).await;
             }
         }
     }
+
+    /// Takes the lock again if its file was deleted or replaced.
+    ///
+    /// Ends the process at once if the directory has become another node's. A graceful shutdown would write into it.
+    pub(crate) fn verify(&self) {
+        verify(&self.dir, &self.lock);
+    }
 }
 
-/// `known` is the node that had the directory at the last check. Returns the one that has it now, or why it is another's.
-fn renew(dir: &Path, lock: &Mutex<File>, known: Option<String>) -> Result<Option<String>, String> {
+fn verify(dir: &Path, lock: &Mutex<Lock>) {
+    if let Err(cause) = held(lock).renew(dir) {
+        tracing::error!(cause, "the data directory was replaced by another node's; exiting");
+        std::process::exit(Exit::DataDir as i32);
+    }
+}
+
+fn held(lock: &Mutex<Lock>) -> MutexGuard<'_, Lock> {
+    lock.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn is_at(file: &File, path: &Path) -> bool {
     let id = |file: fs::Metadata| (file.dev(), file.ino());
-    let mut lock = lock.lock();
-    let found = node_of(dir);
-    if fs::metadata(dir.join(LOCK_FILE)).map(id).ok() == lock.metadata().map(id).ok() {
-        return Ok(found.or(known));
+    fs::metadata(path).map(id).ok() == file.metadata().map(id).ok()
+}
+
+impl Lock {
+    /// Fails if the directory is another node's.
+    fn renew(&mut self, dir: &Path) -> Result<(), String> {
+        let found = node_of(dir);
+        if is_at(&self.file, &dir.join(LOCK_FILE)) {
+            self.node = found.or(self.node.take());
+            return Ok(());
+        }
+        if found.is_some() && self.node.is_some() && found != self.node {
+            return Err(format!("{} has another identity", dir.display()));
+        }
+        match self.take_again(dir) {
+            Err(error @ DataDirError::Held { .. }) => Err(error.to_string()),
+            // The node reports a directory that is missing or closed, and the next check tries again.
+            _ => Ok(()),
+        }
     }
-    if found.is_some() && known.is_some() && found != known {
-        return Err(format!("{} has another identity", dir.display()));
+
+    fn take_again(&mut self, dir: &Path) -> Result<(), DataDirError> {
+        if !self.directory.as_ref().is_some_and(|directory| is_at(directory, dir)) {
+            self.directory = lock_directory(dir)?;
+        }
+        self.file = lock_file(dir)?;
+        Ok(())
     }
-    match lock_file(dir) {
-        Ok(file) => *lock = file,
-        Err(error @ DataDirError::Held { .. }) => return Err(error.to_string()),
-        // The node reports a directory that is missing or closed, and the next check tries again.
-        Err(_) => {}
-    }
-    Ok(known)
 }
 
 /// The UUID in a directory's identity.
@@ -110,7 +137,10 @@ impl Drop for DataDir {
             let _ = fs::remove_file(self.dir.join(STORAGE_FILE));
         }
         // Closing the file is not enough: a child process shares the lock between its fork and its exec.
-        let _ = self.lock.lock().unlock();
+        let lock = held(&self.lock);
+        for file in lock.directory.iter().chain([&lock.file]) {
+            let _ = file.unlock();
+        }
     }
 }
 
@@ -295,10 +325,31 @@ fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
         dir: dir.to_owned(),
         cause,
     })?;
+    let lock = Lock {
+        directory: lock_directory(dir)?,
+        file: lock_file(dir)?,
+        node: None,
+    };
     Ok(DataDir {
         dir: dir.to_owned(),
-        lock: Arc::new(Mutex::new(lock_file(dir)?)),
+        lock: Arc::new(Mutex::new(lock)),
     })
+}
+
+fn lock_directory(dir: &Path) -> Result<Option<File>, DataDirError> {
+    let Ok(directory) = File::open(dir) else {
+        return Ok(None);
+    };
+    match directory.try_lock() {
+        Ok(()) => Ok(Some(directory)),
+        Err(TryLockError::WouldBlock) => Err(DataDirError::Held {
+            dir: dir.to_owned(),
+            owner: File::open(dir.join(LOCK_FILE))
+                .map(|mut file| owner(&mut file))
+                .unwrap_or_default(),
+        }),
+        Err(TryLockError::Error(_)) => Ok(None),
+    }
 }
 
 fn lock_file(dir: &Path) -> Result<File, DataDirError> {
@@ -432,7 +483,11 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let dir = home.path().join("data");
         let taken = take(&dir, Storage::Redb).unwrap();
-        let renew = || renew(&dir, &taken.lock, Some("own".to_owned()));
+        held(&taken.lock).node = Some("own".to_owned());
+        let renew = || held(&taken.lock).renew(&dir);
+        fs::remove_file(dir.join(LOCK_FILE)).unwrap();
+        take(&dir, Storage::Redb).expect_err("the directory itself is locked");
+        renew().unwrap();
         let replace_by = |uuid: &str| {
             fs::remove_dir_all(&dir).unwrap();
             assert!(renew().is_ok() && !dir.exists());

@@ -224,7 +224,7 @@ struct Process<'a> {
     poster: Arc<Poster>,
     object_storage: ObjectStorage,
     readiness: Readiness,
-    _data_dir: Option<DataDir>,
+    data_dir: Option<DataDir>,
 }
 
 /// The three ports, bound but not yet served.
@@ -279,7 +279,7 @@ impl<'a> Process<'a> {
             poster: Arc::new(poster(config, mode)?),
             object_storage: ObjectStorage::new(config).map_err(RunError::Bucket)?,
             readiness: Readiness::default(),
-            _data_dir: take_data_dir(config)?.inspect(|dir| drop(tokio::spawn(dir.keep_locked()))),
+            data_dir: take_data_dir(config)?.inspect(|dir| drop(tokio::spawn(dir.keep_locked()))),
         })
     }
 
@@ -455,6 +455,7 @@ impl<'a> Process<'a> {
                 ended = clients.server => served(ended)?,
                 cause = node.failed() => return Err(storage_failed(cause)),
             }
+            self.data_dir.iter().for_each(DataDir::verify);
             node.close().await.map_err(|cause| RunError::Close(cause.to_string()))
         };
         timeout(bound, end).await.map_err(|_| RunError::TooSlow(bound))??;
