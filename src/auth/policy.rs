@@ -37,7 +37,7 @@ pub struct Credentials<'a> {
     pub link: Option<(&'a str, &'a str)>,
 }
 
-impl fmt::Debug for Credentials<'_> {
+impl<'a> fmt::Debug for Credentials<'a> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credentials")
             .field("bearer", &self.bearer.map(Secret::new))

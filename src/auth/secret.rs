@@ -169,6 +169,14 @@ fn find_secrets(text: &str) -> Vec<Range<usize>> {
             !char.is_whitespace() && !char.is_control() && !matches!(char, '"' | '\\')
         });
         outer_end = outer_end.max(url.end);
+        // The separator that ends it may be part of a password.
+        if next.is_some_and(|next| url.end == start + next)
+            && !text[url.clone()].contains('@')
+            && !begins_with_host(&text[url.clone()])
+        {
+            secrets.push(url);
+            continue;
+        }
         let length = text[url.clone()].trim_end_matches(['\'', ')', ',', ';', ':']).len();
         secrets.extend(login_and_query(text, url.start..url.start + length));
     }
@@ -292,6 +300,10 @@ mod tests {
     fn redact_copes_with_megabytes_of_separators() {
         let text = format!("{}{}", "://!".repeat(300_000), "@!".repeat(300_000));
         assert_eq!(redact(&text), "://***@!");
+        assert_eq!(
+            redact("http://a/,http://u:secret://x@h/"),
+            "http://a/,http://***://***@h/"
+        );
         assert_eq!(
             redact("http://a:b@x/,http://c:d@y/,http://z"),
             "http://***@x/,http://***@y/,http://z"
