@@ -24,7 +24,7 @@ from world import RULES, World, broken
 
 OVERLAYS = {"dev": 1, "cluster": 3, "tls": 3, "logins": 3}
 # Variables for commands in a pod, which are no keys of the configuration.
-FOR_COMMANDS = {"WEIR_ADMIN_URL", "WEIR_CA"}
+FOR_COMMANDS = {"WEIR_ADMIN_URL", "WEIR_CA", "WEIR_TOKEN_FILE"}
 # From the first with everything that the manifests use (preStop's sleep) to the newest that the validator knows.
 KUBERNETES = [f"1.{minor}" for minor in range(30, 38)]
 CUSTOM_RESOURCES = {"Certificate", "Issuer", "PrometheusRule", "ServiceMonitor"}
