@@ -150,10 +150,6 @@ impl Router {
         }
     }
 
-    pub(crate) fn manager(&self) -> &ReplicaManager {
-        &self.manager
-    }
-
     /// What all groups of this node use.
     pub(crate) fn context(&self) -> &NodeContext {
         self.manager.context()

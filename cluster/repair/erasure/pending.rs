@@ -17,7 +17,7 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep};
 use weir_consensus::peer::{Method, Status};
 use weir_protocol::{Consistency, Fault, StreamName, Timestamp};
-use weir_storage::{MAX_FORK_DEPTH, Moment, RulesVersion, Storage, StorageError, subscriptions};
+use weir_storage::{MAX_FORK_DEPTH, Moment, Storage, StorageError, subscriptions};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::codec::Malformed;
@@ -91,11 +91,11 @@ pub(super) async fn await_drops(router: &Router) -> Result<(), PendingError> {
 
 /// Whether the wait covers all groups. Nodes of earlier versions cannot be asked.
 pub(super) fn covers_all_groups(router: &Router) -> bool {
-    can_ask(router) || router.manager().groups().iter().all(|group| group.serving().is_some())
+    can_ask(router) || router.groups().iter().all(|group| group.serving().is_some())
 }
 
 fn can_ask(router: &Router) -> bool {
-    RulesVersion::new(router.context().versions.running()).is_ok_and(RulesVersion::erases_names)
+    router.rules().erases_names()
 }
 
 async fn await_rounds(router: &Router, erasure_began: Option<Instant>) -> Result<(), PendingError> {
@@ -130,7 +130,7 @@ async fn read_round(router: &Router, request: Request) -> Result<Round, Fault> {
     let round = if can_ask(router) {
         router.on_all(Consistency::Linearizable, read_all).await?
     } else {
-        let mut hosted = router.manager().groups();
+        let mut hosted = router.groups();
         hosted.retain(|group| group.serving().is_some());
         read_all(hosted).await?
     };
