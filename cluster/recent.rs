@@ -11,9 +11,6 @@ use weir_consensus::peer::{Address, Method, Peers, TrafficClass};
 
 use crate::limits::SURVEY_TIMEOUT;
 
-/// The first cluster version with [`Method::Recent`].
-const GATHERED_FROM: u32 = 6;
-
 /// Beyond so many topics, the half that has been quiet longest is forgotten.
 const MAX_TOPICS: usize = 4096;
 
@@ -67,14 +64,15 @@ impl Recent {
         }
     }
 
-    /// The entries of this node, and of those `others` that respond, by node. An older cluster has only this node's.
+    /// The entries of this node, and of those `others` that respond, by node.
     pub(crate) async fn gather(
         &self,
-        (peers, own, version): (&Peers, u64, u32),
+        peers: &Peers,
+        own: u64,
         others: Vec<u64>,
         query: &Query,
     ) -> BTreeMap<u64, Vec<Entry>> {
-        let is_asked = |node: &u64| *node != own && version >= GATHERED_FROM && !peers.reachability().is_silent(*node);
+        let is_asked = |node: &u64| *node != own && !peers.reachability().is_silent(*node);
         let asked = others.into_iter().filter(is_asked).map(|node| async move {
             let (address, body) = (Address::of_node(node), query.encode_to_vec().into());
             let reply = peers.call(address, TrafficClass::Control, Method::Recent, body, SURVEY_TIMEOUT);

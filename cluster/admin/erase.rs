@@ -8,6 +8,7 @@ use serde::Serialize;
 use weir_consensus::peer::{Address, Method, TrafficClass};
 use weir_meta::{MetaState, NodeState};
 use weir_proto::control as pb;
+use weir_protocol::Feature;
 
 use super::{Admin, AdminError};
 
@@ -64,7 +65,7 @@ impl Admin {
     /// # Errors
     /// Before cluster version 6.
     pub async fn erase(&self, id: Option<u64>) -> Result<ErasureProgress, AdminError> {
-        self.require_version_6()?;
+        self.require(Feature::Erasure)?;
         let (mut id, state) = (id.unwrap_or_else(new_id), self.state());
         let nodes = state
             .nodes()

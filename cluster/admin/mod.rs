@@ -41,7 +41,8 @@ use thiserror::Error;
 use tokio::sync::watch;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::ReplicatedState;
-use weir_meta::{GroupId, MetaCommand, MetaError, MetaOutcome, MetaState, NodeId, TOKENS_VERSION};
+use weir_meta::{GroupId, MetaCommand, MetaOutcome, MetaState, NodeId};
+use weir_protocol::Feature;
 use weir_subscription::{Code, Subscriptions};
 
 use crate::backup;
@@ -170,6 +171,14 @@ impl Admin {
         Arc::clone(&self.machine.states().borrow())
     }
 
+    fn require(&self, feature: Feature) -> Result<(), AdminError> {
+        if self.state().has(feature) {
+            Ok(())
+        } else {
+            Err(AdminError::Impossible(feature.refusal().to_owned()))
+        }
+    }
+
     /// This node's own view, for its metrics. Sends no requests.
     #[must_use]
     pub fn report(&self) -> Report {
@@ -190,14 +199,12 @@ impl Admin {
     /// Has the control plane carry out a command.
     pub async fn run(&self, command: &MetaCommand) -> Result<MetaOutcome, AdminError> {
         // An older program could not decode the command, and would stop.
-        let needed = match command {
-            MetaCommand::CreateToken { .. } | MetaCommand::RevokeToken(_) => TOKENS_VERSION,
-            MetaCommand::SetEpoch(_) | MetaCommand::RecordBackup(_) => weir_meta::EPOCH_VERSION,
-            _ => 0,
+        let supported = match command {
+            MetaCommand::CreateToken { .. } | MetaCommand::RevokeToken(_) => self.state().require(Feature::Tokens),
+            MetaCommand::SetEpoch(_) | MetaCommand::RecordBackup(_) => self.state().require(Feature::Epochs),
+            _ => Ok(()),
         };
-        if self.state().cluster_version() < needed {
-            return Err(CommandError::Refused(MetaError::NeedsVersion(needed)).into());
-        }
+        supported.map_err(CommandError::Refused)?;
         Ok(self.commands.run(command).await?)
     }
 
@@ -314,7 +321,7 @@ impl Admin {
             prepared.await
         }
         .boxed();
-        let patience = if known.rules().has_bucket_state() {
+        let patience = if known.rules().has(Feature::CompressedBackups) {
             BACKUP_PREPARE_TIMEOUT
         } else {
             Duration::MAX

@@ -1,6 +1,6 @@
 //! Policies and usage. A prefix is a path without slashes at its ends, or empty for all streams.
 
-use weir_protocol::Fault;
+use weir_protocol::{Fault, Feature};
 use weir_storage::retention::{GroupPolicies, Policy, PolicySet, PolicyState, Usage, UsageQuery};
 
 use super::{Admin, AdminError};
@@ -104,11 +104,8 @@ impl Admin {
         policy: Option<&PolicyState>,
     ) -> Result<(GroupPolicies, Option<PolicyState>), AdminError> {
         let router = self.subscriptions.router();
-        if policy.is_some_and(|state| state.each_child || state.delete_when_empty)
-            && !router.rules().has_policy_options()
-        {
-            let text = "a policy for each child, and delete_when_empty, need cluster version 6: finish the upgrade";
-            return Err(AdminError::Impossible(text.to_owned()));
+        if policy.is_some_and(|state| state.each_child || state.delete_when_empty) {
+            self.require(Feature::PolicyOptions)?;
         }
         let mut set = Copies::read(router).await?.current();
         let old = set.states.extract_if(.., |old| old.policy.prefix == prefix).last();

@@ -5,6 +5,7 @@ use weir_meta::limits::MAX_GROUPS;
 use weir_meta::plan::next_splits;
 use weir_meta::{GroupId, MetaState, SplitCommand, SplitStage, Unsplittable};
 use weir_proto::control as pb;
+use weir_protocol::Feature;
 
 use super::{Admin, AdminError};
 use crate::control::in_use;
@@ -100,7 +101,7 @@ impl Admin {
     /// # Errors
     /// Before cluster version 6, and without a leader of the meta group.
     pub async fn cancel_splits(&self) -> Result<u64, AdminError> {
-        if self.state().cluster_version() < weir_meta::SPLIT_VERSION {
+        if !self.state().has(Feature::Splits) {
             return Err(refused(Unsplittable::Version));
         }
         self.run_split(SplitCommand::Cancel).await

@@ -6,16 +6,13 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use serde::Serialize;
 use weir_proto::control::{self as pb, tier_report::Disk};
-use weir_protocol::Consistency;
-use weir_storage::RulesVersion;
+use weir_protocol::{Consistency, Feature};
 use weir_storage::tier::Command;
 
 use super::{Admin, AdminError};
 use crate::group::Group;
 use crate::text;
 use crate::tier::{LOSS_ADVICE, Location, LostStream, propose_tier};
-
-const NEEDS_VERSION: &str = "the cold tier needs cluster version 5: finish the upgrade";
 
 /// How many lost streams the warnings name.
 const NAMED_STREAMS: usize = 10;
@@ -195,14 +192,10 @@ impl Admin {
                 ));
             }
         }
-        if !self.has_tier_version() {
-            warnings.push(NEEDS_VERSION.to_owned());
+        if !self.state().has(Feature::ColdTier) {
+            warnings.push(Feature::ColdTier.refusal().to_owned());
         }
         warnings
-    }
-
-    fn has_tier_version(&self) -> bool {
-        RulesVersion::new(self.state().cluster_version()).is_ok_and(RulesVersion::has_retention)
     }
 
     /// Makes every group bring its payload back from the bucket, or upload again.
@@ -210,9 +203,7 @@ impl Admin {
     /// # Errors
     /// [`AdminError`]. Some groups may have switched; repeating the call is safe.
     pub async fn set_recalls(&self, recalls: bool) -> Result<(), AdminError> {
-        if !self.has_tier_version() {
-            return Err(AdminError::Impossible(NEEDS_VERSION.to_owned()));
-        }
+        self.require(Feature::ColdTier)?;
         if self.tier.reports().0.values().all(|report| report.url.is_empty()) {
             return Err(AdminError::Impossible("no node has a tier_url".to_owned()));
         }

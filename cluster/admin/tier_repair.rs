@@ -7,10 +7,10 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
-use weir_protocol::{Consistency, Fault, StreamName};
+use weir_protocol::{Consistency, Fault, Feature, StreamName};
+use weir_storage::Export;
 use weir_storage::split::Phase;
 use weir_storage::tier::{self, ObjectId, Update};
-use weir_storage::{Export, RulesVersion};
 
 use super::{Admin, AdminError};
 use crate::backup::LostBlock;
@@ -20,8 +20,6 @@ use crate::retention::free_unpinned;
 use crate::tier::{
     BEING_SPLIT, GroupTier, LOSS_ADVICE, LostStream, Tier, TierError, losses, lost_to_pb, propose_bucket,
 };
-
-const NEEDS_VERSION: &str = "this needs cluster version 6: finish the upgrade";
 
 /// How many blocks a page of [`Admin::lost_blocks`] has.
 const PAGE_BLOCKS: usize = 10_000;
@@ -73,17 +71,8 @@ async fn detached<T: Send + 'static>(
 }
 
 impl Admin {
-    pub(super) fn require_version_6(&self) -> Result<(), AdminError> {
-        let rules = RulesVersion::new(self.state().cluster_version());
-        if rules.is_ok_and(RulesVersion::has_bucket_state) {
-            Ok(())
-        } else {
-            Err(AdminError::Impossible(NEEDS_VERSION.to_owned()))
-        }
-    }
-
     fn local_group(&self, group: u64) -> Result<Arc<Group>, AdminError> {
-        self.require_version_6()?;
+        self.require(Feature::BucketState)?;
         let known = self.manager.group(group).filter(|group| group.local().is_some());
         known.ok_or_else(|| AdminError::Unknown(format!("there is no replica of group {group} on this node")))
     }
@@ -183,7 +172,7 @@ impl Admin {
     /// # Errors
     /// Before cluster version 6, and if no such URL exists. Some groups may have switched; repeating the call is safe.
     pub async fn relocate_tier(&self) -> Result<String, AdminError> {
-        self.require_version_6()?;
+        self.require(Feature::BucketState)?;
         let url = self.tier.majority_url().await;
         let url = url.ok_or_else(|| AdminError::Impossible("most nodes must have the same tier_url".to_owned()))?;
         let mut update = Update::default();

@@ -16,6 +16,7 @@ use futures_util::future::try_join_all;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
+use weir_protocol::Feature;
 use weir_storage::tier::{Command, Object, ObjectId, index_bytes};
 
 use super::frames::{compressed_frame, frame_of};
@@ -55,7 +56,7 @@ pub(super) async fn send(
             return Err(io::Error::other(format!("the object {id} is missing or damaged")));
         };
         // An object with an index has compressed blocks.
-        let compresses = group.rules().has_bucket_state() && index_bytes(&data).is_none();
+        let compresses = group.rules().has(Feature::CompressedBackups) && index_bytes(&data).is_none();
         let frame = blocking(move || {
             let id = id.to_string();
             let parts = [&[MARK], id.as_bytes(), &data];

@@ -13,11 +13,11 @@ use weir_bucket::Folder;
 use weir_consensus::raft::SnapshotMark;
 use weir_journal::{Disk as _, RealDisk};
 use weir_meta::{
-    Address, AddressError, Addresses, Bootstrap, ClusterId, EPOCH_VERSION, ExtendedCommand, GroupId, MetaCommand,
-    MetaState, NewNode, NodeId, NodeUuid, ReplicaId, Slot, SplitCommand, Zone,
+    Address, AddressError, Addresses, Bootstrap, ClusterId, ExtendedCommand, GroupId, MetaCommand, MetaState, NewNode,
+    NodeId, NodeUuid, ReplicaId, Slot, SplitCommand, Zone,
 };
 use weir_proto::raft as pb;
-use weir_protocol::{StreamName, Timestamp};
+use weir_protocol::{Feature, StreamName, Timestamp};
 use weir_storage::split::{self, Ownership, SlotSet, Step};
 use weir_storage::tier::Update;
 use weir_storage::{
@@ -164,7 +164,7 @@ fn fill(
         cluster,
         groups: manifest.groups.len() as u64,
         replication_factor: manifest.replication_factor,
-        version: EPOCH_VERSION,
+        version: Feature::Epochs.version(),
         nodes: vec![NewNode {
             uuid: identity.uuid,
             addresses: Addresses {
@@ -237,7 +237,7 @@ fn fill(
         cluster: bootstrap.cluster,
         node: NODE,
         meta_replica: ReplicaId(NODE.0),
-        bootstrap: if bootstrap.version >= weir_meta::SPLIT_VERSION {
+        bootstrap: if Feature::Splits.is_in(bootstrap.version) {
             ExtendedCommand::BootstrapAutomatic(bootstrap.clone()).encode()
         } else {
             MetaCommand::Bootstrap(bootstrap.clone()).encode()

@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use weir_consensus::blocking::blocking;
+use weir_protocol::Feature;
 use weir_storage::Export;
 
 use super::frames::{compressed_frame, filler, frame};
@@ -62,7 +63,7 @@ pub(crate) fn stream(
             let download = Download {
                 export: Some((export, Bytes::new())),
                 spool: None,
-                compresses: group.rules().has_bucket_state(),
+                compresses: group.rules().has(Feature::CompressedBackups),
                 disk,
             };
             let mut sent = pin!(async {

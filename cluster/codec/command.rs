@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_proto::entry::proposal::Op as PbOp;
-use weir_protocol::{Append, Create, Precondition, ProducerHeaders, StreamName, StreamSeq, Timestamp};
+use weir_protocol::{Append, Create, Feature, Precondition, ProducerHeaders, StreamName, StreamSeq, Timestamp};
 use weir_storage::{ExtendedOp, Moment, Op, ResolvedOrigin, RulesVersion, retention, tier};
 
 use super::failure::maybe_offset;
@@ -26,7 +26,7 @@ pub(crate) fn proposal_to_pb(op: &ExtendedOp, rules: RulesVersion) -> pb::Propos
             op: Some(basic_to_pb(op)),
             ..pb::Proposal::default()
         },
-        ExtendedOp::If(precondition, op) if rules.has_flat_preconditions() => pb::Proposal {
+        ExtendedOp::If(precondition, op) if rules.has(Feature::FlatPreconditions) => pb::Proposal {
             precondition: Some(precondition_to_pb(*precondition)),
             op: Some(basic_to_pb(op)),
             ..pb::Proposal::default()

@@ -14,6 +14,7 @@ use thiserror::Error;
 use weir_consensus::peer::{CallError, Method, Peers, Status};
 use weir_meta::{Bootstrap, ClusterId, MetaCommand, NewNode, NodeId, NodeUuid, ReplicaId};
 use weir_proto::control as pb;
+use weir_protocol::Feature;
 
 use super::identity::Member;
 use super::reminder::Reminder;
@@ -212,7 +213,7 @@ fn first_member(introduced: &Introduced, nodes: Vec<NewNode>, version: u32) -> M
         .zip(&nodes)
         .map(|(id, node)| (id, node.addresses.peer.to_string()));
     let peers = peers.collect();
-    let is_automatic = introduced.chooses_groups && version >= weir_meta::SPLIT_VERSION;
+    let is_automatic = introduced.chooses_groups && Feature::Splits.is_in(version);
     let bootstrap = Bootstrap {
         cluster: ClusterId(uuid::Uuid::new_v4().as_u128()),
         groups: if is_automatic {

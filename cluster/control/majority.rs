@@ -17,9 +17,6 @@ use weir_proto::control::{self as pb, replica_problem::Kind};
 use super::survey::{Survey, in_use};
 use crate::replicas::calls::group_status;
 
-/// The first cluster version in which damaged nodes return, and lost nodes are removed, without an operator.
-pub(crate) const REJOIN_VERSION: u32 = 6;
-
 /// How long followers get to store the entries that their leader had when the check began.
 const CATCH_UP_TIME: Duration = Duration::from_millis(300);
 

@@ -51,7 +51,7 @@ pub(crate) use fitness::{ENDING, Fitness, run as watch_fitness, target as transf
 pub use identity::IdentityError;
 pub(crate) use identity::{IDENTITY_FILE, Identity, Member, read, seal, unseal, write_atomically};
 pub(crate) use locate::Locator;
-pub(crate) use majority::{Needed, REJOIN_VERSION, check_majorities};
+pub(crate) use majority::{Needed, check_majorities};
 pub(crate) use meta_group_state::{MetaGroupState, StateFile};
 pub(crate) use reconcile::{NodeHealth, Reconciler, run as reconcile};
 pub(crate) use reminder::Reminder;

@@ -13,10 +13,10 @@ use weir_consensus::raft::{ExpectedMembership, ReplicaStatus, rest};
 use weir_meta::plan::{feasible_moves, leader_balance, leader_exchange, may_remove, meta_voters, rebalance_moves};
 use weir_meta::{GroupId, MetaCommand, MetaState, NodeId, NodeState, ReplicaId};
 use weir_proto::control::{ReplicaProblem, TierReport};
+use weir_protocol::Feature;
 
 use super::commands::Commands;
 use super::fitness::Fitness;
-use super::majority::REJOIN_VERSION;
 use super::meta_group_state::MetaGroupState;
 use super::splits::Retries;
 use super::survey::{Survey, in_use};
@@ -172,7 +172,7 @@ impl Reconciler {
     async fn remove_replaced(&self, state: &MetaState) {
         for (node, info) in state.nodes() {
             if matches!(info.state, NodeState::Lost { .. })
-                && state.cluster_version() >= REJOIN_VERSION
+                && state.has(Feature::Rejoin)
                 && may_remove(state, *node).is_ok()
                 && self.commands.run_here(&MetaCommand::RemoveNode(*node)).await.is_ok()
             {

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use weir_meta::plan::next_splits;
-use weir_meta::{GroupId, MetaState, NodeState, SPLIT_VERSION, SplitCommand};
+use weir_meta::{GroupId, MetaState, NodeState, SplitCommand};
 use weir_proto::control::TierReport;
+use weir_protocol::Feature;
 
 use super::reconcile::Reconciler;
 use super::survey::{Surveyed, in_use, newest_tiers};
@@ -64,7 +65,7 @@ impl Reconciler {
     pub(super) async fn plan_split(&self, retries: &mut Retries) -> bool {
         // With its dead nodes, which the other planners leave out.
         let state = &Arc::clone(&self.machine.states().borrow());
-        if state.cluster_version() >= SPLIT_VERSION && state.splits().setting != self.splits.automatic {
+        if state.has(Feature::Splits) && state.splits().setting != self.splits.automatic {
             // All nodes then agree on whether a split is wanted, whatever each is set to.
             let _ = (self.commands.run_split(SplitCommand::Configure(self.splits.automatic))).await;
             return true;

@@ -1,10 +1,10 @@
 //! Creates forks whose source, or whose source's data, is in another group.
 
 use weir_protocol::{
-    Consistency, Create, CreateError, CreateStreamResult, Created, Fault, ForkRequest, HeadError, Offset, Precondition,
-    StreamName, Window, Written,
+    Consistency, Create, CreateError, CreateStreamResult, Created, Fault, Feature, ForkRequest, HeadError, Offset,
+    Precondition, StreamName, Window, Written,
 };
-use weir_storage::{ExtendedOp, Op, Outcome, Reference, ResolvedOrigin, Retain, Retained, RulesVersion};
+use weir_storage::{ExtendedOp, Op, Outcome, Reference, ResolvedOrigin, Retain, Retained};
 
 use super::Forks;
 use crate::group::unexpected_outcome;
@@ -110,7 +110,7 @@ impl Forks {
 
     /// A stream's id and snapshot, if it has one.
     async fn snapshot_of(&self, name: &StreamName) -> Result<Option<(u64, Offset)>, Fault> {
-        if !self.router.rules().has_snapshots() {
+        if !self.router.context().has(Feature::Snapshots) {
             return Ok(None);
         }
         let head = |group: std::sync::Arc<crate::group::Group>| async move {
@@ -168,8 +168,7 @@ impl Forks {
 
     async fn retain_given(&self, retain: Retain) -> Result<(Retained, Offset), CreateError> {
         let source = retain.request.source.clone();
-        let version = RulesVersion::new(self.router.context().versions.running());
-        let retained = if version.is_ok_and(RulesVersion::has_clock_per_group) {
+        let retained = if self.router.context().has(Feature::ClockPerGroup) {
             // The fork's group checks the time limit, by its own clock.
             let at = self.router.group(&retain.fork)?.ask_steady().await?;
             self.router

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use prost::Message as _;
 use weir_proto::{entry, raft as pb};
-use weir_protocol::{AppendError, ContentType, CreateError, Fault};
+use weir_protocol::{AppendError, ContentType, CreateError, Fault, Feature};
 use weir_storage::{Outcome, RulesVersion};
 use weir_subscription::Response;
 
@@ -143,7 +143,7 @@ impl DedupTable {
         pending: impl IntoIterator<Item = (u64, u64)>,
         rules: RulesVersion,
     ) -> Vec<pb::ClientSession> {
-        let is_stored = |outcome: &&Outcome| !rules.erases_names() || !has_user_text(outcome);
+        let is_stored = |outcome: &&Outcome| !rules.has(Feature::NameErasure) || !has_user_text(outcome);
         let answered = |(id, outcome): (&u64, &Option<Outcome>)| pb::Answered {
             id: *id,
             outcome: outcome_to_pb(outcome.as_ref().filter(is_stored)).encode_to_vec().into(),

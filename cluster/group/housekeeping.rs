@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use weir_consensus::blocking::blocking;
 use weir_consensus::raft::rest;
-use weir_protocol::Timestamp;
+use weir_protocol::{Feature, Timestamp};
 use weir_storage::{Expired, Moment, Op, Outcome, StorageError, retention, subscriptions};
 
 use super::reclaim::reclaim;
@@ -151,7 +151,7 @@ async fn expire(group: &Group, local: &LocalReplica) {
     }
     let limit = EXPIRED_PER_COMMAND;
     let mut reach = cutoff;
-    if group.rules().expires_by_life() {
+    if group.rules().has(Feature::ExpiryByLife) {
         reach.wall = earlier(now.wall);
     }
     // An idle group must not write to its log every second.

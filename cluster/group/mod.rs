@@ -82,7 +82,7 @@ use weir_consensus::peer::Peers;
 use weir_consensus::raft::{LeaderHint, Replica, Rounds};
 use weir_consensus::version::Compatibility;
 use weir_journal::{Journal, SpaceStatus};
-use weir_protocol::{StreamName, TailWatch};
+use weir_protocol::{Fault, Feature, StreamName, TailWatch};
 use weir_storage::RulesVersion;
 
 use self::clock::GroupClock;
@@ -142,12 +142,28 @@ pub(crate) struct NodeContext {
 }
 
 impl NodeContext {
-    /// See [`Recent::gather`].
+    /// Whether the cluster version in force has a feature, so that all nodes understand it. A group may not have switched yet.
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        feature.is_in(self.versions.running())
+    }
+
+    /// Refuses a client's request for a feature that the cluster version in force lacks.
+    pub(crate) fn require(&self, feature: Feature) -> Result<(), Fault> {
+        if self.has(feature) {
+            Ok(())
+        } else {
+            Err(Fault::Unsupported(feature.refusal()))
+        }
+    }
+
+    /// See [`Recent::gather`]. In an older cluster, no other node can be asked.
     pub(crate) async fn gather(&self, nodes: Vec<u64>, query: &recent::Query) -> BTreeMap<u64, Vec<recent::Entry>> {
-        (self
-            .recent
-            .gather((&self.peers, self.node, self.versions.running()), nodes, query))
-        .await
+        let others = if self.has(Feature::RecentHistory) {
+            nodes
+        } else {
+            Vec::new()
+        };
+        self.recent.gather(&self.peers, self.node, others, query).await
     }
 }
 

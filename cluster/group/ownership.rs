@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use weir_consensus::peer::{Method, Status};
-use weir_protocol::{Consistency, Fault};
+use weir_protocol::{Consistency, Fault, Feature};
 use weir_storage::split::{self, Ownership, Phase, WRONG_GROUP};
-use weir_storage::{Moment, RulesVersion, Storage, StorageError};
+use weir_storage::{Moment, Storage, StorageError};
 
 use super::{Group, NOT_SERVING, plain_reply};
 use crate::limits::READ_TIMEOUT;
@@ -61,8 +61,7 @@ impl Group {
 
     /// Fails unless the group still has all slots that this version of the routing table gives it.
     pub(crate) async fn confirm_slots(&self, table_version: u64, consistency: Consistency) -> Result<(), Fault> {
-        let has_splits = RulesVersion::new(self.context.versions.running()).is_ok_and(RulesVersion::has_splits);
-        if !has_splits && !self.rules().has_splits() {
+        if !self.context.has(Feature::Splits) && !self.rules().has(Feature::Splits) {
             return Ok(());
         }
         let result = self.ownership(consistency).await;

@@ -16,7 +16,7 @@ use weir_consensus::version::Versions;
 use weir_journal::Leader;
 use weir_proto::entry::{self as pb, proposal};
 use weir_proto::raft;
-use weir_protocol::Timestamp;
+use weir_protocol::{Feature, Timestamp};
 use weir_storage::replica::ReplicaStore;
 use weir_storage::{
     Applied, Batch, Export, ExtendedBatch, ExtendedOp, MemtableBudget, Moment, Outcome, ProducerTable, RedbOptions,
@@ -207,7 +207,7 @@ impl StreamsState {
 
     /// Whether the group has a steady clock of its own.
     pub(crate) fn has_own_clock(&self) -> bool {
-        RulesVersion::new(self.rules()).is_ok_and(RulesVersion::has_clock_per_group)
+        Feature::ClockPerGroup.is_in(self.rules())
     }
 
     /// The steady clock at the last command. `None` while the wall clock serves for both.
@@ -220,7 +220,7 @@ impl StreamsState {
         let at = replicated.dedup_table.last_at();
         if let Some(leader) = replicated
             .stamped_by
-            .filter(|_| replicated.rules.has_steady_clock() && at != 0)
+            .filter(|_| replicated.rules.has(Feature::SteadyClock) && at != 0)
         {
             let stamp = Stamp {
                 at: Timestamp::from_millis(at),
@@ -243,7 +243,7 @@ impl StreamsState {
         if rules > self.newest {
             return Err(io_error(StorageError::Newer(version)));
         }
-        if rules.has_steady_clock() && !replicated.rules.has_steady_clock() {
+        if rules.has(Feature::SteadyClock) && !replicated.rules.has(Feature::SteadyClock) {
             // The time so far came from a wall clock, which may have been wrong.
             replicated.dedup_table.change_clock(at);
         }
@@ -285,7 +285,7 @@ impl StreamsState {
     /// Whether the store keeps results with users' text, which no erasure removes. May block.
     pub(crate) fn stores_user_text(&self) -> bool {
         let replicated = self.replicated();
-        !replicated.rules.erases_names() && replicated.dedup_table.has_user_text()
+        !replicated.rules.has(Feature::NameErasure) && replicated.dedup_table.has_user_text()
     }
 
     /// The producers' states in all streams, for simulations. Reads much of the store.

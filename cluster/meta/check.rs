@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use thiserror::Error;
+use weir_protocol::Feature;
 
 use crate::hashing::HASH_VERSION;
 use crate::ids::{GroupId, NodeId, ReplicaId};
 use crate::limits::{MAX_GROUPS, MAX_REPLICATION_FACTOR};
-use crate::split::{SPLIT_VERSION, Split, SplitStage, Splits};
-use crate::state::{Cluster, GroupInfo, MetaState, NEWEST_VERSION, NodeState, Replica, TOKENS_VERSION};
+use crate::split::{Split, SplitStage, Splits};
+use crate::state::{Cluster, GroupInfo, MetaState, NEWEST_VERSION, NodeState, Replica};
 use crate::tokens::{self, TokenInfo};
 
 /// The invariant that a state violates.
@@ -71,7 +72,7 @@ impl MetaState {
         }
         self.check_splits(cluster, &mut replicas)?;
         let is_possible = |(name, token): (&String, &TokenInfo)| tokens::is_possible(name, token);
-        let may_have_tokens = cluster.version >= TOKENS_VERSION || self.tokens.is_empty();
+        let may_have_tokens = Feature::Tokens.is_in(cluster.version) || self.tokens.is_empty();
         if !may_have_tokens || !self.tokens.iter().all(is_possible) {
             return Err(StateError::Token);
         }
@@ -127,7 +128,7 @@ impl MetaState {
                 SplitStage::Aborted => is_next,
             }
         };
-        let is_possible = (cluster.version >= SPLIT_VERSION || *splits == Splits::default())
+        let is_possible = (Feature::Splits.is_in(cluster.version) || *splits == Splits::default())
             && (splits.parents.iter()).all(|(child, parent)| (1..child.0).contains(&parent.0))
             && splits.requested.iter().all(|group| self.groups.contains_key(group))
             && splits.current.as_ref().is_none_or(is_valid);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thiserror::Error;
+use weir_protocol::Feature;
 
 use crate::command::MetaCommand;
 use crate::ids::GroupId;
@@ -11,7 +12,7 @@ use crate::slots::{Slot, SlotTable};
 use crate::state::{MetaState, Replica};
 
 /// The first cluster version with splits.
-pub const SPLIT_VERSION: u32 = 6;
+pub const SPLIT_VERSION: u32 = Feature::Splits.version();
 
 /// The control path whose group orders the changes of policies. It never leaves, so that all nodes ask the same group, however
 /// old their routing tables are.
@@ -173,7 +174,7 @@ impl MetaState {
 
     /// Fails if the group cannot be split.
     pub fn check_splittable(&self, group: GroupId) -> Result<(), Unsplittable> {
-        if self.cluster_version() < SPLIT_VERSION {
+        if !self.has(Feature::Splits) {
             Err(Unsplittable::Version)
         } else if self.group(group).is_none() {
             Err(Unsplittable::Unknown(group))

@@ -3,19 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use weir_protocol::Feature;
+
 use crate::address::{Addresses, Zone};
 use crate::ids::{ClusterId, GroupId, NodeId, NodeUuid, ReplicaId};
 use crate::slots::{SlotTable, slot_of};
 use crate::tokens::TokenInfo;
 
 /// The newest cluster version that this program supports. It refuses a state with a newer one.
-pub const NEWEST_VERSION: u32 = 7;
+pub const NEWEST_VERSION: u32 = weir_protocol::feature::NEWEST_VERSION;
 
 /// The first cluster version with tokens.
-pub const TOKENS_VERSION: u32 = 3;
+pub const TOKENS_VERSION: u32 = Feature::Tokens.version();
 
 /// The first cluster version with an [epoch](MetaState::epoch).
-pub const EPOCH_VERSION: u32 = 5;
+pub const EPOCH_VERSION: u32 = Feature::Epochs.version();
 
 /// The state of the meta group. Only [`MetaState::apply`] changes it. All replicas have the same state at the same log
 /// position.
@@ -199,6 +201,11 @@ impl MetaState {
     /// The cluster version in force. 0 until the cluster is bootstrapped.
     pub fn cluster_version(&self) -> u32 {
         self.cluster.as_ref().map_or(0, |cluster| cluster.version)
+    }
+
+    /// Whether the cluster version in force has a feature.
+    pub fn has(&self, feature: Feature) -> bool {
+        feature.is_in(self.cluster_version())
     }
 
     /// All groups of streams.

@@ -13,7 +13,7 @@ use weir_consensus::raft::become_only_member;
 use weir_journal::{Journal, ReplicaKey};
 use weir_meta::plan::leave_others;
 use weir_meta::{MetaCommand, MetaState, NewNode, NodeId};
-use weir_storage::RulesVersion;
+use weir_protocol::Feature;
 
 use super::data_directory::DataDirectory;
 use super::options::OpenError;
@@ -106,7 +106,7 @@ pub(super) async fn begin(
 
 /// Keeps all groups from deleting the objects of the cluster that this one came from. It precedes the tier's background work.
 pub(super) async fn leave_objects(manager: &ReplicaManager, state: &MetaState) -> Result<(), OpenError> {
-    if !RulesVersion::new(state.cluster_version()).is_ok_and(RulesVersion::has_bucket_state) {
+    if !state.has(Feature::BucketState) {
         return Ok(());
     }
     let begun = crate::tier::begin_lineage(manager.groups(), state.epoch()).await;

@@ -9,9 +9,10 @@ use prost::Message as _;
 use weir_meta::{MetaCommand, MetaState, NewNode, NodeId, NodeState, NodeUuid};
 use weir_mutant::Mutant;
 use weir_proto::control::{self as pb, rejoin_reply::Verdict};
+use weir_protocol::Feature;
 
 use super::dispatch::MemberParts;
-use crate::control::{CommandError, Needed, REJOIN_VERSION};
+use crate::control::{CommandError, Needed};
 use crate::replicas::addresses;
 
 /// Timeout for a majority to confirm that this node leads the meta group.
@@ -107,10 +108,11 @@ fn examine(state: &MetaState, uuid: NodeUuid, successor: &NewNode) -> Result<Opt
         return Ok(None);
     };
     let refuse = |reason: String| Err(Objection::Refuse(reason));
-    if state.cluster_version() < REJOIN_VERSION {
+    if !state.has(Feature::Rejoin) {
+        let needed = Feature::Rejoin.version();
         let version = state.cluster_version();
         return refuse(format!(
-            "that needs cluster version {REJOIN_VERSION}, and the cluster has {version}"
+            "that needs cluster version {needed}, and the cluster has {version}"
         ));
     }
     // Set if a crash has interrupted an earlier attempt.
@@ -172,7 +174,7 @@ mod tests {
     #[test]
     fn a_cluster_that_needs_the_node_or_is_too_old_refuses() {
         let verdict = |state| examine(&state, NodeUuid(2), &node(9, 2));
-        assert_eq!(verdict(cluster(3, 3, REJOIN_VERSION)), Ok(Some(NodeId(2))));
+        assert_eq!(verdict(cluster(3, 3, Feature::Rejoin.version())), Ok(Some(NodeId(2))));
         for (nodes, factor, version) in [(2, 3, 6), (3, 1, 6), (3, 2, 6), (3, 3, 5)] {
             let verdict = verdict(cluster(nodes, factor, version));
             assert!(
@@ -184,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_node_takes_no_address_of_another_and_is_replaced_once() {
-        let mut state = cluster(3, 3, REJOIN_VERSION);
+        let mut state = cluster(3, 3, Feature::Rejoin.version());
         let verdict = |state: &MetaState, successor| examine(state, NodeUuid(2), &successor);
         assert!(matches!(verdict(&state, node(9, 3)), Err(Objection::Wait(_))));
         assert_eq!(verdict(&state, node(9, 7)), Ok(Some(NodeId(2))));

@@ -3,13 +3,11 @@
 use std::sync::Arc;
 
 use weir_proto::control::{self as pb, replica_problem::Kind};
+use weir_protocol::Feature;
 
 use super::Repairs;
 use crate::group::Group;
 use crate::tier::{self, LOSS_ADVICE, LostStream};
-
-/// Programs that do not know this cluster version scrub only their stores.
-const BUCKET_SCRUB_VERSION: u32 = 6;
 
 impl Repairs {
     /// Whether it is this node's turn for a group: the groups take turns among those of their replicas that respond. A choice
@@ -23,7 +21,7 @@ impl Repairs {
         let is_able = |node: &u64| {
             let is_older = surveyed
                 .get(node)
-                .is_some_and(|node| node.versions.newest < BUCKET_SCRUB_VERSION);
+                .is_some_and(|node| !Feature::BucketScrubs.is_in(node.versions.newest));
             *node == context.node || !(is_older || context.peers.reachability().is_silent(*node))
         };
         turns.map(|(_, node)| *node).find(is_able) == Some(context.node)

@@ -1,10 +1,10 @@
 //! Proposes a client's write with its precondition, and unpacks the outcome.
 
 use weir_protocol::{
-    AppendError, Appended, CreateError, Created, DeleteError, Fault, Offset, Precondition, StreamName, TrimError,
-    Unmet, WriteError, WriteResult, Written, slot,
+    AppendError, Appended, CreateError, Created, DeleteError, Fault, Feature, Offset, Precondition, StreamName,
+    TrimError, Unmet, WriteError, WriteResult, Written, slot,
 };
-use weir_storage::{ExtendedOp, Op, Outcome, RulesVersion};
+use weir_storage::{ExtendedOp, Op, Outcome};
 
 use super::Router;
 use crate::group::unexpected_outcome;
@@ -13,22 +13,6 @@ use crate::group::unexpected_outcome;
 pub(crate) const SWITCHING: Fault = Fault::Unavailable("the stream's group is switching to a new cluster version");
 
 impl Router {
-    /// Refuses trims, limits and policies while any node may be unable to decode them.
-    pub(crate) fn require_retention(&self) -> Result<(), Fault> {
-        if self.rules().has_retention() {
-            Ok(())
-        } else {
-            Err(Fault::Unsupported(
-                "trims, retention, quotas and usage need cluster version 5: finish the upgrade",
-            ))
-        }
-    }
-
-    /// The rules that all nodes know.
-    pub(crate) fn rules(&self) -> RulesVersion {
-        RulesVersion::new(self.context().versions.running()).unwrap_or_default()
-    }
-
     /// Proposes `op` to the group of `name`. `unpack` selects the operation's kind of outcome. It is no `async fn`, whose
     /// future would hold the command twice.
     pub(crate) fn write<T, E: From<Fault>>(
@@ -55,7 +39,7 @@ impl Router {
                 ExtendedOp::Snapshot(inherited, Box::new(Op::If(precondition, op))),
                 Ok(()),
             ),
-            None if self.rules().has_preconditions() => (ExtendedOp::If(precondition, op), Ok(())),
+            None if self.context().has(Feature::Preconditions) => (ExtendedOp::If(precondition, op), Ok(())),
             None => (ExtendedOp::Basic(op), precondition.require_none()),
         };
         let slot = slot::of_name(name.as_str());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::{join_all, try_join_all};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use weir_consensus::raft::next_round;
-use weir_protocol::{Consistency, Fault};
+use weir_protocol::{Consistency, Fault, Feature};
 use weir_storage::retention::{GroupPolicies, PolicyState, Totals};
 
 use super::ops::{self, install};
@@ -22,7 +22,7 @@ pub(crate) struct Copies(BTreeMap<u64, GroupPolicies>, BTreeMap<u64, usize>);
 impl Copies {
     /// Reads all of them.
     pub(crate) async fn read(router: &Router) -> Result<Self, Fault> {
-        router.require_retention()?;
+        router.context().require(Feature::Retention)?;
         let read = |group: Arc<Group>| async move { Ok::<_, Fault>((group.id(), ops::policies(&group).await?)) };
         let copies = router.on_all(Consistency::Linearizable, |groups| {
             try_join_all(groups.into_iter().map(read))
@@ -117,7 +117,8 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
         sleep_until(due).await;
         due = next_round(HOUSEKEEPING_INTERVAL);
         let Ok(home) = router
-            .require_retention()
+            .context()
+            .require(Feature::Retention)
             .and_then(|()| router.control_group(weir_meta::POLICIES_PATH))
         else {
             continue;

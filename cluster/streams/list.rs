@@ -9,17 +9,12 @@ use weir_protocol::list_filter::merge_by_update;
 use weir_protocol::slot::SLOTS;
 use weir_protocol::usage::{MAX_SCANNED_STREAMS, TOO_MANY_STREAMS};
 use weir_protocol::{
-    Consistency, Fault, HeadError, ListError, ListFilter, ListPage, ListRequest, StreamName, StreamSummary, Timestamp,
+    Consistency, Fault, Feature, HeadError, ListError, ListFilter, ListPage, ListRequest, StreamName, StreamSummary,
+    Timestamp,
 };
 
 use crate::group::Group;
 use crate::replicas::Router;
-
-/// The cluster version that brought filters.
-const FILTERED_FROM: u32 = 5;
-
-/// The cluster version that brought the order by last update.
-const BY_UPDATE_FROM: u32 = 6;
 
 /// How many streams a group may have beyond its share. That is over ten standard deviations.
 const BUDGET_MARGIN: u64 = 2000;
@@ -34,8 +29,8 @@ pub(crate) async fn page(
     filter: &ListFilter,
     consistency: Consistency,
 ) -> Result<ListPage, ListError> {
-    if *filter != ListFilter::All && router.context().versions.running() < FILTERED_FROM {
-        return Err(Fault::Unsupported("delimiter and forked_from need cluster version 5: finish the upgrade").into());
+    if *filter != ListFilter::All {
+        router.context().require(Feature::ListFilters)?;
     }
     if let ListFilter::ForksOf(source) = filter {
         return forks(router, source, request, consistency).await;
@@ -81,11 +76,7 @@ async fn updated(
     updated_at: Option<Timestamp>,
     consistency: Consistency,
 ) -> Result<ListPage, Fault> {
-    if router.context().versions.running() < BY_UPDATE_FROM {
-        return Err(Fault::Unsupported(
-            "order=updated needs cluster version 6: finish the upgrade",
-        ));
-    }
+    router.context().require(Feature::OrderByUpdate)?;
     let part = |group: Arc<Group>| async move {
         // Names spread evenly, so a refusal costs about the limit, however many groups there are.
         let slots = router

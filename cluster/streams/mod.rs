@@ -28,9 +28,9 @@ use weir_proto::entry as pb;
 use weir_protocol::service::{StreamService, WriteOptions};
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
-    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError,
-    Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError, ReadFrom,
-    ReadResult, StreamMetadata, StreamName, TailWatch, TrimError, Window, WriteResult,
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, Feature,
+    HeadError, Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError,
+    ReadFrom, ReadResult, StreamMetadata, StreamName, TailWatch, TrimError, Window, WriteResult,
 };
 use weir_storage::Op;
 use weir_storage::tier::{BoundaryQuery, LocalBoundary};
@@ -93,9 +93,11 @@ impl ClusterStreams {
         append: Append,
         options: WriteOptions,
     ) -> WriteResult<Appended, AppendError> {
-        if options.is_snapshot && !self.router.rules().has_snapshots() {
-            let fault = Fault::Unsupported("Weir-Snapshot needs cluster version 6: finish the upgrade");
-            return Err(AppendError::Fault(fault).into());
+        if options.is_snapshot {
+            self.router
+                .context()
+                .require(Feature::Snapshots)
+                .map_err(AppendError::Fault)?;
         }
         if let Err(refusal) = self.quotas.admit(name, Adds::Bytes).await {
             return self.deduplicate_only(name, append, options.precondition, refusal).await;
@@ -138,7 +140,10 @@ impl StreamService for ClusterStreams {
     ) -> WriteResult<Created, CreateError> {
         let (precondition, retention) = (options.precondition, options.retention);
         if retention.is_limited() {
-            self.router.require_retention().map_err(CreateError::from)?;
+            self.router
+                .context()
+                .require(Feature::Retention)
+                .map_err(CreateError::from)?;
         }
         if precondition.incarnation.is_none()
             && let Err(refusal) = self.quotas.admit(name, Adds::Stream).await

@@ -1,7 +1,7 @@
 //! A client's trim. A read verifies the offset first, as the message there may be in another group.
 
 use weir_protocol::{
-    Consistency, Fault, HeadError, Offset, Precondition, Read, ReadError, ReadFrom, StreamName, Streams as _,
+    Consistency, Fault, Feature, HeadError, Offset, Precondition, Read, ReadError, ReadFrom, StreamName, Streams as _,
     TrimError, Unmet, WriteError, WriteResult,
 };
 use weir_storage::Op;
@@ -16,7 +16,11 @@ pub(crate) async fn trim(
     before: ReadFrom,
     precondition: Precondition,
 ) -> WriteResult<Offset, TrimError> {
-    streams.router.require_retention().map_err(TrimError::from)?;
+    streams
+        .router
+        .context()
+        .require(Feature::Retention)
+        .map_err(TrimError::from)?;
     let stream = streams
         .head_windowed(name, Consistency::Linearizable)
         .await

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_consensus::peer::{Method, Status};
 use weir_protocol::usage::{MAX_SCANNED_STREAMS, PrefixUsage, TOO_MANY_STREAMS};
-use weir_protocol::{Consistency, Fault};
+use weir_protocol::{Consistency, Fault, Feature};
 use weir_storage::retention::{Totals, Usage, UsageQuery};
 
 use super::ClusterStreams;
@@ -17,7 +17,7 @@ use crate::replicas::Router;
 
 /// Reads the record of each stream. Fails with [`TOO_MANY_STREAMS`] beyond `max_streams`.
 pub(crate) async fn add_up(router: &Router, query: &UsageQuery, max_streams: u64) -> Result<Usage, Fault> {
-    router.require_retention()?;
+    router.context().require(Feature::Retention)?;
     let add_up = |groups: Vec<Arc<Group>>| async move {
         let (mut usage, mut query) = (Usage::default(), query.clone());
         // One page at a time, so that clients' reads keep their threads.

@@ -2,6 +2,7 @@
 
 use ring::hmac;
 use weir_meta::TokenInfo;
+use weir_protocol::Feature;
 use weir_storage::subscriptions::Links;
 use weir_subscription::{Code, Owner, Refusal, TokenKey, WakeToken};
 
@@ -30,7 +31,7 @@ impl Service {
 
     /// Signs a token in a format that every node can verify.
     pub(super) fn issue(&self, key: &TokenKey, id: &str, token: &WakeToken) -> String {
-        if self.is_extended() {
+        if self.has(Feature::SubscriptionOptions) {
             key.issue(id, token)
         } else {
             key.sign(&token.fence)

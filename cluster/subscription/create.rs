@@ -1,11 +1,12 @@
 //! Creates a subscription, or confirms an existing one.
 
+use weir_protocol::Feature;
 use weir_storage::subscriptions::Links;
 use weir_subscription::{Action, Config, Create, Created, Owner, Refusal, StreamPositions};
 
 use super::Service;
 use super::positions::Policy;
-use super::service::{EXTENDED_FROM, subscription_of};
+use super::service::subscription_of;
 
 impl Service {
     pub(super) async fn create_for(
@@ -23,7 +24,7 @@ impl Service {
             self.check_url(config.webhook_url.as_deref()).await?;
         }
         if config.pending_only || config.webhook_headers.is_some() {
-            self.require_version(EXTENDED_FROM, "pending_only and webhook.headers")?;
+            self.require(Feature::SubscriptionOptions, "pending_only and webhook.headers")?;
         }
         let base_url = self.base_url_to_store(base_url, known.as_ref());
         // Repeating the create with sufficient permissions resumes a suspended subscription.

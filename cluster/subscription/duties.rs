@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use weir_consensus::raft::rest;
+use weir_protocol::Feature;
 
 use super::{Service, counters, ops};
 use crate::background::{Duty, Supervisor};
@@ -29,7 +30,7 @@ pub(crate) fn spawn(service: &Arc<Service>, supervisor: &Supervisor) {
         let duty = Duty::every(SUBSCRIPTION_INTERVAL, name).and_on(&router.context().subscription_work);
         let service = Arc::clone(service);
         router.spawn_for_leaders(supervisor, duty, move |group| {
-            (service.is_supported() && ops::has_subscription_work(&group))
+            (service.has(Feature::Subscriptions) && ops::has_subscription_work(&group))
                 .then(|| Arc::clone(&service).round(group, task))
         });
     }

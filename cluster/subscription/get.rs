@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
 use weir_proto::entry as pb;
-use weir_protocol::Consistency;
+use weir_protocol::{Consistency, Feature};
 use weir_storage::subscriptions::Links;
 use weir_subscription::{ListOptions, Page, Refusal, StreamPosition, Subscription};
 
 use super::positions::Policy;
-use super::service::EXTENDED_FROM;
 use super::{Service, ops};
 
 impl Service {
@@ -29,7 +28,7 @@ impl Service {
     ) -> Result<Page, Refusal> {
         self.check("list")?;
         if options.linked_to.is_some() {
-            self.require_version(EXTENDED_FROM, "lists by stream")?;
+            self.require(Feature::SubscriptionOptions, "lists by stream")?;
         }
         let request = pb::ListRequest {
             prefix: prefix.to_owned(),

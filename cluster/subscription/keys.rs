@@ -5,13 +5,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::time::Instant;
+use weir_protocol::Feature;
 use weir_subscription::{Action, Code, Refusal, Secrets, Seed, TokenKey};
 
 use super::{Service, ops};
 use crate::limits::KEYS_REREAD_AFTER;
-
-/// The first cluster version that can rotate the signing key.
-const ROTATED_FROM: u32 = 4;
 
 /// Cached secrets. The token key never changes; the signing keys are read again when the cache is stale.
 #[derive(Default)]
@@ -94,7 +92,7 @@ impl Service {
     /// Publishes a new signing key, which is used once all receivers have had time to fetch it. If one is already
     /// pending, returns that one.
     pub(crate) async fn rotate_key(&self) -> Result<NextKey, Refusal> {
-        self.require_version(ROTATED_FROM, "signing key rotations")?;
+        self.require(Feature::KeyRotation, "signing key rotations")?;
         self.read_secrets().await?;
         self.command("", Action::RotateKey(Seed::new(random_key()?))).await?;
         let secrets = self.read_secrets().await?;

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::watch;
 use weir_meta::MetaState;
-use weir_protocol::{Consistency, StreamName, Timestamp};
+use weir_protocol::{Consistency, Feature, StreamName, Timestamp};
 use weir_storage::subscriptions::Links;
 use weir_subscription::{
     Acknowledgement, Action, Claimed, Code, Config, Created, ListOptions, MAX_ID_BYTES, Owner, Page, Refusal, Response,
@@ -24,15 +24,6 @@ use super::ops::{self, CommandDelay};
 use crate::limits::{LONGEST_GROUP_PAUSE, LONGEST_SUBSCRIPTION_PAUSE};
 use crate::replicas::Router;
 use crate::streams::ClusterStreams;
-
-/// The first cluster version with subscriptions.
-const SUPPORTED_FROM: u32 = 3;
-
-/// The first cluster version with fenced watches, wake tokens bound to credentials, and delivery options.
-pub(super) const EXTENDED_FROM: u32 = 5;
-
-/// The cluster version that brought roots.
-const ROOTS_FROM: u32 = 6;
 
 /// Serves requests for the cluster's subscriptions, and runs their background work on this node.
 pub(crate) struct Service {
@@ -120,22 +111,17 @@ impl Service {
         self.transport.get()
     }
 
-    /// Whether the cluster version supports subscriptions.
-    pub(super) fn is_supported(&self) -> bool {
-        self.router().context().versions.running() >= SUPPORTED_FROM
+    pub(super) fn has(&self, feature: Feature) -> bool {
+        self.router().context().has(feature)
     }
 
-    /// Whether the cluster version is at least [`EXTENDED_FROM`].
-    pub(super) fn is_extended(&self) -> bool {
-        self.router().context().versions.running() >= EXTENDED_FROM
-    }
-
-    /// Fails if the cluster version is below `needed`.
-    pub(super) fn require_version(&self, needed: u32, what: &str) -> Result<(), Refusal> {
-        let running = self.router().context().versions.running();
-        if running >= needed {
+    /// Refuses `what` unless the cluster version in force has the feature.
+    pub(super) fn require(&self, feature: Feature, what: &str) -> Result<(), Refusal> {
+        if self.has(feature) {
             return Ok(());
         }
+        let needed = feature.version();
+        let running = self.router().context().versions.running();
         let text = format!(
             "{what} need cluster version {needed}, but this cluster has version {running}; upgrade all nodes first"
         );
@@ -143,9 +129,9 @@ impl Service {
     }
 
     pub(super) fn check(&self, id: &str) -> Result<(), Refusal> {
-        self.require_version(SUPPORTED_FROM, "subscriptions")?;
+        self.require(Feature::Subscriptions, "subscriptions")?;
         if weir_subscription::Root::of_id(id).is_some() {
-            self.require_version(ROOTS_FROM, "subscriptions below stream_roots")?;
+            self.require(Feature::SubscriptionRoots, "subscriptions below stream_roots")?;
         }
         if id.is_empty() || id.len() > MAX_ID_BYTES || id.chars().any(char::is_control) {
             Err(Refusal::new(

@@ -1,6 +1,7 @@
 //! Sets and removes watches in the groups of streams.
 
 use futures_util::{StreamExt as _, stream};
+use weir_protocol::Feature;
 use weir_subscription::{
     Action, Notification, Refusal, Response, StreamPosition, Subscription, Watched, Watcher, Watching,
 };
@@ -48,7 +49,7 @@ impl Service {
             moved: moved.into_iter().collect(),
         };
         let unlinks = subscription.unlinks;
-        let action = if self.is_extended() {
+        let action = if self.has(Feature::SubscriptionOptions) {
             Action::Watched(Watched { watching, unlinks })
         } else {
             Action::Watching(watching)

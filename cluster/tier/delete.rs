@@ -13,8 +13,7 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
 use weir_mutant::Mutant;
-use weir_protocol::Fault;
-use weir_storage::RulesVersion;
+use weir_protocol::{Fault, Feature};
 use weir_storage::tier::{self, BucketState, Command, ObjectId, Update};
 
 use super::group::{PER_COMMAND, states};
@@ -50,7 +49,7 @@ pub(crate) async fn begin_lineage(groups: Vec<Arc<Group>>, epoch: u64) -> Result
 pub(super) async fn resume((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)) {
     let epoch = uuid::Uuid::new_v4().as_u64_pair().1;
     let begin = async || {
-        if !RulesVersion::new(manager.context().versions.running()).is_ok_and(RulesVersion::has_bucket_state) {
+        if !manager.context().has(Feature::BucketState) {
             return Err(SUSPENDED);
         }
         begin_lineage(manager.groups(), epoch).await?;
@@ -87,9 +86,12 @@ impl Tier {
     /// A suspension that lasts longer than a start.
     pub(super) fn suspension_problem(&self) -> Option<String> {
         let is_long = self.suspension.lock().as_ref()?.since.elapsed() >= USUAL_SUSPENSION;
-        let problem = "it has ignored force_new_cluster, and neither uploads nor deletes until every group has a leader and \
-                       the cluster has version 6: see `weir cluster upgrade`";
-        (is_long && self.options.is_some()).then(|| problem.to_owned())
+        let version = Feature::BucketState.version();
+        let problem = format!(
+            "it has ignored force_new_cluster, and neither uploads nor deletes until every group has a leader and \
+             the cluster has version {version}: see `weir cluster upgrade`"
+        );
+        (is_long && self.options.is_some()).then_some(problem)
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use weir_consensus::blocking::blocking;
 use weir_mutant::Mutant;
 use weir_proto::control::tier_report::Disk;
-use weir_protocol::Fault;
+use weir_protocol::{Fault, Feature};
 use weir_storage::tier::{self, BucketState, Command, Object, ObjectId, Pack, State, Update};
 use weir_storage::{Storage, StorageError};
 
@@ -42,7 +42,7 @@ impl GroupTier {
 
     /// Whether the group has switched to the rules that record its bucket's location and losses.
     pub(super) fn has_bucket_state(&self) -> bool {
-        self.group.rules().has_bucket_state()
+        self.group.rules().has(Feature::BucketState)
     }
 
     /// As the local replica has them.

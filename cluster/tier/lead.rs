@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use weir_proto::control::tier_report::Disk;
-use weir_protocol::Consistency;
+use weir_protocol::{Consistency, Feature};
 
 use super::{Cluster, GroupTier, Tier, TierError, delete, monitor};
 use crate::background::{Backoff, Duty, Supervisor};
@@ -55,7 +55,7 @@ pub(crate) fn spawn(
     supervisor.spawn("tier-pending", shared(), monitor::examine_pending);
     let with_rules = || {
         let tier = Arc::clone(tier);
-        move |group: Arc<Group>| tier.of(group).filter(|tier| tier.group.rules().has_retention())
+        move |group: Arc<Group>| tier.of(group).filter(|tier| tier.group.rules().has(Feature::ColdTier))
     };
     let (duty, of) = (Duty::every(HOUSEKEEPING_INTERVAL, "tier"), with_rules());
     router.spawn_for_leaders(supervisor, duty, move |group| Some(Leader::new(of(group)?).run()));

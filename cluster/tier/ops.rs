@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use weir_consensus::peer::{Method, Status};
-use weir_protocol::Fault;
+use weir_protocol::{Fault, Feature};
 use weir_storage::tier::{BoundaryQuery, Command, LocalBoundary, Update};
 use weir_storage::{ExtendedOp, Op, Outcome};
 
@@ -20,13 +20,10 @@ fn tier_outcome(outcome: Outcome) -> Result<(), Fault> {
     }
 }
 
-/// The first cluster version with [`Method::LocalBoundary`].
-const LOCAL_BOUNDARY_VERSION: u32 = 6;
-
 /// Asks the local replica, or a node that has one. A boundary never moves, so any replica will do.
 pub(crate) async fn local_boundary(group: &Group, query: &BoundaryQuery) -> Result<LocalBoundary, Fault> {
     match local_boundary_here(group, query.clone()).await {
-        Err(NOT_SERVING) if group.context().versions.running() >= LOCAL_BOUNDARY_VERSION => {
+        Err(NOT_SERVING) if group.context().has(Feature::RemoteBoundaries) => {
             group.ask(Method::LocalBoundary, query, READ_TIMEOUT).await
         }
         result => result,
@@ -49,7 +46,7 @@ pub(crate) async fn propose_tier(group: &Group, command: Command) -> Result<(), 
     tier_outcome(group.propose(Op::Tier(Box::new(command))).await?)
 }
 
-/// Needs [`weir_storage::RulesVersion::has_bucket_state`].
+/// Needs [`Feature::BucketState`].
 pub(crate) async fn propose_bucket(group: &Group, update: Update) -> Result<(), Fault> {
     tier_outcome(group.propose(ExtendedOp::Bucket(Box::new(update))).await?)
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use weir_consensus::peer::{Method, Status};
 use weir_meta::{MetaState, SplitCommand};
-use weir_protocol::Fault;
+use weir_protocol::{Fault, Feature};
 use weir_storage::tier::{self, ObjectId};
 
 use super::delete::IN_DOUBT;
@@ -109,7 +109,7 @@ impl GroupTier {
 
     /// Deletes those of this group's lineage. Fails during a split, and while they may have the last copy of something.
     pub(super) async fn sweep_strays(&self) -> Result<(), TierError> {
-        if self.cluster()?.states.borrow().cluster_version() < weir_meta::SPLIT_VERSION {
+        if !self.cluster()?.states.borrow().has(Feature::Splits) {
             return Ok(());
         }
         self.tier.require_lineage()?;

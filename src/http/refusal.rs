@@ -3,7 +3,7 @@
 use weir_protocol::json::JsonError;
 use weir_protocol::name::NameError;
 use weir_protocol::{
-    AppendError, CreateError, DeleteError, Fault, HeadError, ListError, Offset, ReadError, TrimError, Unmet,
+    AppendError, CreateError, DeleteError, Fault, Feature, HeadError, ListError, Offset, ReadError, TrimError, Unmet,
     WriteError, headers,
 };
 
@@ -206,10 +206,7 @@ impl From<Unmet> for Problem {
             Unmet::Tail(tail) => {
                 stream(Code::OffsetMismatch, format!("ends at {tail}")).with_text(headers::STREAM_NEXT_OFFSET, &tail)
             }
-            Unmet::Unsupported => Self::new(
-                Code::UnsupportedCondition,
-                "Stream-Incarnation and Stream-Expected-Offset on writes need cluster version 5: finish the upgrade",
-            ),
+            Unmet::Unsupported => Self::new(Code::UnsupportedCondition, Feature::Preconditions.refusal()),
         }
     }
 }

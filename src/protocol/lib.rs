@@ -5,6 +5,7 @@
 //! | `streams` | the trait [`Streams`], between the front end and whatever stores the streams |
 //! | `service` | the trait [`service::StreamService`], the shorter way to implement it |
 //! | `operation`, `error` | its requests, results and errors |
+//! | `feature` | the cluster version that each feature needs |
 //! | `precondition` | conditional writes |
 //! | `retention` | the readable part of a trimmed stream, and its limits |
 //! | `described` | a result with the stream's window and snapshot |
@@ -41,6 +42,7 @@ pub mod described;
 mod digits;
 pub mod error;
 pub mod etag;
+pub mod feature;
 pub mod headers;
 pub mod input;
 pub mod json;
@@ -66,6 +68,7 @@ pub use content_type::ContentType;
 pub use described::Described;
 pub use error::{AppendError, AsFault, CreateError, DeleteError, Fault, HeadError, ListError, ReadError, TrimError};
 pub use etag::{ETag, Incarnation, Reach};
+pub use feature::Feature;
 pub use lengths::Lengths;
 pub use lifetime::Lifetime;
 pub use list_filter::ListFilter;

@@ -85,7 +85,7 @@ pub enum Op {
 }
 
 impl Op {
-    /// Whether it needs [`RulesVersion::has_retention`]. Earlier rules refuse it with [`Unmet::Unsupported`].
+    /// Whether it needs [`weir_protocol::Feature::Retention`]. Earlier rules refuse it with [`Unmet::Unsupported`].
     #[must_use]
     pub fn needs_retention(&self) -> bool {
         match self {

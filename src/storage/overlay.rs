@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use weir_protocol::producer::ProducerState;
-use weir_protocol::{Payload, StreamName, TailEvent, Timestamp};
+use weir_protocol::{Feature, Payload, StreamName, TailEvent, Timestamp};
 
 use crate::command::Change;
 use crate::damage::continue_if;
@@ -85,7 +85,7 @@ impl<'a, R: Rows> Overlay<'a, R> {
 
     /// Whether the current command may remove one more tombstone.
     pub(crate) fn takes_cascade(&mut self) -> bool {
-        let takes = self.cascade_left > 0 || !self.rules.bounds_cascades();
+        let takes = self.cascade_left > 0 || !self.rules.has(Feature::BoundedCascades);
         self.cascade_left = self.cascade_left.saturating_sub(1);
         takes
     }

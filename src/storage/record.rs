@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use weir_protocol::{ContentType, Incarnation, Lifetime, Offset, StreamName, Timestamp};
+use weir_protocol::{ContentType, Feature, Incarnation, Lifetime, Offset, StreamName, Timestamp};
 
 use crate::error::StorageError;
 use crate::limits::MAX_LIFE_ERROR_MS;
@@ -180,9 +180,13 @@ impl StreamRecord {
     /// Its deadline for the expiry index.
     pub(crate) fn deadline(&self, rules: RulesVersion) -> Option<Timestamp> {
         let deadline = self.lifetime.deadline(self.touched_at)?;
-        let is_steady = rules.has_steady_clock() && matches!(self.lifetime, Lifetime::Ttl(_));
+        let is_steady = rules.has(Feature::SteadyClock) && matches!(self.lifetime, Lifetime::Ttl(_));
         // Otherwise the sweep finds TTLs of millions of years again and again.
-        let last = if rules.has_endless_ttls() { !STEADY } else { u64::MAX };
+        let last = if rules.has(Feature::EndlessTtls) {
+            !STEADY
+        } else {
+            u64::MAX
+        };
         Some(if is_steady {
             Timestamp::from_millis(deadline.as_millis().min(last) | STEADY)
         } else {

@@ -7,10 +7,12 @@ mod replace;
 mod splits;
 mod tokens;
 
+use weir_protocol::Feature;
+
 use crate::command::{Detail, MetaCommand, MetaError, MetaOutcome};
 use crate::ids::{GroupId, NodeId, ReplicaId};
 use crate::split::ExtendedCommand;
-use crate::state::{EPOCH_VERSION, GroupInfo, MetaState, NEWEST_VERSION, NodeInfo, NodeState};
+use crate::state::{GroupInfo, MetaState, NEWEST_VERSION, NodeInfo, NodeState};
 
 impl MetaState {
     /// Applies a command. The result depends only on the state and the command. The version increases by one if the state
@@ -29,7 +31,7 @@ impl MetaState {
         let detail = match command {
             ExtendedCommand::Basic(command) => next.step(command)?,
             ExtendedCommand::BootstrapAutomatic(bootstrap) => {
-                next.splits.is_automatic |= next.cluster.is_none() && bootstrap.version >= crate::SPLIT_VERSION;
+                next.splits.is_automatic |= next.cluster.is_none() && Feature::Splits.is_in(bootstrap.version);
                 next.bootstrap(bootstrap)?
             }
             ExtendedCommand::Split(command) => next.split(command)?,
@@ -70,6 +72,18 @@ impl MetaState {
         }
     }
 
+    /// Fails unless the cluster version in force has a feature. Until then, older programs share the state.
+    ///
+    /// # Errors
+    /// [`MetaError::NeedsVersion`].
+    pub fn require(&self, feature: Feature) -> Result<(), MetaError> {
+        if self.has(feature) {
+            Ok(())
+        } else {
+            Err(MetaError::NeedsVersion(feature.version()))
+        }
+    }
+
     fn upgrade(&mut self, to: u32) -> Result<Detail, MetaError> {
         if to > NEWEST_VERSION {
             return Err(MetaError::UnknownVersion(to));
@@ -81,17 +95,13 @@ impl MetaState {
     }
 
     fn set_epoch(&mut self, epoch: u64) -> Result<Detail, MetaError> {
-        if self.cluster_version() < EPOCH_VERSION {
-            return Err(MetaError::NeedsVersion(EPOCH_VERSION));
-        }
+        self.require(Feature::Epochs)?;
         self.epoch = epoch;
         Ok(Detail::Done)
     }
 
     fn record_backup(&mut self, at: u64) -> Result<Detail, MetaError> {
-        if self.cluster_version() < EPOCH_VERSION {
-            return Err(MetaError::NeedsVersion(EPOCH_VERSION));
-        }
+        self.require(Feature::Epochs)?;
         self.backed_up_at = at;
         Ok(Detail::Done)
     }

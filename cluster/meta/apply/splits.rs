@@ -1,10 +1,12 @@
 //! Splits of groups. The meta group decides whether a child comes to exist, and its parent does the work.
 
+use weir_protocol::Feature;
+
 use crate::command::{Detail, MetaError};
 use crate::ids::GroupId;
 use crate::limits::MAX_GROUPS;
 use crate::slots::SlotTable;
-use crate::split::{SPLIT_VERSION, Split, SplitCommand, SplitStage};
+use crate::split::{Split, SplitCommand, SplitStage};
 use crate::state::{GroupInfo, MetaState, Replica};
 
 /// The longest reason for an abort, in characters.
@@ -13,9 +15,7 @@ const MAX_FAILURE_CHARS: usize = 500;
 impl MetaState {
     /// A command that comes too late, or finds its work done, changes nothing and succeeds. Callers read the state.
     pub(super) fn split(&mut self, command: SplitCommand) -> Result<Detail, MetaError> {
-        if self.cluster_version() < SPLIT_VERSION {
-            return Err(MetaError::NeedsVersion(SPLIT_VERSION));
-        }
+        self.require(Feature::Splits)?;
         let current = self.splits.current.clone();
         let of = |id| current.clone().filter(|split| split.id == id);
         match command {

@@ -1,13 +1,15 @@
 //! Creating and revoking tokens.
 
+use weir_protocol::Feature;
+
 use crate::command::{Detail, MetaError};
 use crate::limits::MAX_TOKENS;
-use crate::state::{MetaState, TOKENS_VERSION};
+use crate::state::MetaState;
 use crate::tokens::{self, TokenInfo};
 
 impl MetaState {
     pub(super) fn create_token(&mut self, name: String, token: TokenInfo) -> Result<Detail, MetaError> {
-        self.require_tokens()?;
+        self.require(Feature::Tokens)?;
         if !tokens::is_possible(&name, &token) {
             return Err(MetaError::InvalidToken);
         }
@@ -22,17 +24,8 @@ impl MetaState {
     }
 
     pub(super) fn revoke_token(&mut self, name: &str) -> Result<Detail, MetaError> {
-        self.require_tokens()?;
+        self.require(Feature::Tokens)?;
         self.tokens.remove(name);
         Ok(Detail::Done)
-    }
-
-    /// Older programs share the state until the version rises, and would lose the tokens.
-    fn require_tokens(&self) -> Result<(), MetaError> {
-        if self.cluster_version() >= TOKENS_VERSION {
-            Ok(())
-        } else {
-            Err(MetaError::NeedsVersion(TOKENS_VERSION))
-        }
     }
 }

@@ -24,7 +24,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use weir_consensus::raft::{Replica, next_round};
 use weir_proto::control as pb;
-use weir_storage::RulesVersion;
+use weir_protocol::Feature;
 
 use self::stamps::{Stamps, is_older};
 use super::Repairs;
@@ -132,9 +132,7 @@ impl Repairs {
             let is_requested = self.erasures.requests.lock().iter().any(|(_, reply)| !reply.is_done);
             let within = self.options.lock().erase_within;
             let is_time = !within.is_zero() && checked_at.elapsed() >= pause.max(CHECK_INTERVAL.min(within / 32));
-            let has_version =
-                || RulesVersion::new(self.state().cluster_version()).is_ok_and(RulesVersion::has_bucket_state);
-            let is_due = is_requested || is_time && has_version();
+            let is_due = is_requested || is_time && self.state().has(Feature::Erasure);
             if !is_due {
                 if fitted_at.elapsed() >= FIT_INTERVAL {
                     let began = Instant::now();

@@ -7,6 +7,7 @@ use futures_util::stream::{self, StreamExt as _};
 use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
 use weir_proto::control as pb;
+use weir_protocol::Feature;
 use weir_storage::tier;
 
 use super::parts::{EraseError, retried};
@@ -27,8 +28,6 @@ const FOLLOWER_PATIENCE: Duration = Duration::from_secs(20);
 
 /// How many groups are prepared, or have their objects erased, at once. That is mostly waiting.
 const CONCURRENT_GROUPS: usize = 32;
-
-const NEEDS_VERSION: &str = "before cluster version 7, names and subscriptions may stay: finish the upgrade";
 
 /// What the preparation has found.
 #[derive(Default)]
@@ -239,7 +238,10 @@ impl Repairs {
                 .any(|local| local.machine.stores_user_text())
         };
         if !covers_all_groups(holders.subscriptions.router()) || blocking(stores_text).await.unwrap_or(true) {
-            left.push(NEEDS_VERSION.to_owned());
+            let version = Feature::NameErasure.version();
+            left.push(format!(
+                "before cluster version {version}, names and subscriptions may stay: finish the upgrade"
+            ));
         }
         left
     }

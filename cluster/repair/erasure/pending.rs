@@ -16,7 +16,7 @@ use prost::Message as _;
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
 use weir_consensus::peer::{Method, Status};
-use weir_protocol::{Consistency, Fault, StreamName, Timestamp};
+use weir_protocol::{Consistency, Fault, Feature, StreamName, Timestamp};
 use weir_storage::{MAX_FORK_DEPTH, Moment, Storage, StorageError, subscriptions};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -95,7 +95,7 @@ pub(super) fn covers_all_groups(router: &Router) -> bool {
 }
 
 fn can_ask(router: &Router) -> bool {
-    router.rules().erases_names()
+    router.context().has(Feature::NameErasure)
 }
 
 async fn await_rounds(router: &Router, erasure_began: Option<Instant>) -> Result<(), PendingError> {

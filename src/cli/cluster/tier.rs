@@ -5,14 +5,12 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use weir_protocol::Feature;
 
 use super::api::{self, Status};
 use super::{split, tier_repair, wait};
 use crate::client::{Client, ClientError, report};
 use crate::format::{count, size};
-
-/// The first cluster version that deletes unpublished objects on request.
-const SWEEP_VERSION: u32 = 6;
 
 /// Show or repair the cold tier, or bring its data back.
 #[derive(Debug, Args)]
@@ -110,7 +108,11 @@ pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result
         Some(Operation::Recall { wait: true }) => {
             switch(client, "recall").await?;
             let recalled = wait::until(ask, |(_, status)| pending(status)).await?;
-            if recalled.1.cluster_version >= Some(SWEEP_VERSION) {
+            if recalled
+                .1
+                .cluster_version
+                .is_some_and(|version| Feature::BucketState.is_in(version))
+            {
                 split::outlast(client, None, async || tier_repair::sweep(client).await).await?;
             }
             recalled

@@ -28,7 +28,7 @@ pub(crate) mod split;
 pub(crate) mod sweep;
 pub(crate) mod usage;
 
-use weir_protocol::{StreamName, Window};
+use weir_protocol::{Feature, StreamName, Window};
 
 pub use self::history::Limits;
 pub use self::policy::{
@@ -91,7 +91,7 @@ pub(crate) fn created(
     window: Window,
     at: Moment,
 ) -> Result<(), StorageError> {
-    if !overlay.rules().has_retention() {
+    if !overlay.rules().has(Feature::Retention) {
         return Ok(());
     }
     let now = at.steady.as_millis();
@@ -116,7 +116,7 @@ pub(crate) fn appended(
     start: u64,
     at: Moment,
 ) -> Result<(), StorageError> {
-    if !overlay.rules().has_retention() {
+    if !overlay.rules().has(Feature::Retention) {
         return Ok(());
     }
     let (now, tail) = (at.steady.as_millis(), record.tail.position());

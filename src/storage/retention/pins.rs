@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use weir_mutant::Mutant;
-use weir_protocol::{Offset, StreamName};
+use weir_protocol::{Feature, Offset, StreamName};
 
 use super::key::Key;
 use super::{quota, ranges, sweep};
@@ -42,7 +42,7 @@ pub(crate) fn pin(
     fork: ForkId,
     boundary: Offset,
 ) -> Result<(), StorageError> {
-    let Some(mut record) = overlay.load(name)?.filter(|_| overlay.rules().has_retention()) else {
+    let Some(mut record) = overlay.load(name)?.filter(|_| overlay.rules().has(Feature::Retention)) else {
         return Ok(());
     };
     let (source, from, until) = (record.id, record.history.earliest, boundary.position());
@@ -67,7 +67,8 @@ pub(crate) fn unpin(
     fork: ForkId,
 ) -> Result<(), StorageError> {
     let record = overlay.load(name)?;
-    let Some(mut record) = record.filter(|record| record.id == source && overlay.rules().has_retention()) else {
+    let Some(mut record) = record.filter(|record| record.id == source && overlay.rules().has(Feature::Retention))
+    else {
         return Ok(());
     };
     let mut from = 0;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use weir_protocol::StreamName;
+use weir_protocol::{Feature, StreamName};
 
 use super::key::Key;
 use super::{Limits, Totals, quota, sweep};
@@ -291,7 +291,7 @@ pub(super) fn refresh(
     for path in prefixes(name.as_str()) {
         let own = overlay.entry::<PolicyState>(&Key::Policy(path).encode())?;
         covering.extend(own.filter(|state| !state.each_child).map(|state| (path, state)));
-        if let Some(pattern) = pattern_of(path).filter(|_| overlay.rules().has_policy_options()) {
+        if let Some(pattern) = pattern_of(path).filter(|_| overlay.rules().has(Feature::PolicyOptions)) {
             let shared = overlay.entry::<PolicyState>(&Key::Policy(&pattern).encode())?;
             covering.extend(shared.filter(|state| state.each_child).map(|state| (path, state)));
         }

@@ -1,7 +1,9 @@
 //! Appends, closes, or both (protocol sections 5.2 and 5.3).
 
 use weir_protocol::producer::{self, ProducerCheck, ProducerState};
-use weir_protocol::{Append, AppendError, Appended, ContentType, ProducerAck, ProducerHeaders, StreamName, TailEvent};
+use weir_protocol::{
+    Append, AppendError, Appended, ContentType, Feature, ProducerAck, ProducerHeaders, StreamName, TailEvent,
+};
 
 use crate::error::StorageError;
 use crate::moment::Moment;
@@ -59,7 +61,7 @@ pub(crate) fn append<R: Rows>(
     record.message_count = record
         .message_count
         .saturating_add(append.payload.lengths().len() as u64);
-    record.updated_at = if overlay.rules().has_steady_clock() {
+    record.updated_at = if overlay.rules().has(Feature::SteadyClock) {
         at.wall
     } else {
         record.updated_at.max(at.wall)
@@ -75,7 +77,7 @@ pub(crate) fn append<R: Rows>(
         producer: accepted.map(|state| ack(state, false)),
     };
     if let (Some(headers), Some(state)) = (&append.producer, accepted) {
-        if is_new_producer && overlay.rules().limits_growth() {
+        if is_new_producer && overlay.rules().has(Feature::GrowthLimits) {
             producers::count(overlay, &mut record)?;
         }
         overlay.set_producer(record.id, &headers.id, Some(state));

@@ -1,8 +1,8 @@
 //! Creates a stream, or confirms that it exists as described (protocol section 5.1).
 
 use weir_protocol::{
-    ContentType, Create, CreateError, CreateStreamResult, Created, Fault, Lifetime, Offset, StreamName, TailEvent,
-    Window,
+    ContentType, Create, CreateError, CreateStreamResult, Created, Fault, Feature, Lifetime, Offset, StreamName,
+    TailEvent, Window,
 };
 
 use crate::limits::UNSETTLED_END;
@@ -30,12 +30,12 @@ pub(crate) fn create<R: Rows>(
         }
         if !record.is_expired(at) {
             let confirmed = confirm(&record, &create, window).map_err(Stop::Refused)?;
-            if overlay.rules().renews_on_confirming_create() && record.touch(at) {
+            if overlay.rules().has(Feature::RenewalByCreate) && record.touch(at) {
                 overlay.put_stream(name, record);
             }
             return Ok(confirmed);
         }
-        if overlay.rules().doubts_the_wall_clock()
+        if overlay.rules().has(Feature::ConfirmedExpiry)
             && let Some(kept) = keep_doubtful(&record, &create, window, at)
         {
             return kept.map_err(Stop::Refused);

@@ -1,7 +1,7 @@
 //! Removes expired streams (protocol section 5.1).
 
 use weir_mutant::Mutant;
-use weir_protocol::{TailEvent, Timestamp};
+use weir_protocol::{Feature, TailEvent, Timestamp};
 
 use crate::command::Expired;
 use crate::error::StorageError;
@@ -24,7 +24,7 @@ pub(crate) fn expire<R: Rows>(
 ) -> Result<Expired, StorageError> {
     let cutoff = weir_mutant::instead(Mutant::ExpireByLocalClock, cutoff, local_clock);
     let mut reach = cutoff;
-    if overlay.rules().expires_by_life() {
+    if overlay.rules().has(Feature::ExpiryByLife) {
         reach.wall = reach.wall.max(at.wall);
     }
     let certain = Moment {

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use weir_protocol::{ContentType, CreateError, ForkRequest, Lifetime, Offset};
+use weir_protocol::{ContentType, CreateError, Feature, ForkRequest, Lifetime, Offset};
 
 use crate::error::StorageError;
 use crate::limits::MAX_FORK_DEPTH;
@@ -85,7 +85,7 @@ pub(crate) fn resolve<R: Rows>(
 
 /// How many forks the chain has with one more after `source`.
 fn depth(source: &StreamRecord, rules: RulesVersion) -> Result<u32, CreateError> {
-    if !rules.limits_growth() {
+    if !rules.has(Feature::GrowthLimits) {
         return Ok(0);
     }
     let before = source.fork.as_ref().map_or(0, |fork| fork.depth);

@@ -30,7 +30,7 @@ mod snapshot;
 mod touch;
 mod trim;
 
-use weir_protocol::{Offset, Timestamp, Unmet, Window};
+use weir_protocol::{Feature, Offset, Timestamp, Unmet, Window};
 
 use crate::command::{Applied, Change, Command, Op, Outcome, Retain};
 use crate::error::StorageError;
@@ -83,31 +83,31 @@ pub(crate) fn run<R: Rows>(
         outcomes.push(match op {
             op if !overlay.ownership().admits(&op) => split::REFUSED,
             ExtendedOp::Basic(op) => step(&mut overlay, Command { at, op: *op })?,
-            ExtendedOp::If(condition, op) if overlay.rules().has_retention() || !op.needs_retention() => {
+            ExtendedOp::If(condition, op) if overlay.rules().has(Feature::Retention) || !op.needs_retention() => {
                 overlay.begin_command();
                 Outcome::If(settle(precondition::apply_if(&mut overlay, condition, op, at))?)
             }
             ExtendedOp::Retain(retain, fork_time) => {
                 overlay.begin_command();
-                let retained_at = if overlay.rules().has_clock_per_group() {
+                let retained_at = if overlay.rules().has(Feature::ClockPerGroup) {
                     fork_time
                 } else {
                     at.steady
                 };
                 retain_source(&mut overlay, *retain, at, retained_at)?
             }
-            ExtendedOp::Bucket(update) if overlay.rules().has_bucket_state() => {
+            ExtendedOp::Bucket(update) if overlay.rules().has(Feature::BucketState) => {
                 tier::update(&mut overlay, *update, at)?;
                 Outcome::Tier
             }
-            ExtendedOp::Split(command) if overlay.rules().has_splits() => {
+            ExtendedOp::Split(command) if overlay.rules().has(Feature::Splits) => {
                 split::apply(&mut overlay, *command, at)?;
                 Outcome::Acknowledge
             }
-            ExtendedOp::Snapshot(inherited, op) if overlay.rules().has_snapshots() => {
+            ExtendedOp::Snapshot(inherited, op) if overlay.rules().has(Feature::Snapshots) => {
                 snapshot::apply(&mut overlay, inherited, *op, at)?
             }
-            ExtendedOp::Install(policies, scan) if overlay.rules().has_policy_options() => Outcome::Retention {
+            ExtendedOp::Install(policies, scan) if overlay.rules().has(Feature::PolicyOptions) => Outcome::Retention {
                 installed: retention::install(&mut overlay, *policies, scan, at)?,
             },
             ExtendedOp::If(..)
@@ -146,7 +146,7 @@ fn retain_source<R: Rows>(
 fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outcome, StorageError> {
     overlay.begin_command();
     let at = command.at;
-    if command.op.needs_retention() && !overlay.rules().has_retention() {
+    if command.op.needs_retention() && !overlay.rules().has(Feature::Retention) {
         return Ok(Outcome::If(Err(Unmet::Unsupported)));
     }
     let (window, op) = match command.op {

@@ -1,6 +1,6 @@
 //! Checks a write's precondition, in the same command as the write.
 
-use weir_protocol::{Precondition, StreamName, Unmet, Written};
+use weir_protocol::{Feature, Precondition, StreamName, Unmet, Written};
 
 use crate::command::{Command, Op, Outcome};
 use crate::moment::Moment;
@@ -15,7 +15,10 @@ pub(crate) fn apply_if<R: Rows>(
     op: Box<Op>,
     at: Moment,
 ) -> Result<Written<Box<Outcome>>, Stop<Unmet>> {
-    let Some(name) = target(&op).filter(|_| overlay.rules().has_preconditions()).cloned() else {
+    let Some(name) = target(&op)
+        .filter(|_| overlay.rules().has(Feature::Preconditions))
+        .cloned()
+    else {
         precondition.require_none().map_err(Stop::Refused)?;
         return Ok(Written::unidentified(Box::new(step(overlay, Command { at, op: *op })?)));
     };

@@ -1,5 +1,6 @@
 //! Applies subscription commands: runs the state machine of `weir_subscription` on the store's entries.
 
+use weir_protocol::Feature;
 use weir_subscription::{Action, Change, Code, Command, MAX_SUBSCRIPTIONS, Now, Refusal, Reply, Subscription};
 
 use super::key::{EntryKey, Kind};
@@ -60,7 +61,7 @@ pub(crate) fn apply<R: Rows>(
                 Change::None => {}
                 Change::Put(mut after) => {
                     // Nothing is pending then, and the stream may be deleted.
-                    if after.wake.is_none() && overlay.rules().erases_names() {
+                    if after.wake.is_none() && overlay.rules().has(Feature::NameErasure) {
                         after.resume_at.clear();
                     }
                     before.replace(overlay, Some(*after), rules);

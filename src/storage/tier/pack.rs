@@ -54,7 +54,7 @@ impl Pack {
         }
     }
 
-    /// The same in format 2, which has an index and compression. It needs [`crate::RulesVersion::has_bucket_state`].
+    /// The same in format 2, which has an index and compression. It needs [`weir_protocol::Feature::BucketState`].
     #[must_use]
     pub fn with_index(id: ObjectId, payload_bytes: u64) -> Self {
         Self {

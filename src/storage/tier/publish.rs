@@ -1,6 +1,6 @@
 //! Adds an uploaded object to the index. The streams may have changed since it was packed, so each extent is checked again.
 
-use weir_protocol::StreamName;
+use weir_protocol::{Feature, StreamName};
 
 use super::index::{Condition, Contents};
 use super::object::{ENTRY_BYTES, indexed_bytes};
@@ -56,7 +56,7 @@ impl<R: Rows> Index<'_, '_, R> {
         let has_index =
             (publish.parts.first()).is_some_and(|part| part.extent.offset == indexed_bytes(publish.parts.len()));
         let condition = Condition {
-            entry_bytes: if has_index && self.overlay.rules().has_bucket_state() {
+            entry_bytes: if has_index && self.overlay.rules().has(Feature::BucketState) {
                 ENTRY_BYTES
             } else {
                 0
@@ -68,7 +68,9 @@ impl<R: Rows> Index<'_, '_, R> {
         while let Some(Part { extent, stream, from }) = parts.first() {
             let whole = |is_taken: bool| (1, Vec::from_iter(is_taken.then_some(*extent)));
             let (count, taken) = match *from {
-                Some(from) if !stream.is_empty() && self.overlay.rules().has_bucket_state() => self.cut(from, parts)?,
+                Some(from) if !stream.is_empty() && self.overlay.rules().has(Feature::BucketState) => {
+                    self.cut(from, parts)?
+                }
                 Some(from) => whole(self.take_from(from, extent)?),
                 None => whole(self.offload(stream, extent)?),
             };

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use reqwest::StatusCode;
 use thiserror::Error;
+use weir_protocol::Feature;
 use weir_server::exit::Exit;
 
 use crate::client::error::ClientError;
@@ -28,7 +29,10 @@ pub(super) enum CopyError {
     Outdated(&'static str),
     #[error("the source and the target are the same stream")]
     Same,
-    #[error("the target must be Weir with cluster version 5 or later, which is needed to rule out duplicates")]
+    #[error(
+"the target must be Weir with cluster version {} or later, which is needed to rule out duplicates",
+        Feature::Preconditions.version()
+)]
     Unsupported,
     #[error("the signal handlers cannot be installed: {0}")]
     Signals(io::Error),

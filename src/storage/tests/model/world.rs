@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use weir_protocol::{
     Append, AppendError, Appended, ContentType, Create, CreateError, CreateStreamResult, Created, DeleteError, Fault,
-    ForkRequest, HeadError, Incarnation, Lifetime, ListPage, ListRequest, Offset, ProducerAck, ReadError, ReadFrom,
-    Retention, StreamMetadata, StreamName, StreamSummary, TailEvent, Timestamp,
+    Feature, ForkRequest, HeadError, Incarnation, Lifetime, ListPage, ListRequest, Offset, ProducerAck, ReadError,
+    ReadFrom, Retention, StreamMetadata, StreamName, StreamSummary, TailEvent, Timestamp,
 };
 use weir_storage::{Change, Command, Expired, Moment, Op, Outcome, RulesVersion, UNSETTLED_END};
 
@@ -484,7 +484,10 @@ impl World {
         };
         let has_lived = |stream: &Stream| {
             let has_instant = matches!(stream.lifetime, Lifetime::ExpiresAt(_));
-            self.rules.expires_by_life() && has_instant && stream.is_over(at) && stream.has_surely_ended(unconfirmed)
+            self.rules.has(Feature::ExpiryByLife)
+                && has_instant
+                && stream.is_over(at)
+                && stream.has_surely_ended(unconfirmed)
         };
         let is_due = |stream: &Stream| stream.life == Life::Live && (stream.is_over(cutoff) || has_lived(stream));
         let due: Vec<_> = self

@@ -1,0 +1,153 @@
+//! The cluster version that each feature needs. No other code compares a cluster version with a number.
+//!
+//! A feature is used only once the cluster has switched to its version, as an older node could not decode its messages, or would
+//! apply the log by other rules. The version of a released feature never changes.
+
+/// The newest cluster version that this program supports.
+pub const NEWEST_VERSION: u32 = 7;
+
+/// Defines [`Feature`] from a table. A row may give the beginning of its refusal.
+macro_rules! features {
+    ($($version:literal => { $($(#[doc = $doc:literal])+ $name:ident $(= $subject:literal)?,)+ })+) => {
+        /// Something that only nodes of a certain cluster version understand.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Feature {
+            $($($(#[doc = $doc])+ $name,)+)+
+        }
+
+        impl Feature {
+            /// The first cluster version that has it.
+            #[must_use]
+            pub const fn version(self) -> u32 {
+                match self {
+                    $($(Self::$name)|+ => $version,)+
+                }
+            }
+
+            /// What a user is told who asks for it before the cluster has switched.
+            #[must_use]
+            pub const fn refusal(self) -> &'static str {
+                match self {
+                    $($(Self::$name => refusal!($version $(, $subject)?),)+)+
+                }
+            }
+        }
+    };
+}
+
+macro_rules! refusal {
+    ($version:literal) => {
+        refusal!($version, "this needs")
+    };
+    ($version:literal, $subject:literal) => {
+        concat!($subject, " cluster version ", $version, ": finish the upgrade")
+    };
+}
+
+features! {
+    2 => {
+        /// A TTL counts on the steady clock, and an instant on the wall clock. Version 1 has one clock for both.
+        SteadyClock,
+        /// A create that confirms an existing stream renews its TTL, as its response shows the lifetime.
+        RenewalByCreate,
+        /// One command removes a bounded number of hidden sources, and leaves the rest to the sweep.
+        BoundedCascades,
+    }
+    3 => {
+        /// Tokens in the meta group.
+        Tokens,
+        /// Subscriptions.
+        Subscriptions,
+    }
+    4 => {
+        /// A create keeps a stream whose instant may not have passed, as the wall clock may be wrong.
+        ConfirmedExpiry,
+        /// The expiry index tells a TTL that never ends from one that is due.
+        EndlessTtls,
+        /// Limits on the length of a fork chain, and on the producers that a stream remembers.
+        GrowthLimits,
+        /// Limits on subscriptions and their links. A subscription records its owner and its webhook's last response, and can
+        /// watch an expired stream until it is removed.
+        SubscriptionLimits,
+        /// Rotation of the key that signs webhooks.
+        KeyRotation,
+    }
+    5 => {
+        /// Conditional writes.
+        Preconditions = "Stream-Incarnation and Stream-Expected-Offset on writes need",
+        /// Trims, limits and policies.
+        Retention = "trims, retention, quotas and usage need",
+        /// Payload in object storage.
+        ColdTier = "the cold tier needs",
+        /// Lists of one folder, or of a stream's forks.
+        ListFilters = "delimiter and forked_from need",
+        /// The meta group records the cluster's epoch, and the time of its last backup.
+        Epochs,
+        /// Fenced watches, wake tokens that are bound to credentials, delivery options, and updates of subscriptions.
+        SubscriptionOptions,
+    }
+    6 => {
+        /// Each group has its own steady clock, so a fork's reference is dated by the clock of the fork's group.
+        ClockPerGroup,
+        /// A log entry has a write's precondition beside the write, instead of around it.
+        FlatPreconditions,
+        /// An append can be marked as a snapshot.
+        Snapshots = "Weir-Snapshot needs",
+        /// A policy can apply to each child of a prefix, and delete empty streams.
+        PolicyOptions = "a policy for each child, and delete_when_empty, need",
+        /// Lists in the order of the last update.
+        OrderByUpdate = "order=updated needs",
+        /// Subscriptions below `stream_roots`.
+        SubscriptionRoots,
+        /// A group records its bucket's location, its lineage, lost extents and the progress of scrubs. Objects have an index and
+        /// compressed blocks, and a block can be cut to what a trim has left.
+        BucketState,
+        /// A scrub also verifies the bucket.
+        BucketScrubs,
+        /// A node without a replica asks another one for a message boundary.
+        RemoteBoundaries,
+        /// A backup has compressed frames, and fillers while it is being prepared.
+        CompressedBackups,
+        /// Erasure of deleted data.
+        Erasure,
+        /// Splits of groups.
+        Splits,
+        /// Damaged nodes return, and lost nodes are removed, without an operator.
+        Rejoin,
+        /// Nodes ask each other for their recent samples and warnings.
+        RecentHistory,
+    }
+    7 => {
+        /// A stream past its instant is removed once its life has passed on the steady clock, without waiting for the wall clock
+        /// to be confirmed.
+        ExpiryByLife,
+        /// A store keeps nothing of a deleted stream or subscription, and any node can ask a group what it has yet to drop.
+        NameErasure,
+    }
+}
+
+impl Feature {
+    /// Whether this cluster version has it.
+    #[must_use]
+    pub const fn is_in(self, version: u32) -> bool {
+        version >= self.version()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_names_the_version() {
+        assert_eq!(
+            Feature::Snapshots.refusal(),
+            "Weir-Snapshot needs cluster version 6: finish the upgrade"
+        );
+        assert_eq!(
+            Feature::Tokens.refusal(),
+            "this needs cluster version 3: finish the upgrade"
+        );
+    }
+}
