@@ -74,7 +74,8 @@ impl Recent {
     ) -> BTreeMap<u64, Vec<Entry>> {
         let is_asked = |node: &u64| *node != own && !peers.reachability().is_silent(*node);
         let asked = others.into_iter().filter(is_asked).map(|node| async move {
-            let (address, body) = (Address::of_node(node), query.encode_to_vec().into());
+            let address = Address::of_node(node);
+            let body = query.encode_to_vec().into();
             let reply = peers.call(address, TrafficClass::Control, Method::Recent, body, SURVEY_TIMEOUT);
             Some((node, Entries::decode(reply.await.ok()?).ok()?.entries))
         });

@@ -66,7 +66,8 @@ impl Admin {
     /// Before cluster version 6.
     pub async fn erase(&self, id: Option<u64>) -> Result<ErasureProgress, AdminError> {
         self.require(Feature::Erasure)?;
-        let (mut id, state) = (id.unwrap_or_else(new_id), self.state());
+        let mut id = id.unwrap_or_else(new_id);
+        let state = self.state();
         let nodes = state
             .nodes()
             .iter()
@@ -100,7 +101,7 @@ impl Admin {
 
     async fn call_erase(&self, node: u64, id: u64) -> Option<pb::EraseReply> {
         let body = pb::EraseRequest { id }.encode_to_vec().into();
-        let call = (self.peers).call(
+        let call = self.peers.call(
             Address::of_node(node),
             TrafficClass::Control,
             Method::Erase,

@@ -171,7 +171,8 @@ impl Admin {
     }
 
     async fn call_scrub_on(&self, node: u64, request: pb::ScrubRequest) -> NodeScrub {
-        let (address, body) = (Address::of_node(node), request.encode_to_vec().into());
+        let address = Address::of_node(node);
+        let body = request.encode_to_vec().into();
         let call = self
             .peers
             .call(address, TrafficClass::Control, Method::Scrub, body, SCRUB_CALL_TIMEOUT);
@@ -216,7 +217,8 @@ fn zone_warnings(state: &MetaState) -> impl Iterator<Item = String> {
 }
 
 fn size_warning(state: &MetaState) -> Option<String> {
-    let (nodes, groups) = (in_use(state).count(), state.groups().len());
+    let nodes = in_use(state).count();
+    let groups = state.groups().len();
     (nodes > groups).then(|| {
         format!("the cluster has more nodes ({nodes}) than groups ({groups}): some nodes lead no group; see `weir cluster split`")
     })

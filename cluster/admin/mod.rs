@@ -137,7 +137,8 @@ impl Admin {
             peers,
             ..
         } = reconciler.clone();
-        let (node, tier) = (NodeId(manager.context().node), Arc::clone(&repairs.tier));
+        let node = NodeId(manager.context().node);
+        let tier = Arc::clone(&repairs.tier);
         let failure_detector = FailureDetector {
             commands: Arc::downgrade(&commands),
             machine: Arc::downgrade(&machine),

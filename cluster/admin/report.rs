@@ -83,7 +83,8 @@ impl Report {
         for info in state.nodes().values() {
             *nodes.entry(info.state.to_string()).or_default() += 1;
         }
-        let (groups, peers) = (manager.groups(), &*manager.context().peers);
+        let groups = manager.groups();
+        let peers = &*manager.context().peers;
         let local = groups
             .iter()
             .filter_map(|group| Some((group, group.local()?)))

@@ -81,8 +81,9 @@ impl Admin {
         let quota = self.subscriptions.streams.quotas.of_path(path).await?;
         let mut state = PolicyState::default();
         state.policy.prefix = path.to_owned();
-        (state.policy.max_bytes, state.policy.max_streams, state.used) =
-            (quota.max_bytes, quota.max_streams, quota.used);
+        state.policy.max_bytes = quota.max_bytes;
+        state.policy.max_streams = quota.max_streams;
+        state.used = quota.used;
         Some(state)
     }
 

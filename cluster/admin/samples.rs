@@ -20,7 +20,10 @@ impl Admin {
 
     /// Keeps a sample with its time of day in milliseconds, until `kept` more have followed.
     pub fn record_sample(&self, at: u64, value: Bytes, kept: usize) {
-        (self.manager.context().recent).push(TOPIC.to_owned(), Entry { at, value }, kept);
+        self.manager
+            .context()
+            .recent
+            .push(TOPIC.to_owned(), Entry { at, value }, kept);
     }
 
     /// The samples after a time, by node. A node that does not respond has `None`.

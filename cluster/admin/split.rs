@@ -67,7 +67,8 @@ impl Admin {
     /// # Errors
     /// If the split could not begin now. Nothing has changed then.
     pub async fn split(&self, group: u64) -> Result<u64, AdminError> {
-        let (state, group) = (self.state(), GroupId(group));
+        let state = self.state();
+        let group = GroupId(group);
         self.check_split(&state, group).await?;
         let slots = state.slots_of(group).len() as u64;
         self.run_split(SplitCommand::Request(group, slots)).await
@@ -78,7 +79,8 @@ impl Admin {
     /// # Errors
     /// The same, and if the cluster has more already.
     pub async fn split_to(&self, groups: u64) -> Result<u64, AdminError> {
-        let (state, command) = (self.state(), SplitCommand::SetGoal(groups));
+        let state = self.state();
+        let command = SplitCommand::SetGoal(groups);
         let present = state.groups().len() as u64;
         if groups > MAX_GROUPS {
             return Err(refused(Unsplittable::TooMany));
@@ -88,7 +90,9 @@ impl Admin {
             )));
         }
         let mut planned = MetaState::clone(&state);
-        (planned.apply_extended(command.clone().into())).map_err(|_| refused(Unsplittable::Version))?;
+        planned
+            .apply_extended(command.clone().into())
+            .map_err(|_| refused(Unsplittable::Version))?;
         let next = self.reconciler.next_split(&planned, &self.reconciler.survey.latest());
         if let Some((group, _)) = next.filter(|_| groups > present) {
             self.check_split(&state, group).await?;
@@ -131,7 +135,9 @@ impl Admin {
         let obstacle = async || {
             let responses = self.reconciler.survey.round(in_use(state)).await;
             let is_silent = in_use(state).any(|(node, _)| node != self.node.0 && !responses.contains_key(&node));
-            (self.reconciler.obstacle(state, group, &responses)).filter(|obstacle| is_silent || !obstacle.is_brief)
+            self.reconciler
+                .obstacle(state, group, &responses)
+                .filter(|obstacle| is_silent || !obstacle.is_brief)
         };
         if obstacle().await.is_some() {
             // A report may be from before the command that has removed the obstacle.
@@ -168,7 +174,9 @@ impl Admin {
     /// The split in progress, and what comes next.
     pub async fn splits(&self) -> SplitStatus {
         let state = self.state();
-        let (splits, mut current, mut has_majority) = (state.splits(), None, true);
+        let splits = state.splits();
+        let mut current = None;
+        let mut has_majority = true;
         if let Some(split) = &splits.current {
             let request = pb::SplitRequest {
                 id: split.id,
@@ -194,7 +202,10 @@ impl Admin {
                 objects_left,
             });
         }
-        let (next, obstacle) = (self.reconciler.next_split(&state, &self.reconciler.survey.latest())).unzip();
+        let (next, obstacle) = self
+            .reconciler
+            .next_split(&state, &self.reconciler.survey.latest())
+            .unzip();
         let waiting_for = match obstacle.filter(|_| current.is_none()) {
             _ if !has_majority => Some("most of the group's replicas do not respond".to_owned()),
             Some(None) if state.moves() > 0 => Some("replicas are moving".to_owned()),

@@ -59,14 +59,18 @@ pub struct TierStatus {
 
 impl TierStatus {
     fn of(reports: &BTreeMap<u64, pb::TierReport>, counts: impl Fn(&pb::GroupTier) -> bool) -> Option<Self> {
-        let (mut status, mut groups) = (Self::default(), BTreeMap::new());
+        let mut status = Self::default();
+        let mut groups = BTreeMap::new();
         for (node, report) in reports {
             status.url = std::mem::take(&mut status.url).max(report.url.clone());
             status
                 .problems
                 .extend((!report.problem.is_empty()).then(|| (*node, report.problem.clone())));
             let traffic = report.traffic.unwrap_or_default();
-            let (gets, puts, lists, deletes) = (traffic.gets, traffic.puts, traffic.lists, traffic.deletes);
+            let gets = traffic.gets;
+            let puts = traffic.puts;
+            let lists = traffic.lists;
+            let deletes = traffic.deletes;
             for (kind, count) in [("get", gets), ("put", puts), ("list", lists), ("delete", deletes)] {
                 *status.requests.entry(kind).or_default() += count;
             }
@@ -158,14 +162,16 @@ impl Admin {
         let Some(status) = TierStatus::of(&reports, |_| true) else {
             return Vec::new();
         };
-        let (location, mut warnings) = (Location::of(&reports, count), status.warnings());
+        let location = Location::of(&reports, count);
+        let mut warnings = status.warnings();
         let mut nodes: Vec<u64> = self.upgrader.survey.latest().into_keys().chain([self.node.0]).collect();
         nodes.sort_unstable();
         let url_of = |node: &u64| reports.get(node).map_or("", |report| &report.url);
         // Without a majority of responses, nodes that agree are not wrong.
         let is_unanimous = location == Location::Undecided && nodes.iter().all(|node| url_of(node) == status.url);
         for node in nodes {
-            let (report, url) = (reports.get(&node), url_of(&node));
+            let report = reports.get(&node);
+            let url = url_of(&node);
             // A node with a problem says itself which URL is right.
             if !is_unanimous && !location.allows(url) && report.is_none_or(|report| report.problem.is_empty()) {
                 let has = if url.is_empty() {

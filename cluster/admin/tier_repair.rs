@@ -88,7 +88,8 @@ impl Admin {
     /// # Errors
     /// Before cluster version 6, on a node without a replica or the bucket, and if either fails.
     pub async fn check_tier(&self, group: u64) -> Result<TierCheck, AdminError> {
-        let (objects, known) = (self.group_tier(group)?, self.local_group(group)?);
+        let objects = self.group_tier(group)?;
+        let known = self.local_group(group)?;
         detached(group, async move {
             objects.check().await?;
             let lost = losses(&known).await?;
@@ -176,7 +177,8 @@ impl Admin {
         let url = self.tier.majority_url().await;
         let url = url.ok_or_else(|| AdminError::Impossible("most nodes must have the same tier_url".to_owned()))?;
         let mut update = Update::default();
-        (update.location, update.relocate) = (url.clone(), true);
+        update.location = url.clone();
+        update.relocate = true;
         let relocate = |group: Arc<Group>| {
             let update = update.clone();
             async move {

@@ -95,7 +95,8 @@ impl Schedule {
     fn back_off(&mut self, now: Instant) {
         let mut delays = self.backoff.take().map_or_else(restart_delays, |(_, delays)| delays);
         let until = now + delays.next_delay();
-        (self.due, self.backoff) = (Some(until), Some((until, delays)));
+        self.due = Some(until);
+        self.backoff = Some((until, delays));
     }
 }
 

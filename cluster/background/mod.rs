@@ -54,7 +54,8 @@ impl Supervisor {
         let restarting = async move {
             let mut delays = restart_delays();
             loop {
-                let (began, run) = (Instant::now(), task());
+                let began = Instant::now();
+                let run = task();
                 if catch_panic(name, run).await.is_ok() {
                     return;
                 }
@@ -69,7 +70,8 @@ impl Supervisor {
 
     /// Runs a task that cannot be restarted, as its panic would leave the node's state in doubt. A panic fails the node.
     pub(crate) fn spawn_critical(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        let (failed, task) = (self.failed.clone(), task.boxed());
+        let failed = self.failed.clone();
+        let task = task.boxed();
         let watched = async move {
             if let Err(message) = catch_panic(name, task).await {
                 failed.send_replace(Some(format!("the task {name} panicked: {message}")));

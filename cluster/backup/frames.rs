@@ -75,7 +75,8 @@ pub(super) struct Frames<R> {
 
 impl<R: Read> Frames<R> {
     pub(super) fn new(file: R, size: u64) -> Self {
-        let (at, checksum) = (0, 0);
+        let at = 0;
+        let checksum = 0;
         Self {
             file,
             size,

@@ -50,7 +50,8 @@ impl Latest {
 
 impl fmt::Display for Latest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (location, cluster) = (self.folder.path().display(), &self.manifest.cluster);
+        let location = self.folder.path().display();
+        let cluster = &self.manifest.cluster;
         write!(f, "{location} (cluster {cluster}, begun {})", self.when())
     }
 }

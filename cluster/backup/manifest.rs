@@ -103,7 +103,8 @@ pub(super) fn is_unfinished(folder: &Folder, name: &str) -> io::Result<bool> {
     if !name.starts_with("group-") {
         return Ok(name == UNFINISHED_FILE || number_of(name).is_some());
     }
-    let (mut start, bytes) = (Vec::new(), (HEAD_BYTES + TITLE.len()) as u64);
+    let mut start = Vec::new();
+    let bytes = (HEAD_BYTES + TITLE.len()) as u64;
     folder.open(name)?.0.take(bytes).read_to_end(&mut start)?;
     Ok(start.is_empty() || start.ends_with(TITLE.as_bytes()))
 }

@@ -91,7 +91,10 @@ impl Restore {
         let manifest = Manifest::read_in(&self.backup)?;
         let cluster = ClusterId(uuid::Uuid::new_v4().as_u128());
         let groups = manifest.groups.len() as u64;
-        let mut copy = (self.tier.as_ref()).map(|tier| TierCopy::new(tier, data_dir, cluster.to_string(), groups));
+        let mut copy = self
+            .tier
+            .as_ref()
+            .map(|tier| TierCopy::new(tier, data_dir, cluster.to_string(), groups));
         let restored = fill(self, &manifest, cluster, data_dir, &mut copy);
         if restored.is_err() {
             // It may not be there yet. The next attempt removes what stays.
@@ -179,7 +182,8 @@ fn fill(
     let bootstrapped = state.apply(MetaCommand::Bootstrap(bootstrap.clone()));
     bootstrapped.map_err(|error| impossible(error.to_string()))?;
 
-    let (mut stores, mut forks) = (Vec::new(), Forks::default());
+    let mut stores = Vec::new();
+    let mut forks = Forks::default();
     for (group, written) in (1..).zip(&manifest.groups) {
         let replica = state.group(GroupId(group)).and_then(|info| info.replica_on(NODE));
         let replica = replica.ok_or_else(|| impossible(format!("there is no group {group}")))?;
@@ -193,7 +197,9 @@ fn fill(
         bootstrap.version = bootstrap.version.max(store.run(RedbStorage::rules)?.number());
         stores.push((group, replica.id, store));
     }
-    let ownerships = (stores.iter()).map(|(_, _, store)| Ownership::clone(&split::ownership(&store.streams)));
+    let ownerships = stores
+        .iter()
+        .map(|(_, _, store)| Ownership::clone(&split::ownership(&store.streams)));
     let slots =
         super::slots::table(&Vec::from_iter(ownerships)).ok_or_else(|| impossible(super::slots::TORN.to_owned()))?;
     let mut commands = vec![crate::streams::new_epoch().encode()];
@@ -201,7 +207,9 @@ fn fill(
         let command = ExtendedCommand::from(SplitCommand::SetSlots(slots.clone()));
         commands.push(command.encode());
         let upgraded = state.apply(MetaCommand::Upgrade { to: bootstrap.version });
-        (upgraded.and_then(|_| state.apply_extended(command))).map_err(|error| impossible(error.to_string()))?;
+        upgraded
+            .and_then(|_| state.apply_extended(command))
+            .map_err(|error| impossible(error.to_string()))?;
     }
     for (group, _, store) in &stores {
         store.run(|streams| {
@@ -313,7 +321,9 @@ impl Store {
             })?;
             // The objects are copies in a folder of the new cluster's own, which its leader then finds and records.
             let mut update = Update::default();
-            (update.relocate, update.unshare, update.unknown_objects) = (true, true, Some(0));
+            update.relocate = true;
+            update.unshare = true;
+            update.unknown_objects = Some(0);
             let mut batch = ExtendedBatch::default();
             batch.commands.push((at, ExtendedOp::Bucket(Box::new(update))));
             streams.apply_extended(batch)?;

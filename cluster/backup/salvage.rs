@@ -56,7 +56,9 @@ impl BlockSearch {
         });
         let has_group = group <= manifest.groups.len() as u64;
         Ok(Self {
-            file: (has_group.then(|| GroupReader::open(backup, &manifest.cluster, group))).transpose()?,
+            file: has_group
+                .then(|| GroupReader::open(backup, &manifest.cluster, group))
+                .transpose()?,
             salvage: Salvage::new(wanted),
         })
     }
@@ -74,7 +76,10 @@ impl BlockSearch {
             };
             match objects::parse(&body) {
                 Some((id, object)) => self.salvage.offer_object(id, &object),
-                None => (self.salvage.offer_chunk(&body)).map_err(|error| file.damaged(error.to_string()))?,
+                None => self
+                    .salvage
+                    .offer_chunk(&body)
+                    .map_err(|error| file.damaged(error.to_string()))?,
             }
         }
         let mut pack = Pack::with_index(ObjectId::default(), self.salvage.found_bytes());

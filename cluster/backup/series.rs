@@ -97,7 +97,8 @@ impl Member {
         listed.state = match (Manifest::read_in(&self.folder), &self.files) {
             (Ok(manifest), Some(files)) => {
                 let flaw = find_flaw(&manifest, files);
-                (listed.begun_at, listed.cluster) = (Some(manifest.begun_at), Some(manifest.cluster));
+                listed.begun_at = Some(manifest.begun_at);
+                listed.cluster = Some(manifest.cluster);
                 flaw.map_or(BackupState::Complete, BackupState::Damaged)
             }
             (Ok(_), None) => BackupState::Unreadable("its files cannot be listed".to_owned()),
@@ -291,7 +292,8 @@ impl Series {
             let refusal = io::Error::other("it is not complete, so no earlier backup is removed");
             return Err(failed(&self.0.path().join(newest), refusal));
         }
-        let (mut kept, mut removed) = (1, Vec::new());
+        let mut kept = 1;
+        let mut removed = Vec::new();
         for member in members {
             if kept < keep && !member.is_unfinished() {
                 kept += usize::from(is_complete(member));
@@ -474,7 +476,8 @@ mod tests {
 
     #[test]
     fn a_linked_backup_leaves_the_series_and_stays_where_it_is() {
-        let (home, elsewhere) = (Home::new(), Home::new());
+        let home = Home::new();
+        let elsewhere = Home::new();
         let [old, new] = [1, 2].map(|at| home.back_up(day(at)));
         fs::rename(home.path(&old), elsewhere.path(&old)).unwrap();
         std::os::unix::fs::symlink(elsewhere.path(&old), home.path(&old)).unwrap();

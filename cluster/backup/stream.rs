@@ -48,7 +48,8 @@ pub(crate) fn stream(
     tier: Arc<Tier>,
 ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
     let (sender, receiver) = mpsc::channel(1);
-    let (id, disk) = (group.id(), Arc::clone(&group.context().disk));
+    let id = group.id();
+    let disk = Arc::clone(&group.context().disk);
     tokio::spawn(async move {
         let began = Instant::now();
         let sent = async {

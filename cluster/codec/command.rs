@@ -70,7 +70,10 @@ fn basic_to_pb(op: &Op) -> PbOp {
         Op::Fork(name, create, given) => PbOp::Create(create_to_pb(name, create, Some(given)).into()),
         Op::Append(name, append) => PbOp::Append(pb::Append {
             name: name.as_str().to_owned(),
-            content_type: (append.content_type.as_ref()).map(|content_type| content_type.as_str().to_owned()),
+            content_type: append
+                .content_type
+                .as_ref()
+                .map(|content_type| content_type.as_str().to_owned()),
             payload: Some(payload_to_pb(&append.payload)),
             close: append.close,
             stream_seq: append.stream_seq.as_ref().map(|seq| seq.as_str().to_owned()),

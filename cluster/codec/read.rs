@@ -85,7 +85,8 @@ pub(crate) fn read_response_from_pb(
     reply: pb::ReadReply,
 ) -> Result<Result<Described<ReadResult>, ReadError>, Malformed> {
     use pb::read_reply::Reply;
-    let (window, snapshot) = (window_from_pb(reply.window)?, maybe_offset(reply.snapshot)?);
+    let window = window_from_pb(reply.window)?;
+    let snapshot = maybe_offset(reply.snapshot)?;
     let result = match reply.reply.ok_or(Malformed)? {
         Reply::Result(result) => Ok(ReadResult {
             incarnation: incarnation_from_pb(result.incarnation.ok_or(Malformed)?),
@@ -190,7 +191,8 @@ pub(crate) fn head_response_from_pb(
     reply: pb::HeadReply,
 ) -> Result<Result<Described<StreamMetadata>, HeadError>, Malformed> {
     use pb::head_reply::Reply;
-    let (window, snapshot) = (window_from_pb(reply.window)?, maybe_offset(reply.snapshot)?);
+    let window = window_from_pb(reply.window)?;
+    let snapshot = maybe_offset(reply.snapshot)?;
     let result = match reply.reply.ok_or(Malformed)? {
         Reply::Metadata(metadata) => Ok(metadata_from_pb(&metadata)?),
         Reply::Failed(failure) => Err(HeadError::from_pb(&failure)?),

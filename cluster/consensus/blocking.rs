@@ -123,7 +123,8 @@ mod tests {
                 data: vec![7; bytes].into(),
                 ..Payload::default()
             };
-            let (small, large) = (message(1000), message(2 * MAX_INLINE_BYTES));
+            let small = message(1000);
+            let large = message(2 * MAX_INLINE_BYTES);
             assert_eq!(encoded(&[], &small).await.unwrap(), small.encode_to_vec());
             let mut copied = std::pin::pin!(encoded(&[1], &large));
             let mut seen = std::pin::pin!(by_size(large.data.len(), || 2));

@@ -196,7 +196,8 @@ mod tests {
     #[test]
     fn neighbours_talk_until_the_version_rises() {
         let talk = |one: &Compatibility, other: &Compatibility| {
-            let (there, back) = (one.admit(2, other.introduce()), other.admit(1, one.introduce()));
+            let there = one.admit(2, other.introduce());
+            let back = other.admit(1, one.introduce());
             assert_eq!(there.is_ok(), back.is_ok());
             there
         };

@@ -84,7 +84,8 @@ pub(crate) async fn bootstrap(introduced: &Introduced, peers: &Arc<Peers>) -> Re
         .collect();
     let first = introduced.listed.first().map_or(own, String::as_str);
     let is_first = first == own;
-    let (mut told, mut reminder) = (false, Reminder::new());
+    let mut told = false;
+    let mut reminder = Reminder::new();
     loop {
         let reasons = match look_around(&others, &introduced.node, peers).await {
             Around::Cluster => match try_join(introduced, peers, &others).await? {
@@ -145,7 +146,8 @@ enum Around {
 
 async fn look_around(others: &[String], own: &NewNode, peers: &Arc<Peers>) -> Around {
     let mut new: Vec<NewNode> = Vec::new();
-    let (mut missing, mut version) = (Vec::new(), u32::MAX);
+    let mut missing = Vec::new();
+    let mut version = u32::MAX;
     for address in others {
         let response = peers.call_at(address, Method::Hello, Bytes::new(), CALL_TIMEOUT).await;
         let hello = match response.map(pb::HelloReply::decode) {

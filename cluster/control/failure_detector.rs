@@ -109,7 +109,8 @@ async fn ping(peers: &Peers, time: &ClusterTime, fitness: &Fitness, node: u64, s
         .iter()
         .filter(|(id, info)| id.0 != node && info.state.in_use());
     let asked = others.map(|(id, info)| async move {
-        let (began, address) = (Instant::now(), info.addresses.peer.to_string());
+        let began = Instant::now();
+        let address = info.addresses.peer.to_string();
         let response = peers.call_at(&address, Method::Hello, Bytes::new(), SURVEY_TIMEOUT);
         let mut cannot_connect = None;
         let (response, has_ended) = match response.await.map(pb::HelloReply::decode) {
@@ -189,7 +190,8 @@ impl FailureDetector {
 
     /// The local replicas, including the meta group's.
     fn replicas(&self) -> Option<Vec<Arc<Replica>>> {
-        let (commands, manager) = (self.commands.upgrade()?, self.manager.upgrade()?);
+        let commands = self.commands.upgrade()?;
+        let manager = self.manager.upgrade()?;
         let local = manager.groups().into_iter().filter_map(|group| group.serving());
         let replicas = local.map(|local| Arc::clone(&local.replica));
         Some(replicas.chain([Arc::clone(commands.replica())]).collect())

@@ -58,13 +58,16 @@ impl Fitness {
 
     /// Records whether all nodes that responded to a round of pings said that they cannot connect to this one.
     pub(super) fn note_blocked(&self, is_blocked: bool) {
-        let (mut blocked, now) = (self.blocked.lock(), Instant::now());
+        let mut blocked = self.blocked.lock();
+        let now = Instant::now();
         *blocked = is_blocked.then_some((blocked.map_or(now, |(first, _)| first), now));
     }
 
     /// Whether this node reaches others, but none of them reaches it.
     pub(crate) fn is_blocked(&self) -> bool {
-        (self.blocked.lock()).is_some_and(|(first, last)| last - first >= BLOCKED_AFTER)
+        self.blocked
+            .lock()
+            .is_some_and(|(first, last)| last - first >= BLOCKED_AFTER)
     }
 
     /// The node is about to end.
@@ -133,7 +136,10 @@ pub(crate) async fn run(
 pub(super) fn is_majority(replica: &Replica, counts: &dyn Fn(u64) -> bool) -> bool {
     let status = replica.status();
     let counts = |id: &&u64| status.members.get(*id).is_some_and(|node| counts(*node));
-    (status.voters.iter()).all(|voters| voters.iter().filter(counts).count() * 2 > voters.len())
+    status
+        .voters
+        .iter()
+        .all(|voters| voters.iter().filter(counts).count() * 2 > voters.len())
 }
 
 /// The voter that can take over soonest, among those whose nodes may lead.

@@ -63,7 +63,8 @@ pub(crate) struct Reconciler {
 
 /// Runs rounds forever. On nodes that do not lead the meta group, they do nothing.
 pub(crate) async fn run(reconciler: Reconciler) {
-    let (mut round, mut retries) = (0_u64, Retries::default());
+    let mut round = 0_u64;
+    let mut retries = Retries::default();
     loop {
         rest(ROUND_PAUSE).await;
         if !reconciler.commands.replica().is_leader() {

@@ -67,7 +67,10 @@ impl Reconciler {
         let state = &Arc::clone(&self.machine.states().borrow());
         if state.has(Feature::Splits) && state.splits().setting != self.splits.automatic {
             // All nodes then agree on whether a split is wanted, whatever each is set to.
-            let _ = (self.commands.run_split(SplitCommand::Configure(self.splits.automatic))).await;
+            let _ = self
+                .commands
+                .run_split(SplitCommand::Configure(self.splits.automatic))
+                .await;
             return true;
         }
         if state.splits().current.is_some() {
@@ -80,8 +83,9 @@ impl Reconciler {
         if state.splits().failure.is_empty() {
             retries.0 = None;
         } else {
-            let (at, pauses) =
-                (retries.0).get_or_insert_with(|| (None, Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE)));
+            let (at, pauses) = retries
+                .0
+                .get_or_insert_with(|| (None, Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE)));
             if at
                 .get_or_insert_with(|| Instant::now() + pauses.next_delay())
                 .elapsed()
@@ -120,7 +124,9 @@ impl Reconciler {
         state: &MetaState,
         responses: &BTreeMap<u64, Surveyed>,
     ) -> Option<(GroupId, Option<Obstacle>)> {
-        let mut wanted = (next_splits(state).into_iter()).map(|group| (group, self.obstacle(state, group, responses)));
+        let mut wanted = next_splits(state)
+            .into_iter()
+            .map(|group| (group, self.obstacle(state, group, responses)));
         let first = wanted.next()?;
         Some(
             first

@@ -114,7 +114,8 @@ impl Survey {
         let others: Vec<_> = nodes.into_iter().filter(|(node, _)| *node != self.node).collect();
         let count = others.len() + 1;
         let asked = others.into_iter().map(|(node, address)| async move {
-            let (asked_at, began) = (self.time.own(), Instant::now());
+            let asked_at = self.time.own();
+            let began = Instant::now();
             let response = self
                 .peers
                 .call_at(&address, Method::Hello, Bytes::new(), SURVEY_TIMEOUT);
@@ -182,7 +183,8 @@ pub(crate) async fn run(survey: Arc<Survey>, machine: Arc<MetaGroupState>) {
         until_due(&survey, &mut states).await;
         let state = Arc::clone(&machine.states().borrow());
         survey.round(in_use(&state)).await;
-        let (is_wrong, error_ms) = (survey.time.is_wrong(), survey.time.error_ms());
+        let is_wrong = survey.time.is_wrong();
+        let error_ms = survey.time.error_ms();
         if is_wrong != was_wrong {
             if is_wrong {
                 tracing::warn!(

@@ -47,7 +47,8 @@ pub(crate) struct Upgrader {
 impl Upgrader {
     /// The newest version that all nodes in use support, by their current responses.
     async fn common(&self, state: &MetaState) -> Result<u32, UpgradeError> {
-        let (current, mut common) = (state.cluster_version(), self.versions.known().newest);
+        let current = state.cluster_version();
+        let mut common = self.versions.known().newest;
         if common <= current {
             return Ok(current);
         }
@@ -71,7 +72,8 @@ impl Upgrader {
     /// Raises the version to the newest one that all nodes in use support, and returns it.
     pub(crate) async fn upgrade(&self) -> Result<u32, UpgradeError> {
         let state = Arc::clone(&self.machine.states().borrow());
-        let (from, to) = (state.cluster_version(), self.common(&state).await?);
+        let from = state.cluster_version();
+        let to = self.common(&state).await?;
         if to > from {
             self.commands.run(&MetaCommand::Upgrade { to }).await?;
             // The caller may use at once what the new version brings.

@@ -183,7 +183,8 @@ impl DiskSpace {
         let (Some(dir), Some(room)) = (&self.dir, self.room()) else {
             return;
         };
-        let (path, bytes) = (dir.join(RESERVE_FILE), room.reserved_bytes / 2);
+        let path = dir.join(RESERVE_FILE);
+        let bytes = room.reserved_bytes / 2;
         if self.has_reserve.load(Ordering::Relaxed) {
             if room.free_bytes < room.reserved_bytes / 8 {
                 tracing::warn!(

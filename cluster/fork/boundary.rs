@@ -28,7 +28,8 @@ impl Forks {
         };
         let overshoot = CreateError::ForkSubOffsetOvershoot;
         let mut page = self.source_page(request, anchor).await?;
-        let (source_id, is_json) = (page.incarnation.id, page.content_type.is_json());
+        let source_id = page.incarnation.id;
+        let is_json = page.content_type.is_json();
         let found = |base| Ok(Boundary { source_id, base });
         if !is_json {
             // A boundary may cut only the first message after the offset.
@@ -40,7 +41,8 @@ impl Forks {
                 None => Err(overshoot),
             };
         }
-        let (mut at, mut left) = (anchor, request.sub_offset);
+        let mut at = anchor;
+        let mut left = request.sub_offset;
         while left > 0 {
             for length in page.runs.iter().flat_map(|run| &run.lengths) {
                 at = at.checked_add(u64::from(*length)).ok_or(overshoot.clone())?;

@@ -57,7 +57,8 @@ impl Forks {
     ) -> Result<Described<ReadResult>, ReadError> {
         permit.acquire_for_fork(read.max_bytes).await?;
         let inherited = group.inherited(name, read).await?;
-        let (described, inherited) = (inherited.with(()), inherited.value);
+        let described = inherited.with(());
+        let inherited = inherited.value;
         let start = read.from.resolve(described.window.earliest, inherited.tail)?;
         if start >= inherited.place.until {
             // A trim has passed the inherited part meanwhile.
@@ -69,7 +70,8 @@ impl Forks {
             left: read.max_bytes,
         };
         let place = &inherited.place;
-        let (mut goes_on, mut chain) = (true, vec![place.clone()]);
+        let mut goes_on = true;
+        let mut chain = vec![place.clone()];
         while goes_on && gathered.at < place.until && !gathered.is_full() {
             let (runs, next) = self.fetch(&mut chain, gathered.at, gathered.left).await?;
             goes_on = gathered.take(runs, next);

@@ -108,7 +108,8 @@ pub(super) fn gather(
     limits: Limits,
 ) -> (Batch, Option<Box<Proposal>>) {
     let kind = limits.one_kind.then(|| needs_room(&first.message));
-    let (mut bytes, deadline) = (0, first.deadline);
+    let mut bytes = 0;
+    let deadline = first.deadline;
     // Proposals are large, and more arrive meanwhile. So they stay in their boxes until their number is known.
     let mut taken = Vec::with_capacity(MAX_BATCH_COMMANDS.min(1 + queue.len()));
     let mut next = Some(first);
@@ -117,7 +118,11 @@ pub(super) fn gather(
         taken.push(proposal);
         let has_room = taken.len() < MAX_BATCH_COMMANDS && bytes < limits.max_bytes;
         next = if has_room { next_wanted(queue) } else { None };
-        if (next.as_ref().zip(kind)).is_some_and(|(next, kind)| needs_room(&next.message) != kind) {
+        if next
+            .as_ref()
+            .zip(kind)
+            .is_some_and(|(next, kind)| needs_room(&next.message) != kind)
+        {
             break;
         }
     }

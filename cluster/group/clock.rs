@@ -110,14 +110,16 @@ impl GroupClock {
         let mut known = self.0.lock();
         let mut reading = after(*known, last, now_ms);
         if reading.leader <= leader {
-            (reading.leader, reading.source) = (leader, Source::Leader(now_ms));
+            reading.leader = leader;
+            reading.source = Source::Leader(now_ms);
         }
         *known = Some(reading);
     }
 
     /// Takes over the time `steady`, which `leader` had at some moment between `asked_ms` and `now_ms`.
     pub(super) fn hear(&self, leader: Leader, steady: Timestamp, asked_ms: i64, now_ms: i64) {
-        let (least, most) = (offset_ms(steady, now_ms), offset_ms(steady, asked_ms));
+        let least = offset_ms(steady, now_ms);
+        let most = offset_ms(steady, asked_ms);
         let mut known = self.0.lock();
         let offset_ms = match *known {
             Some(known) if known.leader > leader => return,

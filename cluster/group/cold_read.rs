@@ -42,7 +42,9 @@ impl Group {
         permit: &mut MemoryPermit,
         mut read: impl Fn(&dyn Storage, &Blocks) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
-        let (mut blocks, mut began, mut is_damaged) = (Blocks::default(), None, false);
+        let mut blocks = Blocks::default();
+        let mut began = None;
+        let mut is_damaged = false;
         loop {
             let result;
             (result, read, blocks) = self
@@ -65,7 +67,8 @@ impl Group {
                 .unwrap_or(passed_bytes);
             // Behind lost bytes, the read only looks for the next message.
             let wanted_bytes = if is_damaged { 1 } else { wanted_bytes };
-            let (tier, this) = (&self.context.cold_tier, self.this.upgrade().ok_or(TIERED)?);
+            let tier = &self.context.cold_tier;
+            let this = self.this.upgrade().ok_or(TIERED)?;
             match tier.load(this, &missing, (wanted_bytes, deadline), &mut blocks).await {
                 Ok(has_losses) => is_damaged |= has_losses,
                 Err(_) if tier.is_served_by_others(self) => return Err(NOT_SERVING.into()),

@@ -269,10 +269,8 @@ mod tests {
         assert_eq!(one_by_one.lookup(1, 299), Lookup::Forgotten);
         assert_eq!(one_by_one.lookup(1, 301), Lookup::Answered(Outcome::Release));
         assert_eq!(one_by_one.lookup(1000, 1), Lookup::New);
-        let (last_at, sessions) = (
-            one_by_one.last_at(),
-            one_by_one.sessions_to_pb([], RulesVersion::NEWEST),
-        );
+        let last_at = one_by_one.last_at();
+        let sessions = one_by_one.sessions_to_pb([], RulesVersion::NEWEST);
         assert_eq!(DedupTable::from_pb(last_at, sessions).unwrap(), one_by_one);
         // Two were being written to the store. One of them is below the low watermark.
         let sessions = one_by_one.sessions_to_pb([(1, 299), (1, 303)], RulesVersion::NEWEST);

@@ -50,7 +50,8 @@ impl Lag {
     /// The replica has reached a read index.
     pub(super) fn end(&self) {
         let mut state = self.0.lock();
-        (state.behind_since, state.refused_at) = (None, None);
+        state.behind_since = None;
+        state.refused_at = None;
     }
 
     fn is_needed_for(&self, index: u64, committed: u64) -> bool {

@@ -15,7 +15,8 @@ use crate::limits::{LISTED_BYTES, READ_TIMEOUT};
 
 /// Seeks past each folder, so that its size does not matter.
 fn level(storage: &dyn Storage, request: ListRequest, bytes: usize, now: Moment) -> Result<ListPage, ListError> {
-    let (mut page, limit) = (ListPage::default(), request.limit);
+    let mut page = ListPage::default();
+    let limit = request.limit;
     let mut next = ListRequest { limit: 1, ..request };
     while let Some(stream) = storage.list_streams(&next, now)?.streams.pop() {
         if page.streams.len() == limit {

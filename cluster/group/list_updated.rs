@@ -29,13 +29,18 @@ fn scan(
         limit: LISTED_PER_STEP,
         ..request.clone()
     };
-    let (mut page, mut scanned) = (ListPage::default(), 0);
+    let mut page = ListPage::default();
+    let mut scanned = 0;
     loop {
         let mut part = storage
             .list_streams(&next, now)
             .map_err(|ListError::Fault(fault)| fault)?;
         scanned += part.streams.len() as u64;
-        next.after = (part.streams.last().filter(|_| part.more)).map(|stream| stream.name.to_string());
+        next.after = part
+            .streams
+            .last()
+            .filter(|_| part.more)
+            .map(|stream| stream.name.to_string());
         part.more = false;
         part.streams.retain(|stream| Some(by_update(stream)) > last);
         merge_by_update(&mut page, part, request.limit);

@@ -286,7 +286,8 @@ impl Group {
             remote_offset_ms: Mutex::default(),
         });
         group.context.routing.register(&group);
-        let (supervisor, this) = (&group.context.supervisor, || Arc::downgrade(&group));
+        let supervisor = &group.context.supervisor;
+        let this = || Arc::downgrade(&group);
         supervisor.spawn_critical("propose", propose::run(this(), proposals));
         supervisor.spawn_critical("read-barrier", read_barrier::run(this(), reads));
         supervisor.spawn_critical("checkpoint", housekeeping::make_checkpoints(this()));

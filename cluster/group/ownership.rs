@@ -56,7 +56,8 @@ impl Group {
 
     /// Whether the local replica knows that the slot has left.
     pub(crate) fn has_lost(&self, slot: u16) -> bool {
-        (self.local()).is_some_and(|local| Scope::Slot(slot).check(&*local.machine.store()).is_err())
+        self.local()
+            .is_some_and(|local| Scope::Slot(slot).check(&*local.machine.store()).is_err())
     }
 
     /// Fails unless the group still has all slots that this version of the routing table gives it.
@@ -66,7 +67,9 @@ impl Group {
         }
         let result = self.ownership(consistency).await;
         let remote = |_| self.ask(Method::Ownership, &(), READ_TIMEOUT);
-        (self.with_failover(result, consistency, remote).await?).require_all(table_version)
+        self.with_failover(result, consistency, remote)
+            .await?
+            .require_all(table_version)
     }
 
     /// The slots of the local replica.

@@ -107,10 +107,8 @@ impl Proposer {
         const CLOSED: Fault = Fault::Unavailable("the server is shutting down");
         // A batch may take one more command after it reaches its limit, and must still fit one submission to the
         // journal.
-        let (bytes, others) = (
-            encoded_bytes(op),
-            group.fitting(MAX_BATCH_BYTES) + group.fitting(BATCH_OVERHEAD_BYTES),
-        );
+        let bytes = encoded_bytes(op);
+        let others = group.fitting(MAX_BATCH_BYTES) + group.fitting(BATCH_OVERHEAD_BYTES);
         if bytes + others > group.context.journal.max_append_bytes() {
             return Err(Fault::TooLarge);
         }
@@ -175,7 +173,8 @@ pub(super) async fn run(group: Weak<Group>, proposals: Proposals) {
         was_uncontended = batch.responses.len() == 1;
         // Awaited here, so that batches reach the leader in the order in which they were built.
         let attempt = under_way.beside(group.attempt(&mut batch, &request_ids)).await;
-        let (request_ids, bytes) = (Arc::clone(&request_ids), batch.bytes);
+        let request_ids = Arc::clone(&request_ids);
+        let bytes = batch.bytes;
         let drive = async move { group.drive(batch, attempt, &request_ids).await };
         under_way.push(drive, bytes);
     }

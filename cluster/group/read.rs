@@ -57,7 +57,8 @@ impl Group {
         let result = if let Some(result) = cached {
             result?
         } else {
-            let (name, Read { from, max_bytes, .. }) = (name.clone(), read);
+            let name = name.clone();
+            let Read { from, max_bytes, .. } = read;
             let read = move |storage: &dyn Storage, blocks: &Blocks| match storage.replica() {
                 Some(store) => store.read_tiered(&name, from, max_bytes, now, blocks),
                 None => storage.read_described(&name, from, max_bytes, now),

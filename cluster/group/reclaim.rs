@@ -18,7 +18,8 @@ pub(super) async fn reclaim(group: &Group, local: &Arc<LocalReplica>) -> Result<
         } else {
             DiskPressure::High
         };
-        let (store, now) = (local.machine.store(), tokio::time::Instant::now().into_std());
+        let store = local.machine.store();
+        let now = tokio::time::Instant::now().into_std();
         match blocking(move || store.require_replica()?.reclaim(now, pressure)).await?? {
             Reclaimed::More => tokio::time::sleep(MAINTENANCE_PAUSE).await,
             Reclaimed::WorthRewriting => {

@@ -70,7 +70,9 @@ impl Group {
         };
         let body = Bytes::from(request.encode_to_vec());
         let deadline = Instant::now() + timeout;
-        let (mut attempt, mut damaged, mut failure) = (0, Vec::new(), UNREACHABLE);
+        let mut attempt = 0;
+        let mut damaged = Vec::new();
+        let mut failure = UNREACHABLE;
         while Instant::now() < deadline && !self.is_out_of_reach(&damaged) {
             if self.has_only_replica() {
                 // It has moved here meanwhile. The router tries again, and finds it.
@@ -126,7 +128,8 @@ impl Group {
 
     /// Whether all other nodes with a replica have been silent for a while, or are among the `damaged` ones.
     fn is_out_of_reach(&self, damaged: &[u64]) -> bool {
-        let (others, reach) = (self.other_replicas(), self.context.peers.reachability());
+        let others = self.other_replicas();
+        let reach = self.context.peers.reachability();
         !others.is_empty()
             && others
                 .iter()

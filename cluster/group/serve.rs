@@ -26,7 +26,10 @@ type Reply = (Status, Bytes);
 
 /// Checks that every replica can apply the batch. An entry that none can apply would stop all of them, at every start.
 fn check(batch: &pb::Batch) -> Result<(), Malformed> {
-    (batch.proposals.iter()).try_for_each(|proposal| proposal_from_pb(proposal.clone()).map(drop))
+    batch
+        .proposals
+        .iter()
+        .try_for_each(|proposal| proposal_from_pb(proposal.clone()).map(drop))
 }
 
 impl Group {

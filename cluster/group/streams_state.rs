@@ -360,13 +360,17 @@ impl StreamsState {
             ProposalResult::Known(outcome) => outcome,
         };
         let result = |slots: Vec<_>| ApplyResult::new(slots.into_iter().map(outcome).collect::<Outcomes>());
-        let results = (chunk.slots.into_iter())
+        let results = chunk
+            .slots
+            .into_iter()
             .map(|slots| slots.map_or_else(ApplyResult::nothing, result))
             .collect();
         // The map is unordered, but the table ends up the same in any order. Each outcome is moved out once.
         for ((client, id), number) in chunk.pending {
             if let Some(outcome) = outcomes.get_mut(number) {
-                (replicated.dedup_table).answered(client, id, std::mem::replace(outcome, Outcome::Acknowledge));
+                replicated
+                    .dedup_table
+                    .answered(client, id, std::mem::replace(outcome, Outcome::Acknowledge));
             }
         }
         Ok(results)
@@ -376,10 +380,13 @@ impl StreamsState {
     fn add(&self, replicated: &mut Replicated, chunk: &mut PendingCommands, entry: Bytes) -> io::Result<()> {
         // Proposals are large, so a list that grows from empty would copy them several times.
         let mut batch = pb::Batch::default();
-        (batch.proposals).reserve((entry.len() / USUAL_PROPOSAL_BYTES).min(USUAL_PROPOSALS));
+        batch
+            .proposals
+            .reserve((entry.len() / USUAL_PROPOSAL_BYTES).min(USUAL_PROPOSALS));
         batch.merge(entry).map_err(|error| malformed(error.into()))?;
         chunk.spans.add(self.commits.apply(&batch));
-        let (at, client) = (replicated.dedup_table.advance(batch.at), batch.client);
+        let at = replicated.dedup_table.advance(batch.at);
+        let client = batch.client;
         if client != 0 && replicated.dedup_table.heard_of(client) {
             // Its pending proposals belong to a session that has expired, so the new one must not get their results.
             chunk.pending.retain(|(of, _), _| *of != client);
@@ -520,7 +527,8 @@ impl ReplicatedState for StreamsState {
             match entry.command {
                 Some(command) => {
                     self.add(&mut replicated, &mut chunk, command)?;
-                    (replicated.stamped_by, replicated.is_stamp_stored) = (Some(entry.leader), false);
+                    replicated.stamped_by = Some(entry.leader);
+                    replicated.is_stamp_stored = false;
                 }
                 None => chunk.slots.push(None),
             }

@@ -198,7 +198,8 @@ impl Group {
     /// Takes the leader's time from a read index that was requested at the monotonic time `asked_ms`. Reads must not use an
     /// earlier time than the leader uses for writes.
     pub(super) fn hear_time(&self, local: &LocalReplica, reply: &raft::ReadIndex, asked_ms: i64) {
-        let (time, steady) = (&self.context.time, Timestamp::from_millis(reply.steady));
+        let time = &self.context.time;
+        let steady = Timestamp::from_millis(reply.steady);
         if reply.steady == 0 {
             return;
         }

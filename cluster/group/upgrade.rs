@@ -51,7 +51,8 @@ impl Group {
         local.stamp(time, &mut upgrade);
         if !local.machine.has_own_clock() {
             // The group's own clock starts at this stamp.
-            let (at, now_ms) = (Timestamp::from_millis(upgrade.at), time.monotonic_ms());
+            let at = Timestamp::from_millis(upgrade.at);
+            let now_ms = time.monotonic_ms();
             local.clock.hear(leader, at, now_ms, now_ms);
         }
         let write = async { local.replica.propose_as(Some(leader), &upgrade, None).await?.await };

@@ -53,7 +53,8 @@ impl Load {
     }
 
     pub(crate) fn set_busy(&mut self) {
-        (self.quiet_periods, self.has_grown) = (0, true);
+        self.quiet_periods = 0;
+        self.has_grown = true;
     }
 
     /// Counts a submission. Returns whether it calls for larger segments.
@@ -108,7 +109,8 @@ impl Journal {
         let log = self.context.log(key)?;
         let log = log.lock();
         let bytes_from = |first: u32| log.disk.usage.range(first..).map(|(_, usage)| usage.bytes).sum::<u64>();
-        let (mut left_bytes, recent_bytes) = (bytes_from(0), bytes_from(first_kept));
+        let mut left_bytes = bytes_from(0);
+        let recent_bytes = bytes_from(first_kept);
         let excess = log.disk.index.iter_from(0).take_while(|(index, location, _)| {
             let is_excess = left_bytes > floor_bytes && (left_bytes > recent_bytes || Some(*index) <= replicated);
             left_bytes -= record_bytes(location.length as usize);

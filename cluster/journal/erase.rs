@@ -38,7 +38,8 @@ impl Journal {
     /// # Errors
     /// If the directory cannot be read or synced.
     pub fn is_erased(&self, erasing: Erasing) -> io::Result<bool> {
-        let (disk, dir) = (&self.context.disk, &self.context.dir);
+        let disk = &self.context.disk;
+        let dir = &self.context.dir;
         let mut numbers = disk.list(dir)?.into_iter().filter_map(|name| parse_name(&name));
         if numbers.any(|number| number <= erasing.last_segment) {
             return Ok(false);

@@ -277,7 +277,9 @@ fn run_writer(writer: &Mutex<Writer>) {
             Step::Stopped => return,
             Step::Idle => {
                 let mut queue = context.queue();
-                let woken = (context.work).wait_while_for(&mut queue, |queue| queue.is_idle(), IDLE_WAKE);
+                let woken = context
+                    .work
+                    .wait_while_for(&mut queue, |queue| queue.is_idle(), IDLE_WAKE);
                 // A thread that holds the writer takes the queue's lock, so the queue's lock is released before the
                 // writer's is taken.
                 drop(queue);
@@ -288,7 +290,9 @@ fn run_writer(writer: &Mutex<Writer>) {
             Step::Starved => {
                 let mut queue = context.queue();
                 // The timeout matters: a purge in the queue may have freed an old segment.
-                (context.work).wait_while_for(&mut queue, |queue| queue.is_starved(), IDLE_WAKE);
+                context
+                    .work
+                    .wait_while_for(&mut queue, |queue| queue.is_starved(), IDLE_WAKE);
                 if queue.cannot_close() {
                     drop(queue);
                     writer
@@ -305,7 +309,9 @@ fn run_writer(writer: &Mutex<Writer>) {
                         .fail(Failure::new("it was closed while its disk was full"));
                     continue;
                 }
-                (context.work).wait_while_for(&mut queue, |queue| queue.is_open(), context.options.space_retry);
+                context
+                    .work
+                    .wait_while_for(&mut queue, |queue| queue.is_open(), context.options.space_retry);
             }
         }
     }

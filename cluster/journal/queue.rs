@@ -226,7 +226,9 @@ impl Queue {
     /// The next segment to be written.
     pub(crate) fn next_segment(&mut self) -> Option<Arc<Segment>> {
         let next = self.ready.pop_front()?;
-        (self.current, self.current_bytes, self.remaining) = (next.number, next.bytes, next.usable());
+        self.current = next.number;
+        self.current_bytes = next.bytes;
+        self.remaining = next.usable();
         Some(next)
     }
 
@@ -282,8 +284,11 @@ impl Queue {
         if ready.iter().any(|segment| segment.bytes > self.load.segment_bytes()) {
             self.load.set_busy();
         }
-        (self.current, self.current_bytes, self.remaining) = (tail.number, tail.bytes, tail.bytes - offset);
-        (self.ready, self.free) = (ready, free);
+        self.current = tail.number;
+        self.current_bytes = tail.bytes;
+        self.remaining = tail.bytes - offset;
+        self.ready = ready;
+        self.free = free;
     }
 
     /// Whether another segment should be prepared: the current one and the spare ones should have the size for the load.

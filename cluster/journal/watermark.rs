@@ -25,7 +25,8 @@ fn seed_of(owner: &Identity) -> u32 {
 }
 
 fn encode(seed: u32, frame: u64) -> [u8; BYTES] {
-    let (mut bytes, frame) = ([0; BYTES], frame.to_le_bytes());
+    let mut bytes = [0; BYTES];
+    let frame = frame.to_le_bytes();
     bytes[..8].copy_from_slice(&frame);
     bytes[8..].copy_from_slice(&crc32c::crc32c_append(seed, &frame).to_le_bytes());
     bytes

@@ -129,17 +129,22 @@ impl MetaState {
             }
         };
         let is_possible = (Feature::Splits.is_in(cluster.version) || *splits == Splits::default())
-            && (splits.parents.iter()).all(|(child, parent)| (1..child.0).contains(&parent.0))
+            && splits
+                .parents
+                .iter()
+                .all(|(child, parent)| (1..child.0).contains(&parent.0))
             && splits.requested.iter().all(|group| self.groups.contains_key(group))
             && splits.current.as_ref().is_none_or(is_valid);
         if !is_possible {
             return Err(StateError::Slots);
         }
-        (self.reserved()).try_for_each(|(_, replica)| self.check_replica(replica.id, replicas))
+        self.reserved()
+            .try_for_each(|(_, replica)| self.check_replica(replica.id, replicas))
     }
 
     fn check_nodes(&self, replicas: &mut BTreeSet<ReplicaId>) -> Result<(), StateError> {
-        let (mut uuids, mut peers) = (BTreeSet::new(), BTreeSet::new());
+        let mut uuids = BTreeSet::new();
+        let mut peers = BTreeSet::new();
         for (id, node) in &self.nodes {
             let successor_known = node
                 .replaced_by

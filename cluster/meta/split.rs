@@ -156,7 +156,9 @@ impl MetaState {
 
     /// How many slots each group has.
     pub fn slot_counts(&self) -> BTreeMap<GroupId, usize> {
-        (self.cluster.as_ref()).map_or_else(BTreeMap::new, |cluster| cluster.slots.counts().clone())
+        self.cluster
+            .as_ref()
+            .map_or_else(BTreeMap::new, |cluster| cluster.slots.counts().clone())
     }
 
     /// The slots that a split of this group gives to its child: the upper half, or the lower one if the upper has
@@ -206,7 +208,8 @@ impl MetaState {
     /// What each group counts for when load is balanced: its slots, or 1 while all groups are equal.
     pub(crate) fn weights(&self) -> BTreeMap<GroupId, usize> {
         let mut weights = self.slot_counts();
-        let (least, most) = (weights.values().min(), weights.values().max());
+        let least = weights.values().min();
+        let most = weights.values().max();
         if least.zip(most).is_some_and(|(least, most)| most - least <= 1) {
             weights.values_mut().for_each(|weight| *weight = 1);
         }

@@ -51,7 +51,8 @@ impl Announcer {
 
     /// Retries until the cluster knows the addresses.
     async fn report(&self) {
-        let (mut pause, mut logged) = (PAUSE, None);
+        let mut pause = PAUSE;
+        let mut logged = None;
         let mut refusals = Backoff::new(PAUSE * 2, LONGEST_PAUSE);
         while !self.is_known() {
             let Err(error) = self.update_node(self.node, self.own.addresses.clone()).await else {

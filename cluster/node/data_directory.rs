@@ -25,7 +25,8 @@ pub(super) struct DataDirectory {
 impl DataDirectory {
     pub(super) fn open(options: &NodeOptions) -> Result<Self, OpenError> {
         let in_memory = options.storage == StorageKind::Memory;
-        let (dir, disk) = (options.data_dir.clone(), Arc::clone(&options.platform.disk));
+        let dir = options.data_dir.clone();
+        let disk = Arc::clone(&options.platform.disk);
         let identity = if in_memory {
             Identity::generate()
         } else {
@@ -67,7 +68,8 @@ impl DataDirectory {
         versions: &Arc<Compatibility>,
         restore: Option<RestoreHook>,
     ) -> Result<Member, OpenError> {
-        let (nobody, versions) = (Arc::default(), Arc::clone(versions));
+        let nobody = Arc::default();
+        let versions = Arc::clone(versions);
         let bootstrap_peers = Arc::new(Peers::new(String::new(), 0, nobody, network.clone(), versions));
         if let Some(member) = &self.identity.member {
             if !member.started && !member.bootstrap.is_empty() {

@@ -136,7 +136,8 @@ impl Incoming for Stream {
             }
             return;
         }
-        let (dispatcher, node) = (Arc::clone(&self.dispatcher), self.node);
+        let dispatcher = Arc::clone(&self.dispatcher);
+        let node = self.node;
         tokio::spawn(async move {
             let (status, body) = match method {
                 Method::Hello => (Status::Done, dispatcher.hello(node).encode_to_vec().into()),
@@ -346,7 +347,8 @@ impl Dispatcher {
         let peers = self.member.get().map(|parts| &parts.manager.context().peers);
         let asker_is_silent = peers.is_some_and(|peers| peers.reachability().is_silent(asker));
         let asker = state.as_ref().and_then(|state| state.node(NodeId(asker)));
-        let (hello, known) = (self.hello.clone(), self.versions.known());
+        let hello = self.hello.clone();
+        let known = self.versions.known();
         pb::HelloReply {
             uuid: hello.uuid,
             // Set before the node is fully open, as the caller may be about to bootstrap another cluster.
@@ -416,9 +418,8 @@ async fn change_members(replica: &Replica, body: Bytes) -> Response {
     let Ok(request) = pb::ChangeMembers::decode(body) else {
         return (Status::Malformed, NOTHING);
     };
-    let (expected, all) = (ExpectedMembership(request.membership), |set: pb::ReplicaSet| {
-        set.replicas.into_iter().collect()
-    });
+    let expected = ExpectedMembership(request.membership);
+    let all = |set: pb::ReplicaSet| set.replicas.into_iter().collect();
     status_of(match request.change {
         Some(Change::AddLearner(new)) => replica.add_learner(new.replica, new.node, expected).await,
         Some(Change::SetVoters(voters)) => replica.set_voters(all(voters), expected).await,

@@ -71,7 +71,8 @@ pub(super) fn order(data_dir: &DataDirectory, ordered: bool) -> Result<Order, Op
 /// Keeps the cold tier as it is after an ignored order, as the original of a copy may still run. It precedes the tier's
 /// background work.
 pub(super) fn suspend_tier(data_dir: &DataDirectory, tier: &Tier) {
-    let (disk, dir) = (Arc::clone(&data_dir.disk), data_dir.dir.clone());
+    let disk = Arc::clone(&data_dir.disk);
+    let dir = data_dir.dir.clone();
     // If this fails, the next start only begins another lineage.
     tier.suspend(Box::new(move || drop(write_atomically(&*disk, &dir, FILE, DONE))));
 }

@@ -228,7 +228,9 @@ impl Opening {
 
     /// Recovers the journal and the meta group.
     async fn recover(&mut self) -> Result<Recovered, Failure> {
-        let (data_dir, member, peers) = (&mut self.data_dir, &self.member, &self.peers);
+        let data_dir = &mut self.data_dir;
+        let member = &self.member;
+        let peers = &self.peers;
         let disk = (data_dir.in_memory, &data_dir.disk, &self.space);
         let machine = open_machine(&self.stores, data_dir, member).await?;
         let listed = self.introduced.listed.iter().chain(&self.introduced.join);
@@ -289,9 +291,12 @@ impl Opening {
 
     /// Builds the services, still without replicas, and opens them to other nodes.
     fn serve_peers(&self, recovered: &Recovered) -> Services {
-        let (journal, meta) = (&recovered.journal, &recovered.meta);
-        let (member, peers) = (&self.member, &self.peers);
-        let (versions, time) = (&self.known.versions, &self.known.time);
+        let journal = &recovered.journal;
+        let meta = &recovered.meta;
+        let member = &self.member;
+        let peers = &self.peers;
+        let versions = &self.known.versions;
+        let time = &self.known.time;
         let routing = Routing::new(RoutingTable::default());
         let tier = Tier::new(
             self.tier.clone(),
@@ -372,7 +377,8 @@ impl Opening {
         recovered: &Recovered,
         services: &Services,
     ) -> Result<signal::Receiver<Arc<MetaState>>, Failure> {
-        let (meta, manager) = (&recovered.meta, &services.manager);
+        let meta = &recovered.meta;
+        let manager = &services.manager;
         // A node without a state must reach another member to get one.
         let locator = Locator {
             commands: Arc::clone(&meta.commands),
@@ -538,8 +544,10 @@ async fn open_machine(
     data_dir: &DataDirectory,
     member: &Member,
 ) -> Result<Arc<MetaGroupState>, Failure> {
-    let (dir, file) = (data_dir.dir.join(META_DIR), meta_file(member));
-    let (path, disk) = (dir.join(&file), Arc::clone(&data_dir.disk));
+    let dir = data_dir.dir.join(META_DIR);
+    let file = meta_file(member);
+    let path = dir.join(&file);
+    let disk = Arc::clone(&data_dir.disk);
     let state_file = (!data_dir.in_memory).then_some(StateFile { disk, dir, file });
     let versions = stores.versions;
     let machine = blocking(move || MetaGroupState::open(state_file)?.knowing(versions)).await;

@@ -76,7 +76,8 @@ impl PeerEndpoint {
 
     /// Serves other nodes until this node is closed. Until it is a member, it responds to `Hello` only.
     pub(super) fn open(&self, listener: PeerListener, stopped: &signal::Receiver<bool>, supervisor: &Supervisor) {
-        let (name, dispatcher) = (Arc::clone(&self.dispatcher.cluster), Arc::clone(&self.dispatcher));
+        let name = Arc::clone(&self.dispatcher.cluster);
+        let dispatcher = Arc::clone(&self.dispatcher);
         let versions = Arc::clone(&dispatcher.versions);
         let stopped = stopped.clone();
         supervisor.spawn_critical("peer-port", async move {

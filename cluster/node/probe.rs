@@ -188,7 +188,8 @@ impl Probe {
     pub fn tier_keys(&self, group: u64) -> io::Result<Vec<String>> {
         let local = self.manager.group(group).and_then(|group| group.local());
         let store = local.ok_or(io::ErrorKind::NotFound)?.machine.store();
-        let (objects, client) = (tier::live_objects(&*store, usize::MAX), &self.tier.client);
+        let objects = tier::live_objects(&*store, usize::MAX);
+        let client = &self.tier.client;
         Ok(objects
             .map_err(io::Error::other)?
             .into_iter()
@@ -304,10 +305,8 @@ impl Replay {
         members: &BTreeMap<u64, u64>,
     ) -> io::Result<()> {
         let store = self.streams.as_ref().ok_or(io::ErrorKind::Unsupported)?.store();
-        let (ownership, parent) = (
-            split::ownership(&*store),
-            store.replica().ok_or(io::ErrorKind::Unsupported)?,
-        );
+        let ownership = split::ownership(&*store);
+        let parent = store.replica().ok_or(io::ErrorKind::Unsupported)?;
         let fenced_at = ownership.split.as_ref().map_or(0, |split| split.fenced_at);
         let options = RedbOptions {
             path,

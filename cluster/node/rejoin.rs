@@ -75,7 +75,8 @@ impl Intent {
 
     /// Finds out from the intact files which node this was. `None` unless that is certain, and it has other nodes to ask.
     pub(super) fn new(options: &NodeOptions, cause: &OpenError) -> Option<Self> {
-        let (disk, dir) = (&options.platform.disk, &options.data_dir);
+        let disk = &options.platform.disk;
+        let dir = &options.data_dir;
         let identity = Identity::read(&**disk, dir).ok();
         let member = identity.as_ref().and_then(|identity| identity.member.as_ref());
         let by_identity = member.zip(identity.as_ref());
@@ -171,7 +172,8 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
     endpoint.name_cluster(intent.cluster);
     endpoint.open(options.peer_listener, &stopped, &Supervisor::default());
 
-    let (old_files, intent_path) = (OldFiles::of(&data_dir.dir, intent.uuid), data_dir.dir.join(INTENT_FILE));
+    let old_files = OldFiles::of(&data_dir.dir, intent.uuid);
+    let intent_path = data_dir.dir.join(INTENT_FILE);
     if !intent.is_recorded {
         if weir_mutant::is(Mutant::RejoinWithoutMajority) {
             old_files.set_aside().map_err(file_error(old_files.path()))?;
@@ -219,14 +221,16 @@ impl Client {
             successor: MetaCommand::RegisterNode(self.successor.clone()).encode().into(),
             commit,
         };
-        let (body, mut reminder) = (Bytes::from(request.encode_to_vec()), Reminder::new());
+        let body = Bytes::from(request.encode_to_vec());
+        let mut reminder = Reminder::new();
         loop {
             let asked = intent
                 .peers
                 .iter()
                 .map(|address| self.ask(address.clone(), body.clone()));
             let mut asked: FuturesUnordered<_> = asked.collect();
-            let (mut reasons, mut refusal) = (Vec::new(), None);
+            let mut reasons = Vec::new();
+            let mut refusal = None;
             while let Some((address, reply)) = asked.next().await {
                 intent.peers.extend(reply.peers);
                 match reply.verdict {

@@ -222,10 +222,8 @@ impl Repairs {
 
     /// The nodes that have been unreachable for `replace_after`.
     pub(crate) fn dead_nodes(&self, state: &MetaState) -> Vec<NodeId> {
-        let (after, reach) = (
-            self.options.lock().replace_after,
-            self.manager.context().peers.reachability(),
-        );
+        let after = self.options.lock().replace_after;
+        let reach = self.manager.context().peers.reachability();
         let in_use = state.nodes().iter().filter(|(_, info)| info.state.in_use());
         let is_dead = |node: &NodeId| !after.is_zero() && reach.is_silent_for(node.0, after);
         in_use.map(|(node, _)| *node).filter(is_dead).collect()

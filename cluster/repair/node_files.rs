@@ -144,7 +144,8 @@ impl Repairs {
     async fn follow_peers(&self, files: &Arc<NodeFiles>) {
         let mut states = self.meta.states();
         loop {
-            let (files, peers) = (Arc::clone(files), addresses(&states.borrow_and_update()).collect());
+            let files = Arc::clone(files);
+            let peers = addresses(&states.borrow_and_update()).collect();
             if !blocking(move || files.record_peers(peers)).await.unwrap_or_default() {
                 sleep(RECORD_RETRY_PAUSE).await;
             } else if states.changed().await.is_err() {
@@ -224,7 +225,8 @@ impl Repairs {
     }
 
     async fn scrub_small_files(&self, files: &Arc<NodeFiles>) -> io::Result<()> {
-        let (files, meta) = (Arc::clone(files), Arc::clone(&self.meta));
+        let files = Arc::clone(files);
+        let meta = Arc::clone(&self.meta);
         let scrubbed = blocking(move || {
             let report = |part, file: &Path| files.report(part, file, "it differs from what was written".to_owned());
             if !files.is_identity_intact()? {
@@ -241,7 +243,8 @@ impl Repairs {
     async fn scrub_journal(&self, files: &NodeFiles, mut on_step: impl FnMut(u64)) -> io::Result<()> {
         let mut cursor = ScrubCursor::default();
         loop {
-            let (journal, began) = (Arc::clone(&self.manager.context().journal), Instant::now());
+            let journal = Arc::clone(&self.manager.context().journal);
+            let began = Instant::now();
             let step;
             (step, cursor) = blocking(move || (journal.scrub(&mut cursor, STEP_BYTES), cursor)).await?;
             let Some(step) = step.map_err(io::Error::other)? else {
@@ -260,7 +263,8 @@ impl Repairs {
             self.report_journal(files);
             let parts: Vec<Part> = files.damaged.lock().keys().copied().collect();
             for part in parts {
-                let (own, meta) = (Arc::clone(files), Arc::clone(&self.meta));
+                let own = Arc::clone(files);
+                let meta = Arc::clone(&self.meta);
                 let written = match part {
                     Part::Journal => {
                         // Until the logs are purged, a restart would cost the node its files.

@@ -74,7 +74,8 @@ impl OldFiles {
     pub(crate) fn set_aside(&self) -> io::Result<()> {
         fs::create_dir_all(&self.path)?;
         for name in [GROUPS_DIR, META_DIR, JOURNAL_DIR, IDENTITY_FILE] {
-            let (from, to) = (self.data_dir.join(name), self.path.join(name));
+            let from = self.data_dir.join(name);
+            let to = self.path.join(name);
             if from.symlink_metadata().is_err() || to.symlink_metadata().is_ok() {
                 continue;
             }
@@ -247,7 +248,8 @@ mod tests {
 
     #[test]
     fn linked_directories_keep_their_disk_and_others_files() {
-        let (data_dir, disk) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let data_dir = tempfile::tempdir().unwrap();
+        let disk = tempfile::tempdir().unwrap();
         let own = [
             "stores/1-2/streams.redb",
             "log/0000000001.seg",

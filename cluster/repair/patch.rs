@@ -61,7 +61,8 @@ async fn patch_range(store: &Arc<dyn Storage>, sources: &[Source<'_>], range: Ro
         let until = positions.end.min(from + MAX_COPIED_ROWS_BYTES);
         for source in sources {
             if let Ok(reply) = source.copy(Request::Rows(CopyRows { stream_id, from, until })).await {
-                let (store, positions) = (Arc::clone(store), from..until);
+                let store = Arc::clone(store);
+                let positions = from..until;
                 let range = RowRange { stream_id, positions };
                 blocking(move || store.require_replica()?.patch_rows(&range, reply.data)).await??;
                 continue 'parts;

@@ -188,7 +188,8 @@ impl Repairs {
             .offline()
             .filter(|offline| offline.replica == replica)
             .ok_or(REMOVED)?;
-        let (files, store) = (Arc::clone(&self.manager.options().files), store.to_owned());
+        let files = Arc::clone(&self.manager.options().files);
+        let store = store.to_owned();
         let replaced = blocking(move || {
             SnapshotMark::at(store.with_extension("snapshot"))?.set()?;
             files.replace(&rebuild_file(&store), &store)

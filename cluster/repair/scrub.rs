@@ -92,7 +92,8 @@ impl Repairs {
         }
         let mut progress = progress.lock();
         let is_complete = has_node_files && progress.stores_done == progress.stores && progress.bucket_error.is_empty();
-        (progress.is_running, progress.is_complete) = (false, is_complete);
+        progress.is_running = false;
+        progress.is_complete = is_complete;
     }
 
     async fn scrub_periodically(&self) {

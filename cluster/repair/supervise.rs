@@ -58,16 +58,15 @@ impl Repairs {
 
     /// Returns [`Group::health_issue`], and reports it if it has changed.
     async fn examine(&self, group: &Group) -> Option<(u64, HealthIssue)> {
-        let (id, found) = (group.id(), group.health_issue());
+        let id = group.id();
+        let found = group.health_issue();
         if self.reported.lock().insert(id, found.clone()).flatten() == found {
             return found;
         }
         match &found {
             Some((replica, HealthIssue::Damaged(damage))) => {
-                let (file, stream) = (
-                    self.store_path(id, *replica),
-                    damage.stream.as_ref().map(|name| name.as_str()),
-                );
+                let file = self.store_path(id, *replica);
+                let stream = damage.stream.as_ref().map(|name| name.as_str());
                 tracing::error!(group = id, file = %file.display(), stream, cause = damage.cause, "replica is damaged");
                 self.remove_stamp(group).await;
             }
@@ -194,6 +193,7 @@ impl Repairs {
         if failures.count >= LASTING_FAILURES {
             pause = pause.max(took * PAUSES_PER_ATTEMPT);
         }
-        (failures.last_error, failures.retry_at) = (error.to_string(), Instant::now() + pause);
+        failures.last_error = error.to_string();
+        failures.retry_at = Instant::now() + pause;
     }
 }

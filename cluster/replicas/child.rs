@@ -23,7 +23,8 @@ pub(crate) fn built_file(replica: &Path) -> PathBuf {
 /// Makes a built store the replica's, unless that has been opened before. Without one, the replica starts empty and without
 /// members, and so waits for a snapshot.
 pub(super) fn adopt(replica: &Path, files: &dyn StoreFiles) -> io::Result<()> {
-    let (built, store) = (built_file(replica), store_file(replica));
+    let built = built_file(replica);
+    let store = store_file(replica);
     if files.exists(&built)? && !files.exists(&store)? {
         SnapshotMark::at(store.with_extension("snapshot"))?.set()?;
         files.replace(&built, &store)?;

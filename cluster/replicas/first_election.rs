@@ -30,13 +30,15 @@ pub(super) fn first_election(
     let Some(step) = (0..steps).find(is_own).filter(|_| initial_members.len() > 1) else {
         return;
     };
-    let (replica, began) = (Arc::downgrade(replica), tokio::time::Instant::now());
+    let replica = Arc::downgrade(replica);
+    let began = tokio::time::Instant::now();
     tokio::spawn(async move {
         if step > 0 {
             tokio::time::sleep(PAUSE * step).await;
         }
         while let Some(held) = replica.upgrade() {
-            let (group, own) = (held.group(), held.id());
+            let group = held.group();
+            let own = held.id();
             drop(held);
             let others = initial_members.iter().filter(|(id, _)| **id != own);
             let others = others.filter(|(_, node)| !is_urgent || !peers.reachability().is_silent(**node));

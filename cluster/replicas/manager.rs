@@ -286,7 +286,8 @@ impl ReplicaManager {
             Ok(()) => None,
             Err(error) => {
                 let cause = error.damage().filter(|_| group.can_be_rebuilt()).ok_or(error)?;
-                let (issue, machine) = (HealthIssue::Damaged(Damage::new(cause)), Weak::new());
+                let issue = HealthIssue::Damaged(Damage::new(cause));
+                let machine = Weak::new();
                 Some(Offline {
                     replica,
                     issue,
@@ -306,7 +307,8 @@ impl ReplicaManager {
     async fn host(&self, group: &Arc<Group>, replica: u64, state: &MetaState) -> Result<(), HostError> {
         let dir = self.replica_dir(group.id(), replica);
         let share = self.cache_share(state, group.id());
-        let (options, path) = (self.options.clone(), dir.clone());
+        let options = self.options.clone();
+        let path = dir.clone();
         let watchers = Arc::clone(group.watchers());
         // Opening a store after a crash may take long. It must not occupy a thread of the pool that serves reads.
         let opened = on_its_own_thread("weir-open", move || open_machine(&options, &path, share, watchers));

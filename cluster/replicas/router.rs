@@ -28,7 +28,10 @@ pub(crate) const NO_GROUP: Fault = Fault::Unavailable("this node has not receive
 pub(crate) struct Patience(Option<Instant>);
 
 fn is_wrong_group<T, E: AsFault>(result: &Result<T, E>) -> bool {
-    (result.as_ref().err()).is_some_and(|error| error.as_fault() == Some(&WRONG_GROUP))
+    result
+        .as_ref()
+        .err()
+        .is_some_and(|error| error.as_fault() == Some(&WRONG_GROUP))
 }
 
 impl Router {
@@ -138,7 +141,8 @@ impl Router {
             let groups: Option<Vec<_>> = table.groups.keys().map(|id| self.manager.group(*id)).collect();
             let groups = groups.filter(|groups| !groups.is_empty()).ok_or(NO_GROUP)?;
             let result = match attempt(groups.clone()).await {
-                Ok(value) => (confirm(&groups, table.version, consistency).await)
+                Ok(value) => confirm(&groups, table.version, consistency)
+                    .await
                     .map_or_else(|fault| Err(fault.into()), |()| Ok(value)),
                 failed => failed,
             };

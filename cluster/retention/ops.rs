@@ -110,11 +110,11 @@ pub(super) async fn child_totals(group: &Group, children: &Children) -> Result<V
 
 async fn child_totals_local(group: &Group, children: Children) -> Result<ChildTotals, Fault> {
     let totals = group.read_in(Scope::Whole, move |storage, now| {
-        (children
+        children
             .paths
             .iter()
-            .map(|path| retention::child_totals(storage, path, now)))
-        .collect()
+            .map(|path| retention::child_totals(storage, path, now))
+            .collect()
     });
     Ok(ChildTotals { totals: totals.await? })
 }

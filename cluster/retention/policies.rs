@@ -111,7 +111,8 @@ impl Copies {
 
 /// Keeps this node's view of the quotas current, and finishes changes that were interrupted.
 pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
-    let (router, mut copies) = (&streams.router, Copies::default());
+    let router = &streams.router;
+    let mut copies = Copies::default();
     let mut due = Instant::now();
     loop {
         sleep_until(due).await;
@@ -150,12 +151,14 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
 
 /// Adds up the children whose totals this node's writers need. The requests of one round share one read of each group.
 pub(crate) async fn follow_children(streams: Arc<ClusterStreams>) {
-    let (router, known) = (&streams.router, &streams.quotas.children);
+    let router = &streams.router;
+    let known = &streams.quotas.children;
     loop {
         let children = ops::Children {
             paths: known.wanted().await,
         };
-        let (groups, began) = (router.groups(), Instant::now());
+        let groups = router.groups();
+        let began = Instant::now();
         let parts = groups
             .iter()
             .map(|group| timeout(QUOTA_READ_TIMEOUT, ops::child_totals(group, &children)));

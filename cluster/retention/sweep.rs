@@ -19,7 +19,8 @@ const CONCURRENT_READS: usize = 4;
 
 /// Sweeps each group while this node leads it.
 pub(crate) fn spawn_sweeps(streams: &Arc<ClusterStreams>, supervisor: &Supervisor) {
-    let (duty, shared) = (Duty::every(HOUSEKEEPING_INTERVAL, "retention"), Arc::clone(streams));
+    let duty = Duty::every(HOUSEKEEPING_INTERVAL, "retention");
+    let shared = Arc::clone(streams);
     streams.router.spawn_for_leaders(supervisor, duty, move |group| {
         let streams = Arc::clone(&shared);
         Some(async move {
@@ -35,10 +36,8 @@ async fn sweep_group(streams: &ClusterStreams, group: &Group) {
     // Once a read has timed out, the streams that need the bucket wait for the next round, and hold up no others.
     let is_slow = &AtomicBool::new(false);
     while group.leads() {
-        let (due, scans) = (
-            ops::due_sweeps(group, now, SWEPT_PER_COMMAND as usize),
-            ops::has_policy_scans(group),
-        );
+        let due = ops::due_sweeps(group, now, SWEPT_PER_COMMAND as usize);
+        let scans = ops::has_policy_scans(group);
         if due.is_empty() && !scans {
             return;
         }
@@ -70,7 +69,8 @@ async fn sweep_group(streams: &ClusterStreams, group: &Group) {
 /// this fails.
 async fn by_size(streams: &ClusterStreams, name: &StreamName, may_use_bucket: bool) -> Option<Sweep> {
     let stream = streams.head_windowed(name, Consistency::Eventual).await.ok()?;
-    let (incarnation, earliest) = (stream.incarnation, stream.window.earliest.position());
+    let incarnation = stream.incarnation;
+    let earliest = stream.window.earliest.position();
     let target = Limits::from(stream.window.retention).size_target(stream.next_offset);
     let boundary = round_down(streams, name, incarnation, (earliest, target), may_use_bucket).await?;
     Some(Sweep {

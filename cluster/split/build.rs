@@ -62,7 +62,8 @@ pub(super) type Members = BTreeMap<u64, u64>;
 impl Splitter {
     /// Builds the child of each split that is planned on this node.
     pub(super) async fn build_children(self: Arc<Self>) {
-        let (mut states, node) = (self.states.clone(), self.manager.context().node);
+        let mut states = self.states.clone();
+        let node = self.manager.context().node;
         let mut last = 0;
         loop {
             let state = Arc::clone(&states.borrow_and_update());
@@ -71,7 +72,10 @@ impl Splitter {
                 (state.splits().current.as_ref().filter(|split| split.id != last), own)
             {
                 last = split.id;
-                let members = (state.reserved().map(|(_, replica)| (replica.id.0, replica.node.0))).collect();
+                let members = state
+                    .reserved()
+                    .map(|(_, replica)| (replica.id.0, replica.node.0))
+                    .collect();
                 self.build_reported(split, own, &members).await;
             }
             if states.changed().await.is_err() {
@@ -93,7 +97,8 @@ impl Splitter {
         drop(building);
         match built {
             Ok(built) => self.report(|progress| {
-                (progress.is_built, progress.built) = (true, built.map(|built| built.encode_to_vec().into()));
+                progress.is_built = true;
+                progress.built = built.map(|built| built.encode_to_vec().into());
             }),
             Err(error) => {
                 tracing::debug!(group = %split.parent, %error, "this node has not built the child of a split");
@@ -113,9 +118,12 @@ impl Splitter {
         replica: u64,
         members: &Members,
     ) -> Result<Option<Built>, BuildError> {
-        let (dir, options) = (self.manager.replica_dir(split.child.0, replica), self.manager.options());
-        let (files, disk) = (Arc::clone(&options.files), Arc::clone(&options.disk));
-        let (building, built) = (building_file(&dir), built_file(&dir));
+        let dir = self.manager.replica_dir(split.child.0, replica);
+        let options = self.manager.options();
+        let files = Arc::clone(&options.files);
+        let disk = Arc::clone(&options.disk);
+        let building = building_file(&dir);
+        let built = built_file(&dir);
         if files.exists(&built)? {
             return Ok(None);
         }
@@ -129,7 +137,8 @@ impl Splitter {
             cache_bytes: CACHE_BYTES,
             waits_for_space: false,
         };
-        let (id, shared) = (split.id, Arc::clone(&files));
+        let id = split.id;
+        let shared = Arc::clone(&files);
         let child = blocking(move || {
             disk.create_dir(&dir)?;
             ChildStore::begin(&options, shared, id)
@@ -155,7 +164,8 @@ impl Splitter {
         id: u64,
         mut child: ChildStore,
     ) -> Result<(ChildStore, Built, u64), BuildError> {
-        let (mut rounds, mut began) = (0, Instant::now());
+        let mut rounds = 0;
+        let mut began = Instant::now();
         loop {
             let phase = self.await_phase(parent, id, Phase::Converting, Duration::ZERO).await?;
             if phase < Phase::Fenced && !self.manager.context().disk.has_plenty() {
@@ -164,7 +174,10 @@ impl Splitter {
             let store = parent.local().ok_or(BuildError::NoParent)?.machine.store();
             let step = blocking(move || {
                 let progress = store.require_replica()?.build_child(&mut child)?;
-                let fenced_at = (split::ownership(&*store).split.as_ref()).map_or(0, |split| split.fenced_at);
+                let fenced_at = split::ownership(&*store)
+                    .split
+                    .as_ref()
+                    .map_or(0, |split| split.fenced_at);
                 Ok::<_, StorageError>((child, progress, fenced_at))
             });
             let (returned, progress, fenced_at) = step.await??;
@@ -178,7 +191,8 @@ impl Splitter {
                     rounds += 1;
                     if bytes <= READY_BYTES || rounds >= MAX_ROUNDS {
                         self.report(|reported| reported.is_ready = true);
-                        (self.await_phase(parent, id, Phase::Fenced, ROUND_PAUSE.max(began.elapsed()))).await?;
+                        self.await_phase(parent, id, Phase::Fenced, ROUND_PAUSE.max(began.elapsed()))
+                            .await?;
                     }
                     began = Instant::now();
                 }
@@ -241,7 +255,8 @@ impl Splitter {
 
     /// The replies of those nodes with a replica of `group` that respond.
     pub(crate) async fn ask(&self, group: GroupId, request: pb::SplitRequest) -> BTreeMap<u64, pb::SplitReply> {
-        let (state, context) = (self.state(), self.manager.context());
+        let state = self.state();
+        let context = self.manager.context();
         let nodes = state.group(group).into_iter().flat_map(|info| &info.replicas);
         let asked = nodes.map(|replica| replica.node.0).map(|node| async move {
             if node == context.node {

@@ -98,12 +98,14 @@ impl Driver<'_> {
         let phase = own.as_ref().map(rules::Split::phase);
         let position = Some((split.stage.clone(), phase));
         if self.position != position {
-            (self.position, self.since) = (position, Instant::now());
+            self.position = position;
+            self.since = Instant::now();
         }
         let is_begun = ownership.last_split >= self.id;
         match (&split.stage, phase) {
             (SplitStage::Planned(_), None) if !is_begun => {
-                let (owned, leaving) = (state.slots_of(split.parent), state.half_of(split.parent));
+                let owned = state.slots_of(split.parent);
+                let leaving = state.half_of(split.parent);
                 let plan = rules::Plan::new((split.parent.0, split.child.0), slot_set(&owned), slot_set(&leaving));
                 self.propose(Step::Prepare(plan)).await?;
                 return Ok(self.since.elapsed().min(HOUSEKEEPING_INTERVAL));
@@ -175,7 +177,8 @@ impl Driver<'_> {
         }
         let tier = self.splitter.tier.of(Arc::clone(&self.group));
         let tier = tier.ok_or_else(|| TierError::Location("the group's leader has no tier_url".to_owned()))?;
-        let (splitter, id) = (self.splitter, self.id);
+        let splitter = self.splitter;
+        let id = self.id;
         let is_planned = |split: &Split| split.id == id && matches!(split.stage, SplitStage::Planned(_));
         let ended = async {
             while self.group.leads() && splitter.state().splits().current.as_ref().is_some_and(is_planned) {

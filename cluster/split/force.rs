@@ -71,7 +71,12 @@ impl Splitter {
         for child in state.splits().parents.keys() {
             let replica = replica_of(state, *child)?;
             self.remove_if_empty(*child, replica)?;
-            unopened.extend((self.manager.begin_build(child.0, replica).await).map(|building| (*child, building)));
+            unopened.extend(
+                self.manager
+                    .begin_build(child.0, replica)
+                    .await
+                    .map(|building| (*child, building)),
+            );
         }
         self.manager.follow_as_only_node(state).await?;
         for id in state.groups().keys().copied() {
@@ -120,10 +125,8 @@ impl Splitter {
 
     /// A replica that has waited for a snapshot has nothing that a build could destroy.
     fn remove_if_empty(&self, group: GroupId, replica: u64) -> Result<(), BuildError> {
-        let (path, files) = (
-            store_file(&self.manager.replica_dir(group.0, replica)),
-            &self.manager.options().files,
-        );
+        let path = store_file(&self.manager.replica_dir(group.0, replica));
+        let files = &self.manager.options().files;
         if files.exists(&path)? {
             let applied =
                 RedbStorage::open_in(&options(path.clone()), Arc::clone(files)).and_then(|store| store.applied());
@@ -178,9 +181,14 @@ impl Splitter {
         (group, replica): (u64, u64),
         is_kept: bool,
     ) -> Result<rules::Built, BuildError> {
-        let fenced_at = (parent.ownership(Consistency::Linearizable).await?.split).map_or(0, |split| split.fenced_at);
+        let fenced_at = parent
+            .ownership(Consistency::Linearizable)
+            .await?
+            .split
+            .map_or(0, |split| split.fenced_at);
         let store = parent.local().ok_or(BuildError::NoParent)?.machine.store();
-        let (dir, stores) = (self.manager.replica_dir(group, replica), self.manager.options().clone());
+        let dir = self.manager.replica_dir(group, replica);
+        let stores = self.manager.options().clone();
         let position = first_position(&[(replica, self.manager.context().node)].into(), fenced_at);
         let built = blocking(move || {
             stores.disk.create_dir(&dir)?;

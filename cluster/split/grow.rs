@@ -43,7 +43,9 @@ impl Splitter {
     /// By the size of the file, which may count much that is free.
     fn is_large(&self, state: &MetaState, group: &Group) -> bool {
         let id = GroupId(group.id());
-        let usage = (group.local()).and_then(|local| local.machine.with_replica_store(|store| store.disk_usage()));
+        let usage = group
+            .local()
+            .and_then(|local| local.machine.with_replica_store(|store| store.disk_usage()));
         group.leads()
             && usage.is_some_and(|usage| usage.live_bytes > self.options.max_group_bytes)
             && !state.splits().requested.contains(&id)
@@ -57,13 +59,14 @@ impl Splitter {
             group.read_replica_store(move |store| store.size_of(&slots))
         };
         let owned = state.slots_of(id);
-        let (all, half) = (
-            size(&owned).await?.file_bytes,
-            size(&state.half_of(id)).await?.file_bytes,
-        );
+        let all = size(&owned).await?.file_bytes;
+        let half = size(&state.half_of(id)).await?.file_bytes;
         if all > self.options.max_group_bytes && half.min(all.saturating_sub(half)) >= all / MIN_PART {
             tracing::info!(group = group.id(), bytes = all, "asking for a split of a large group");
-            let _ = (self.commands.run_split(SplitCommand::Request(id, owned.len() as u64))).await;
+            let _ = self
+                .commands
+                .run_split(SplitCommand::Request(id, owned.len() as u64))
+                .await;
         }
         Ok(())
     }

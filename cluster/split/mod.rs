@@ -87,13 +87,15 @@ impl Splitter {
                 current.inspect(|split| splitter.due.raise(split.parent.0));
             }
         });
-        let (duty, shared) = (
-            Duty::every(HOUSEKEEPING_INTERVAL, "split").and_on(&self.due),
-            Arc::clone(self),
-        );
+        let duty = Duty::every(HOUSEKEEPING_INTERVAL, "split").and_on(&self.due);
+        let shared = Arc::clone(self);
         router.spawn_for_leaders(supervisor, duty, move |group| {
-            let is_parent =
-                (shared.state().splits().current.as_ref()).is_some_and(|split| split.parent.0 == group.id());
+            let is_parent = shared
+                .state()
+                .splits()
+                .current
+                .as_ref()
+                .is_some_and(|split| split.parent.0 == group.id());
             is_parent.then(|| Arc::clone(&shared).drive(group))
         });
         supervisor.spawn("split-size", Arc::clone(self), Self::watch_sizes);

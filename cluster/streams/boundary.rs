@@ -29,7 +29,8 @@ pub(crate) async fn round_down(
     };
     // Messages can only be read forwards, so first find any boundary shortly before the target.
     let local = local_boundary(streams, name, incarnation, (earliest, target)).await;
-    let (mut boundary, mut distance) = (local.or(may_use_bucket.then_some(earliest))?, SWEEP_LOOK_BACK_BYTES);
+    let mut boundary = local.or(may_use_bucket.then_some(earliest))?;
+    let mut distance = SWEEP_LOOK_BACK_BYTES;
     while local.is_none() && target.saturating_sub(distance) > boundary {
         match read_end(target - distance, Read::TO_BOUNDARY).await? {
             end if end <= target => boundary = end,

@@ -60,7 +60,11 @@ impl ChildTotals {
             }
         };
         let last = || self.state.lock().known.get(path).map(|(totals, _)| *totals);
-        (timeout(2 * QUOTA_READ_TIMEOUT, recent).await.ok().or_else(last)).unwrap_or_default()
+        timeout(2 * QUOTA_READ_TIMEOUT, recent)
+            .await
+            .ok()
+            .or_else(last)
+            .unwrap_or_default()
     }
 
     /// Waits until some paths are to be read. [`Self::learn`] must follow.
@@ -79,7 +83,8 @@ impl ChildTotals {
         let mut state = self.state.lock();
         for (path, mut totals) in found {
             if let Some((last, _)) = state.known.get(&path).filter(|_| !is_whole) {
-                (totals.bytes, totals.streams) = (totals.bytes.max(last.bytes), totals.streams.max(last.streams));
+                totals.bytes = totals.bytes.max(last.bytes);
+                totals.streams = totals.streams.max(last.streams);
             }
             state.wanted.remove(&path);
             state.known.insert(path, (totals, at));

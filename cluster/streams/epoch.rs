@@ -79,7 +79,9 @@ impl StreamService for EpochStreams {
         append: Append,
         options: WriteOptions,
     ) -> impl Future<Output = WriteResult<Appended, AppendError>> + Send {
-        (self.streams.append(name, append, self.stored(options))).map(|result| self.published(result))
+        self.streams
+            .append(name, append, self.stored(options))
+            .map(|result| self.published(result))
     }
 
     async fn delete(&self, name: &StreamName, options: WriteOptions) -> WriteResult<(), DeleteError> {

@@ -94,7 +94,8 @@ async fn updated(
         }
     };
     let parts = router.on_all(consistency, |groups| try_join_all(groups.into_iter().map(part)));
-    let (mut page, mut scanned) = (ListPage::default(), 0);
+    let mut page = ListPage::default();
+    let mut scanned = 0;
     for (part, count) in parts.await? {
         merge_by_update(&mut page, part, request.limit);
         scanned += count;
@@ -109,7 +110,8 @@ async fn forks(
     mut request: ListRequest,
     consistency: Consistency,
 ) -> Result<ListPage, ListError> {
-    let (mut page, limit) = (ListPage::default(), request.limit);
+    let mut page = ListPage::default();
+    let limit = request.limit;
     request.limit = limit.saturating_add(CONCURRENT_LOOKUPS);
     loop {
         let asked = &request;

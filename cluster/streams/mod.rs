@@ -103,10 +103,9 @@ impl ClusterStreams {
             return self.deduplicate_only(name, append, options.precondition, refusal).await;
         }
         let op = (Op::Append(name.clone(), append), options.is_snapshot.then_some(None));
-        (self
-            .router
-            .write_marked(name, op, options.precondition, write::appended))
-        .await
+        self.router
+            .write_marked(name, op, options.precondition, write::appended)
+            .await
     }
 
     /// Asks the group of the query's stream.
@@ -138,7 +137,8 @@ impl StreamService for ClusterStreams {
         create: Create,
         options: WriteOptions,
     ) -> WriteResult<Created, CreateError> {
-        let (precondition, retention) = (options.precondition, options.retention);
+        let precondition = options.precondition;
+        let retention = options.retention;
         if retention.is_limited() {
             self.router
                 .context()
@@ -220,10 +220,12 @@ impl StreamService for ClusterStreams {
         range: Range<Offset>,
     ) -> Option<Offset> {
         let query = BoundaryQuery::new(name, incarnation.id, range.start.position()..range.end.position());
-        let (mut next, mut position) = (Some(query), None);
+        let mut next = Some(query);
+        let mut position = None;
         while let Some(query) = next {
             let found = self.find_boundary(query).await.unwrap_or_default();
-            (next, position) = (found.elsewhere, found.position.or(position));
+            next = found.elsewhere;
+            position = found.position.or(position);
         }
         position.and_then(Offset::new)
     }

@@ -102,9 +102,10 @@ impl Quotas {
     pub(super) fn admits(&self, name: &StreamName, adds: Adds) -> bool {
         let policies = self.policies.read();
         let has_room = |path| match policies.of(path) {
-            Some((quota, true)) => {
-                (self.children.recent(path)).is_some_and(|used| Quota { used, ..quota }.reached(adds).is_none())
-            }
+            Some((quota, true)) => self
+                .children
+                .recent(path)
+                .is_some_and(|used| Quota { used, ..quota }.reached(adds).is_none()),
             own => own.is_none_or(|(quota, _)| quota.reached(adds).is_none()),
         };
         !policies.may_refuse || prefixes(name.as_str()).all(has_room)

@@ -19,7 +19,8 @@ use crate::replicas::Router;
 pub(crate) async fn add_up(router: &Router, query: &UsageQuery, max_streams: u64) -> Result<Usage, Fault> {
     router.context().require(Feature::Retention)?;
     let add_up = |groups: Vec<Arc<Group>>| async move {
-        let (mut usage, mut query) = (Usage::default(), query.clone());
+        let mut usage = Usage::default();
+        let mut query = query.clone();
         // One page at a time, so that clients' reads keep their threads.
         for group in groups {
             loop {
@@ -61,7 +62,9 @@ async fn page(group: &Group, query: &UsageQuery) -> Result<Usage, Fault> {
 }
 
 async fn local_page(group: &Group, query: UsageQuery) -> Result<Usage, Fault> {
-    (group.read_in(Scope::Whole, move |storage, now| storage.usage(&query, now))).await
+    group
+        .read_in(Scope::Whole, move |storage, now| storage.usage(&query, now))
+        .await
 }
 
 pub(crate) async fn serve_usage(group: &Group, body: Bytes) -> Result<(Status, Bytes), Malformed> {
@@ -74,7 +77,8 @@ pub(super) async fn of_path(streams: &ClusterStreams, path: &str) -> Result<Pref
         prefix: path.to_owned(),
         ..UsageQuery::default()
     };
-    let (quota, mut usage) = (streams.quotas.of_path(path).await, PrefixUsage::default());
+    let quota = streams.quotas.of_path(path).await;
+    let mut usage = PrefixUsage::default();
     let total = match (add_up(&streams.router, &query, MAX_SCANNED_STREAMS).await, &quota) {
         (Ok(found), _) => {
             let prefixes = found.prefixes.into_iter();
@@ -88,7 +92,8 @@ pub(super) async fn of_path(streams: &ClusterStreams, path: &str) -> Result<Pref
         }
         (Err(fault), _) => return Err(fault),
     };
-    (usage.bytes, usage.streams) = (total.bytes, total.streams);
+    usage.bytes = total.bytes;
+    usage.streams = total.streams;
     (usage.max_bytes, usage.max_streams) = quota.map_or((None, None), |quota| (quota.max_bytes, quota.max_streams));
     Ok(usage)
 }

@@ -36,7 +36,8 @@ impl Service {
             stream: stream.to_string(),
             position: offset.position(),
         };
-        let (fence, acks): (_, Vec<Ack>) = (token.fence, report.acks.iter().map(ack).collect());
+        let fence = token.fence;
+        let acks: Vec<Ack> = report.acks.iter().map(ack).collect();
         let known = self.load_acked(id, &acks).await?;
         known.check_worker(&fence, is_callback)?;
         self.require_active(&known)?;

@@ -16,22 +16,28 @@ fn topic(subscription: &Subscription) -> String {
 
 impl Service {
     pub(super) fn note_answer(&self, subscription: &Subscription, answer: &Answer) {
-        let (at, value) = (answer.at, answer.encode_to_vec().into());
-        (self.router().context().recent).push(topic(subscription), Entry { at, value }, KEPT);
+        let at = answer.at;
+        let value = answer.encode_to_vec().into();
+        self.router()
+            .context()
+            .recent
+            .push(topic(subscription), Entry { at, value }, KEPT);
     }
 
     pub(super) async fn last_answers(&self, id: &str) -> Result<Vec<Answer>, Refusal> {
         self.check(id)?;
         let subscription = self.load(id, Links::None).await?;
-        let (topic, nodes) = (
-            topic(&subscription),
-            in_use(&self.states.borrow()).map(|(node, _)| node).collect(),
-        );
+        let topic = topic(&subscription);
+        let nodes = in_use(&self.states.borrow()).map(|(node, _)| node).collect();
         let found = self.router().context().gather(nodes, &Query { topic, after: 0 }).await;
         let entries = found.into_values().flatten();
         let mut answers = Vec::from_iter(entries.filter_map(|entry| Answer::decode(entry.value).ok()));
         // Its node may be down.
-        answers.extend((subscription.last_answer).filter(|last| answers.iter().all(|answer| answer.at < last.at)));
+        answers.extend(
+            subscription
+                .last_answer
+                .filter(|last| answers.iter().all(|answer| answer.at < last.at)),
+        );
         answers.sort_by_key(|answer| std::cmp::Reverse(answer.at));
         answers.truncate(KEPT);
         Ok(answers)

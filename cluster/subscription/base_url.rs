@@ -33,7 +33,8 @@ impl Service {
 
     /// The node that advertises the address of `url` to clients, and whether it is in use.
     pub(super) fn node_at(&self, url: &str) -> Option<(u64, bool)> {
-        let (state, wanted) = (self.states.borrow(), host(url));
+        let state = self.states.borrow();
+        let wanted = host(url);
         let is_at = |node: &NodeInfo| host(&format!("http://{}", node.addresses.client)) == wanted;
         let nodes = state.nodes().iter().filter(|(_, node)| is_at(node));
         nodes
@@ -50,7 +51,8 @@ impl Service {
 
     /// The address of a live node, unless the stored one is a proxy's.
     fn node_url(&self, subscription: &Subscription) -> Option<String> {
-        let (context, stored) = (self.router().context(), &subscription.base_url);
+        let context = self.router().context();
+        let stored = &subscription.base_url;
         let (scheme, address) = stored.split_once("://").unwrap_or(("http", ""));
         let scheme = self.client_scheme.get().copied().unwrap_or(scheme);
         match self.node_at(stored) {

@@ -43,7 +43,8 @@ impl Service {
             spellings,
         };
         let command = super::ops::command(id, Action::Create(create));
-        let (number, slot) = (command.draw, weir_protocol::slot::of_control_path(id));
+        let number = command.draw;
+        let slot = weir_protocol::slot::of_control_path(id);
         let mut subscription = subscription_of(self.propose_to(slot, command).await?)?;
         let is_new = subscription.number == number;
         // This also finishes an interrupted create, so that no stream created after the response is missed.

@@ -228,7 +228,8 @@ mod tests {
     fn a_busy_host_hides_no_other() {
         let in_flight = Arc::new(InFlight::default());
         let entry = |number: usize| (7, format!("{number:06}"));
-        let (slow, other) = (lane("a", "slow"), lane("a", "other"));
+        let slow = lane("a", "slow");
+        let other = lane("a", "other");
         let begin = |number, lane: &Lane| in_flight.begin(&entry(number), lane.clone());
         let mut permits: Vec<Permit> = (0..WEBHOOKS_PER_HOST)
             .filter_map(|number| begin(number, &slow))

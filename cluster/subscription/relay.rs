@@ -15,7 +15,8 @@ impl Service {
     /// Delivers the group's notifications, except to groups that are backing off. Returns the delay until the next
     /// round.
     pub(super) async fn relay(&self, group: &Group) -> Result<Duration, Refusal> {
-        let (routing, backoffs) = (self.router().context().routing.now(), Arc::clone(&self.notify_backoffs));
+        let routing = self.router().context().routing.now();
+        let backoffs = Arc::clone(&self.notify_backoffs);
         let may_notify = move |id: &str| {
             !routing
                 .control_group(id)
@@ -44,9 +45,11 @@ impl Service {
         let read = |group: Arc<Group>| async move {
             Ok::<_, weir_protocol::Fault>((ops::notifications_for(&group, id).await?, group))
         };
-        let found = (self.router()).on_all(weir_protocol::Consistency::Linearizable, |groups| {
-            try_join_all(groups.into_iter().map(read))
-        });
+        let found = self
+            .router()
+            .on_all(weir_protocol::Consistency::Linearizable, |groups| {
+                try_join_all(groups.into_iter().map(read))
+            });
         let results = found.await?.into_iter().map(|(found, group)| async move {
             for notification in found.unwrap_or_default().notes {
                 for watcher in &notification.watchers {

@@ -32,7 +32,9 @@ impl Service {
             (stream, known, result)
         });
         let results: Vec<_> = results.buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY).collect().await;
-        let (mut set, mut moved, mut failure) = (Vec::new(), Vec::new(), Ok(()));
+        let mut set = Vec::new();
+        let mut moved = Vec::new();
+        let mut failure = Ok(());
         for (stream, known, result) in results {
             match result {
                 Ok(None) => set.push((stream, known)),

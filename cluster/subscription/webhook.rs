@@ -111,7 +111,8 @@ impl Service {
             tracing::info!(subscription = head.id, failure, "webhook delivery failed; will retry");
         }
         if let Some(status) = status {
-            let (at, failure) = (group.now().wall.as_millis(), failure.clone());
+            let at = group.now().wall.as_millis();
+            let failure = failure.clone();
             self.note_answer(&subscription, &weir_subscription::Answer { status, at, failure });
         }
         counters::delivered("webhook", wake, delivery);

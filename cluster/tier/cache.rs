@@ -81,7 +81,8 @@ fn key(extent: &Extent) -> Key {
 impl Slots {
     fn insert(&mut self, key: Key, mut slot: Slot) {
         self.uses += 1;
-        (slot.last_use, slot.used_at) = (self.uses, Instant::now());
+        slot.last_use = self.uses;
+        slot.used_at = Instant::now();
         self.bytes += slot.bytes;
         self.ahead_bytes += if slot.is_ahead { slot.bytes } else { 0 };
         self.by_use.insert(slot.last_use, key);
@@ -121,7 +122,8 @@ pub(super) fn decoded_bytes(extents: &[Extent]) -> u64 {
 
 /// Splits extents into runs that one request can fetch.
 pub(super) fn spans(extents: impl IntoIterator<Item = Extent>) -> Vec<Vec<Extent>> {
-    let (mut spans, mut span_bytes) = (Vec::<Vec<Extent>>::new(), 0);
+    let mut spans = Vec::<Vec<Extent>>::new();
+    let mut span_bytes = 0;
     for extent in extents {
         let follows = |last: &Extent| (last.object, last.range().end) == key(&extent);
         let continues = |span: &&mut Vec<Extent>| span_bytes < SPAN_BYTES && span.last().is_some_and(follows);
@@ -222,7 +224,8 @@ impl Cache {
                 .iter()
                 .chain(ahead)
                 .filter(|extent| !slots.by_key.contains_key(&key(extent)));
-            let (mut ahead_spans, mut ahead_bytes) = (0, 0);
+            let mut ahead_spans = 0;
+            let mut ahead_bytes = 0;
             for span in spans(lacking.copied()) {
                 let start = span.first()?.start;
                 let is_far = start >= needed_until + AHEAD_BYTES || ahead_spans == AHEAD_SPANS;
@@ -295,7 +298,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_block_that_nobody_reads_is_evicted_although_there_is_room() {
-        let (mut slots, [read, unread]) = (Slots::default(), [0, 1].map(|offset| (ObjectId::default(), offset)));
+        let mut slots = Slots::default();
+        let [read, unread] = [0, 1].map(|offset| (ObjectId::default(), offset));
         for key in [read, unread] {
             let slot = Slot {
                 block: oneshot::channel().1.shared(),

@@ -166,7 +166,8 @@ impl Client {
     }
 
     async fn put_key(&self, key: &str, data: Bytes) -> Result<(), BucketError> {
-        let (bucket, bytes) = (self.bucket()?, data.len() as u64);
+        let bucket = self.bucket()?;
+        let bytes = data.len() as u64;
         self.health.lock().traffic.puts += 1;
         self.request("write to", bucket.put(key, data)).await?;
         self.health.lock().traffic.uploaded_bytes += bytes;
@@ -262,7 +263,8 @@ impl Client {
         let mut blocks = Vec::with_capacity(extents.len());
         let mut count = extents.len();
         while let [first, .., last] | [first @ last] = &extents[blocks.len()..][..count] {
-            let (key, base) = (self.key(group, first.object), first.offset);
+            let key = self.key(group, first.object);
+            let base = first.offset;
             match self.get_range(&key, base..last.range().end).await? {
                 Ok(data) => {
                     let part = extents[blocks.len()..][..count].to_vec();
@@ -372,10 +374,8 @@ impl Client {
     }
 
     async fn put_nonce(&self, node: u64) -> Result<Bytes, BucketError> {
-        let (key, nonce) = (
-            self.nonce_key(node),
-            Bytes::copy_from_slice(uuid::Uuid::new_v4().as_bytes()),
-        );
+        let key = self.nonce_key(node);
+        let nonce = Bytes::copy_from_slice(uuid::Uuid::new_v4().as_bytes());
         self.put_key(&key, nonce.clone()).await?;
         let copy = self.get_key(&key, 0..NONCE_BYTES).await?;
         copy.filter(|copy| *copy == nonce).ok_or_else(|| self.note_wrong_copy())

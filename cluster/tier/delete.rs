@@ -172,11 +172,13 @@ impl GroupTier {
         if missing.is_empty() && bucket.suspects.is_empty() {
             return Ok(Vec::new());
         }
-        let (dead, bucket) = (dead.to_vec(), bucket.clone());
+        let dead = dead.to_vec();
+        let bucket = bucket.clone();
         let last_copies = self.group.read_store(move |store| {
             let mut last_copies = Vec::new();
             for id in dead {
-                let is_needed = (tier::published_with(store, id)?.iter())
+                let is_needed = tier::published_with(store, id)?
+                    .iter()
                     .any(|extent| missing.contains(&extent.object) || bucket.doubts(extent.object));
                 last_copies.extend(is_needed.then_some(id));
             }
@@ -194,7 +196,9 @@ impl GroupTier {
     /// Returns how many unknown objects of other lineages stay.
     pub(super) async fn sweep(&self) -> Result<u64, TierError> {
         self.tier.require_lineage()?;
-        let (mut has_fenced, mut is_allowed, mut foreign) = (false, false, 0);
+        let mut has_fenced = false;
+        let mut is_allowed = false;
+        let mut foreign = 0;
         for id in self.unknown_among(self.list().await?).await? {
             let mut fate = self.fate(id).await?;
             if fate == Fate::Undecided && !std::mem::replace(&mut has_fenced, true) {
@@ -250,7 +254,8 @@ impl GroupTier {
         self.tier.require_lineage()?;
         self.tier.confirm_server(self.group.context()).await?;
         // An object that appears after this listing is not deleted, and so cannot have been missed by the check.
-        let (listed, strays) = (self.list().await?, self.adopted_strays().await?);
+        let listed = self.list().await?;
+        let strays = self.adopted_strays().await?;
         self.check().await?;
         let lineage = self.states().await?.0.lineage();
         let mut unknown = self.unknown_among(listed).await?;

@@ -33,11 +33,13 @@ impl GroupTier {
                 .await?
                 .require_one_server()?;
         }
-        let ((mut left, rest), mut progressed_at) = (self.evacuate(on_upload).await?, Instant::now());
+        let (mut left, rest) = self.evacuate(on_upload).await?;
+        let mut progressed_at = Instant::now();
         while !left.is_empty() {
             // A reader that finds an object gone looks up where its blocks are now, and tries again.
             self.delete_dead(MIN_GRACE.min(self.options.grace)).await?;
-            let (count, known) = (left.len(), move |store: &dyn Storage| objects(store, left));
+            let count = left.len();
+            let known = move |store: &dyn Storage| objects(store, left);
             left = Vec::from_iter(
                 self.group
                     .read_after_barrier(known)
@@ -79,10 +81,8 @@ impl GroupTier {
         if self.cut_blocks(on_upload, &mut rest).await? {
             self.fence().await?;
         }
-        let (found, mut staying) = (
-            self.group.read_store(tier::objects_with_dead_blocks).await?,
-            BTreeSet::new(),
-        );
+        let found = self.group.read_store(tier::objects_with_dead_blocks).await?;
+        let mut staying = BTreeSet::new();
         for ids in found.chunks(REPACKED_OBJECTS) {
             let mut attempts = Attempts::default();
             loop {
@@ -118,14 +118,16 @@ impl GroupTier {
         on_upload: &(dyn Fn(u64) + Sync),
         rest: &mut Result<(), TierError>,
     ) -> Result<bool, TierError> {
-        let (mut after, mut has_cut) = (None, false);
+        let mut after = None;
+        let mut has_cut = false;
         loop {
             let scan = || {
                 let after = after.clone();
                 self.group
                     .read_replica_store(move |store| store.scan_cuts(after.as_ref(), None))
             };
-            let (page, mut attempts) = (scan().await?, Attempts::default());
+            let page = scan().await?;
+            let mut attempts = Attempts::default();
             let mut cuts = page.cuts;
             while !cuts.is_empty() {
                 has_cut = true;
@@ -161,7 +163,8 @@ impl GroupTier {
     async fn store_cuts(&self, cuts: &[Cut]) -> Result<u64, TierError> {
         let memory = self.tier.memory.acquire().await;
         let bytes = cuts.iter().map(|cut| cut.extent.decoded_bytes()).sum();
-        let (mut pack, mut suspects) = (self.new_pack(bytes).await?, Vec::new());
+        let mut pack = self.new_pack(bytes).await?;
+        let mut suspects = Vec::new();
         for cut in cuts {
             if pack.is_full() {
                 break;

@@ -50,12 +50,19 @@ impl Examinations {
     }
 
     pub(super) fn pending(&self) -> Vec<(u64, Vec<ObjectId>)> {
-        Vec::from_iter((self.pending.lock().iter()).map(|(group, (objects, _))| (*group, objects.clone())))
+        Vec::from_iter(
+            self.pending
+                .lock()
+                .iter()
+                .map(|(group, (objects, _))| (*group, objects.clone())),
+        )
     }
 
     /// Ends the report of these objects, unless others have taken their place.
     pub(super) fn settle(&self, group: u64, objects: &[ObjectId]) {
-        (self.pending.lock()).retain(|id, (pending, _)| *id != group || pending != objects);
+        self.pending
+            .lock()
+            .retain(|id, (pending, _)| *id != group || pending != objects);
     }
 }
 
@@ -95,7 +102,8 @@ impl GroupTier {
     /// Returns those of a read's `unreadable` extents that are recorded as lost, and examines the objects of the others.
     pub(crate) async fn explain(&self, unreadable: Vec<Extent>) -> Result<Vec<Extent>, TierError> {
         let split = self.group.read_store(move |store| {
-            let (mut lost, mut unexplained) = (Vec::new(), Vec::new());
+            let mut lost = Vec::new();
+            let mut unexplained = Vec::new();
             for extent in unreadable {
                 if tier::is_lost(store, &extent)? {
                     &mut lost
@@ -124,7 +132,8 @@ impl GroupTier {
             let this = self.clone();
             let task = tokio::spawn(async move { this.examine(vec![id]).await });
             let examination = task.map(|ended| ended.unwrap_or(Err(TIERED.into()))).boxed().shared();
-            let (ended, tier) = (examination.clone(), std::sync::Arc::clone(&self.tier));
+            let ended = examination.clone();
+            let tier = std::sync::Arc::clone(&self.tier);
             tokio::spawn(ended.map(move |_| drop(tier.examinations.running.lock().remove(&key))));
             running.insert(key, examination);
         }
@@ -137,7 +146,8 @@ impl GroupTier {
     /// # Errors
     /// [`TierError::Damaged`], after all others, for an object that cannot be read and cannot be recorded as lost.
     pub(super) async fn examine(&self, objects: Vec<ObjectId>) -> Result<(), TierError> {
-        let (mut catalog, mut unreadable) = (Catalog::default(), None);
+        let mut catalog = Catalog::default();
+        let mut unreadable = None;
         for batch in objects.chunks(BATCH_OBJECTS) {
             let mut suspects = self.suspects(batch.to_vec()).await?;
             self.require_location().await?;
@@ -192,7 +202,9 @@ impl GroupTier {
                 .await?);
         }
         let comparison = self.tier.compare_server(context).await?;
-        let news = (suspects.iter()).filter(|suspect| suspect.is_news() && suspect.refusal.is_none());
+        let news = suspects
+            .iter()
+            .filter(|suspect| suspect.is_news() && suspect.refusal.is_none());
         let news = Vec::from_iter(news.map(|suspect| (self.id(), suspect.object.id)));
         self.tier.look_elsewhere(context, &comparison, &news).await?;
         Ok(comparison.doubters())
@@ -229,7 +241,10 @@ impl GroupTier {
                 join(doubters)
             );
             let mut all = self.tier.examinations.pending.lock();
-            if (all.insert(self.id(), (pending, text.clone()))).is_none_or(|(_, text)| text.is_empty()) {
+            if all
+                .insert(self.id(), (pending, text.clone()))
+                .is_none_or(|(_, text)| text.is_empty())
+            {
                 tracing::error!(cause = text, "an object of the cold tier cannot be read");
             }
             return Ok(Some(text));
@@ -295,9 +310,11 @@ impl GroupTier {
 
     /// Reads an object once more. What is intact in any read is not lost.
     async fn inspect(&self, suspect: &mut Suspect) -> Result<(), BucketError> {
-        let (client, _memory) = (&self.tier.client, self.tier.memory.acquire().await);
+        let client = &self.tier.client;
+        let _memory = self.tier.memory.acquire().await;
         if client.get(self.id(), suspect.object).await?.is_some() {
-            (suspect.is_damaged, suspect.unreadable) = (false, Vec::new());
+            suspect.is_damaged = false;
+            suspect.unreadable = Vec::new();
         } else {
             let mut blocks = client.get_blocks(self.id(), &suspect.unreadable).await?.into_iter();
             suspect.unreadable.retain(|_| blocks.next().flatten().is_none());
@@ -309,7 +326,8 @@ impl GroupTier {
         let news = suspects.iter().filter(|suspect| suspect.is_news());
         let damaged: Vec<ObjectId> = news.map(|suspect| suspect.object.id).collect();
         let misrecorded = |as_lost| Vec::from_iter(suspects.iter().flat_map(|suspect| suspect.misrecorded(as_lost)));
-        let (lost, found) = (misrecorded(false), misrecorded(true));
+        let lost = misrecorded(false);
+        let found = misrecorded(true);
         // The log ignores the loss of the extents that this moves.
         self.salvage(&lost, catalog).await?;
         for lost in lost.chunks(PER_COMMAND) {

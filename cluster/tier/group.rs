@@ -30,7 +30,8 @@ pub(super) fn states(store: &dyn Storage) -> Result<(State, BucketState), Storag
 impl Tier {
     /// The part of one group. `None` on a node without a bucket.
     pub(crate) fn of(&self, group: Arc<Group>) -> Option<GroupTier> {
-        let (tier, options) = (self.this.upgrade()?, self.options.clone()?);
+        let tier = self.this.upgrade()?;
+        let options = self.options.clone()?;
         Some(GroupTier { group, tier, options })
     }
 }
@@ -104,7 +105,8 @@ impl GroupTier {
         let Some((data, publish)) = finished.map_err(|error| Fault::Storage(error.to_string()))? else {
             return Ok(0);
         };
-        let (client, id) = (&self.tier.client, publish.id);
+        let client = &self.tier.client;
+        let id = publish.id;
         let object = Object {
             id,
             bytes: publish.bytes,

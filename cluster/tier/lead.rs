@@ -57,9 +57,11 @@ pub(crate) fn spawn(
         let tier = Arc::clone(tier);
         move |group: Arc<Group>| tier.of(group).filter(|tier| tier.group.rules().has(Feature::ColdTier))
     };
-    let (duty, of) = (Duty::every(HOUSEKEEPING_INTERVAL, "tier"), with_rules());
+    let duty = Duty::every(HOUSEKEEPING_INTERVAL, "tier");
+    let of = with_rules();
     router.spawn_for_leaders(supervisor, duty, move |group| Some(Leader::new(of(group)?).run()));
-    let (duty, of) = (Duty::every(HOUSEKEEPING_INTERVAL, "tier-scrub"), with_rules());
+    let duty = Duty::every(HOUSEKEEPING_INTERVAL, "tier-scrub");
+    let of = with_rules();
     router.spawn_for_leaders(supervisor, duty, move |group| Some(of(group)?.scrub_while_leading()));
 }
 
@@ -105,7 +107,8 @@ impl Leader {
     async fn run(mut self) -> Duration {
         let usual = (self.tier.options.after / SCANS_PER_AGE).clamp(MIN_PAUSE, HOUSEKEEPING_INTERVAL);
         let new_backoff = || Backoff::new(usual * 2, MAX_RETRY_PAUSE);
-        let (mut backoff, mut retry_at) = (new_backoff(), Instant::now());
+        let mut backoff = new_backoff();
+        let mut retry_at = Instant::now();
         while self.tier.group.leads() {
             // Deletes heal the group whatever the bucket does, so they do not wait for its retries.
             if self.tier.collect().await.is_ok() && Instant::now() >= retry_at {
@@ -150,7 +153,11 @@ impl Leader {
         let ownership = self.tier.group.ownership(Consistency::Eventual).await?;
         if ownership.split.is_some() {
             self.swept_split.get_or_insert(0);
-        } else if (self.swept_split.replace(ownership.last_split)).is_some_and(|id| id != ownership.last_split) {
+        } else if self
+            .swept_split
+            .replace(ownership.last_split)
+            .is_some_and(|id| id != ownership.last_split)
+        {
             // It may have been aborted.
             self.sweep_at = Instant::now();
         }
@@ -169,7 +176,8 @@ impl Leader {
 
     /// Also adapts the age.
     fn is_scan_due(&mut self) -> bool {
-        let (after, disk) = (self.tier.options.after, self.tier.disk());
+        let after = self.tier.options.after;
+        let disk = self.tier.disk();
         let pause = match disk {
             Disk::Ample => MAX_SCAN_PAUSE.min(after / SCANS_PER_AGE),
             Disk::Filling | Disk::Tight => Duration::ZERO,

@@ -120,7 +120,8 @@ impl Tier {
 
     /// Fails if the cluster may have objects at another URL than this node's. While that is undecided, any node's may be right.
     pub(crate) async fn require_cluster_url(&self) -> Result<(), TierError> {
-        let ((reports, nodes), url) = (self.current_reports().await, self.client.url());
+        let (reports, nodes) = self.current_reports().await;
+        let url = self.client.url();
         let candidates = match Location::of(&reports, nodes) {
             Location::Recorded(urls) => urls,
             Location::Majority(url) => BTreeSet::from([url]),
@@ -186,7 +187,8 @@ impl GroupTier {
     /// Fails unless this node's bucket is the one that has the group's objects, or the group has none. If that is not recorded,
     /// but a listing shows it, records it.
     pub(super) async fn require_location(&self) -> Result<(), TierError> {
-        let (url, id) = (self.tier.client.url(), self.id());
+        let url = self.tier.client.url();
+        let id = self.id();
         let (state, bucket) = self.states().await?;
         let is_accepted = !self.has_bucket_state() && self.tier.accepted.lock().contains(&id);
         let result = if state.objects == 0 || bucket.location == url || is_accepted {
@@ -302,7 +304,8 @@ mod tests {
 
     #[test]
     fn the_latest_record_counts_and_without_one_the_majority() {
-        let (majority, recorded) = (Location::Majority("a".into()), Location::Recorded(["z".into()].into()));
+        let majority = Location::Majority("a".into());
+        let recorded = Location::Recorded(["z".into()].into());
         assert_eq!(location(&[("z", 1, ""), ("a", 1, ""), ("a", 1, "")], 3), majority);
         assert_eq!(location(&[("a", 1, ""), ("a", 1, "")], 4), Location::Undecided);
         assert_eq!(

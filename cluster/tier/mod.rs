@@ -167,7 +167,8 @@ impl Tier {
     /// What this node tells the others and its operators. `None` if it neither has a bucket nor has needed one.
     pub(crate) fn report(&self) -> Option<pb::TierReport> {
         let mut report = self.seen.lock().clone();
-        (report.url, report.traffic) = (self.client.url(), Some(self.client.traffic()));
+        report.url = self.client.url();
+        report.traffic = Some(self.client.traffic());
         // A wrong URL explains whatever else fails.
         let server = self.server.lock().clone();
         let wrong = server.problem().filter(|_| matches!(server, Server::Wrong(_)));
@@ -177,7 +178,8 @@ impl Tier {
             .or_else(|| self.client.problem())
             .or_else(|| self.examinations.problem());
         report.stops_only_uploads = unreadable.is_none();
-        report.problem = (unreadable.or_else(|| server.problem()))
+        report.problem = unreadable
+            .or_else(|| server.problem())
             .or_else(|| self.suspension_problem())
             .unwrap_or_default();
         (self.options.is_some() || !report.problem.is_empty()).then_some(report)

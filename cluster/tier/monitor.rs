@@ -96,9 +96,12 @@ pub(super) async fn watch_node((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)
             };
             Some((head, local.is_caught_up(), local.machine.store()))
         });
-        let (groups, disk, url) = (groups.collect::<Vec<_>>(), Arc::clone(&context.disk), tier.client.url());
+        let groups = groups.collect::<Vec<_>>();
+        let disk = Arc::clone(&context.disk);
+        let url = tier.client.url();
         let looked = blocking(move || {
-            let (mut report, mut reusable_bytes) = (pb::TierReport::default(), 0);
+            let mut report = pb::TierReport::default();
+            let mut reusable_bytes = 0;
             for (head, is_current, store) in groups {
                 let usage = store.replica().and_then(|store| store.disk_usage()).unwrap_or_default();
                 reusable_bytes += usage.reusable_bytes;
@@ -136,7 +139,11 @@ pub(super) async fn watch_node((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)
             };
             tier.rejected.lock().retain(|id, _| rejects(*id));
             let is_all_lost = |group: &pb::GroupTier| {
-                group.leads && (group.losses.as_ref()).is_some_and(|losses| losses.bytes >= group.payload_bytes)
+                group.leads
+                    && group
+                        .losses
+                        .as_ref()
+                        .is_some_and(|losses| losses.bytes >= group.payload_bytes)
             };
             if report.problem.is_empty() && !tier.client.has_found_object() && report.groups.iter().any(is_all_lost) {
                 report.problem = NO_OBJECTS.to_owned();
@@ -164,14 +171,18 @@ type Known = (pb::Losses, u64, Instant);
 async fn name_losses(manager: &ReplicaManager, report: &mut pb::TierReport, known: &mut BTreeMap<u64, Known>) {
     let mut before = std::mem::take(known);
     for head in report.groups.iter_mut().filter(|head| head.losses.is_some()) {
-        let (mut latest, began) = (before.remove(&head.group), Instant::now());
-        let is_due = (latest.as_ref()).is_none_or(|(_, applied, due)| *applied != head.applied && began >= *due);
+        let mut latest = before.remove(&head.group);
+        let began = Instant::now();
+        let is_due = latest
+            .as_ref()
+            .is_none_or(|(_, applied, due)| *applied != head.applied && began >= *due);
         if let Some(group) = manager.group(head.group).filter(|_| is_due)
             && let Ok(found) = losses(&group).await
         {
             if found.bytes > latest.as_ref().map_or(0, |(known, ..)| known.bytes) {
                 let first = found.named.first().map(|stream| stream.name.as_str());
-                let (bytes, streams) = (found.bytes, found.streams);
+                let bytes = found.bytes;
+                let streams = found.streams;
                 tracing::error!(group = head.group, bytes, streams, first, "tiered data is lost");
             }
             latest = Some((found, head.applied, Instant::now() + began.elapsed() * PAUSES_PER_SCAN));
@@ -186,7 +197,8 @@ async fn name_losses(manager: &ReplicaManager, report: &mut pb::TierReport, know
 
 /// What the bucket has lost of a group's streams, by the local replica.
 pub(crate) async fn losses(group: &Group) -> Result<pb::Losses, weir_protocol::Fault> {
-    let (mut losses, mut after) = (pb::Losses::default(), None);
+    let mut losses = pb::Losses::default();
+    let mut after = None;
     loop {
         let scan = move |store: &dyn Storage| -> Result<_, StorageError> {
             let has_losses = tier::bucket_state(store)?.lost_bytes > 0;

@@ -18,7 +18,8 @@ const CONCURRENT_DOWNLOADS: usize = 8;
 impl GroupTier {
     /// Stops while a disk is tight, as clients' writes need the rest. Goes past streams whose objects cannot be read.
     pub(super) async fn recall(&self) -> Result<(), TierError> {
-        let (mut after, mut result) = (None, Ok(()));
+        let mut after = None;
+        let mut result = Ok(());
         loop {
             let (state, _) = self.states().await?;
             if !state.recalls || state.payload_bytes == 0 || self.disk() == Disk::Tight || !self.group.leads() {
@@ -63,7 +64,8 @@ impl GroupTier {
     async fn recall_some(&self, streams: Vec<Candidate>, cuts: &[Cut]) -> Result<(), TierError> {
         let memory = self.tier.memory.acquire().await;
         let chosen = self.group.read_store(move |store| {
-            let (mut chosen, mut bytes) = (Vec::new(), 0);
+            let mut chosen = Vec::new();
+            let mut bytes = 0;
             for stream in streams {
                 if bytes >= COMMAND_BYTES || chosen.len() >= COMMAND_EXTENTS {
                     break;
@@ -99,7 +101,8 @@ impl GroupTier {
         }
         let recalls = chosen.into_iter().filter_map(|(stream, extent)| {
             let (_, block) = blocks.iter().find(|(fetched, _)| *fetched == extent)?;
-            let (block, cut) = (block.as_ref()?, cuts.iter().find(|cut| cut.extent == extent));
+            let block = block.as_ref()?;
+            let cut = cuts.iter().find(|cut| cut.extent == extent);
             Some(Recall {
                 stream,
                 end: extent.end,

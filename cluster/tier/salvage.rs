@@ -120,7 +120,8 @@ impl GroupTier {
                 .read_replica_store(move |store| store.scan_cuts(name.as_ref(), Some(&among)));
             let page = page.await?;
             for cut in &page.cuts {
-                let (_memory, mut blocks) = (self.tier.memory.acquire().await, Vec::new());
+                let _memory = self.tier.memory.acquire().await;
+                let mut blocks = Vec::new();
                 for piece in pieces_of(cut.extent) {
                     blocks.extend(self.confirmed_block(*piece).await?);
                 }
@@ -218,7 +219,11 @@ impl GroupTier {
         }
         // A gap's own object may be back.
         let place = |extent: &Extent| Some(extent.object).filter(|_| !extent.is_gap());
-        let places = BTreeMap::from_iter((wanted.iter()).map(|extent| ((extent.stream_id, extent.end), place(extent))));
+        let places = BTreeMap::from_iter(
+            wanted
+                .iter()
+                .map(|extent| ((extent.stream_id, extent.end), place(extent))),
+        );
         let former = catalog.former.clone().unwrap_or_default();
         let holders = self.group.read_store(move |store| {
             let mut holders = Vec::new();

@@ -53,7 +53,8 @@ fn is_past(step: &Result<(), TierError>) -> bool {
 
 /// The objects that have lost extents.
 fn objects_with_losses(store: &dyn Storage) -> Result<BTreeSet<ObjectId>, StorageError> {
-    let (mut objects, mut after) = (BTreeSet::new(), (0, 0));
+    let mut objects = BTreeSet::new();
+    let mut after = (0, 0);
     loop {
         let page = tier::lost_extents(store, after, 4096)?;
         let Some(last) = page.last() else { return Ok(objects) };
@@ -69,7 +70,8 @@ impl GroupTier {
     }
 
     pub(super) async fn list_folder(&self, folder: u64) -> Result<BTreeSet<ObjectId>, TierError> {
-        let (mut listing, mut listed) = (self.tier.client.list(folder)?, BTreeSet::new());
+        let mut listing = self.tier.client.list(folder)?;
+        let mut listed = BTreeSet::new();
         while let Some(id) = listing.next().await? {
             listed.insert(id);
         }
@@ -148,7 +150,8 @@ impl GroupTier {
 
     /// Compares, and verifies all objects. `on_object` gets the size of each. An object that cannot be read fails it at the end.
     pub(crate) async fn scrub(&self, mut on_object: impl FnMut(u64) + Send) -> Result<(), TierError> {
-        let (mut result, mut next) = (self.check().await, Some(ObjectId::default()));
+        let mut result = self.check().await;
+        let mut next = Some(ObjectId::default());
         while let Some(first) = next.filter(|_| is_past(&result)) {
             let verified;
             (next, verified) = self.verify(first, REQUESTED_BYTES_PER_SECOND, &mut on_object).await?;
@@ -237,7 +240,8 @@ impl GroupTier {
         if recheck_at.is_none() {
             self.group.read_after_barrier(|_| Ok(())).await?;
         }
-        let ((state, bucket), began) = (self.states().await?, Instant::now());
+        let (state, bucket) = self.states().await?;
+        let began = Instant::now();
         let is_periodic = !interval.is_zero() && self.has_bucket_state() && state.objects > 0;
         let since_ms = self.group.now().steady.as_millis().saturating_sub(bucket.scrubbed_at);
         let is_due = is_periodic && Duration::from_millis(since_ms) >= interval;

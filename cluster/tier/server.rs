@@ -85,7 +85,9 @@ impl Comparison {
 
     pub(super) fn require_one_server(self) -> Result<(), TierError> {
         let problem = (!self.strangers.is_empty()).then_some(Server::Apart(self.strangers));
-        (problem.and_then(|server| server.problem())).map_or(Ok(()), |text| Err(TierError::Location(text)))
+        problem
+            .and_then(|server| server.problem())
+            .map_or(Ok(()), |text| Err(TierError::Location(text)))
     }
 
     fn is_majority(&self) -> bool {
@@ -249,7 +251,7 @@ fn parse(name: &pb::ObjectName) -> Option<Named> {
 }
 
 async fn ask(context: &NodeContext, node: u64, body: Bytes) -> Option<pb::CompareBucketReply> {
-    let call = (context.peers).call(
+    let call = context.peers.call(
         Address::of_node(node),
         TrafficClass::Control,
         Method::CompareBucket,

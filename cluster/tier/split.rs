@@ -60,7 +60,8 @@ impl GroupTier {
     }
 
     async fn leaving_objects(&self) -> Result<BTreeSet<ObjectId>, Fault> {
-        let (mut objects, mut after) = (BTreeSet::new(), None);
+        let mut objects = BTreeSet::new();
+        let mut after = None;
         loop {
             let page = self
                 .group
@@ -84,7 +85,8 @@ impl GroupTier {
         let live = move |store: &dyn weir_storage::Storage| {
             Ok(tier::object(store, id)?.filter(|object| object.dead_at.is_none()))
         };
-        let (memory, client) = (self.tier.memory.acquire().await, &self.tier.client);
+        let memory = self.tier.memory.acquire().await;
+        let client = &self.tier.client;
         let Some(object) = self.group.read_store(live).await? else {
             return Ok(None);
         };

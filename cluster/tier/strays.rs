@@ -64,7 +64,9 @@ impl GroupTier {
 
     /// The objects beyond the last group's folder whose lineage is wanted. This lists the whole tier.
     pub(super) async fn strays(&self, is_wanted: impl Fn(u32) -> bool) -> Result<Strays, TierError> {
-        let (last, mut listing, mut strays) = (self.last_group()?, self.tier.client.list_all()?, Strays::new());
+        let last = self.last_group()?;
+        let mut listing = self.tier.client.list_all()?;
+        let mut strays = Strays::new();
         while let Some((folder, id)) = listing.next_with_folder().await? {
             if folder > last && is_wanted(id.lineage()) {
                 strays.entry(folder).or_default().push(id);
@@ -151,7 +153,8 @@ impl GroupTier {
         let commands = cluster.commands.upgrade().ok_or(NO_GROUP)?;
         // No split has the id 0.
         let outcome = commands.run_extended(&SplitCommand::Finish(0).into()).await;
-        let (version, mut states) = (outcome.map_err(|_| NO_META_LEADER)?.version, cluster.states.clone());
+        let version = outcome.map_err(|_| NO_META_LEADER)?.version;
+        let mut states = cluster.states.clone();
         let current = states.wait_for(|state| state.version() >= version);
         match tokio::time::timeout(REPORT_PATIENCE, current).await {
             Ok(Ok(state)) => Ok(Arc::clone(&state)),

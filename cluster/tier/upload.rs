@@ -35,8 +35,11 @@ impl Due {
 impl Leader {
     /// Uploads what is due, and repacks objects that are mostly dead.
     pub(super) async fn upload(&mut self) -> Result<Scanned, TierError> {
-        let (mut due, mut after, mut took) = (Due::default(), None, Duration::ZERO);
-        let (applied, mut has_younger) = (self.tier.group.applied(), false);
+        let mut due = Due::default();
+        let mut after = None;
+        let mut took = Duration::ZERO;
+        let applied = self.tier.group.applied();
+        let mut has_younger = false;
         loop {
             let began = Instant::now();
             let page = self.tier.scan(after, self.age).await?;
@@ -172,7 +175,10 @@ impl GroupTier {
     /// Adds the blocks of those `queued` objects that fit, but for lost ones. Returns the objects from which it took any, and
     /// those that have a block which cannot be read.
     async fn add_objects(&self, pack: &mut Pack, queued: Vec<Object>) -> Result<(Vec<Object>, Vec<ObjectId>), Fault> {
-        let (mut moved, mut bytes, mut sources, mut suspects) = (Vec::new(), 0, Vec::new(), Vec::new());
+        let mut moved = Vec::new();
+        let mut bytes = 0;
+        let mut sources = Vec::new();
+        let mut suspects = Vec::new();
         for object @ Object { id, live_bytes, .. } in queued {
             // A full object can exceed the limit by a row.
             let is_first = pack.is_empty() && moved.is_empty();

@@ -335,10 +335,8 @@ mod tests {
     #[test]
     fn ranges_are_in_the_order_of_names_and_do_not_overlap() {
         let ranges = grants("read:chat,read:chat-old,read:chat/room,append:x").ranges(Right::Read);
-        let (name, prefix) = (
-            |text: &str| Range::Name(text.into()),
-            |text: &str| Range::Prefix(text.into()),
-        );
+        let name = |text: &str| Range::Name(text.into());
+        let prefix = |text: &str| Range::Prefix(text.into());
         assert_eq!(
             ranges,
             [name("chat"), name("chat-old"), prefix("chat-old/"), prefix("chat/")]

@@ -123,7 +123,8 @@ impl Limiter {
     /// `None` without any limit.
     #[must_use]
     pub fn new(limits: Limits) -> Option<Arc<Self>> {
-        let (second, minute) = (Duration::from_secs(1), Duration::from_secs(60));
+        let second = Duration::from_secs(1);
+        let minute = Duration::from_secs(60);
         (limits != Limits::default()).then(|| {
             Arc::new(Self {
                 requests: Rate::new(limits.requests.into(), second),
@@ -158,7 +159,8 @@ impl Limiter {
     /// # Errors
     /// When too many of the client's requests wait, or this one would wait too long. Then it does not count.
     pub fn enqueue(&self, client: &str) -> Result<Duration, LimitReached> {
-        let (now, pause) = (Instant::now(), self.pause(client));
+        let now = Instant::now();
+        let pause = self.pause(client);
         let mut requests = self.requests.as_ref().map(|rate| (rate, rate.covered.lock()));
         let wait = requests
             .as_ref()

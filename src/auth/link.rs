@@ -40,7 +40,9 @@ impl<'a> Link<'a> {
     #[must_use]
     pub fn parse(text: &'a str) -> Option<Self> {
         let mut parts = text.splitn(3, '_');
-        let (token, expires_at, signature) = (parts.next()?, parts.next()?, parts.next()?);
+        let token = parts.next()?;
+        let expires_at = parts.next()?;
+        let signature = parts.next()?;
         Some(Self {
             token: is_name(token).then_some(token)?,
             expires_at: expires_at.parse().ok()?,
@@ -68,7 +70,8 @@ mod tests {
 
     #[test]
     fn a_link_is_for_one_stream_one_time_and_one_token() {
-        let (hash, other) = (SecretHash::of("a"), SecretHash::of("b"));
+        let hash = SecretHash::of("a");
+        let other = SecretHash::of("b");
         let text = sign("web", &hash, "chat/room", 100);
         let link = Link::parse(&text).unwrap();
         assert_eq!((link.token, link.expires_at), ("web", 100));

@@ -106,7 +106,8 @@ mod tests {
 
     #[test]
     fn a_token_has_its_name_and_a_secret_of_its_own() {
-        let (one, other) = (create("web-1").unwrap(), create("web-1").unwrap());
+        let one = create("web-1").unwrap();
+        let other = create("web-1").unwrap();
         assert_ne!(one, other);
         assert_eq!(name_of(&one), Some("web-1"));
         assert_eq!(SecretHash::of(&one), SecretHash::of(&one));

@@ -23,7 +23,8 @@ pub(crate) struct Download {
 impl Download {
     /// Also returns the object's size.
     pub(crate) fn open(remote: &Remote, key: &str) -> io::Result<(Self, u64)> {
-        let (client, path) = (Arc::clone(&remote.client), remote.url.key(key)?);
+        let client = Arc::clone(&remote.client);
+        let path = remote.url.key(key)?;
         let source = start(async move {
             let request = || client.stores.current().get(&path);
             let response = client.retry.send(Duration::ZERO, request).await?;
@@ -35,7 +36,8 @@ impl Download {
             })
         });
         let source = source?.wait()?;
-        let (piece, unread) = (Bytes::new(), source.object.size);
+        let piece = Bytes::new();
+        let unread = source.object.size;
         let next = Some(start(source.next())?);
         Ok((Self { piece, next, unread }, unread))
     }

@@ -65,7 +65,8 @@ mod tests {
 
     /// Attempts take these seconds, and succeed or not. Returns the result, when it came, and when the attempts began.
     async fn race_with(stalled: Stalled, attempts: &[(u64, bool)], progresses: bool) -> (Option<usize>, u64, Vec<u64>) {
-        let (start, begun) = (Instant::now(), Mutex::new(Vec::new()));
+        let start = Instant::now();
+        let begun = Mutex::new(Vec::new());
         let result = hedged(STALL, stalled, |is_repeat| {
             let mut begun = begun.lock().unwrap();
             let number = begun.len();

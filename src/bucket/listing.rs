@@ -31,7 +31,8 @@ fn filter(listing: &str) -> String {
 
 /// XML escapes `<` in text, so every tag that is found is one.
 fn filter_entries(listing: &str, entry: &str, key: &str) -> String {
-    let (open, close) = (format!("<{entry}>"), format!("</{entry}>"));
+    let open = format!("<{entry}>");
+    let close = format!("</{entry}>");
     let pieces = listing
         .split_inclusive(&close)
         .map(|piece| match piece.split_once(&open) {

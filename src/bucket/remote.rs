@@ -69,7 +69,8 @@ impl Remote {
     }
 
     pub(crate) fn list(&self) -> io::Result<Vec<Entry>> {
-        let (client, own) = (Arc::clone(&self.client), self.url.path.clone());
+        let client = Arc::clone(&self.client);
+        let own = self.url.path.clone();
         let listed = start(async move {
             let prefix = (!own.is_root()).then(|| format!("{own}/"));
             let mut options = PaginatedListOptions {
@@ -106,7 +107,8 @@ impl Remote {
     }
 
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
-        let (client, path) = (Arc::clone(&self.client), self.url.key(name)?);
+        let client = Arc::clone(&self.client);
+        let path = self.url.key(name)?;
         let removed = start(async move {
             let request = || client.stores.current().delete(&path);
             match client.retry.send(Duration::ZERO, request).await {

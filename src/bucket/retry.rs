@@ -56,7 +56,8 @@ impl Retry {
         &self,
         request: impl Fn() -> F,
     ) -> Result<T, Failure> {
-        let (mut pauses, mut first_failure) = (BACKOFF.build(), None);
+        let mut pauses = BACKOFF.build();
+        let mut first_failure = None;
         loop {
             let failure = match attempt(request()).await {
                 Err(failure) if failure.kind.may_pass() => failure,
@@ -124,7 +125,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn retries_do_not_wait_for_an_attempt_that_has_stalled() {
-        let (retry, attempts, start) = (Retry::default(), Cell::new(0), Instant::now());
+        let retry = Retry::default();
+        let attempts = Cell::new(0);
+        let start = Instant::now();
         let sent = retry.send(Duration::ZERO, || async {
             match attempts.replace(attempts.get() + 1) {
                 0 => std::future::pending().await,
@@ -137,7 +140,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_upload_is_sent_once_and_a_silent_one_is_given_up() {
-        let (retry, attempts) = (Retry::default(), Cell::new(0));
+        let retry = Retry::default();
+        let attempts = Cell::new(0);
         let slow = retry.send(Duration::ZERO, || async {
             attempts.set(attempts.get() + 1);
             for _ in 0..3600 {

@@ -82,7 +82,8 @@ impl Upload {
             Some(multipart) => multipart,
             none => none.insert(start(Arc::clone(&self.object).begin())?.wait()?),
         };
-        let (index, data) = (self.begun, std::mem::take(&mut self.buffer).into());
+        let index = self.begun;
+        let data = std::mem::take(&mut self.buffer).into();
         self.begun += 1;
         self.last_part = Some(start(Arc::clone(&self.object).put_part(
             multipart.clone(),
@@ -152,7 +153,8 @@ fn time_to_store(data: &PutPayload) -> Duration {
 
 impl Object {
     async fn put(self: Arc<Self>, data: PutPayload) -> Result<(), Failure> {
-        let (this, data) = (&*self, &data);
+        let this = &*self;
+        let data = &data;
         let request = |is_exclusive| {
             this.client.stores.put(move |store| {
                 let options = PutOptions {

@@ -248,7 +248,8 @@ impl App {
 
     /// Returns when [`App::has_ended`] is true.
     pub(crate) fn ended(&self) -> impl Future<Output = ()> + Send + 'static {
-        let (shutdown, session) = (self.shutdown.clone(), self.session.clone());
+        let shutdown = self.shutdown.clone();
+        let session = self.session.clone();
         async move {
             match session {
                 None => shutdown.fired().await,

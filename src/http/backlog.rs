@@ -175,7 +175,8 @@ mod tests {
 
     #[test]
     fn chunks_become_smaller_as_room_runs_out() {
-        let (budget, none) = (Budget::new(512 * MIB), Extensions::new());
+        let budget = Budget::new(512 * MIB);
+        let none = Extensions::new();
         let mut permits: Vec<_> = (0..8000)
             .map(|_| ResponsePermit::for_read(&budget, &none, u64::MAX))
             .collect();

@@ -104,7 +104,9 @@ pub(crate) fn of_subscription(method: &Method, headers: &HeaderMap) -> Result<De
 /// The first condition that is not `kept` with the value `*`.
 fn first_but(headers: Fields<'_>, kept: &HeaderName) -> Option<&'static str> {
     CONDITIONS.into_iter().find(|name| {
-        (headers.values(name)).is_some_and(|mut values| *name != kept.as_str() || values.any(|value| value != "*"))
+        headers
+            .values(name)
+            .is_some_and(|mut values| *name != kept.as_str() || values.any(|value| value != "*"))
     })
 }
 

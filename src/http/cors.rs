@@ -95,7 +95,8 @@ fn is_pattern(origin: &HeaderValue) -> bool {
 
 /// Whether an origin is the allowed one, or fits it as a pattern.
 fn covers(allowed: &HeaderValue, origin: &HeaderValue) -> bool {
-    let (allowed, origin) = (allowed.as_bytes(), origin.as_bytes());
+    let allowed = allowed.as_bytes();
+    let origin = origin.as_bytes();
     let Some(star) = allowed.iter().position(|byte| *byte == b'*') else {
         return allowed == origin;
     };

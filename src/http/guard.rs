@@ -210,7 +210,8 @@ impl Guard {
 
 /// The part of a list that lies in `range`. `None` if there is none.
 pub(crate) fn within(request: &ListRequest, range: &Range, limit: usize) -> Option<ListRequest> {
-    let (start, prefix) = (range.start(), request.prefix.as_str());
+    let start = range.start();
+    let prefix = request.prefix.as_str();
     let after = request.after.as_deref();
     match range {
         Range::Name(name) if !name.starts_with(prefix) || after.is_some_and(|after| after >= name.as_str()) => None,

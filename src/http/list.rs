@@ -29,7 +29,8 @@ struct Page {
 
 impl Page {
     fn new(page: ListPage, filter: &ListFilter) -> Self {
-        let (mut streams, mut prefixes) = (Vec::new(), Vec::new());
+        let mut streams = Vec::new();
+        let mut prefixes = Vec::new();
         let last = page
             .streams
             .last()
@@ -129,7 +130,8 @@ fn parse(query: &Query<'_>) -> Result<(ListRequest, ListFilter), Problem> {
             .ok_or_else(|| Problem::new(Code::InvalidQuery, format!("limit must be from 1 to {MAX_LIST_LIMIT}")))?,
     };
     let prefix = query.one("prefix")?.unwrap_or_default();
-    let (filter, after) = (parse_filter(query, prefix)?, query.one("after")?);
+    let filter = parse_filter(query, prefix)?;
+    let after = query.one("after")?;
     let (filter, after) = match query.one("order")? {
         None | Some("name") => (filter, after),
         Some("updated") if filter == ListFilter::All => {
@@ -154,7 +156,9 @@ fn parse(query: &Query<'_>) -> Result<(ListRequest, ListFilter), Problem> {
 }
 
 fn parse_next(text: &str) -> Result<(Timestamp, &str), Problem> {
-    let parsed = (text.split_once(':')).and_then(|(at, name)| Some((Timestamp::from_millis(at.parse().ok()?), name)));
+    let parsed = text
+        .split_once(':')
+        .and_then(|(at, name)| Some((Timestamp::from_millis(at.parse().ok()?), name)));
     parsed.ok_or_else(|| {
         Problem::new(
             Code::InvalidQuery,

@@ -186,7 +186,8 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
             "set offset to -1, now, snapshot, or an offset that this server returned",
         ));
     }
-    let from = (offset.filter(|offset| *offset != SNAPSHOT))
+    let from = offset
+        .filter(|offset| *offset != SNAPSHOT)
         .map_or(Ok(ReadFrom::Start), ReadFrom::parse)
         .map_err(|error| Problem::of(Code::InvalidOffset, &error))?;
     let last_event = match mode {

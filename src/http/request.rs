@@ -85,10 +85,13 @@ fn only_text<'a>(mut values: ValueIter<'a, HeaderValue>, name: &str) -> Result<O
 /// Whether `Stream-Closed` is `true`, in any case. Any other value counts as absent and is never an error (protocol
 /// section 4.1). The same holds for a repeated header.
 pub(crate) fn stream_closed<'a>(headers: impl Into<Fields<'a>>) -> bool {
-    (headers.into().values(headers::STREAM_CLOSED)).is_some_and(|mut values| match (values.next(), values.next()) {
-        (Some(value), None) => value.as_bytes().eq_ignore_ascii_case(b"true"),
-        _ => false,
-    })
+    headers
+        .into()
+        .values(headers::STREAM_CLOSED)
+        .is_some_and(|mut values| match (values.next(), values.next()) {
+            (Some(value), None) => value.as_bytes().eq_ignore_ascii_case(b"true"),
+            _ => false,
+        })
 }
 
 /// Whether an append is marked as a snapshot.

@@ -36,7 +36,9 @@ impl FromStr for Roots {
 
     fn from_str(text: &str) -> Result<Self, RootsError> {
         let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
-        let roots: Vec<_> = (items.map(|item| StreamName::new(item.trim_matches('/')))).collect::<Result<_, _>>()?;
+        let roots: Vec<_> = items
+            .map(|item| StreamName::new(item.trim_matches('/')))
+            .collect::<Result<_, _>>()?;
         let is_odd = |segment: &str| segment == RESERVED_SEGMENT || (segment != "*" && segment.contains(['*', '{']));
         let is_below = |one: &StreamName, other: &StreamName| {
             let may_be_equal = |(left, right): (&str, &str)| left == right || left == "*" || right == "*";
@@ -57,7 +59,9 @@ impl Roots {
     pub(crate) fn of(&self, name: &str) -> Option<Root> {
         self.0.iter().find_map(|root| {
             let (end, _) = name.match_indices('/').nth(segments(root).count() - 1)?;
-            let fits = (segments(root).zip(name.split('/'))).all(|(wanted, found)| wanted == "*" || wanted == found);
+            let fits = segments(root)
+                .zip(name.split('/'))
+                .all(|(wanted, found)| wanted == "*" || wanted == found);
             fits.then(|| StreamName::new(&name[..end]).ok().map(Root::from))?
         })
     }
@@ -65,7 +69,9 @@ impl Roots {
     /// Splits a percent-encoded path below the stream root into a root and a control path, if it is one.
     pub(crate) fn control_path<'a>(&self, path: &'a str) -> Option<(Root, &'a str)> {
         self.0.first()?;
-        let (at, _) = (path.match_indices('/')).find(|(at, _)| crate::reserved::has(&path[at + 1..]))?;
+        let (at, _) = path
+            .match_indices('/')
+            .find(|(at, _)| crate::reserved::has(&path[at + 1..]))?;
         let before = StreamName::from_url_path(&path[..at]).ok()?;
         let root = self.of(&format!("{before}/")).filter(|root| *root.path() == before)?;
         Some((root, &path[at + 1..]))

@@ -33,7 +33,8 @@ pub(crate) async fn page_below(
     let limit = one("limit")?.map_or(Some(DEFAULT_LIST_LIMIT), |text| text.parse().ok());
     let limit = limit.filter(|limit| (1..=MAX_LIST_LIMIT).contains(limit));
     let limit = limit.ok_or_else(|| invalid(format!("limit must be from 1 to {MAX_LIST_LIMIT}")))?;
-    let (prefix, max_streams) = (one("prefix")?.unwrap_or_default(), max_streams(uri)?);
+    let prefix = one("prefix")?.unwrap_or_default();
+    let max_streams = max_streams(uri)?;
     let mut options = ListOptions::default();
     let stream = one("stream")?.map(StreamName::new).transpose();
     options.linked_to = stream.map_err(|error| invalid(format!("stream: {error}")))?;

@@ -7,7 +7,8 @@ pub(crate) fn prepend<const RADIX: u64>(text: &mut [u8], mut number: u64) -> &mu
     let mut start = text.len();
     for place in text.iter_mut().rev() {
         *place = b"0123456789abcdef"[(number % RADIX) as usize];
-        (number, start) = (number / RADIX, start - 1);
+        number = number / RADIX;
+        start = start - 1;
         if number == 0 {
             break;
         }

@@ -33,7 +33,8 @@ impl Lengths {
     /// Takes lengths that are packed already. `None` where they are cut off or one has more than 32 bits.
     #[must_use]
     pub fn from_packed(packed: Bytes) -> Option<Self> {
-        let (mut rest, mut count) = (&packed[..], 0);
+        let mut rest = &packed[..];
+        let mut count = 0;
         while !rest.is_empty() {
             take(&mut rest)?;
             count += 1;

@@ -31,7 +31,8 @@ pub fn by_update(stream: &StreamSummary) -> (Reverse<Timestamp>, &str) {
 /// Adds a part to a page in [`by_update`] order, of at most `limit` streams.
 pub fn merge_by_update(page: &mut ListPage, part: ListPage, limit: usize) {
     page.streams.extend(part.streams);
-    (page.streams).sort_unstable_by(|left, right| by_update(left).cmp(&by_update(right)));
+    page.streams
+        .sort_unstable_by(|left, right| by_update(left).cmp(&by_update(right)));
     // An eventual list may find a stream in a parent that lags, and in its child.
     let mut seen = HashSet::new();
     page.streams.retain(|stream| seen.insert(stream.name.clone()));

@@ -64,7 +64,10 @@ impl StreamName {
         if !is_plain(name.as_bytes()) {
             check_segments(name)?;
         }
-        if (name.strip_prefix(RESERVED_SEGMENT)).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
+        if name
+            .strip_prefix(RESERVED_SEGMENT)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        {
             return Err(NameError::Reserved);
         }
         Ok(Self(name.into()))
@@ -137,7 +140,9 @@ fn is_plain(name: &[u8]) -> bool {
     let fits = |before: u8, byte: u8| matches!(byte, b' '..=b'~') & !((before == b'/') & matches!(byte, b'.' | b'/'));
     let [first, rest @ ..] = name else { return false };
     let ends_fit = fits(b'/', *first) && !name.ends_with(b"/");
-    (name.iter().zip(rest)).fold(ends_fit, |all, (before, byte)| all & fits(*before, *byte))
+    name.iter()
+        .zip(rest)
+        .fold(ends_fit, |all, (before, byte)| all & fits(*before, *byte))
 }
 
 fn check_segments(name: &str) -> Result<(), NameError> {
@@ -158,7 +163,8 @@ fn percent_decode(raw: &str) -> Result<String, NameError> {
     let mut bytes = raw.bytes();
     while let Some(byte) = bytes.next() {
         if byte == b'%' {
-            let (high, low) = (bytes.next().and_then(hex_value), bytes.next().and_then(hex_value));
+            let high = bytes.next().and_then(hex_value);
+            let low = bytes.next().and_then(hex_value);
             match (high, low) {
                 (Some(high), Some(low)) => out.push(high << 4 | low),
                 _ => return Err(NameError::Encoding),

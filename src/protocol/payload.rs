@@ -33,7 +33,8 @@ impl Payload {
     /// is the number of bytes.
     #[must_use]
     pub fn from_parts(bytes: Bytes, lengths: Lengths) -> Option<Self> {
-        let (mut sum, mut has_empty) = (0_u64, false);
+        let mut sum = 0_u64;
+        let mut has_empty = false;
         for length in lengths.iter() {
             sum += u64::from(length);
             has_empty |= length == 0;

@@ -152,7 +152,8 @@ impl Parser {
     /// Parses the next bytes, and passes each complete event to `hand_on`.
     pub fn read(&mut self, mut bytes: &[u8], mut hand_on: impl FnMut(Event<'_>)) {
         while let Some(end) = bytes.iter().position(|byte| matches!(byte, b'\n' | b'\r')) {
-            let (piece, is_return) = (&bytes[..end], bytes[end] == b'\r');
+            let piece = &bytes[..end];
+            let is_return = bytes[end] == b'\r';
             bytes = &bytes[end + 1..];
             let was_return = std::mem::replace(&mut self.after_carriage_return, is_return);
             if !self.line.is_empty() {
@@ -172,7 +173,8 @@ impl Parser {
         if line.is_empty() {
             // An event without data lines is ignored.
             if let Some(data) = self.data.strip_suffix(b"\n") {
-                let (kind, id) = (&self.kind, &self.id);
+                let kind = &self.kind;
+                let id = &self.id;
                 hand_on(Event { kind, data, id });
             }
             self.kind.clear();

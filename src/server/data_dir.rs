@@ -571,7 +571,8 @@ mod tests {
             let _taken = take(dir, Storage::Redb).unwrap();
             fs::write(dir.join("data"), "").unwrap();
         };
-        let (one, several) = (home.path().join("one"), home.path().join("several"));
+        let one = home.path().join("one");
+        let several = home.path().join("several");
         assert!(!has_streams(&one));
         store(&one);
         store(&node_dir(&several, 1));

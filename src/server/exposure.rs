@@ -28,7 +28,8 @@ pub(crate) fn warn_of(auth: Switch, peer_tls: PeerTls, bound: &Bound) {
 
 /// Tokens protect the client and admin ports. The peer port is protected only by certificates.
 fn open_ports(auth: Switch, peer_tls: PeerTls, bound: &Bound) -> Vec<OpenPort> {
-    let (logins, certificates) = ("auth = \"on\"", "peer_tls = \"require\"");
+    let logins = "auth = \"on\"";
+    let certificates = "peer_tls = \"require\"";
     let ports = [
         ("listen", bound.client, auth == Switch::On, logins),
         ("admin_listen", bound.admin, auth == Switch::On, logins),

@@ -233,7 +233,8 @@ impl Logins {
 
     /// Keeps the keys of the JWKS up to date. While it cannot be read, the last ones stay.
     async fn follow_key_set(&self, key_set: &KeySet) {
-        let (mut last, mut failures) = (None, 0);
+        let mut last = None;
+        let mut failures = 0;
         loop {
             let result = key_set.read().await.and_then(|text| {
                 if last.as_ref() != Some(&text) {

@@ -43,13 +43,15 @@ impl ObjectStorage {
 
     /// Adds both to a node's setup.
     pub(crate) fn set_up(&self, setup: NodeSetup, config: &Config) -> NodeSetup {
-        let (setup, dir) = (setup.with_tier(self.tier.clone()), config.data_dir.clone());
+        let setup = setup.with_tier(self.tier.clone());
+        let dir = config.data_dir.clone();
         let Some(mut restore) = self.restore.clone() else {
             return setup;
         };
         setup.with_restore(move |node: NodeUuid| {
             let latest = Series(restore.backup).find_latest().map_err(|error| error.to_string())?;
-            let (backup, cluster) = (latest.folder.path().display(), &latest.manifest.cluster);
+            let backup = latest.folder.path().display();
+let cluster = &latest.manifest.cluster;
             tracing::info!(%backup, cluster, begun = latest.when(), "restoring a backup as a new cluster");
             for warning in &latest.warnings {
                 tracing::warn!(%backup, "{warning}");
@@ -57,7 +59,8 @@ impl ObjectStorage {
             if let Err(error) = Restore::remove_orphans(&dir) {
                 tracing::warn!(%error, "cannot remove the objects of an interrupted restore; delete their folder by hand");
             }
-            (restore.backup, restore.node) = (latest.folder, Some(node));
+            restore.backup = latest.folder;
+restore.node = Some(node);
             let restored = data_dir::while_unfinished(&dir, || restore.run(&dir).map_err(|error| error.to_string()))?;
             tracing::info!(
                 cluster = restored.cluster,

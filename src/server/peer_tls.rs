@@ -71,7 +71,9 @@ struct Dialer {
 
 impl Connect for Dialer {
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
-        let (tls, refusals, address) = (self.tls.clone(), Arc::clone(&self.refusals), address.to_owned());
+        let tls = self.tls.clone();
+        let refusals = Arc::clone(&self.refusals);
+        let address = address.to_owned();
         Box::pin(async move {
             let stream = TcpStream::connect(&address).await?;
             stream.set_nodelay(true)?;
@@ -197,7 +199,8 @@ async fn accept(listener: TcpListener, admission: Arc<Admission>, accepted: mpsc
         let Ok(permit) = Arc::clone(&handshakes).try_acquire_owned() else {
             continue;
         };
-        let (admission, accepted) = (Arc::clone(&admission), accepted.clone());
+        let admission = Arc::clone(&admission);
+        let accepted = accepted.clone();
         tokio::spawn(async move {
             let _permit = permit;
             let admitted = timeout(HANDSHAKE_TIMEOUT, admission.admit(stream)).await;

@@ -285,7 +285,8 @@ impl<'a> Process<'a> {
 
     fn observer(&self, port: &'static str, quiet_paths: &'static [&'static str]) -> Observer {
         let mut observer = Observer::default();
-        (observer.port, observer.quiet_paths) = (port, quiet_paths);
+        observer.port = port;
+        observer.quiet_paths = quiet_paths;
         observer.access_log = self.config.access_log == Switch::On;
         observer.traces = self.traces.are_exported();
         observer
@@ -477,7 +478,8 @@ fn clients_tls(config: &Config) -> Result<Option<ClientsTls>, TlsError> {
 
 /// The client that posts webhooks.
 fn poster(config: &Config, mode: Mode) -> Result<Poster, RunError> {
-    let (networks, resolver) = (config.webhook_networks(mode), Arc::new(SystemResolver));
+    let networks = config.webhook_networks(mode);
+    let resolver = Arc::new(SystemResolver);
     let poster = match &config.webhook_ca_file {
         Some(path) => Poster::trusting(networks, resolver, weir_tls::read_authorities(path)?),
         None => Poster::new(networks, resolver),

@@ -66,7 +66,8 @@ impl SecretFiles {
     pub(crate) async fn changed(&self, last: Option<&Contents>) -> Result<Contents, LoginsError> {
         loop {
             sleep(POLL_INTERVAL).await;
-            let (files, known) = (self.clone(), last.cloned());
+            let files = self.clone();
+            let known = last.cloned();
             match spawn_blocking(move || read_if_changed(known.as_ref(), || files.read())).await {
                 Ok(Ok(Some(contents))) => return Ok(contents),
                 Ok(Err(error)) if last.is_some() => return Err(error),

@@ -141,7 +141,8 @@ impl StreamCursor {
         max_bytes: u64,
         bytes: &mut u64,
     ) -> Result<Option<Damage>, StorageError> {
-        let (id, at) = (self.within.0, &mut self.within.1);
+        let id = self.within.0;
+        let at = &mut self.within.1;
         let mut next_intact = tail;
         let visited = view.rows(id, *at, &mut |row| {
             if row.start > *at {

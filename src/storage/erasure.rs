@@ -104,7 +104,8 @@ impl Erasure {
     pub(crate) fn count(&mut self, view: &impl Rows, generation: u64) -> Result<(), StorageError> {
         let count = &mut self.count;
         let next_id = *count.next_id.get_or_insert(view.next_id()?);
-        let (after, mut visited) = (count.after.take(), 0);
+        let after = count.after.take();
+        let mut visited = 0;
         view.streams("", after.as_ref().map(StreamName::as_str), &mut |name, record| {
             if record.id < next_id {
                 count.streams += 1;

@@ -23,7 +23,8 @@ impl Moment {
     /// Converts a time on the steady clock to the wall clock, assuming that both run alike from this moment.
     #[must_use]
     pub(crate) fn wall_at(self, steady: Timestamp) -> Timestamp {
-        let (then, now) = (steady.as_millis(), self.steady.as_millis());
+        let then = steady.as_millis();
+        let now = self.steady.as_millis();
         let wall = self.wall.as_millis();
         Timestamp::from_millis(match then.checked_sub(now) {
             Some(left) => wall.saturating_add(left),

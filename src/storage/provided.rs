@@ -44,7 +44,8 @@ pub(crate) fn exists(head: Result<StreamMetadata, HeadError>) -> Result<bool, Fa
 }
 
 pub(crate) fn expire_all(storage: &(impl Storage + ?Sized), at: Moment) -> Result<usize, StorageError> {
-    let (limit, mut removed) = (EXPIRED_PER_COMMAND, 0);
+    let limit = EXPIRED_PER_COMMAND;
+    let mut removed = 0;
     while let Outcome::Expire(expired) = storage.apply_one(Op::Expire { cutoff: at, limit }, at)? {
         removed += expired.removed;
         if !expired.more {

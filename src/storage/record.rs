@@ -339,7 +339,8 @@ impl Encoded {
             (None, Some(at)) => Lifetime::ExpiresAt(Timestamp::from_millis(at)),
             (Some(_), Some(_)) => return None,
         };
-        let (base, tail) = (Offset::new(self.base)?, Offset::new(self.tail)?);
+        let base = Offset::new(self.base)?;
+        let tail = Offset::new(self.tail)?;
         let history = self.history.unwrap_or_default();
         if base > tail
             || history.earliest.max(history.tiered_until) > self.tail

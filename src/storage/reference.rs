@@ -175,7 +175,8 @@ impl ForkKey {
             let digits = digits.filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
             digits.and_then(|digits| u64::from_str_radix(digits, 16).ok())
         };
-        let (fork_id, retained_at) = (number(rest.get(..16)), number(rest.get(16..32)));
+        let fork_id = number(rest.get(..16));
+        let retained_at = number(rest.get(16..32));
         let names = rest.get(32..).and_then(|names| names.split_once(MARK));
         let (source, fork) = names.ok_or_else(damaged)?;
         Ok(Self::Remote(Reference {

@@ -105,11 +105,10 @@ impl PayloadRef<'_> {
 impl RowRef<'_> {
     /// The part at `positions`, with the same message boundaries.
     pub(crate) fn slice(&self, positions: Range<u64>) -> Row {
-        let (from, until) = (
-            (positions.start - self.start) as u32,
-            (positions.end - self.start) as u32,
-        );
-        let (mut lengths, mut continues) = (Vec::new(), self.continues || from > 0);
+        let from = (positions.start - self.start) as u32;
+        let until = (positions.end - self.start) as u32;
+        let mut lengths = Vec::new();
+        let mut continues = self.continues || from > 0;
         let mut end = 0;
         for length in &self.lengths {
             end += length;
@@ -341,7 +340,9 @@ mod tests {
 
     /// The message lengths in `rows`. Checks that the rows are valid and consecutive.
     fn unpacked(start: u64, rows: &[Row]) -> Vec<u32> {
-        let (mut at, mut begun, mut messages) = (start, 0, Vec::new());
+        let mut at = start;
+        let mut begun = 0;
+        let mut messages = Vec::new();
         for row in rows {
             assert_eq!(row.start, at);
             assert_eq!(row.payload, bytes(at, row.payload.len()));

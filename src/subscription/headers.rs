@@ -44,7 +44,8 @@ impl Headers {
     /// # Errors
     /// [`Refusal`] if it is malformed (RFC 9110 section 5), reserved, repeated or too large.
     pub fn insert(&mut self, name: &str, value: &str) -> Result<(), Refusal> {
-        let (name, value) = (name.to_ascii_lowercase(), value.trim_ascii());
+        let name = name.to_ascii_lowercase();
+        let value = value.trim_ascii();
         let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
         let bytes: usize = self.iter().map(|(name, value)| name.len() + value.len()).sum();
         let problem = if name.is_empty() || !name.bytes().all(is_token) {

@@ -158,7 +158,8 @@ fn extensions(
         put("wake", fields);
     }
     if subscription.failures > 0 {
-        let (failures, last_failure) = (subscription.failures, &subscription.last_failure);
+        let failures = subscription.failures;
+        let last_failure = &subscription.last_failure;
         let mut fields = json!({"failures": failures, "last_failure": last_failure});
         if let Some(at) = time(subscription.wake.as_ref().and_then(|wake| wake.deliver_at)) {
             fields["next_attempt_at"] = json!(at);
@@ -226,7 +227,8 @@ fn streams(subscription: &Subscription, mut tail: impl FnMut(&Linked) -> Option<
 /// The body of a webhook: the same for all attempts to deliver one wake.
 #[must_use]
 pub fn webhook_body(subscription: &Subscription, wake: &Wake, token: &str) -> Value {
-    let (root, subscription) = (crate::Root::of_id(&subscription.id), &*subscription.relative());
+    let root = crate::Root::of_id(&subscription.id);
+    let subscription = &*subscription.relative();
     let id = encoded(&subscription.id);
     let mut body = json!({
         "subscription_id": subscription.id,
@@ -246,7 +248,8 @@ pub fn webhook_body(subscription: &Subscription, wake: &Wake, token: &str) -> Va
 /// The response to a claim.
 #[must_use]
 pub fn claimed(subscription: &Subscription, wake: &Wake, token: &str) -> Value {
-    let (subscription, mut room) = (&*subscription.relative(), MAX_TOLD);
+    let subscription = &*subscription.relative();
+    let mut room = MAX_TOLD;
     // The remaining streams go into the next wake.
     let tail = |link: &Linked| {
         room = room.checked_sub(usize::from(link.is_pending()))?;
@@ -268,7 +271,8 @@ pub fn claimed(subscription: &Subscription, wake: &Wake, token: &str) -> Value {
 /// The event for the wake stream.
 #[must_use]
 pub fn event(subscription: &Subscription, wake: &Wake, now: Timestamp) -> Value {
-    let (stream, subscription) = (subscription.relative_name(&wake.stream), &*subscription.relative());
+    let stream = subscription.relative_name(&wake.stream);
+    let subscription = &*subscription.relative();
     json!({
         "type": "wake",
         "subscription_id": subscription.id,

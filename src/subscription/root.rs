@@ -82,7 +82,8 @@ impl Root {
             spellings: config.spellings,
             seen: Vec::new(),
         })?;
-        (config.streams, config.spellings) = (named.streams, named.spellings);
+        config.streams = named.streams;
+        config.spellings = named.spellings;
         if let Some(stream) = &mut config.wake_stream {
             *stream = self.name(stream)?.to_string();
         }
@@ -99,11 +100,12 @@ impl Root {
     #[must_use]
     pub fn advise(&self, mut refusal: Refusal) -> Refusal {
         let root = self.0.to_url_path();
-        let (top, own) = (
-            format!("relative to {STREAM_ROOT}: "),
-            format!("relative to {STREAM_ROOT}/{root}: "),
-        );
-        refusal.message = (refusal.message.replace(&top, &own)).replace(&format!("write \"{root}/"), "write \"");
+        let top = format!("relative to {STREAM_ROOT}: ");
+        let own = format!("relative to {STREAM_ROOT}/{root}: ");
+        refusal.message = refusal
+            .message
+            .replace(&top, &own)
+            .replace(&format!("write \"{root}/"), "write \"");
         refusal
     }
 
@@ -124,18 +126,26 @@ impl Subscription {
         let mut own = self.clone();
         own.id = id.to_owned();
         own.base_url = format!("{}/{}", self.base_url, root.0.to_url_path());
-        let (config, wake) = (&mut own.config, own.wake.as_mut().map(|wake| &mut wake.stream));
+        let config = &mut own.config;
+        let wake = own.wake.as_mut().map(|wake| &mut wake.stream);
         let spellings = own.links.values_mut().filter_map(|link| link.spelling.as_mut());
         let names = config
             .streams
             .iter_mut()
             .chain(&mut config.wake_stream)
             .chain(&mut config.pattern);
-        (names.chain(wake).chain(spellings)).for_each(|name| *name = root.relative(name));
+        names
+            .chain(wake)
+            .chain(spellings)
+            .for_each(|name| *name = root.relative(name));
         if config.pattern.as_deref() == Some(ALL_BELOW) {
             config.pattern = Some("**".to_owned());
         }
-        own.links = (own.links.into_iter().map(|(name, link)| (root.relative(&name), link))).collect();
+        own.links = own
+            .links
+            .into_iter()
+            .map(|(name, link)| (root.relative(&name), link))
+            .collect();
         Cow::Owned(own)
     }
 

@@ -258,7 +258,8 @@ impl Linked {
         self.seen.tail = self.seen.tail.max(now.tail);
         if self.is_overtaken(now) {
             self.trimmed_bytes += now.base - self.position();
-            (self.seen.base, self.cursor) = (now.base, Some(now.base));
+            self.seen.base = now.base;
+            self.cursor = Some(now.base);
         }
     }
 

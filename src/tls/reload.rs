@@ -109,7 +109,9 @@ impl<T: Loaded> Reloading<T> {
         let Some(contents) = read_if_changed(Some(&*loaded_from), || read(&self.paths))? else {
             return Ok(());
         };
-        let (new, current, now) = ((self.load)(&contents)?, self.current(), UnixTime::now());
+        let new = (self.load)(&contents)?;
+        let current = self.current();
+        let now = UnixTime::now();
         if let Err(error) = new.check(Some(&current), now) {
             // Clients evidently tolerate a defect that the current files have too, so it must not block renewals.
             let known = current.check(None, now).err().map(|known| known.to_string());
@@ -125,7 +127,8 @@ impl<T: Loaded> Reloading<T> {
 
     /// Sets the metrics, and logs each problem once.
     fn report(&self, reloaded: Result<(), TlsError>) -> Option<String> {
-        let (purpose, current) = (self.purpose, self.current());
+        let purpose = self.purpose;
+        let current = self.current();
         let (error, message) = match reloaded {
             Err(error) => (
                 Some(error),
@@ -157,7 +160,8 @@ impl<T: Loaded> Reloading<T> {
         let mut configurations = self.current.subscribe();
         async move {
             loop {
-                let (current, now) = (Arc::clone(&configurations.borrow_and_update()), UnixTime::now());
+                let current = Arc::clone(&configurations.borrow_and_update());
+                let now = UnixTime::now();
                 let verified = current.authorities().map(|trusted| trusted.verify(&chain, role, now));
                 drop(current);
                 let left = match verified {

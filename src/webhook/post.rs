@@ -125,7 +125,8 @@ impl Transport for Poster {
     }
 
     async fn post_with_headers(&self, webhook: Webhook, headers: &Headers) -> (u32, Result<Vec<u8>, String>) {
-        let (timeout, mut status) = (webhook.timeout, 0);
+        let timeout = webhook.timeout;
+        let mut status = 0;
         let result = tokio::time::timeout(timeout, self.exchange(webhook, headers, &mut status)).await;
         let result = result.unwrap_or_else(|_| Err(format!("the receiver did not answer within {timeout:?}")));
         (status, result)

@@ -129,7 +129,8 @@ impl MemoryPermit {
         let Some(budget) = &self.budget else {
             return true;
         };
-        let (bytes, has) = (self.counted(bytes), self.bytes());
+        let bytes = self.counted(bytes);
+        let has = self.bytes();
         match &mut self.permits {
             Some(permits) if bytes <= has => {
                 drop(permits.split((has - bytes) as usize));

@@ -131,7 +131,8 @@ impl Reachability {
 }
 
 fn lacks_majority(nodes: impl IntoIterator<Item = u64>, is_missing: impl Fn(u64) -> bool) -> bool {
-    let (mut missing, mut all) = (0, 0);
+    let mut missing = 0;
+    let mut all = 0;
     for node in nodes {
         all += 1;
         missing += usize::from(is_missing(node));
@@ -145,7 +146,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_majority_is_gone_when_its_nodes_have_been_silent_for_a_while() {
-        let (reachability, begin) = (Reachability::default(), Instant::now());
+        let reachability = Reachability::default();
+        let begin = Instant::now();
         assert!(reachability.responds(2) && !reachability.is_majority_silent([1]));
         reachability.note(2, begin, Health::Unknown);
         reachability.note(3, begin, Health::Unknown);
@@ -160,7 +162,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_ends_waits_for_no_process_that_has_ended() {
-        let (reachability, begin) = (Reachability::default(), Instant::now());
+        let reachability = Reachability::default();
+        let begin = Instant::now();
         reachability.note(2, begin, Health::Down);
         reachability.note(3, begin, Health::Unknown);
         assert!(reachability.is_absent(2) && !reachability.is_majority_gone([1, 2]));

@@ -48,7 +48,8 @@ impl Backlog {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
     {
-        let (backlog, mut sent) = (Arc::clone(self), None);
+        let backlog = Arc::clone(self);
+        let mut sent = None;
         stream::poll_fn(move |cx| {
             let mut state = backlog.0.lock();
             if state.expects_entries && sent.is_some() && sent == state.appended {

@@ -40,7 +40,8 @@ impl Replica {
     pub async fn checkpoint(&self, is_due: bool) -> Result<(), WriteError> {
         let min_bytes = if is_due { 0 } else { self.retained.bytes / 4 };
         let stopped = |error: String| WriteError::Stopped(error);
-        let (raft, gate) = (self.raft().clone(), self.gate.clone());
+        let raft = self.raft().clone();
+        let gate = self.gate.clone();
         // A task of its own, as openraft logs an error if the caller is gone before the response, for example at
         // shutdown.
         let begun = tokio::spawn(async move {

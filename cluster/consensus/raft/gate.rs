@@ -99,7 +99,8 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn closing_waits_for_the_polls_of_spawned_tasks_and_refuses_later_calls() {
         let gate = Gate::default();
-        let ((began, has_begun), (end, may_end)) = (mpsc::channel(), mpsc::channel::<()>());
+        let (began, has_begun) = mpsc::channel();
+        let (end, may_end) = mpsc::channel::<()>();
         let task = async move {
             began.send(()).unwrap();
             may_end.recv().unwrap();

@@ -102,7 +102,8 @@ impl LogStore {
         let voted = store.read_vote().await?.map_or(0, |vote| vote.leader_id.term());
         if voted < applied.leader_id.term() {
             // A leader of an earlier term must not append to this state.
-            let (leader_id, committed) = (applied.leader_id, false);
+            let leader_id = applied.leader_id;
+            let committed = false;
             store.save_vote(&Vote { leader_id, committed }).await?;
         }
         let (begin, end) = self.bounds();

@@ -111,7 +111,8 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_joint_configuration_is_left_only_forwards() {
-        let (old, new) = (BTreeSet::from([4, 5, 6]), BTreeSet::from([5, 7, 8]));
+        let old = BTreeSet::from([4, 5, 6]);
+        let new = BTreeSet::from([5, 7, 8]);
         let nodes: BTreeMap<u64, Member> = (4..=8).map(|id| (id, Member { node: id })).collect();
         let joint = Membership::new(vec![old.clone(), new.clone()], nodes).unwrap();
         let dir = tempfile::tempdir().unwrap();

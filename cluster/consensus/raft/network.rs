@@ -140,7 +140,8 @@ impl Connection {
         let response = self
             .peers
             .start(self.address, self.class, Method::Append, body, timeout);
-        let (peers, node) = (Arc::clone(&self.peers), self.address.node);
+        let peers = Arc::clone(&self.peers);
+        let node = self.address.node;
         async move {
             if presumed {
                 tokio::spawn(response);
@@ -201,7 +202,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     type SnapshotData = SnapshotData;
 
     fn backoff(&self) -> Option<Backoff> {
-        let (peers, node) = (Arc::clone(&self.peers), self.address.node);
+        let peers = Arc::clone(&self.peers);
+        let node = self.address.node;
         let pause = move |usual| {
             if peers.reachability().is_full(node) {
                 FULL_RETRY_PAUSE
@@ -289,7 +291,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
                 sending.acknowledge(&reply).map_err(|error| unreachable(&error))?;
             }
         };
-        let (send, cancel) = (std::pin::pin!(send), std::pin::pin!(cancel));
+        let send = std::pin::pin!(send);
+        let cancel = std::pin::pin!(cancel);
         match futures_util::future::select(send, cancel).await {
             Either::Left((Ok(response), _)) => Ok(response),
             Either::Left((Err(RPCError::Network(error)), _)) => Err(StreamingError::Network(error)),

@@ -142,7 +142,8 @@ mod tests {
     #[tokio::test]
     async fn answers_are_told_in_order_and_at_once() {
         let mut other = Other::new();
-        let (first, second) = (other.send(true), other.send(true));
+        let first = other.send(true);
+        let second = other.send(true);
         second.send(Ok(Ok(2))).unwrap();
         assert_eq!(other.told(), None);
         first.send(Ok(Ok(1))).unwrap();
@@ -180,7 +181,9 @@ mod tests {
     #[tokio::test]
     async fn an_answer_whose_follower_failed_is_not_told() {
         let mut other = Other::new();
-        let (entries, commit, more) = (other.send(true), other.send(false), other.send(true));
+        let entries = other.send(true);
+        let commit = other.send(false);
+        let more = other.send(true);
         entries.send(Ok(Ok(1))).unwrap();
         commit.send(Ok(Err("another leads"))).unwrap();
         more.send(Ok(Ok(2))).unwrap();

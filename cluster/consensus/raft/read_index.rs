@@ -131,7 +131,8 @@ impl Replica {
                 from: self.id(),
                 to,
             };
-            let (class, method) = (TrafficClass::Control, Method::CurrentVote);
+            let class = TrafficClass::Control;
+            let method = Method::CurrentVote;
             Some(Box::pin(self.peers.start(
                 address,
                 class,

@@ -180,7 +180,8 @@ impl Replica {
     }
 
     async fn start(options: ReplicaOptions) -> Result<Arc<Self>, OpenReplicaError> {
-        let (group, replica) = (options.group, options.replica);
+        let group = options.group;
+        let replica = options.replica;
         let log = LogStore::new(options.journal, ReplicaKey { group, replica });
         let opened_log = log.clone();
         let failed = move |reason: String| OpenReplicaError {
@@ -338,7 +339,8 @@ impl Replica {
 
     /// Waits until [`Replica::established`] has a result.
     pub async fn until_established(&self) -> Result<Leader, WriteError> {
-        let (mut data, mut server) = (self.data_metrics.clone(), self.server_metrics.clone());
+        let mut data = self.data_metrics.clone();
+        let mut server = self.server_metrics.clone();
         loop {
             if let Some(leader) = self.established() {
                 return Ok(leader);
@@ -586,7 +588,8 @@ impl Replica {
         let stopped = |error: io::Error| WriteError::Stopped(error.to_string());
         self.log.barrier().await.map_err(stopped)?;
         // A snapshot may still be replacing the state. In that case, the log is not told about it any more.
-        let (machine, (_, log_end)) = (Arc::clone(&self.machine), self.log.bounds());
+        let machine = Arc::clone(&self.machine);
+        let (_, log_end) = self.log.bounds();
         let done = blocking(move || machine.begin_checkpoint(log_end)?()).await;
         match done.flatten() {
             // The log still has what the store lacks.

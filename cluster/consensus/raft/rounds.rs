@@ -133,7 +133,9 @@ impl Rounds {
 async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBool>) {
     let mut scheduling_delay = Duration::ZERO;
     // `usual_commands` is a moving average of one round plus what was queued meanwhile: all writers that are active.
-    let (mut usual_commands, mut last_commands, mut linger) = (0.0, 0, None);
+    let mut usual_commands = 0.0;
+    let mut last_commands = 0;
+    let mut linger = None;
     while let Some(first) = queue.recv().await {
         let yielded_at = Instant::now();
         tokio::task::yield_now().await;
@@ -198,7 +200,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_round_waits_until_it_is_full_or_the_time_is_up() {
-        let ((sender, mut queue), mut round) = (mpsc::unbounded_channel(), vec![1]);
+        let (sender, mut queue) = mpsc::unbounded_channel();
+        let mut round = vec![1];
         let began = Instant::now();
         (2..=4).for_each(|command| sender.send(command).unwrap());
         fill(&mut round, &mut queue, 3, MAX_LINGER).await;

@@ -304,7 +304,8 @@ impl Replica {
             last_log_id: encode::maybe_log_id(chunk.last_log_id.as_ref())?,
             last_membership: encode::stored_from_pb(&chunk.membership.clone().unwrap_or_default())?,
         };
-        let (receiving, machine) = (self.receiving(), self.machine());
+        let receiving = self.receiving();
+        let machine = self.machine();
         let taken = blocking(move || {
             let mut receiving = receiving.lock();
             receiving.take(&*machine, chunk)

@@ -84,7 +84,8 @@ impl SnapshotSender {
         let due = Duration::from_millis(self.offset.saturating_mul(1000) / BYTES_PER_SECOND);
         tokio::time::sleep(due.saturating_sub(self.started.elapsed())).await;
         if self.current.is_none() {
-            let (source, cursor) = (Arc::clone(&self.source), self.cursor.clone());
+            let source = Arc::clone(&self.source);
+            let cursor = self.cursor.clone();
             let chunk = blocking(move || source.chunk(&cursor, CHUNK_BYTES)).await;
             self.current = Some(chunk??);
         }
@@ -189,7 +190,8 @@ impl SnapshotReceiver {
         }
         under_way.received += chunk.data.len() as u64;
         under_way.seen_at = Instant::now();
-        let (received, is_last) = (under_way.received, chunk.last);
+        let received = under_way.received;
+        let is_last = chunk.last;
         if let Err(error) = under_way.sink.put(chunk.data) {
             self.under_way = None;
             return Err(error);

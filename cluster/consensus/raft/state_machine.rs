@@ -203,9 +203,11 @@ impl StateMachine {
             return Ok(());
         }
         self.bytes_since_checkpoint += chunk.bytes as u64;
-        let (mut entries, bytes) = (chunk.entries, chunk.bytes as u64);
+        let mut entries = chunk.entries;
+        let bytes = chunk.bytes as u64;
         let responses = loop {
-            let (machine, position) = (Arc::clone(&self.machine), self.position.clone());
+            let machine = Arc::clone(&self.machine);
+            let position = self.position.clone();
             let apply = move || {
                 if machine.has_room(bytes)? {
                     machine.apply(entries, position).map(Ok)
@@ -249,7 +251,8 @@ impl StateMachine {
             return Ok(None);
         }
         self.log.barrier().await?;
-        let (machine, (_, log_end)) = (Arc::clone(&self.machine), self.log.bounds());
+        let machine = Arc::clone(&self.machine);
+        let (_, log_end) = self.log.bounds();
         let pending = match blocking(move || machine.begin_checkpoint(log_end)).await? {
             // The log still has what the store lacks.
             Err(error) if is_full(&error) => return Ok(None),
@@ -261,7 +264,8 @@ impl StateMachine {
             index: self.checkpoint_index,
             bytes,
         };
-        let (durable, position) = (Arc::clone(&self.durable), self.position.clone());
+        let durable = Arc::clone(&self.durable);
+        let position = self.position.clone();
         let complete: PendingCheckpoint = Box::new(move || {
             pending()?;
             let mut durable = durable.lock();
@@ -282,7 +286,8 @@ impl StateMachine {
         if !is_checkpointed {
             self.log.barrier().await?;
         }
-        let (machine, (_, log_end)) = (Arc::clone(&self.machine), self.log.bounds());
+        let machine = Arc::clone(&self.machine);
+        let (_, log_end) = self.log.bounds();
         // The caller also applies entries, so none is applied between the checkpoint and the snapshot.
         let snapshot = blocking(move || {
             if !is_checkpointed {
@@ -375,7 +380,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             log_id: meta.last_log_id.as_ref().map(encode::log_id_to_pb),
             membership: encode::stored_to_pb(&meta.last_membership),
         };
-        let (machine, wanted) = (Arc::clone(&self.machine), position.clone());
+        let machine = Arc::clone(&self.machine);
+        let wanted = position.clone();
         let installed = blocking(move || machine.install(staged, wanted)).await;
         installed??;
         self.checkpoint_index = position.index();

@@ -151,7 +151,8 @@ fn open_segment(dir: &Path, number: u32, options: &Options, disk: &dyn Disk) -> 
         Err(HeaderError::Damaged { expected, found }) => return damaged(expected, found),
     };
     if header.identity != options.identity {
-        let (expected, found) = (describe(&options.identity), describe(&header.identity));
+        let expected = describe(&options.identity);
+        let found = describe(&header.identity);
         return Err(OpenError::Foreign { path, expected, found });
     }
     if header.number != u64::from(number) || header.bytes != size {

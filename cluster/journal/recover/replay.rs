@@ -64,7 +64,8 @@ fn apply(logs: &mut HashMap<ReplicaKey, LogState>, segment: &Segment, record: &R
                 let found = format!("entry {} after entry {:?}", header.id.index, disk.index.last());
                 return Err(damage("an entry at the end of the log", found).into());
             }
-            let (offset, length) = (record.offset as u32, record.payload.len() as u32);
+            let offset = record.offset as u32;
+            let length = record.payload.len() as u32;
             disk.location(
                 header.id,
                 RecordLocation {

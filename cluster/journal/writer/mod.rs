@@ -206,7 +206,9 @@ impl Writer {
             log.lock().disk.location(id, location);
         }
         let mut done = Vec::new();
-        let (mut bytes, mut stamp, mut callers) = (0, None, 0);
+        let mut bytes = 0;
+        let mut stamp = None;
+        let mut callers = 0;
         for placed in built.placed {
             self.apply(&placed);
             if !placed.complete {

@@ -43,7 +43,8 @@ impl Writer {
     }
 
     pub(super) fn seal(&mut self, built: &Built) {
-        let (seed, oldest) = (self.current.seed, u64::from(self.oldest));
+        let seed = self.current.seed;
+        let oldest = u64::from(self.oldest);
         FrameHeader::seal(
             &mut self.frame,
             seed,
@@ -56,7 +57,8 @@ impl Writer {
 
     /// Writes the frame, with direct I/O where that is possible.
     fn write_frame(&mut self) -> io::Result<Written> {
-        let (segment, next) = (&self.current, self.next_offset());
+        let segment = &self.current;
+        let next = self.next_offset();
         if self.goes_through && self.frame.len() <= MAX_THROUGH_BYTES {
             match self.pages.lay(segment, self.offset, &self.frame) {
                 Ok((pages, from)) if from + pages.len() as u64 <= segment.bytes => {
@@ -83,7 +85,8 @@ impl Writer {
         if is_space(error) {
             return WriteError::NoSpace;
         }
-        let (path, offset) = (self.current.path.display(), self.offset);
+        let path = self.current.path.display();
+        let offset = self.offset;
         WriteError::Failed(Failure::new(format!("cannot write {path} at byte {offset}: {error}")))
     }
 

@@ -46,7 +46,8 @@ impl MetaState {
         if present.count() >= MAX_NODES {
             return Err(MetaError::TooManyNodes);
         }
-        let (id, meta_replica) = (self.new_node_id()?, self.new_replica_id()?);
+        let id = self.new_node_id()?;
+        let meta_replica = self.new_replica_id()?;
         let info = NodeInfo {
             uuid: node.uuid,
             addresses: node.addresses.clone(),

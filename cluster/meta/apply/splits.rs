@@ -29,7 +29,8 @@ impl MetaState {
             SplitCommand::Cancel => {
                 self.abort_split(None, "");
                 self.splits.requested.clear();
-                (self.splits.goal, self.splits.failure) = (0, String::new());
+                self.splits.goal = 0;
+                self.splits.failure = String::new();
             }
             SplitCommand::Start(group, version) if version == self.version && current.is_none() => {
                 self.start_split(group)?;
@@ -39,7 +40,9 @@ impl MetaState {
             SplitCommand::Abort(id, reason) if of(id).is_some() => self.abort_split(None, &reason),
             SplitCommand::Abort(..) => {}
             SplitCommand::Finish(id) => {
-                (self.splits.current).take_if(|split| split.id == id && !matches!(split.stage, SplitStage::Planned(_)));
+                self.splits
+                    .current
+                    .take_if(|split| split.id == id && !matches!(split.stage, SplitStage::Planned(_)));
             }
             SplitCommand::SetSlots(slots) => self.set_slots(slots)?,
         }
@@ -68,7 +71,8 @@ impl MetaState {
     }
 
     fn activate(&mut self, split: Split) {
-        let (leaving, version) = (self.half_of(split.parent), self.next_version());
+        let leaving = self.half_of(split.parent);
+        let version = self.next_version();
         let (SplitStage::Planned(replicas), Some(cluster)) = (&split.stage, &mut self.cluster) else {
             return;
         };

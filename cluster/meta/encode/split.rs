@@ -138,7 +138,11 @@ pub(super) fn splits(message: pb::Splits, groups: usize) -> Result<Splits, Decod
 }
 
 fn split(message: pb::Split) -> Result<Split, DecodeError> {
-    let replicas: Vec<Replica> = (message.replicas.into_iter().map(Replica::try_from)).collect::<Result<_, _>>()?;
+    let replicas: Vec<Replica> = message
+        .replicas
+        .into_iter()
+        .map(Replica::try_from)
+        .collect::<Result<_, _>>()?;
     let stage = match message.active_since {
         0 if replicas.is_empty() => SplitStage::Aborted,
         0 => SplitStage::Planned(replicas),

@@ -48,7 +48,9 @@ impl TryFrom<pb::State> for MetaState {
         if version > NEWEST_VERSION {
             return Err(StateError::Newer(version).into());
         }
-        let (groups, nodes, tokens) = (message.groups.len(), message.nodes.len(), message.tokens.len());
+        let groups = message.groups.len();
+        let nodes = message.nodes.len();
+        let tokens = message.tokens.len();
         let state = Self {
             version: message.version,
             cluster: message.cluster.map(Cluster::try_from).transpose()?,

@@ -20,7 +20,8 @@ pub fn assign_slots(count: u64) -> Option<SlotTable> {
         return None;
     }
     let slots = u64::from(SLOTS);
-    let (share, mut extras) = (slots / count, slots % count);
+    let share = slots / count;
+    let mut extras = slots % count;
     let mut ring: HashRing<RingPoint, _> = HashRing::with_hasher(hashing::ring());
     ring.batch_add((1..=count).flat_map(|group| points(GroupId(group))).collect());
 

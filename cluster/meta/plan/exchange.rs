@@ -53,7 +53,9 @@ impl<'a> Planner<'a> {
 
     fn candidates(&self, group: GroupId) -> impl Iterator<Item = NodeId> {
         let replicas = self.state.group(group).into_iter().flat_map(|info| &info.replicas);
-        (replicas.map(|replica| replica.node)).filter(move |node| can_lead(self.state, group, *node))
+        replicas
+            .map(|replica| replica.node)
+            .filter(move |node| can_lead(self.state, group, *node))
     }
 
     fn loads(&self, leaders: &Leaders) -> BTreeMap<NodeId, usize> {
@@ -75,7 +77,8 @@ impl<'a> Planner<'a> {
 
     /// Leaders that do not depend on the present ones: the largest groups choose first, and chains mend the rest.
     fn spread(&self) -> Leaders {
-        let (mut leaders, mut loads) = (Leaders::new(), BTreeMap::new());
+        let mut leaders = Leaders::new();
+        let mut loads = BTreeMap::new();
         let mut groups = Vec::from_iter(self.weights.keys().copied());
         groups.sort_by_key(|group| Reverse(self.weight(*group)));
         for group in groups {
@@ -92,7 +95,8 @@ impl<'a> Planner<'a> {
 
     /// A shortest chain in which a busiest node gives a group to one that passes on one of its own, and so on.
     fn chain(&self, leaders: &Leaders) -> Option<Vec<Transfer>> {
-        let (loads, most) = (self.loads(leaders), self.peak(leaders));
+        let loads = self.loads(leaders);
+        let most = self.peak(leaders);
         let load = |node: NodeId| loads.get(&node).copied().unwrap_or_default();
         let transfers_from = |from: NodeId| {
             let led = leaders.iter().filter(move |(_, node)| **node == from);
@@ -103,7 +107,8 @@ impl<'a> Planner<'a> {
             let mut chains = VecDeque::from_iter(transfers_from(busiest).map(|first| vec![first]));
             let mut seen = BTreeSet::new();
             while let Some(chain) = chains.pop_front() {
-                let (given, (last, _, node)) = (self.weight(chain[0].0), chain[chain.len() - 1]);
+                let given = self.weight(chain[0].0);
+                let (last, _, node) = chain[chain.len() - 1];
                 let reached = load(node) + self.weight(last);
                 if reached < most + if node == busiest { given } else { 0 } {
                     return Some(chain);

@@ -32,7 +32,8 @@ pub fn rebalance_moves(state: &MetaState, max_parallel: usize) -> Vec<MetaComman
 type Gain = (usize, usize);
 
 fn best(state: &MetaState) -> Option<MetaCommand> {
-    let (loads, weights) = (state.weighted_loads(), state.weights());
+    let loads = state.weighted_loads();
+    let weights = state.weights();
     let mut best: Option<(Gain, Reverse<GroupId>, ReplicaId, NodeId)> = None;
     for (group, info) in &state.groups {
         let Some(zones) = zones_of(state, info) else { continue };

@@ -20,9 +20,12 @@ const MAX_GROUPS_PER_NODE: usize = 3;
 pub fn next_splits(state: &MetaState) -> Vec<GroupId> {
     let splits = state.splits();
     let mut next = Vec::from_iter(splits.requested.iter().copied());
-    let (groups, nodes) = (state.groups().len(), state.active_nodes().count());
+    let groups = state.groups().len();
+    let nodes = state.active_nodes().count();
     // A cluster with too few nodes for its replicas is about to get more, and splits cannot be undone.
-    let is_complete = (state.cluster()).is_some_and(|cluster| nodes >= cluster.replication_factor as usize);
+    let is_complete = state
+        .cluster()
+        .is_some_and(|cluster| nodes >= cluster.replication_factor as usize);
     let is_uneven = || is_complete && (has_uneven_leaders(state, nodes) || has_uneven_data(state));
     let needs_more = || groups < nodes || (groups < nodes * MAX_GROUPS_PER_NODE && is_uneven());
     if (groups as u64) < splits.goal || (splits.are_automatic() && needs_more()) {
@@ -48,7 +51,8 @@ pub(super) fn is_uneven(loads: &[usize], nodes: usize) -> bool {
 /// Whether some node would lead too many slots, even if any node could lead any group; or, once no move would change them,
 /// with the replicas that it has.
 fn has_uneven_leaders(state: &MetaState, nodes: usize) -> bool {
-    let (mut weights, mut loads) = (Vec::from_iter(state.weights().into_values()), vec![0; nodes]);
+    let mut weights = Vec::from_iter(state.weights().into_values());
+    let mut loads = vec![0; nodes];
     weights.sort_unstable_by_key(|weight| Reverse(*weight));
     for weight in weights {
         if let Some(least) = loads.iter_mut().min() {
@@ -66,18 +70,19 @@ fn is_placed(state: &MetaState) -> bool {
 fn has_uneven_data(state: &MetaState) -> bool {
     let loads = Vec::from_iter(state.weighted_loads().into_values());
     let mut zones = BTreeMap::<_, usize>::new();
-    (state.active_nodes()).for_each(|(_, info)| *zones.entry(&info.zone).or_default() += 1);
+    state
+        .active_nodes()
+        .for_each(|(_, info)| *zones.entry(&info.zone).or_default() += 1);
     let mut sizes = Vec::from_iter(zones.into_values());
     sizes.sort_unstable();
     // A zone takes only its share of each group's replicas, however many nodes it has. The rest is left to the smaller zones.
-    let (all_groups, mut load) = (
-        state.weights().into_values().sum::<usize>(),
-        loads.iter().sum::<usize>(),
-    );
+    let all_groups = state.weights().into_values().sum::<usize>();
+    let mut load = loads.iter().sum::<usize>();
     let most_per_zone = all_groups * load.div_ceil(all_groups.max(1) * sizes.len().max(1));
     let mut nodes = sizes.iter().sum::<usize>();
     while let Some(largest) = sizes.pop().filter(|largest| *largest * load > most_per_zone * nodes) {
-        (load, nodes) = (load - most_per_zone, nodes - largest);
+        load = load - most_per_zone;
+        nodes = nodes - largest;
     }
     let most = loads.into_iter().max().unwrap_or_default();
     most * nodes * 100 > load * MAX_LOAD_PERCENT && is_placed(state)

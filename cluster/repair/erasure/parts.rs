@@ -123,10 +123,12 @@ impl Repairs {
         // Neither may be held between steps, as closing a replica waits for that.
         let weak = |local: Arc<LocalReplica>| (Arc::downgrade(&local.machine), Arc::downgrade(&local.machine.store()));
         let (machine, store) = group.local().map(weak).ok_or(REPLACED)?;
-        let (mut erasure, disk) = (Erasure::after(erased), &self.manager.context().disk);
+        let mut erasure = Erasure::after(erased);
+        let disk = &self.manager.context().disk;
         loop {
             let (machine, store) = machine.upgrade().zip(store.upgrade()).ok_or(REPLACED)?;
-            let (before, began) = (erasure.rewritten_bytes(), Instant::now());
+            let before = erasure.rewritten_bytes();
+            let began = Instant::now();
             let is_short = before > 0 && !disk.has_plenty();
             let step = blocking(move || {
                 if is_short {
@@ -245,7 +247,8 @@ impl Repairs {
 
     pub(super) async fn erase_journal(&self) -> Result<(), EraseError> {
         let journal = &self.manager.context().journal;
-        let (erasing, began) = (journal.erase(), Instant::now());
+        let erasing = journal.erase();
+        let began = Instant::now();
         while began.elapsed() < PATIENCE {
             let journal = Arc::clone(journal);
             let is_late = began.elapsed() >= JOURNAL_TIME;

@@ -200,7 +200,10 @@ impl Repairs {
     /// The groups with their replicas on this node.
     fn hosted(&self) -> Vec<(Arc<Group>, u64)> {
         let hosted = self.manager.groups().into_iter().filter_map(|group| {
-            let replica = (group.local().map(|local| local.replica.id())).or_else(|| Some(group.offline()?.replica))?;
+            let replica = group
+                .local()
+                .map(|local| local.replica.id())
+                .or_else(|| Some(group.offline()?.replica))?;
             Some((group, replica))
         });
         hosted.collect()

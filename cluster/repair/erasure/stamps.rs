@@ -92,7 +92,10 @@ impl Repairs {
                 self.save_stamps(&stamps).await;
                 stamps
             }
-            stored => (stored.ok().and_then(|text| serde_json::from_slice(&text).ok())).unwrap_or_default(),
+            stored => stored
+                .ok()
+                .and_then(|text| serde_json::from_slice(&text).ok())
+                .unwrap_or_default(),
         }
     }
 
@@ -109,7 +112,8 @@ mod tests {
 
     #[test]
     fn a_time_in_the_future_postpones_nothing() {
-        let (now, day) = (1 << 40, Duration::from_secs(86_400));
+        let now = 1 << 40;
+        let day = Duration::from_secs(86_400);
         assert!(!is_older(now - 86_399_000, now, day) && is_older(now - 86_400_000, now, day));
         assert!(!is_older(now + 1000, now, day) && is_older(now + 60_000, now, day));
         assert!(is_older(now + 1, now, Duration::ZERO));

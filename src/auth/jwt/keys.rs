@@ -205,7 +205,8 @@ impl Jwk {
     fn public_key(&self) -> Result<(DecodingKey, Vec<u8>), &'static str> {
         match (self.kty.as_str(), self.crv.as_deref()) {
             ("RSA", _) => {
-                let (modulus, exponent) = (integer(self.n.as_deref())?, integer(self.e.as_deref())?);
+                let modulus = integer(self.n.as_deref())?;
+                let exponent = integer(self.e.as_deref())?;
                 if !MODULUS_BYTES.contains(&modulus.len()) {
                     return Err("an RSA key must have 2048 to 8192 bits");
                 }

@@ -91,7 +91,8 @@ impl Operation for CatchUp {
         let path = &self.paths[self.next];
         self.next = (self.next + 1) % self.paths.len();
         let mut offset = "-1".to_owned();
-        let (mut bytes, mut requests) = (0, 0);
+        let mut bytes = 0;
+        let mut requests = 0;
         loop {
             let request = target::get(&self.address, path, &format!("offset={offset}"));
             let mut progress = target::Progress::default();

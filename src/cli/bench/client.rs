@@ -162,7 +162,8 @@ async fn once<O: Operation>(operation: &mut O, link: &mut Option<Connection>) ->
 impl Head {
     /// Checks the status. The operation moved `bytes`, and succeeded if the response has one of the `wanted` statuses.
     pub(super) fn expect(&self, wanted: &[u16], bytes: u64) -> Result<Done, Failed> {
-        let (status, closes) = (self.status, self.closes);
+        let status = self.status;
+        let closes = self.closes;
         if !wanted.contains(&status) {
             return Err(Failed::Status { status, closes });
         }

@@ -125,7 +125,8 @@ impl Connection {
         match head.framing {
             Framing::Length(length) => self.sized(length, take).await,
             Framing::Chunked => {
-                let (mut chunked, mut more) = (Chunked::default(), true);
+                let mut chunked = Chunked::default();
+                let mut more = true;
                 while more && !chunked.is_over() {
                     if self.used == self.filled {
                         self.fill().await?;
@@ -149,7 +150,8 @@ impl Connection {
     }
 
     async fn sized(&mut self, length: u64, mut take: impl FnMut(&[u8]) -> bool) -> Result<(), Broken> {
-        let (mut left, mut more) = (length, true);
+        let mut left = length;
+        let mut more = true;
         while more && left > 0 {
             if self.used == self.filled {
                 self.fill().await?;
@@ -246,7 +248,8 @@ mod tests {
             socket.write_all(&bytes[cut..]).await.unwrap();
         });
         let mut connection = Connection::open(&address, 0).await.unwrap();
-        let (mut seen, mut body) = (String::new(), Vec::new());
+        let mut seen = String::new();
+        let mut body = Vec::new();
         let see = |name: &str, value: &[u8]| seen += &format!("{name}={} ", String::from_utf8_lossy(value));
         let head = connection
             .exchange(b"GET", see, |piece| body.extend_from_slice(piece))

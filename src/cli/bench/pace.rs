@@ -45,7 +45,8 @@ impl Pace {
     pub(super) fn coarse(rate: Option<f64>, index: usize, clients: usize, opened: Instant) -> io::Result<Self> {
         let Some(rate) = rate else { return Ok(Self::Closed) };
         let between_clients = Duration::from_secs_f64(1.0 / rate);
-        let (index, clients) = (u32::try_from(index), u32::try_from(clients));
+        let index = u32::try_from(index);
+        let clients = u32::try_from(clients);
         let (Ok(index), Ok(clients)) = (index, clients) else {
             return Err(io::ErrorKind::InvalidInput.into());
         };

@@ -101,7 +101,9 @@ impl Subscriber {
     /// Follows the stream, with a new request whenever a response ends.
     async fn follow(&mut self, window: &Window, connection: &mut (Connection, Head)) {
         loop {
-            let (receiver, events, control) = (&mut self.receiver, &mut self.events, &mut self.control);
+            let receiver = &mut self.receiver;
+            let events = &mut self.events;
+            let control = &mut self.control;
             let (link, head) = connection;
             let take = |bytes: &[u8]| {
                 events.read(bytes, |event| match event.kind {

@@ -37,7 +37,8 @@ pub(super) fn run(args: &TokensArgs) -> Result<(), BenchError> {
     let streams = prepare::streams(options, args.streams.into(), Format::Json.content_type())?;
     let address = |node: usize| streams.addresses[node % streams.addresses.len()].clone();
     let size = args.size as usize;
-    let (mut starts, mut readers) = (Vec::new(), Vec::new());
+    let mut starts = Vec::new();
+    let mut readers = Vec::new();
     for (index, stream) in streams.streams.iter().enumerate() {
         let node = stream.leader.unwrap_or(index);
         let destination = (address(node), stream.path.clone());

@@ -86,7 +86,8 @@ async fn delete_all(client: &Client, names: &[StreamName], json: bool) -> Result
         (name, retry::send(client, retry::READ_RETRY_TIME, request).await)
     };
     let mut results = stream::iter(names).map(delete).buffered(CONCURRENT_DELETES);
-    let (mut left, mut failure) = (names.len(), None);
+    let mut left = names.len();
+    let mut failure = None;
     while let Some((name, result)) = results.next().await {
         match result {
             // A missing stream has expired, or an attempt without a response has deleted it.

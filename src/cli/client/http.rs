@@ -235,7 +235,8 @@ impl Client {
     /// When there is no response, or one without a success status.
     pub(crate) async fn send(&self, request: RequestBuilder) -> Result<FullResponse, ClientError> {
         let mut response = self.begin(request).await?;
-        let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
+        let status = response.status();
+        let headers = std::mem::take(response.headers_mut());
         let body = response.bytes().await.map_err(|error| self.broken(&error))?;
         Ok(FullResponse { status, headers, body })
     }
@@ -256,7 +257,8 @@ impl Client {
         if response.status().is_success() {
             return Ok(response);
         }
-        let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
+        let status = response.status();
+        let headers = std::mem::take(response.headers_mut());
         let body = response.bytes().await.map_err(broken)?;
         let refusal = problem::from_response(status, &headers, &body, &requested);
         let may_be_misdirected = self.is_admin && matches!(status, StatusCode::NOT_FOUND | StatusCode::UNAUTHORIZED);

@@ -68,7 +68,8 @@ impl Values {
         let text = &input[mark..];
         let mut values = Deserializer::from_slice(text).into_iter::<&RawValue>();
         let mut messages = Messages::new(self.piece_bytes);
-        let (mut end, mut count) = (0, self.count);
+        let mut end = 0;
+        let mut count = self.count;
         while end < self.piece_bytes {
             let value = match values.next() {
                 Some(Ok(value)) => value.get(),

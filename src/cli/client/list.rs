@@ -224,7 +224,8 @@ fn row(stream: &Value) -> [String; 5] {
 pub(super) fn totals(stream: &Value) -> [String; 2] {
     let number = |key| stream.get(key).and_then(Value::as_u64).unwrap_or_default();
     let position = |key| Offset::parse(text(stream, key)).map_or(0, Offset::position);
-    let (bytes, base) = (number("total_bytes"), position("fork_offset"));
+    let bytes = number("total_bytes");
+    let base = position("fork_offset");
     // A trim that has reached the fork's own bytes has left nothing of the others.
     let inherits = base > 0 && base + bytes == position("next_offset");
     let more = if inherits { " + inherited" } else { "" };

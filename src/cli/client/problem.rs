@@ -124,7 +124,9 @@ pub(super) fn from_response(
         .and_then(|value| value.to_str().ok()?.parse().ok());
     ClientError::ErrorResponse {
         status,
-        code: (problem.code).or_else(|| Some(problem.kind.strip_prefix("urn:weir:problem:")?.to_owned())),
+        code: problem
+            .code
+            .or_else(|| Some(problem.kind.strip_prefix("urn:weir:problem:")?.to_owned())),
         title,
         detail: parts.join("; "),
         retry_after: seconds.map(Duration::from_secs),

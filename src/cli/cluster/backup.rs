@@ -184,7 +184,8 @@ async fn copy_group(
     let mut download = Download::begin(client, group).await?;
     let copied = async {
         loop {
-            let (mut file, mut bytes) = (target.create_group(group)?, 0);
+            let mut file = target.create_group(group)?;
+            let mut bytes = 0;
             let error = loop {
                 match download.next().await {
                     Ok(Some(piece)) => {

@@ -36,9 +36,11 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
             exit: Exit::NotFound,
         });
     }
-    let (mut rows, mut values) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut values = Vec::new();
     for (index, backup) in listed.iter().enumerate() {
-        let ((state, problem), is_latest) = (state(backup), Some(index) == latest);
+        let (state, problem) = state(backup);
+        let is_latest = Some(index) == latest;
         let known = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         let mark = if is_latest { ", latest" } else { "" };
         rows.push([

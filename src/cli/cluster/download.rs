@@ -110,7 +110,9 @@ async fn whole(client: &Client, path: &str) -> Result<Source, ClientError> {
 
 /// Requests the bytes at an offset until some arrive. There are none at the end.
 async fn piece(client: &Client, path: &str, offset: u64, patience: Duration) -> Result<VecDeque<Bytes>, ClientError> {
-    let (began, mut attempts, mut previous) = (Instant::now(), 0, None);
+    let began = Instant::now();
+    let mut attempts = 0;
+    let mut previous = None;
     loop {
         let mut data = VecDeque::new();
         let received = async {

@@ -62,20 +62,25 @@ impl Erasure {
 }
 
 pub(super) async fn erase(client: &Client, args: &EraseArgs, json: bool) -> Result<(), ClientError> {
-    let (mut progress, mut id, mut running_at) = (Progress::new(), None, Instant::now());
-    let (mut repeats, mut earlier_bytes) = (0, 0);
+    let mut progress = Progress::new();
+    let mut id = None;
+    let mut running_at = Instant::now();
+    let mut repeats = 0;
+    let mut earlier_bytes = 0;
     let (value, erasure, summary) = loop {
         let value = api::post(client, PATH, &json!({ "id": id })).await?;
         let erasure = Erasure::deserialize(&value).map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?;
         let bytes = earlier_bytes + erasure.nodes.iter().map(|node| node.rewritten_bytes).sum::<u64>();
-        let (complete, all) = (erasure.count("complete"), erasure.nodes.len());
+        let complete = erasure.count("complete");
+        let all = erasure.nodes.len();
         let summary = format!(
             "erased deleted data on {complete} of {}, and rewrote {}",
             count(all as u64, "node"),
             size(bytes)
         );
         if id.replace(erasure.id).is_some_and(|id| id != erasure.id) {
-            (repeats, earlier_bytes) = (repeats + 1, bytes);
+            repeats = repeats + 1;
+            earlier_bytes = bytes;
         }
         if repeats > REPEATS {
             let cause = "replicas or leaders keep moving: try again once `weir cluster status` says settled";

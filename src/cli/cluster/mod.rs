@@ -112,7 +112,8 @@ impl ClusterArgs {
     /// Runs the command.
     pub(crate) async fn run(&self) -> Result<(), ClientError> {
         let client = self.admin.client()?;
-        let (client, json) = (&client, self.json);
+        let client = &client;
+        let json = self.json;
         match &self.operation {
             Operation::Status(args) => show::status(client, args, json).await,
             Operation::Nodes => show::nodes(client, json).await,

@@ -68,7 +68,8 @@ pub(super) async fn report(client: &Client, args: &ReportArgs, json: bool) -> Re
     let mut silent = Vec::new();
     for node in &nodes {
         if let Some(error) = node["metrics"].get("error") {
-            let (id, error) = (&node["id"], error.as_str().unwrap_or_default());
+            let id = &node["id"];
+            let error = error.as_str().unwrap_or_default();
             print_stderr(format_args!("weir: node {id} is missing from the report: {error}"));
             silent.push(id.clone());
         }
@@ -92,7 +93,8 @@ pub(super) async fn report(client: &Client, args: &ReportArgs, json: bool) -> Re
         path: args.file.clone(),
         cause,
     })?;
-    let (file, all) = (args.file.to_string_lossy(), count(nodes.len() as u64, "node"));
+    let file = args.file.to_string_lossy();
+    let all = count(nodes.len() as u64, "node");
     let text = if nodes.is_empty() {
         format!("{file} has a report on this node only")
     } else {

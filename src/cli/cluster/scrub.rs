@@ -95,7 +95,9 @@ impl Scrub {
 pub(super) async fn scrub(client: &Client, json: bool) -> Result<(), ClientError> {
     let started = Scrub::deserialize(api::post(client, PATH, &json!({})).await?);
     let started = started.map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?;
-    let (mut progress, mut shown, mut reachable_at) = (Progress::new(), BTreeSet::new(), Instant::now());
+    let mut progress = Progress::new();
+    let mut shown = BTreeSet::new();
+    let mut reachable_at = Instant::now();
     let (value, scrub) = loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let (value, scrub): (_, Scrub) = api::get(client, PATH).await?;

@@ -85,7 +85,8 @@ impl Splits {
                 format!("splitting group {group}: {left} of the cold tier left to copy for group {child}")
             }
             "copying" => {
-                let (copied, total) = (size(current.copied_bytes), size(current.total_bytes));
+                let copied = size(current.copied_bytes);
+                let total = size(current.total_bytes);
                 format!("splitting group {group}: {copied} of {total} copied for group {child}")
             }
             "cleaning" => {
@@ -109,7 +110,9 @@ impl Splits {
         let waiting =
             waiting.filter(|group| self.current.as_ref().map_or(self.next, |own| Some(own.group)) != Some(*group));
         let groups = waiting.map(|group| format!("\ngroup {group} is split afterwards"));
-        let goal = (self.goal).map(|goal| format!("\nsplits go on until there are {goal} groups"));
+        let goal = self
+            .goal
+            .map(|goal| format!("\nsplits go on until there are {goal} groups"));
         let automatic = format!("\nautomatic splits are {}", if self.automatic { "on" } else { "off" });
         groups.chain(goal).chain([automatic]).collect()
     }
@@ -129,15 +132,20 @@ pub(super) async fn split(client: &Client, args: &SplitArgs, json: bool) -> Resu
         (_, Some(groups)) => Some((PATH.to_owned(), json!({ "groups": groups }))),
         _ => args.cancel.then(|| (format!("{PATH}/cancel"), json!({}))),
     };
-    let (mut version, mut slots_before) = (0, None);
+    let mut version = 0;
+    let mut slots_before = None;
     if let Some((path, body)) = order {
         status(client).await?;
         slots_before = slots(client, args.group).await?;
         let accepted = Accepted::deserialize(api::post(client, &path, &body).await?);
-        version = (accepted.map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?).version;
+        version = accepted
+            .map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?
+            .version;
     }
     let (value, splits) = follow(client, version, args.wait).await?;
-    let text = (splits.describe()).unwrap_or_else(|| format!("the cluster has {}", count(splits.groups, "group")));
+    let text = splits
+        .describe()
+        .unwrap_or_else(|| format!("the cluster has {}", count(splits.groups, "group")));
     report(json, &value, &(text + &splits.outlook()))?;
     let is_whole = args.wait && slots_before.is_some() && slots(client, args.group).await? == slots_before;
     if is_whole || (args.wait && splits.groups < args.to.unwrap_or_default()) {
@@ -189,7 +197,9 @@ async fn status(client: &Client) -> Result<(Value, Splits), ClientError> {
 
 /// The first status from `version` on, or with `waits` the first without a split.
 async fn follow(client: &Client, version: u64, waits: bool) -> Result<(Value, Splits), ClientError> {
-    let (mut progress, mut got_on_at, mut copied) = (Progress::new(), Instant::now(), (0, 0));
+    let mut progress = Progress::new();
+    let mut got_on_at = Instant::now();
+    let mut copied = (0, 0);
     loop {
         let cause = match status(client).await {
             Ok((_, splits)) if splits.version < version => "this node has not learnt of the request".to_owned(),
@@ -197,11 +207,14 @@ async fn follow(client: &Client, version: u64, waits: bool) -> Result<(Value, Sp
                 let Some(text) = splits.describe().filter(|_| waits) else {
                     return Ok((value, splits));
                 };
-                let copied_now =
-                    (splits.current.as_ref()).map_or((0, 0), |current| (current.copied_bytes, current.objects_left));
+                let copied_now = splits
+                    .current
+                    .as_ref()
+                    .map_or((0, 0), |current| (current.copied_bytes, current.objects_left));
                 // A split that is tried again copies the same bytes again.
                 if splits.gets_on() || copied_now.0 > copied.0 || (1..copied.1).contains(&copied_now.1) {
-                    (got_on_at, copied) = (Instant::now(), copied_now);
+                    got_on_at = Instant::now();
+                    copied = copied_now;
                 }
                 progress.show_if_changed(text.clone());
                 text

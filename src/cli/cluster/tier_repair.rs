@@ -101,7 +101,8 @@ impl<'a> Replicas<'a> {
         let mut lost: Vec<LostBlock> = Vec::new();
         loop {
             let (stream_id, end) = lost.last().map_or((0, 0), |last| (last.stream_id, last.end));
-            let (stream_id, end) = (stream_id.to_string(), end.to_string());
+            let stream_id = stream_id.to_string();
+            let end = end.to_string();
             let get = |client: &Client, path: &str| client.list(path, &[("stream_id", &stream_id), ("end", &end)]);
             let (_, Blocks { blocks }) = self.ask(group, "blocks", get).await?;
             if blocks.is_empty() {
@@ -131,7 +132,8 @@ pub(super) async fn lost(client: &Client, json: bool) -> Result<(), ClientError>
     let (mut replicas, groups) = Replicas::of(client).await?;
     // What is recorded can be listed without the bucket.
     let checked = replicas.check(&groups).await;
-    let (mut values, mut rows) = (Vec::new(), Vec::new());
+    let mut values = Vec::new();
+    let mut rows = Vec::new();
     for group in &groups {
         let mut after: Option<String> = None;
         loop {
@@ -175,13 +177,12 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
     let backup = Series(folder(from)?).latest()?;
     let manifest = Manifest::read_in(&backup)?;
     let (mut replicas, groups) = Replicas::of(client).await?;
-    let (before, mut restored) = (replicas.check(&groups).await?, 0);
+    let before = replicas.check(&groups).await?;
+    let mut restored = 0;
     // The likely file comes first: a backup from before a split has the streams in the group that they came from. After a
     // restore or a forced new cluster, they may be in any.
-    let (parent, last) = (
-        |id: &u64| groups.iter().find(|group| group.id == *id)?.parent,
-        manifest.groups.len() as u64,
-    );
+    let parent = |id: &u64| groups.iter().find(|group| group.id == *id)?.parent;
+    let last = manifest.groups.len() as u64;
     let sources = |group: &Group| {
         let own = std::iter::successors(Some(group.id), parent).find(|id| *id <= last);
         own.into_iter()
@@ -192,7 +193,8 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
         .flat_map(|group| sources(group).map(move |source| (group, source)));
     let mut unsearched = VecDeque::from_iter(searches);
     while let Some((group, source)) = unsearched.pop_front() {
-        let (lost, restored_before) = (replicas.lost_blocks(group).await?, restored);
+        let lost = replicas.lost_blocks(group).await?;
+        let restored_before = restored;
         if lost.is_empty() {
             unsearched.retain(|(other, _)| other.id != group.id);
             continue;

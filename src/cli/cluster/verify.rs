@@ -20,9 +20,11 @@ pub(super) struct VerifyArgs {
 
 pub(super) fn verify(args: &VerifyArgs, json: bool) -> Result<(), ClientError> {
     let latest = backups::latest(&args.backup, "verifying")?;
-    let (backup, manifest) = (&latest.folder, &latest.manifest);
+    let backup = &latest.folder;
+    let manifest = &latest.manifest;
     let total = size(manifest.groups.iter().map(|file| file.bytes).sum());
-    let (mut progress, mut verified) = (Progress::new(), 0);
+    let mut progress = Progress::new();
+    let mut verified = 0;
     for group in 1..=manifest.groups.len() as u64 {
         manifest.verify_group_in(backup, group, |bytes| {
             verified += bytes;

@@ -82,7 +82,8 @@ impl Node {
 }
 
 async fn follow(number: usize, mut child: Child, events: UnboundedSender<Event>) {
-    let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
+    let stdout = child.stdout.take();
+    let stderr = child.stderr.take();
     let log = async {
         if let Some(stderr) = stderr {
             forward(number, BufReader::new(stderr)).await;

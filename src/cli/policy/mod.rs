@@ -147,13 +147,16 @@ impl PolicyArgs {
         body["dry_run"] = json!(true);
         let mut value = api::post(client, path, &body).await?;
         let preview = Preview::deserialize(&value).map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?;
-        let (prefix, new) = (&preview.prefix, new.unwrap_or_default());
+        let prefix = &preview.prefix;
+        let new = new.unwrap_or_default();
         let current = Current::read(client, prefix).await?;
         let removed = current.removed_by(&new);
         let effect = format!("{prefix}: {}\n{}", preview.describe(&new), current.describe(&new));
         if !args.dry_run {
             print_stderr(&effect);
-            let deleted_as_soon = (current.own.as_ref())
+            let deleted_as_soon = current
+                .own
+                .as_ref()
                 .is_some_and(|old| old.delete_when_empty && old.retain_seconds <= new.retain_seconds);
             let may_delete = new.delete_when_empty && !deleted_as_soon && preview.used.streams > 0;
             if !args.yes && (preview.drops.bytes > 0 || may_delete || !removed.is_empty()) {
@@ -239,7 +242,8 @@ impl Current {
             && new.has_quota()
             && !old.has_quota()
         {
-            (old.max_bytes, old.max_streams) = (shared.max_bytes, shared.max_streams);
+            old.max_bytes = shared.max_bytes;
+            old.max_streams = shared.max_streams;
         }
         old.removed_by(new, above)
     }

@@ -22,7 +22,8 @@ fn described(subscription: &Subscription) -> String {
     };
     let wake = subscription.wake.as_ref().map(|wake| {
         let holder = wake.holder.as_ref().map(|holder| format!(", held by {holder}"));
-        let (number, cause) = (wake.generation, shown(&wake.stream));
+        let number = wake.generation;
+        let cause = shown(&wake.stream);
         format!("{number}, caused by {cause}{}", holder.unwrap_or_default())
     });
     let pending = subscription.streams.iter().filter(|stream| stream.pending_bytes > 0);

@@ -158,7 +158,8 @@ impl Worker<'_> {
 
     /// Prints the pending data, and acknowledges each page, which renews the lease.
     async fn work(&mut self) -> Result<(), ClientError> {
-        let (client, id) = (self.client, &*self.args.id);
+        let client = self.client;
+        let id = &*self.args.id;
         let Some(held) = &mut self.held else {
             return Ok(());
         };

@@ -70,11 +70,9 @@ pub(super) async fn of(
     }
     let stream = head(app, request, first).await?;
     let limits = Limits::of(app, request, &first.content_type);
-    let (start, read, tail) = (
-        first.start.position(),
-        first.next_offset.position(),
-        stream.next_offset.position(),
-    );
+    let start = first.start.position();
+    let read = first.next_offset.position();
+    let tail = stream.next_offset.position();
     let limit = start.saturating_add(limits.max_bytes);
     let limit = last
         .map_or(limit, |last| limit.min(last.end.position()))

@@ -53,7 +53,8 @@ impl History<'_> {
         until: u64,
         mut passes: impl FnMut(u64, u64) -> bool,
     ) -> Result<(u64, u64), ReadError> {
-        let (mut count, mut position) = (0, from);
+        let mut count = 0;
+        let mut position = from;
         while position < until {
             let permit = ResponsePermit::for_read(&self.app.response_budget, &Extensions::new(), until - position);
             let chunk = self.read(position, permit.bytes()).await?;
@@ -62,7 +63,8 @@ impl History<'_> {
                 if !passes(count + 1, end) {
                     return Ok((count, position));
                 }
-                (count, position) = (count + 1, end);
+                count = count + 1;
+                position = end;
             }
         }
         Ok((count, position))

@@ -57,7 +57,8 @@ pub(crate) async fn drive<C: GracefulConnection>(
     arrival: Arc<Arrival>,
     cut: impl Future<Output = ()>,
 ) -> Option<Result<(), C::Error>> {
-    let (cut, fired) = (pin!(cut), pin!(shutdown.fired()));
+    let cut = pin!(cut);
+    let fired = pin!(shutdown.fired());
     // The set polls these two only when they have been woken, and not whenever the connection is.
     let mut interruption = FuturesUnordered::from_iter([select(cut, fired)]);
     let cut = match select(&mut connection, interruption.next()).await {

@@ -212,7 +212,8 @@ mod tests {
 
     /// Which of the connection's requests are marked.
     fn cut(pieces: &[&[u8]], requests: usize) -> Vec<bool> {
-        let (mut scanner, found) = (Scanner::default(), Fragments::default());
+        let mut scanner = Scanner::default();
+        let found = Fragments::default();
         for piece in pieces {
             scanner.scan(piece, &found);
         }

@@ -172,7 +172,8 @@ where
             });
             return;
         };
-        let (http, shutdown) = (self.http.clone(), self.shutdown.clone());
+        let http = self.http.clone();
+        let shutdown = self.shutdown.clone();
         self.open.spawn(async move {
             let _permit = permit;
             let late = async {
@@ -235,9 +236,13 @@ where
     ) -> impl Future<Output = ()> + Send + use<S> {
         let limits = self.limits;
         let io = GuardedIo::new(socket, limits.header_timeout, limits.stall_timeout);
-        let (writer, backlog) = (io.writer(), io.backlog());
-        let (half_close, fragments, arrival) = (io.half_close(), io.fragments(), io.arrival());
-        let (client, service) = (Arc::clone(&backlog), TowerToHyperService::new(self.service.clone()));
+        let writer = io.writer();
+        let backlog = io.backlog();
+        let half_close = io.half_close();
+        let fragments = io.fragments();
+        let arrival = io.arrival();
+        let client = Arc::clone(&backlog);
+        let service = TowerToHyperService::new(self.service.clone());
         let arrived = Arc::clone(&arrival);
         // Handlers of reads may bypass hyper and write to the socket themselves, if theirs is the only response on the
         // connection and it is sent in chunks. Appends do not need this, and avoid its cost.

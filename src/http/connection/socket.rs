@@ -132,7 +132,8 @@ impl Encrypted {
         }
         let mut buf = ReadBuf::new(&mut self.ahead);
         let read = Pin::new(&mut self.stream).poll_read(cx, &mut buf);
-        (self.begin, self.end) = (0, buf.filled().len());
+        self.begin = 0;
+        self.end = buf.filled().len();
         match read {
             Poll::Pending => false,
             Poll::Ready(Ok(())) => self.end == 0,

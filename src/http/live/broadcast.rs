@@ -262,7 +262,8 @@ impl Broadcaster {
         if lease.is_some_and(|lease| !lease.has_held_since(self.started)) {
             return None;
         }
-        let (from, end) = (self.position, batch.event_end());
+        let from = self.position;
+        let end = batch.event_end();
         let up_to_date = batch.result.at_tail && self.tail <= end;
         let compat = self.app.compat();
         let chunk_with = |cursor| {
@@ -285,7 +286,8 @@ impl Broadcaster {
             cursor,
             sent_at: Instant::now(),
         };
-        let (mut index, mut sent) = (0, 0_usize);
+        let mut index = 0;
+        let mut sent = 0_usize;
         while let Some(member) = self.members.get(index) {
             let writer = member.writer.upgrade();
             let outcome = writer.map_or(Outcome::Leaves, |writer| writer.send(member.turn, from, to, chunk));

@@ -121,7 +121,9 @@ async fn wait(app: &App, place: &Place<'_>, watch: Box<dyn TailWatch>) -> Outcom
                 }
             }
             TailEvent::Tail { next_offset: told, .. } => {
-                let (name, incarnation, from) = (place.name, place.incarnation, place.position);
+                let name = place.name;
+                let incarnation = place.incarnation;
+                let from = place.position;
                 match app.read_cache.after(name, incarnation, from, told).await {
                     Ok(batch) => return Outcome::Data(batch),
                     Err(Missing::Nothing { .. }) => {}
@@ -194,7 +196,8 @@ async fn shared_data(
     window: weir_protocol::Window,
 ) -> Result<Response, Problem> {
     app.spend(batch.result.stored_bytes())?;
-    let (mut result, stream) = (batch.result.clone(), Described::new((), window, batch.snapshot));
+    let mut result = batch.result.clone();
+    let stream = Described::new((), window, batch.snapshot);
     if let Some(last) = result.runs.last_mut() {
         last.payload = hold(last.payload.clone(), batch);
     }

@@ -36,7 +36,8 @@ pub(crate) async fn resume(
         && head.incarnation == incarnation
     {
         tokio::time::sleep(RESUME_PAUSE).await;
-        let (next_offset, closed) = (head.next_offset, head.closed);
+        let next_offset = head.next_offset;
+        let closed = head.closed;
         return TailEvent::Tail { next_offset, closed };
     }
     TailEvent::Gone

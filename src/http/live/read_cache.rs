@@ -334,7 +334,8 @@ impl ReadCache {
             read.from = ReadFrom::At(batch.result.next_offset);
             let mut more = self.read_once(name, incarnation, read).await?;
             more.runs.splice(..0, batch.result.runs);
-            (more.ttl_deadline, more.start) = (None, batch.result.start);
+            more.ttl_deadline = None;
+            more.start = batch.result.start;
             batch = SharedRead::new(more, not_yet());
         }
         let stored_bytes = batch.result.stored_bytes();

@@ -147,7 +147,9 @@ impl Subscriber {
         let incarnation = first.result.incarnation;
         let keep_alive = TtlKeepAlive::new(&app, &request.name, &first.result, deadline);
         let usual = app.settings.sse_keep_alive;
-        let filler = (request.heartbeat).map_or((usual, KEEP_ALIVE), |interval| (interval.min(usual), HEARTBEAT));
+        let filler = request
+            .heartbeat
+            .map_or((usual, KEEP_ALIVE), |interval| (interval.min(usual), HEARTBEAT));
         let half_close = extensions.get::<Arc<HalfClose>>().cloned();
         let writer = extensions.get::<Arc<SocketWriter>>().cloned();
         let listener = GroupMembership::new(Shared::clone(&app), request.name.clone(), incarnation, writer);
@@ -261,8 +263,10 @@ impl Subscriber {
     }
 
     async fn next_batch(&mut self) -> Result<Arc<SharedRead>, Missing> {
-        let (read_cache, name, incarnation, position) =
-            (&self.app.read_cache, &self.name, self.incarnation, self.position);
+        let read_cache = &self.app.read_cache;
+        let name = &self.name;
+        let incarnation = self.incarnation;
+        let position = self.position;
         if !self.is_live {
             let read = read_cache.after_alone(name, incarnation, position, self.tail.0, &self.extensions);
             let batch = read.await?;

@@ -71,7 +71,8 @@ pub(super) struct Record {
 impl Record {
     #[cold]
     pub(super) fn begin<B>(observer: Observer, id: &HeaderValue, request: &mut Request<B>) -> Box<Self> {
-        let (id, method) = (id.to_str().unwrap_or_default(), request.method().clone());
+        let id = id.to_str().unwrap_or_default();
+        let method = request.method().clone();
         let notes = Arc::<Notes>::default();
         request.extensions_mut().insert(Arc::clone(&notes));
         let mut trace = trace_parent::extract(request.headers());

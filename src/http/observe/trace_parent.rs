@@ -33,7 +33,8 @@ mod tests {
 
     #[test]
     fn every_field_has_its_length() {
-        let (trace, span) = ("a".repeat(32), "b".repeat(16));
+        let trace = "a".repeat(32);
+        let span = "b".repeat(16);
         assert!(is_well_formed(&format!("00-{trace}-{span}-01")));
         assert!(is_well_formed(&format!("01-{trace}-{span}-01-more")));
         for value in [

@@ -87,7 +87,10 @@ pub(super) async fn record(
         arguments = serde_json::from_slice(&received).unwrap_or_default();
         body = Body::from(received);
     }
-    let erasure = (arguments.get("id").and_then(Value::as_u64)).filter(|_| path == "/v1/cluster/erase");
+    let erasure = arguments
+        .get("id")
+        .and_then(Value::as_u64)
+        .filter(|_| path == "/v1/cluster/erase");
     let is_poll = erasure.is_some_and(|id| erasures.0.lock().contains(&id));
     let changes_nothing = is_poll || arguments.get("dry_run") == Some(&Value::Bool(true));
     arguments.retain(|name, _| !SECRETS.contains(&name.as_str()));
@@ -97,7 +100,10 @@ pub(super) async fn record(
         own.for_each(|value| *value = HIDDEN.into());
     }
     let mut line = (!changes_nothing).then(|| Line {
-        login: (parts.extensions.get::<Login>().and_then(Login::name))
+        login: parts
+            .extensions
+            .get::<Login>()
+            .and_then(Login::name)
             .unwrap_or("anonymous")
             .to_owned(),
         method: parts.method.to_string(),

@@ -116,7 +116,8 @@ async fn groups(State(admin): State<Admin>) -> Result<Response, Problem> {
             && let Some(change) = info.change
         {
             let from = info.replicas.iter().find(|replica| Some(replica.id) == change.from);
-            let (from, to) = (from.map(|from| from.node.0), change.to.map(|to| to.node.0));
+            let from = from.map(|from| from.node.0);
+            let to = change.to.map(|to| to.node.0);
             fields["move"] = json!({"from_node": from, "to_node": to});
         }
         fields

@@ -101,7 +101,8 @@ struct Reader {
 
 impl Downloads {
     fn begin(&self, group: u64, file: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> String {
-        let (id, (sender, pieces)) = (uuid::Uuid::new_v4().to_string(), mpsc::channel(1));
+        let id = uuid::Uuid::new_v4().to_string();
+        let (sender, pieces) = mpsc::channel(1);
         let reader = Reader {
             group,
             pieces,
@@ -116,9 +117,11 @@ impl Downloads {
         if let Some(idlest) = idlest.filter(|_| all.len() >= MAX_DOWNLOADS) {
             all.remove(&idlest);
         }
-        let (used_at, reader) = (Instant::now(), Arc::new(reader.into()));
+        let used_at = Instant::now();
+        let reader = Arc::new(reader.into());
         all.insert(id.clone(), Download { used_at, reader });
-        let (downloads, own_id) = (self.clone(), id.clone());
+        let downloads = self.clone();
+        let own_id = id.clone();
         tokio::spawn(async move {
             tokio::select! {
                 () = cut_into_pieces(file, &sender) => {}
@@ -149,7 +152,8 @@ impl Downloads {
             Arc::clone(&download.reader)
         });
         let mut reader = reader.ok_or_else(unknown)?.lock_owned().await;
-        let (start, end) = (reader.start, reader.start + reader.piece.len() as u64);
+        let start = reader.start;
+        let end = reader.start + reader.piece.len() as u64;
         if !(start..=end).contains(&offset) {
             let detail = format!("the download can continue only at an offset from {start} to {end}");
             return Err(Problem::new(Code::Refused, detail));
@@ -180,7 +184,8 @@ async fn cut_into_pieces(file: impl Stream<Item = io::Result<Bytes>>, pieces: &m
     let mut file = pin!(file.fuse());
     while let Ok(permit) = pieces.reserve().await {
         let piece = async {
-            let (mut frames, mut bytes) = (Vec::new(), 0);
+            let mut frames = Vec::new();
+            let mut bytes = 0;
             while bytes < PIECE_BYTES
                 && let Some(frame) = file.next().await.transpose()?
             {
@@ -220,7 +225,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_download_continues_within_its_last_piece_after_long_pauses() {
-        let (downloads, size) = (Downloads::default(), PIECE_BYTES as u64);
+        let downloads = Downloads::default();
+        let size = PIECE_BYTES as u64;
         let id = downloads.begin(1, file(2).0);
         for (offset, number, bytes) in [
             (0, 0, size),
@@ -242,7 +248,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_download_is_released_when_it_is_ended_displaced_or_idle() {
-        let (downloads, mut begun) = (Downloads::default(), Vec::new());
+        let downloads = Downloads::default();
+        let mut begun = Vec::new();
         for _ in 0..=MAX_DOWNLOADS {
             let (file, open) = file(9);
             begun.push((downloads.begin(1, file), open));

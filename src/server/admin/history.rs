@@ -71,7 +71,9 @@ impl Sample {
 
     fn combine(mut self, other: &Self, operator: fn(u64, u64) -> u64) -> Self {
         let counts = self.requests.iter_mut().chain(&mut self.bytes);
-        (counts.zip(other.requests.iter().chain(&other.bytes))).for_each(|(own, other)| *own = operator(*own, *other));
+        counts
+            .zip(other.requests.iter().chain(&other.bytes))
+            .for_each(|(own, other)| *own = operator(*own, *other));
         for (own, other) in [
             (&mut self.append_times, &other.append_times),
             (&mut self.read_times, &other.read_times),
@@ -105,12 +107,11 @@ impl Sample {
 
 /// In seconds, interpolated within its bucket as Prometheus does.
 fn quantile(times: &BTreeMap<u64, u64>, part: f64) -> Option<f64> {
-    let (rank, mut below) = (
-        *times.values().last().filter(|total| **total > 0)? as f64 * part,
-        (0.0, 0.0),
-    );
+    let rank = *times.values().last().filter(|total| **total > 0)? as f64 * part;
+    let mut below = (0.0, 0.0);
     for (bound, count) in times {
-        let (seconds, count) = (*bound as f64 / 1e6, *count as f64);
+        let seconds = *bound as f64 / 1e6;
+        let count = *count as f64;
         if count >= rank && *bound < u64::MAX {
             return Some(below.0 + (seconds - below.0) * (rank - below.1) / (count - below.1));
         } else if *bound < u64::MAX {
@@ -151,7 +152,8 @@ async fn history(State(admin): State<Admin>, uri: Uri) -> Result<Response, Probl
         .find_map(|pair| pair.strip_prefix("after="));
     let after = after.map_or(Ok(0), str::parse::<u64>);
     let after = after.map_err(|_| Problem::new(Code::InvalidRequest, "after must be a time in seconds since 1970"))?;
-    let (node, mut sums) = (node(&admin)?, BTreeMap::<u64, (Sample, usize)>::new());
+    let node = node(&admin)?;
+    let mut sums = BTreeMap::<u64, (Sample, usize)>::new();
     let settled = node.time_of_day_ms().saturating_sub(SETTLED_MS);
     let found = node.samples(after.saturating_mul(1000)).await;
     for (at, value) in found.values().flatten().flatten().filter(|(at, _)| *at <= settled) {

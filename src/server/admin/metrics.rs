@@ -89,10 +89,8 @@ impl Lines {
         let escaped = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
         // At most one series per replica, so a stream's name is a bounded label here.
         for problem in &report.problems {
-            let (file, stream) = (
-                escaped(&problem.file),
-                escaped(problem.stream.as_deref().unwrap_or_default()),
-            );
+            let file = escaped(&problem.file);
+            let stream = escaped(problem.stream.as_deref().unwrap_or_default());
             self.line(format_args!(
                 r#"weir_replica_problem{{group="{}",kind="{}",file="{file}",stream="{stream}"}} 1"#,
                 problem.group, problem.kind

@@ -69,7 +69,8 @@ impl Set {
             bytes: self.retain_bytes.map(u64::from),
             seconds: self.retain_seconds.map(u64::from),
         };
-        let (is_limited, retains_all) = (limits != Limits::default(), self.retain_all == Some(true));
+        let is_limited = limits != Limits::default();
+        let retains_all = self.retain_all == Some(true);
         let policy = Policy {
             prefix: prefix.to_owned(),
             retention: (is_limited || retains_all).then_some(limits),

@@ -34,7 +34,8 @@ struct Parameters {
 async fn usage(State(admin): State<Admin>, uri: Uri) -> Result<Response, Problem> {
     let invalid = |text| Problem::new(Code::InvalidRequest, text);
     let Query(Parameters { prefix, limit }) = Query::try_from_uri(&uri).map_err(|error| invalid(error.body_text()))?;
-    let (prefix, limit) = (parse_prefix(&prefix)?, limit.unwrap_or(DEFAULT_LIMIT));
+    let prefix = parse_prefix(&prefix)?;
+    let limit = limit.unwrap_or(DEFAULT_LIMIT);
     if !(1..=MAX_LIMIT).contains(&limit) {
         return Err(invalid(format!("limit must be from 1 to {MAX_LIMIT}")));
     }

@@ -10,7 +10,8 @@ pub(super) fn detect() -> Option<u64> {
 
 fn detect_in(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
     let text = |path: &str| read(Path::new(path)).unwrap_or_default();
-    let (cgroups, mounts) = (text("/proc/self/cgroup"), text("/proc/self/mountinfo"));
+    let cgroups = text("/proc/self/cgroup");
+    let mounts = text("/proc/self/mountinfo");
     let files = mounts
         .lines()
         .filter_map(|mount| limit_files(mount, &cgroups))
@@ -47,7 +48,8 @@ fn limit_files(mount: &str, cgroups: &str) -> Option<Vec<PathBuf>> {
         .filter_map(|line| line.split_once(':')?.1.split_once(':'))
         .find(|(controllers, _)| has(controllers, controller))?;
     let mut paths = place.split(' ').skip(3).map(unescape);
-    let (root, mount_point) = (paths.next()?, paths.next()?);
+    let root = paths.next()?;
+    let mount_point = paths.next()?;
     // A container may have only its own part of the hierarchy mounted.
     let dirs = Path::new(cgroup)
         .strip_prefix(root)

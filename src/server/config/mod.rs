@@ -401,7 +401,8 @@ impl Config {
     /// starts, so that `weir config` accepts each key by itself.
     pub(crate) fn missing_file(&self) -> Option<(&'static str, &'static str)> {
         let has_peer_tls = self.peer_tls != PeerTls::Off;
-        let (beside_key, beside_cert) = ("tls_key is set", "tls_cert is set");
+        let beside_key = "tls_key is set";
+        let beside_cert = "tls_cert is set";
         let for_peers = "peer_tls is not off";
         let rules = [
             ("tls_cert", self.tls_key.is_some(), &self.tls_cert, beside_key),
@@ -446,7 +447,8 @@ impl Config {
 
     pub(crate) fn repairs(&self) -> weir_cluster::RepairOptions {
         let mut options = weir_cluster::RepairOptions::default();
-        (options.scrub_interval, options.replace_after) = (self.scrub_interval, self.replace_after);
+        options.scrub_interval = self.scrub_interval;
+        options.replace_after = self.replace_after;
         options.erase_within = self.erase_within;
         options
     }

@@ -54,7 +54,8 @@ impl Traces {
         let exporter = endpoint().and_then(|url| url.map(exporter).transpose());
         let exporter = exporter.inspect_err(|cause| tracing::warn!(%cause, "traces are not exported"));
         Self(exporter.ok().flatten().map(|exporter| {
-            let (name, argument) = (variable("OTEL_TRACES_SAMPLER"), variable("OTEL_TRACES_SAMPLER_ARG"));
+            let name = variable("OTEL_TRACES_SAMPLER");
+            let argument = variable("OTEL_TRACES_SAMPLER_ARG");
             let provider = SdkTracerProvider::builder()
                 .with_sampler(sampler(name.as_deref(), argument.as_deref()))
                 .with_resource(resource(instance))
@@ -204,6 +205,7 @@ async fn rejection(response: &mut reqwest::Response) -> Option<String> {
         }
     }
     let partial = ExportTraceServiceResponse::decode(&*body).ok()?.partial_success?;
-    let (spans, message) = (partial.rejected_spans, partial.error_message);
+    let spans = partial.rejected_spans;
+    let message = partial.error_message;
     (spans > 0 || !message.is_empty()).then(|| format!("the collector rejected {spans} of the spans: {message:?}"))
 }

@@ -51,7 +51,11 @@ impl FileStorage {
                 // This empties the redo log, and moves the logs of removed streams to the trash.
                 self.write(|writer| writer.reset(&self.tables, &self.files))?;
                 let tables = read(&self.tables)?;
-                let trimmed = (tables.meta.streams.iter()).filter(|(_, record)| record.history.freed_bytes > 0);
+                let trimmed = tables
+                    .meta
+                    .streams
+                    .iter()
+                    .filter(|(_, record)| record.history.freed_bytes > 0);
                 erasure.phase = Phase::Logs(trimmed.map(|(name, record)| (record.id, name.clone())).collect());
             }
             Phase::Logs(logs) => {

@@ -36,7 +36,8 @@ struct OpenFiles {
 impl Files {
     /// Opens the directories, and creates them in a new store.
     pub(super) fn open(dir: &Path) -> Result<Self, StorageError> {
-        let (streams, trash) = (dir.join("streams"), dir.join("trash"));
+        let streams = dir.join("streams");
+        let trash = dir.join("trash");
         std::fs::create_dir_all(&streams)?;
         std::fs::create_dir_all(&trash)?;
         disk::sync(&File::open(dir)?)?;

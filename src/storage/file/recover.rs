@@ -105,7 +105,8 @@ fn read_log(files: &Files, id: u64, last_seq: u64, tables: &mut Tables) -> Resul
     let head = frames.next()?.and_then(|(_, frame)| frame.head());
     let head = head.filter(|(_, _, record)| record.id == id);
     let (name, seq, record) = head.ok_or_else(|| damaged(id, 0))?;
-    let (holes, missing_bytes) = (record.history.freed(), record.history.freed_bytes);
+    let holes = record.history.freed();
+    let missing_bytes = record.history.freed_bytes;
     let mut reader = Reader {
         id,
         rows_end: ranges::skip(record.base.position(), &holes),

@@ -119,7 +119,8 @@ impl ChildStore {
             return Ok(Ok(ChildProgress::Obsolete));
         };
         if split.phase() == Phase::Fenced && self.gathered.is_none() {
-            (self.gathered, self.after) = (Some(Gathered::begin(view, self.split_id)?), None);
+            self.gathered = Some(Gathered::begin(view, self.split_id)?);
+            self.after = None;
         }
         let mut step = Step::default();
         let progress = match &mut self.gathered {
@@ -164,7 +165,8 @@ impl ChildStore {
                     return Ok(ChildProgress::Copying);
                 }
                 if let Some(gathered) = &mut self.gathered {
-                    let (wanted, staged) = (record.local(), self.staged.remove(&record.id).unwrap_or_default());
+                    let wanted = record.local();
+                    let staged = self.staged.remove(&record.id).unwrap_or_default();
                     let unwanted = staged.into_iter().flat_map(|range| ranges::without(range, &wanted));
                     step.mutations.freed.extend(unwanted.map(|range| (record.id, range)));
                     step.bytes += KEY_BYTES * gathered.add_stream(view, name, record, &mut step.mutations)? as u64;
@@ -175,7 +177,8 @@ impl ChildStore {
         if !is_last_page {
             return Ok(ChildProgress::Copying);
         }
-        (self.after, self.has_all_streams) = (None, self.gathered.is_some());
+        self.after = None;
+        self.has_all_streams = self.gathered.is_some();
         Ok(if self.has_all_streams {
             ChildProgress::Copying
         } else {
@@ -186,8 +189,12 @@ impl ChildStore {
     /// Copies the rows that the file lacks. Returns `false` if the step was full before the last.
     fn copy_rows(&mut self, view: &impl Rows, record: &StreamRecord, step: &mut Step) -> Result<bool, StorageError> {
         let mut staged = self.staged.remove(&record.id).unwrap_or_default();
-        let missing = (record.local().into_iter()).flat_map(|wanted| ranges::without(wanted, &staged));
-        let (mut rows, mut is_whole) = (Vec::new(), step.bytes < STEP_BYTES);
+        let missing = record
+            .local()
+            .into_iter()
+            .flat_map(|wanted| ranges::without(wanted, &staged));
+        let mut rows = Vec::new();
+        let mut is_whole = step.bytes < STEP_BYTES;
         for Range { start, end } in Vec::from_iter(missing) {
             let mut at = start;
             if is_whole {
@@ -205,7 +212,8 @@ impl ChildStore {
                 return Err(StorageError::Damaged(format!("a stream has no bytes at position {at}")));
             }
             is_whole &= at == end;
-            (self.round_bytes, self.copied_bytes) = (self.round_bytes + at - start, self.copied_bytes + at - start);
+            self.round_bytes = self.round_bytes + at - start;
+            self.copied_bytes = self.copied_bytes + at - start;
             staged.push(start..at);
         }
         let staged = ranges::normalized(staged);

@@ -52,11 +52,13 @@ pub(super) fn take(chunk: &mut Bytes) -> Result<Option<Record>, StorageError> {
         return Ok(None);
     };
     let mut length = || chunk.try_get_u32_le().map_err(|_| malformed());
-    let (key, value) = (length()? as usize, length()? as usize);
+    let key = length()? as usize;
+    let value = length()? as usize;
     if chunk.remaining() < key.saturating_add(value) {
         return Err(malformed());
     }
-    let (key, value) = (chunk.split_to(key), chunk.split_to(value));
+    let key = chunk.split_to(key);
+    let value = chunk.split_to(value);
     Ok(Some(Record { table, key, value }))
 }
 
@@ -143,8 +145,10 @@ impl ExportVerifier {
         match *table {
             _ if weir_mutant::is(Mutant::SkipRowInSnapshot) => {}
             STREAMS_TABLE => {
-                let (name, record) = (text(key)?, decode_record(text(key)?, value)?);
-                let (base, history) = (record.base.position(), &record.history);
+                let name = text(key)?;
+                let record = decode_record(text(key)?, value)?;
+                let base = record.base.position();
+                let history = &record.history;
                 let rows = Incomplete::of(name, base..record.tail.position(), history.holes());
                 self.incomplete.extend(rows.map(|rows| (record.id, rows)));
                 let extents = Incomplete::of(name, base..history.tiered_until, history.freed());

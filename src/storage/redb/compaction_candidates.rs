@@ -92,7 +92,8 @@ mod tests {
     #[test]
     fn however_many_streams_there_are_busy_ones_are_found() {
         let mut candidates = CompactionCandidates::default();
-        let (streams, busy) = (3 * COUNTS as u64, 2 * COUNTS as u64 + 5);
+        let streams = 3 * COUNTS as u64;
+        let busy = 2 * COUNTS as u64 + 5;
         for id in 0..streams {
             candidates.one_more(id);
         }

@@ -233,7 +233,8 @@ mod tests {
     #[test]
     fn how_rows_are_cut_and_what_waits_to_be_removed_does_not_count() {
         let dir = tempfile::tempdir().unwrap();
-        let (one, many) = (open(&dir, "one"), open(&dir, "many"));
+        let one = open(&dir, "one");
+        let many = open(&dir, "many");
         let mut ops = vec![create("kept"), create("deleted")];
         for number in 0..300 {
             ops.push(append("kept", &format!("message {number}")));

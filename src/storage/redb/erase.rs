@@ -76,7 +76,10 @@ pub(super) fn mirror_path(options: &RedbOptions) -> PathBuf {
 impl File {
     /// Gives a memtable that the file has got to its copy. A failure ends only the copy.
     pub(super) fn write_to_mirror(&mut self, memtable: &Memtable) {
-        let written = (self.mirror.upgrade()).map(|mirror| commit::commit(&mirror.database, memtable, End::Lazy));
+        let written = self
+            .mirror
+            .upgrade()
+            .map(|mirror| commit::commit(&mirror.database, memtable, End::Lazy));
         if let Some(Err(error)) = written {
             tracing::debug!(%error, "the copy for an erasure cannot be written");
             self.mirror = Weak::new();
@@ -107,7 +110,8 @@ impl RedbStorage {
     /// Begins the copy at a moment when the file has no rows of what was dropped.
     fn begin_copy(&self) -> Result<Phase, StorageError> {
         self.maintain()?;
-        let (mut file, open) = (self.store.lock_file()?, self.store.open());
+        let mut file = self.store.lock_file()?;
+        let open = self.store.open();
         if let Some(damage) = self.damage() {
             return Err(StorageError::Damaged(damage.to_string()));
         }
@@ -137,14 +141,16 @@ impl RedbStorage {
 
     fn copy(&self, mut copying: Copying, rewritten_bytes: &mut u64) -> Result<Phase, StorageError> {
         let interrupted = || StorageError::Io("the copy of the store was interrupted".to_owned());
-        let (mut file, open) = (self.store.lock_file()?, self.store.open());
+        let mut file = self.store.lock_file()?;
+        let open = self.store.open();
         if !file.mirror.ptr_eq(&Arc::downgrade(&copying.mirror)) {
             return Err(interrupted());
         }
         if self.store.space.headroom()? != Headroom::Plenty {
             return Err(StorageError::Full);
         }
-        let (from, to) = (open.begin_read()?, commit::begin(&copying.mirror.database, End::Lazy)?);
+        let from = open.begin_read()?;
+        let to = commit::begin(&copying.mirror.database, End::Lazy)?;
         let is_complete = open.control.read(|| copying.place.advance(&from, &to))?;
         to.commit().map_err(fault)?;
         *rewritten_bytes += copying.place.bytes;
@@ -158,7 +164,8 @@ impl RedbStorage {
         transaction.commit().map_err(fault)?;
         drop(database);
         self.files.sync(&copy.path)?;
-        let (store, files) = (&self.store, &*self.files);
+        let store = &self.store;
+        let files = &*self.files;
         store.latch(|| store.install(&mut file, &self.options, files, &copy.path))?;
         Ok(Phase::Done)
     }
@@ -167,7 +174,8 @@ impl RedbStorage {
 impl Place {
     /// Copies the next records. Returns whether all tables are complete.
     fn advance(&mut self, from: &ReadTransaction, to: &WriteTransaction) -> Result<bool, StorageError> {
-        (self.bytes, self.counted_bytes) = (0, 0);
+        self.bytes = 0;
+        self.counted_bytes = 0;
         while self.counted_bytes < STEP_BYTES {
             match self.tables {
                 0 => self.copy_table(FREED, from, to),
@@ -197,14 +205,18 @@ impl Place {
             source => Some(source.map_err(fault)?),
         };
         if let Some(source) = source {
-            let (mut target, after) = (to.open_table(table).map_err(fault)?, self.after.take());
-            let first = (after.as_deref()).map_or(Bound::Unbounded, |key| Bound::Excluded(K::from_bytes(key)));
+            let mut target = to.open_table(table).map_err(fault)?;
+            let after = self.after.take();
+            let first = after
+                .as_deref()
+                .map_or(Bound::Unbounded, |key| Bound::Excluded(K::from_bytes(key)));
             for record in source
                 .range::<K::SelfType<'_>>((first, Bound::Unbounded))
                 .map_err(fault)?
             {
                 let (key, value) = record.map_err(fault)?;
-                let (key, value) = (key.value(), value.value());
+                let key = key.value();
+                let value = value.value();
                 target.insert(&key, &value).map_err(fault)?;
                 let bytes = (K::as_bytes(&key).as_ref().len() + V::as_bytes(&value).as_ref().len()) as u64;
                 self.bytes += bytes;

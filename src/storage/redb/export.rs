@@ -79,14 +79,16 @@ impl RedbExport {
 
     fn chunk(&self, cursor: &Bytes, max_bytes: usize) -> Result<(Bytes, Option<Bytes>), StorageError> {
         let mut piece = BytesMut::new();
-        let (mut last, dead) = (cursor.clone(), Dead::open(&self.transaction)?);
+        let mut last = cursor.clone();
+        let dead = Dead::open(&self.transaction)?;
         let (table, after) = match cursor.split_first() {
             Some((table, key)) => (*table, Some(key)),
             None => (0, None),
         };
         let mut after = after.map(<[u8]>::to_vec);
         for table in table..TABLES {
-            let (mut is_full, mut verified) = (false, Ok(()));
+            let mut is_full = false;
+            let mut verified = Ok(());
             let is_skipped = table == 3 && weir_mutant::is(Mutant::ForgetProducers);
             let mut skips = is_skipped || table == 2 && after.is_none() && weir_mutant::is(Mutant::SkipRowInSnapshot);
             visit(&self.transaction, table, after.take().as_deref(), &mut |key, value| {
@@ -97,8 +99,9 @@ impl RedbExport {
                     is_full = true;
                     return ControlFlow::Break(());
                 }
-                verified =
-                    (self.verify(table, key, value)).and_then(|()| dead.put_live(&mut piece, (table, key, value)));
+                verified = self
+                    .verify(table, key, value)
+                    .and_then(|()| dead.put_live(&mut piece, (table, key, value)));
                 if verified.is_err() {
                     return ControlFlow::Break(());
                 }
@@ -137,7 +140,8 @@ impl Dead {
             return Ok(());
         }
         if let (ROWS_TABLE, Ok(key)) = (table, key.try_into()) {
-            let (id, holes) = (row_stream(key), self.freed.after(row_stream(key), row_start(key))?);
+            let id = row_stream(key);
+            let holes = self.freed.after(row_stream(key), row_start(key))?;
             if !holes.is_empty() {
                 for part in decode_row(key, value)?.without(&holes) {
                     let key = row_key(id, part.start);
@@ -181,7 +185,8 @@ impl Export for RedbExport {
             .map_err(fault)?
         {
             let (key, value) = entry.map_err(fault)?;
-            let ((id, producer), (epoch, last_seq)) = (key.value(), value.value());
+            let (id, producer) = key.value();
+            let (epoch, last_seq) = value.value();
             if let Some(of_stream) = names.get(&id).and_then(|name| producers.get_mut(name)) {
                 of_stream.insert(producer.to_owned(), unmarked(ProducerState { epoch, last_seq }));
             }
@@ -191,7 +196,8 @@ impl Export for RedbExport {
 
     fn objects(&self) -> Result<Vec<Object>, StorageError> {
         self.file.control.read(|| {
-            let (table, (from, until)) = (self.transaction.open_table(ENTRIES).map_err(fault)?, Key::objects());
+            let table = self.transaction.open_table(ENTRIES).map_err(fault)?;
+            let (from, until) = Key::objects();
             let mut objects = Vec::new();
             for found in table.range(&*from..&*until).map_err(fault)? {
                 let (key, value) = found.map_err(fault)?;

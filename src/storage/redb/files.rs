@@ -360,7 +360,8 @@ mod tests {
         store: &Arc<RedbStorage>,
         work: impl FnOnce(&RedbStorage) + Send + 'static,
     ) -> impl Fn(Duration) -> bool + 'static {
-        let (store, (done, is_done)) = (Arc::clone(store), mpsc::channel());
+        let store = Arc::clone(store);
+        let (done, is_done) = mpsc::channel();
         thread::spawn(move || {
             work(&store);
             drop(store);

@@ -40,7 +40,9 @@ impl Freed {
     pub(super) fn after(&self, id: u64, position: u64) -> Result<Vec<Range<u64>>, StorageError> {
         let Some(table) = &self.0 else { return Ok(Vec::new()) };
         let queued = table.range((id, position.saturating_add(1))..=(id, u64::MAX));
-        let queued = (queued.map_err(fault)?).map(|entry| entry.map(|(key, start)| start.value()..key.value().1));
+        let queued = queued
+            .map_err(fault)?
+            .map(|entry| entry.map(|(key, start)| start.value()..key.value().1));
         Ok(ranges::normalized(queued.collect::<Result<_, _>>().map_err(fault)?))
     }
 
@@ -51,7 +53,8 @@ impl Freed {
         key: &[u8; 16],
     ) -> Result<Option<[u8; 16]>, StorageError> {
         let Some(table) = &self.0 else { return Ok(None) };
-        let (id, start) = (row_stream(key), row_start(key));
+        let id = row_stream(key);
+        let start = row_start(key);
         let next = table
             .range((id, start.saturating_add(1))..=(id, u64::MAX))
             .map_err(fault)?
@@ -126,10 +129,8 @@ fn keys(
     positions: &Range<u64>,
     limit: usize,
 ) -> Result<Vec<[u8; 16]>, StorageError> {
-    let (first, last) = (
-        row_key(id, last_start(rows, id, positions.start)?),
-        row_key(id, positions.end),
-    );
+    let first = row_key(id, last_start(rows, id, positions.start)?);
+    let last = row_key(id, positions.end);
     let found = rows.range::<&[u8; 16]>(&first..&last).map_err(fault)?.take(limit);
     let keys = found.map(|entry| entry.map(|(key, _)| *key.value()));
     keys.collect::<Result<_, _>>().map_err(fault)
@@ -139,7 +140,8 @@ fn keys(
 pub(super) fn collect(transaction: &WriteTransaction, most: usize) -> Result<(bool, u64), StorageError> {
     let mut freed = transaction.open_table(FREED).map_err(fault)?;
     let mut rows = transaction.open_table(ROWS).map_err(fault)?;
-    let (mut left, mut bytes) = (most, 0);
+    let mut left = most;
+    let mut bytes = 0;
     while left > 0 {
         let first = freed
             .first()

@@ -93,7 +93,8 @@ fn collect(transaction: &WriteTransaction) -> Result<(bool, u64), StorageError> 
     let mut garbage = transaction.open_table(GARBAGE).map_err(fault)?;
     let mut rows = transaction.open_table(ROWS).map_err(fault)?;
     let mut producers = transaction.open_table(PRODUCERS).map_err(fault)?;
-    let (mut left, mut freed_bytes) = (REMOVED_PER_PIECE, 0);
+    let mut left = REMOVED_PER_PIECE;
+    let mut freed_bytes = 0;
     loop {
         let first = garbage.first().map_err(fault)?.map(|(id, _)| id.value());
         let Some(id) = first else {
@@ -116,8 +117,10 @@ fn collect(transaction: &WriteTransaction) -> Result<(bool, u64), StorageError> 
 }
 
 fn remove_rows(rows: &mut Table<'_, &[u8; 16], &[u8]>, id: u64, most: usize) -> Result<(usize, u64), StorageError> {
-    let (first, last) = (row_key(id, 0), row_key(id, u64::MAX));
-    let (mut keys, mut bytes) = (Vec::new(), 0);
+    let first = row_key(id, 0);
+    let last = row_key(id, u64::MAX);
+    let mut keys = Vec::new();
+    let mut bytes = 0;
     for entry in rows.range::<&[u8; 16]>(&first..=&last).map_err(fault)?.take(most) {
         let (key, value) = entry.map_err(fault)?;
         keys.push(*key.value());
@@ -151,7 +154,8 @@ fn remove_producers(
 
 /// Joins the small rows at the end of a stream, up to half of a step's bytes. Returns their size.
 fn compact(transaction: &WriteTransaction, id: u64) -> Result<usize, StorageError> {
-    let (first, last) = (row_key(id, 0), row_key(id, u64::MAX));
+    let first = row_key(id, 0);
+    let last = row_key(id, u64::MAX);
     let mut old = Vec::new();
     let mut bytes = 0;
     let mut packer = Packer::default();

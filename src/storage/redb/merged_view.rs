@@ -155,7 +155,8 @@ impl<R: Rows> Rows for MergedView<R> {
 impl MergedView<MergedView<Arc<View>>> {
     /// See [`crate::replica::ReplicaStore::outbox`].
     pub(super) fn outbox(&self, limit: usize) -> Result<Vec<Reference>, StorageError> {
-        let (newer, older) = (&self.memtable.outbox, &self.lower.memtable.outbox);
+        let newer = &self.memtable.outbox;
+        let older = &self.lower.memtable.outbox;
         let mut outbox = BTreeMap::new();
         for reference in self.lower.lower.outbox(limit + newer.len() + older.len())? {
             outbox.insert(reference.fork_id, Some(reference));

@@ -18,7 +18,8 @@ use crate::rows::Lookup;
 
 /// See [`crate::replica::ReplicaStore::export_rows`].
 pub(super) fn export_rows(view: &impl Lookup, range: &RowRange) -> Result<Option<Bytes>, StorageError> {
-    let (mut at, until) = (range.positions.start, range.positions.end);
+    let mut at = range.positions.start;
+    let until = range.positions.end;
     let mut chunk = BytesMut::new();
     view.rows(range.stream_id, at, &mut |row| {
         if row.start > at || at >= until {
@@ -42,14 +43,16 @@ impl Store {
     /// See [`crate::replica::ReplicaStore::patch_rows`].
     pub(super) fn patch_rows(&self, range: &RowRange, mut chunk: Bytes) -> Result<(), StorageError> {
         let mut file = self.lock_file()?;
-        let (open, id) = (self.open(), range.stream_id);
+        let open = self.open();
+        let id = range.stream_id;
         // Rows of a stream that was removed meanwhile would never be collected.
         if stream_name(&open, id).is_none() {
             return Ok(());
         }
         let transaction = commit::begin(&open.database, End::Lazy)?;
         let mut rows = transaction.open_table(ROWS).map_err(fault)?;
-        let (mut at, until) = (range.positions.start, range.positions.end);
+        let mut at = range.positions.start;
+        let until = range.positions.end;
         rows.retain_in::<&[u8; 16], _>(&row_key(id, at)..&row_key(id, until), |_, _| false)
             .map_err(fault)?;
         while let Some(record) = chunk::take(&mut chunk)? {
@@ -64,7 +67,8 @@ impl Store {
             ));
         }
         drop(rows);
-        (file.is_maintained, file.mirror) = (true, Weak::new());
+        file.is_maintained = true;
+        file.mirror = Weak::new();
         transaction.commit().map_err(fault)
     }
 }

@@ -199,7 +199,8 @@ impl ReplicaStore for RedbStorage {
     }
 
     fn size_of(&self, slots: &SlotSet) -> Result<Size, StorageError> {
-        let (mut payload_bytes, mut other_bytes) = (0, 0);
+        let mut payload_bytes = 0;
+        let mut other_bytes = 0;
         self.with_view(|view| {
             view.streams("", None, &mut |name, record| {
                 if slots.contains(weir_protocol::slot::of_name(name.as_str())) {

@@ -95,7 +95,8 @@ impl Store {
         files: &dyn StoreFiles,
         copy: &Path,
     ) -> Result<(), StorageError> {
-        let (old, control) = (self.open(), backend::Control::of(files, copy)?);
+        let old = self.open();
+        let control = backend::Control::of(files, copy)?;
         let mut builder = Database::builder();
         let cache_bytes = options.cache_bytes.min(self.cache_limit.load(Ordering::Relaxed));
         builder.set_cache_size(cache_bytes);
@@ -109,7 +110,9 @@ impl Store {
         self.switch_to(OpenFile { database, control });
         // Fails further writes to the old file; readers may finish.
         old.control.abandon();
-        (file.freed_at_copy, file.measurement, file.mirror) = (Some(self.freed_bytes()), None, Weak::new());
+        file.freed_at_copy = Some(self.freed_bytes());
+        file.measurement = None;
+        file.mirror = Weak::new();
         Ok(())
     }
 
@@ -117,8 +120,10 @@ impl Store {
     fn is_worth_a_copy(&self, open: &OpenFile) -> Result<bool, StorageError> {
         // With the lock, no commit is under way, whose pages would take space without counting as live.
         let file = self.lock_file()?;
-        let (measurement, freed_at_copy) = (file.measurement, file.freed_at_copy);
-        let (disk_bytes, written_bytes) = (open.control.disk_bytes()?, open.control.written_bytes());
+        let measurement = file.measurement;
+        let freed_at_copy = file.freed_at_copy;
+        let disk_bytes = open.control.disk_bytes()?;
+        let written_bytes = open.control.written_bytes();
         drop(file);
         let is_worth = |live_bytes| {
             let copy_bytes = copy_bytes(live_bytes);
@@ -168,7 +173,8 @@ pub(super) fn clean(options: &RedbOptions, files: &dyn StoreFiles) -> Result<(),
 
 /// The bytes in all rows. Reads all of them. They are nearly all of a store that is worth a copy.
 fn live_bytes(database: &Database) -> Result<u64, StorageError> {
-    let (mut live_bytes, mut last) = (0, None);
+    let mut live_bytes = 0;
+    let mut last = None;
     loop {
         let transaction = database.begin_read().map_err(fault)?;
         let rows = transaction.open_table(ROWS).map_err(fault)?;

@@ -131,7 +131,8 @@ mod tests {
             waits_for_space: false,
         };
         let storage = RedbStorage::open(&options).unwrap();
-        let (name, now) = (StreamName::new("a").unwrap(), Timestamp::from_millis(1).into());
+        let name = StreamName::new("a").unwrap();
+        let now = Timestamp::from_millis(1).into();
         let text = ContentType::parse("text/plain").unwrap();
         let create = || Create {
             content_type: Some(text.clone()),

@@ -122,7 +122,8 @@ impl Lookup for Arc<View> {
 
     fn rows(&self, id: u64, from: u64, visit: VisitRow<'_>) -> Result<(), StorageError> {
         let rows = self.open(&self.rows, ROWS)?;
-        let (first, last) = (row_key(id, 0), row_key(id, u64::MAX));
+        let first = row_key(id, 0);
+        let last = row_key(id, u64::MAX);
         let at = row_key(id, from);
         let holder = rows.range::<&[u8; 16]>(&first..=&at).map_err(fault)?.next_back();
         let begin = match holder {
@@ -158,7 +159,8 @@ impl Rows for Arc<View> {
         let range = (Bound::Excluded((id, after)), Bound::Unbounded);
         for entry in producers.range::<(u64, &str)>(range).map_err(fault)? {
             let (key, value) = entry.map_err(fault)?;
-            let ((owner, producer), (epoch, last_seq)) = (key.value(), value.value());
+            let (owner, producer) = key.value();
+            let (epoch, last_seq) = value.value();
             if owner != id || visit(producer.into(), ProducerState { epoch, last_seq }).is_break() {
                 break;
             }
@@ -234,7 +236,8 @@ impl Rows for Arc<View> {
 
 /// The error for a damaged row at position `from`. The rows that follow it tell where the damage ends.
 fn damaged_rows(from: u64, following: ::redb::Range<'_, &'static [u8; 16], &'static [u8]>) -> StorageError {
-    let (mut until, mut resume) = (None, None);
+    let mut until = None;
+    let mut resume = None;
     for (key, value) in following.map_while(Result::ok) {
         let Ok(row) = decode_row(key.value(), value.value()) else {
             continue;

@@ -204,7 +204,8 @@ fn thin(marks: &mut Vec<(u64, u64)>, now: u64) {
         return;
     }
     let gap = |index: &usize| {
-        let (before, after) = (marks[index - 1].0, marks[index + 1].0);
+        let before = marks[index - 1].0;
+        let after = marks[index + 1].0;
         (u128::from(after - before) << 32) / (u128::from(now - after) + 1)
     };
     if let Some(index) = (1..marks.len() - 1).min_by_key(gap) {
@@ -214,7 +215,8 @@ fn thin(marks: &mut Vec<(u64, u64)>, now: u64) {
 
 /// Encodes ascending pairs as varints of the differences to the pair before.
 fn pack(pairs: impl Iterator<Item = (u64, u64)>) -> Bytes {
-    let (mut packed, mut last) = (Vec::with_capacity(pairs.size_hint().0 * 6), (0, 0));
+    let mut packed = Vec::with_capacity(pairs.size_hint().0 * 6);
+    let mut last = (0, 0);
     for pair in pairs {
         encode_varint(pair.0 - last.0, &mut packed);
         encode_varint(pair.1 - last.1, &mut packed);

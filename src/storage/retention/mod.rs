@@ -119,7 +119,8 @@ pub(crate) fn appended(
     if !overlay.rules().has(Feature::Retention) {
         return Ok(());
     }
-    let (now, tail) = (at.steady.as_millis(), record.tail.position());
+    let now = at.steady.as_millis();
+    let tail = record.tail.position();
     record.history.record_write(start..tail, now);
     sweep::schedule(overlay, name, record, now);
     quota::update(overlay, name, record, |used| used.bytes += tail - start)

@@ -45,7 +45,9 @@ pub(crate) fn pin(
     let Some(mut record) = overlay.load(name)?.filter(|_| overlay.rules().has(Feature::Retention)) else {
         return Ok(());
     };
-    let (source, from, until) = (record.id, record.history.earliest, boundary.position());
+    let source = record.id;
+    let from = record.history.earliest;
+    let until = boundary.position();
     unpinned_until(overlay, &mut record)?;
     record.history.pinned_until = record.history.pinned_until.max(until);
     overlay.put_stream(name, record);

@@ -85,7 +85,8 @@ pub fn child_totals(storage: &dyn Storage, child: &str, now: Moment) -> Result<T
             .unwrap_or_default());
     }
     // The running total still has some of the streams that have left.
-    let (mut query, mut totals) = (UsageQuery::default(), Totals::default());
+    let mut query = UsageQuery::default();
+    let mut totals = Totals::default();
     query.prefix = child.to_owned();
     loop {
         let page = storage.usage(&query, now)?;
@@ -116,10 +117,18 @@ pub(super) fn update(
 
 /// The paths whose own totals count a stream.
 pub(super) fn children<'a>(name: &'a StreamName, record: &'a StreamRecord) -> impl Iterator<Item = &'a str> {
-    (record.history.children.iter()).filter_map(|length| name.as_str().get(..*length as usize))
+    record
+        .history
+        .children
+        .iter()
+        .filter_map(|length| name.as_str().get(..*length as usize))
 }
 
 /// The prefixes of the quotas that a stream was last enrolled in.
 pub(super) fn prefixes<'a>(name: &'a StreamName, record: &'a StreamRecord) -> impl Iterator<Item = &'a str> {
-    (record.history.quotas.iter()).filter_map(|length| name.as_str().get(..*length as usize))
+    record
+        .history
+        .quotas
+        .iter()
+        .filter_map(|length| name.as_str().get(..*length as usize))
 }

@@ -4,7 +4,8 @@ use std::ops::Range;
 
 /// The parts of `whole` that none of `holes` covers. Holes may overlap.
 pub(crate) fn without(whole: Range<u64>, holes: &[Range<u64>]) -> Vec<Range<u64>> {
-    let (mut parts, mut at) = (Vec::new(), whole.start);
+    let mut parts = Vec::new();
+    let mut at = whole.start;
     for hole in holes
         .iter()
         .filter(|hole| !hole.is_empty())

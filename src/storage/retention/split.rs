@@ -37,7 +37,8 @@ pub(crate) struct ChildPolicies(BTreeMap<String, PolicyState>, BTreeMap<String, 
 
 impl ChildPolicies {
     pub(crate) fn begin(view: &impl Rows) -> Result<Self, StorageError> {
-        let ((from, until), mut states) = (Key::policies(), BTreeMap::new());
+        let (from, until) = Key::policies();
+        let mut states = BTreeMap::new();
         for state in entry::decode_all::<PolicyState>(&view.entries(&from, &until, usize::MAX)?)? {
             let used = Totals::default();
             states.insert(state.policy.prefix.clone(), PolicyState { used, ..state });

@@ -57,7 +57,7 @@ pub(super) fn sweep(overlay: &mut Overlay<'_, impl Rows>, sweep: &Sweep, now: u6
         return Ok(());
     }
     policy::refresh(overlay, &name, &mut record, now)?;
-    if record.state == State::Live && (record.history.deleted_at(record.tail)).is_some_and(|at| at < now) {
+    if record.state == State::Live && record.history.deleted_at(record.tail).is_some_and(|at| at < now) {
         if !is_wake_stream(overlay, &record)? {
             overlay.begin_command();
             return rules::delete_live(overlay, &name, record);
@@ -102,7 +102,9 @@ fn is_wake_stream(overlay: &Overlay<'_, impl Rows>, record: &StreamRecord) -> Re
     const CANDIDATES: usize = 16;
     let is_subscription = |number: &str| number.len() == 16 && u64::from_str_radix(number, 16).is_ok();
     let next = overlay.producers(record.id, PRODUCER_PREFIX, CANDIDATES)?;
-    Ok((next.iter()).any(|(id, _)| id.strip_prefix(PRODUCER_PREFIX).is_some_and(is_subscription)))
+    Ok(next
+        .iter()
+        .any(|(id, _)| id.strip_prefix(PRODUCER_PREFIX).is_some_and(is_subscription)))
 }
 
 fn schedule_by_age(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, record: &mut StreamRecord) {

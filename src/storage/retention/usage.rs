@@ -30,7 +30,8 @@ impl Totals {
     }
 
     pub(super) fn remove_stream(&mut self, bytes: u64) {
-        (self.bytes, self.streams) = (self.bytes.saturating_sub(bytes), self.streams.saturating_sub(1));
+        self.bytes = self.bytes.saturating_sub(bytes);
+        self.streams = self.streams.saturating_sub(1);
     }
 }
 
@@ -161,7 +162,9 @@ pub(crate) fn usage(
     let previewed: BTreeMap<&str, Limits> = previewed
         .filter_map(|policy| Some((&*policy.prefix, policy.retention?)))
         .collect();
-    let (mut page, mut visited, now) = (Usage::default(), 0, now.steady.as_millis());
+    let mut page = Usage::default();
+    let mut visited = 0;
+    let now = now.steady.as_millis();
     let mut visit = |name: StreamName, record: StreamRecord| {
         if ownership.owns(name.as_str()) {
             page.add(&query.prefix, &name, &record, now);

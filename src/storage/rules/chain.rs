@@ -63,7 +63,8 @@ pub(crate) fn visit<L: Lookup>(
             if at >= until {
                 continue;
             }
-            let (from, mut ended) = (at, false);
+            let from = at;
+            let mut ended = false;
             let mut visit_row = |row: RowRef<'_>| {
                 if row.start > at || row.end() <= at {
                     // A gap, which the check below reports.
@@ -212,7 +213,8 @@ fn cut(mut row: RowRef<'_>, at: u64, until: u64) -> Piece<'_> {
     let kept = usize::try_from(until.min(row.end()) - row.start).unwrap_or(usize::MAX);
     let mut clipped = Vec::with_capacity(lengths.len());
     let mut continues = row.continues && skipped == 0;
-    let (mut begin, mut last) = (0, skipped);
+    let mut begin = 0;
+    let mut last = skipped;
     for length in lengths {
         let end = begin + length as usize;
         continues |= begin < skipped && skipped < end;

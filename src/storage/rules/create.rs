@@ -46,7 +46,8 @@ pub(crate) fn create<R: Rows>(
         overlay.notify(name, TailEvent::Gone);
         delete::remove(overlay, name, record)?;
     }
-    let (content_type, lifetime) = (create.content_type.as_ref(), create.lifetime);
+    let content_type = create.content_type.as_ref();
+    let lifetime = create.lifetime;
     let origin = match (&create.fork, given) {
         (Some(_), Some(ResolvedOrigin::Existing)) => return Err(Stop::Refused(CreateError::Elsewhere)),
         (Some(request), Some(ResolvedOrigin::Retained(retained))) => {
@@ -93,7 +94,10 @@ pub(crate) fn create<R: Rows>(
     overlay.set_deadline(name, None, record.indexed_deadline);
     if let Some(fork) = record.fork.as_ref().filter(|fork| fork.remote.is_none()) {
         overlay.set_fork(fork.source_id, ForkKey::Local(name.clone()), true);
-        if let Some(snapshot) = (overlay.load_shared(&fork.source)?).and_then(|source| source.history.snapshot) {
+        if let Some(snapshot) = overlay
+            .load_shared(&fork.source)?
+            .and_then(|source| source.history.snapshot)
+        {
             snapshot::inherit(&mut record, snapshot);
         }
     }

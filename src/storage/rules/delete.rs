@@ -55,7 +55,8 @@ pub(crate) fn remove<R: Rows>(
     name: &StreamName,
     record: StreamRecord,
 ) -> Result<(), StorageError> {
-    let (mut name, mut record) = (name.clone(), record);
+    let mut name = name.clone();
+    let mut record = record;
     watch::gone(overlay, &name, &mut record);
     loop {
         retention::removed(overlay, &name, &mut record)?;
@@ -80,7 +81,8 @@ pub(crate) fn remove<R: Rows>(
                     overlay.put_stream(&fork.source, source);
                     return Ok(());
                 }
-                (name, record) = (fork.source, source);
+                name = fork.source;
+                record = source;
             }
             _ => return Ok(()),
         }

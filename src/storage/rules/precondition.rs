@@ -23,7 +23,9 @@ pub(crate) fn apply_if<R: Rows>(
         return Ok(Written::unidentified(Box::new(step(overlay, Command { at, op: *op })?)));
     };
     let stored = overlay.load_shared(&name)?;
-    let record = (stored.as_deref()).filter(|record| record.state == State::Live && !record.is_expired(at));
+    let record = stored
+        .as_deref()
+        .filter(|record| record.state == State::Live && !record.is_expired(at));
     match record {
         Some(record) => check(overlay, precondition, record, &op)?,
         None if matches!(*op, Op::Create(..) | Op::Fork(..) | Op::Windowed(..))

@@ -168,7 +168,8 @@ mod tests {
                 Outcome::Append(Err(AppendError::SequenceGap { expected: 0, .. }))
             )
         });
-        let (forgotten, came_back) = (gaps.count(), MAX_PRODUCERS as usize * 10);
+        let forgotten = gaps.count();
+        let came_back = MAX_PRODUCERS as usize * 10;
         assert!(
             (came_back / 4..came_back * 3 / 4).contains(&forgotten),
             "{forgotten} of {came_back}"

@@ -21,9 +21,10 @@ pub(crate) fn retain<R: Rows>(
     at: Moment,
     retained_at: Timestamp,
 ) -> Result<(Retained, Offset), Stop<CreateError>> {
-    let (content_type, boundary) = (retain.content_type.as_ref(), retain.boundary);
+    let content_type = retain.content_type.as_ref();
+    let boundary = retain.boundary;
     let origin = fork::resolve(overlay, &retain.request, content_type, retain.lifetime, boundary, at)?;
-    let (source_id, depth) = (origin.fork.as_ref()).map_or((0, 0), |fork| (fork.source_id, fork.depth));
+    let (source_id, depth) = origin.fork.as_ref().map_or((0, 0), |fork| (fork.source_id, fork.depth));
     let reference = Reference {
         fork_id: retain.fork_id,
         retained_at,
@@ -51,7 +52,8 @@ pub(crate) fn retain<R: Rows>(
 
 /// In the source's group: drops a reference, and the tombstone that lost its last fork by this.
 pub(crate) fn release<R: Rows>(overlay: &mut Overlay<'_, R>, reference: Reference) -> Result<(), StorageError> {
-    let (name, id) = (reference.source.clone(), reference.source_id);
+    let name = reference.source.clone();
+    let id = reference.source_id;
     pins::unpin(overlay, &name, id, ForkId::Remote(reference.fork_id))?;
     overlay.set_fork(id, ForkKey::Remote(reference), false);
     match overlay.load(&name)?.filter(|source| source.id == id) {

@@ -42,14 +42,22 @@ pub(crate) fn created(
     record: &mut StreamRecord,
     at: Moment,
 ) -> Result<(), StorageError> {
-    if (overlay.ownership().split.as_ref()).is_some_and(|split| crosses(split, name, record)) {
+    if overlay
+        .ownership()
+        .split
+        .as_ref()
+        .is_some_and(|split| crosses(split, name, record))
+    {
         convert(overlay, name, record, at)?;
     }
     Ok(())
 }
 
 fn crosses(split: &Split, name: &StreamName, record: &StreamRecord) -> bool {
-    (record.fork.as_ref()).is_some_and(|fork| fork.remote.is_none() && split.takes(&fork.source) != split.takes(name))
+    record
+        .fork
+        .as_ref()
+        .is_some_and(|fork| fork.remote.is_none() && split.takes(&fork.source) != split.takes(name))
 }
 
 fn convert(
@@ -60,7 +68,8 @@ fn convert(
 ) -> Result<(), StorageError> {
     // An incarnation is converted at most once. The id is no seed, as XXH3 only XORs a seed with a short input.
     let incarnation = format!("{} {} {name}", record.id, record.created_at.as_millis());
-    let (fork_id, retained_at) = (xxh3_64(incarnation.as_bytes()), at.steady.as_millis());
+    let fork_id = xxh3_64(incarnation.as_bytes());
+    let retained_at = at.steady.as_millis();
     if let Some(fork) = &mut record.fork {
         fork.remote = Some(RemoteFork { fork_id, retained_at });
     }

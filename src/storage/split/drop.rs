@@ -30,7 +30,8 @@ pub(super) fn step(
         return Ok(true);
     }
     let streams = overlay.streams("", split.after.as_deref(), limit)?;
-    let (has_more, mut budget) = (streams.len() == limit, limit);
+    let has_more = streams.len() == limit;
+    let mut budget = limit;
     for (name, record) in streams {
         if split.takes(&name) && !remove(overlay, &name, record, &mut budget)? {
             return Ok(true);
@@ -56,7 +57,9 @@ fn remove(
         let forks = overlay.forks(record.id, *budget)?;
         *budget -= forks.len();
         pins.into_iter().for_each(|(key, _)| overlay.put_entry(key, None));
-        (forks.into_iter()).for_each(|fork| overlay.set_fork(record.id, fork, false));
+        forks
+            .into_iter()
+            .for_each(|fork| overlay.set_fork(record.id, fork, false));
         if *budget == 0 {
             return Ok(false);
         }

@@ -40,7 +40,8 @@ impl Gathered {
         record: StreamRecord,
         child: &mut Mutations,
     ) -> Result<usize, StorageError> {
-        let (id, before) = (record.id, child.producers.len() + child.entries.len());
+        let id = record.id;
+        let before = child.producers.len() + child.entries.len();
         view.producers(id, "", &mut |producer, state| {
             child.producers.insert((id, producer), Some(state));
             ControlFlow::Continue(())

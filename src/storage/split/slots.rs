@@ -13,7 +13,9 @@ impl SlotSet {
     /// Whether it has this slot.
     #[must_use]
     pub fn contains(&self, slot: u16) -> bool {
-        (self.bits.get(usize::from(slot / 8))).is_some_and(|byte| byte & (1 << (slot % 8)) != 0)
+        self.bits
+            .get(usize::from(slot / 8))
+            .is_some_and(|byte| byte & (1 << (slot % 8)) != 0)
     }
 
     /// Whether it has no slot.

@@ -193,7 +193,10 @@ mod tests {
 
     #[test]
     fn keys_have_their_released_bytes_and_round_trip() {
-        let (id, stream, prefix, at) = ("é/1", "a/b", "", 255);
+        let id = "é/1";
+        let stream = "a/b";
+        let prefix = "";
+        let at = 255;
         let queued = |queue| EntryKey::Queued { queue, at, id };
         let watch = |number| EntryKey::Watch { stream, id, number };
         let pattern = |number| EntryKey::Pattern { prefix, id, number };

@@ -103,7 +103,8 @@ pub fn list_linked(
         None => EntryKey::Subscription { id: prefix }.encode(),
     };
     let mut page = Page::default();
-    let (mut links, ownership) = (0, ownership(storage));
+    let mut links = 0;
+    let ownership = ownership(storage);
     // Seek from one subscription to the next, to skip the links in between.
     while let Some((key, _)) = storage.entries(&from, &Kind::Subscription.range().1, 1)?.pop() {
         let id = match EntryKey::decode(&key)? {
@@ -169,7 +170,8 @@ pub fn queued(
     wanted: impl Fn(&QueueEntry) -> bool,
 ) -> Result<Vec<QueueEntry>, StorageError> {
     let (mut from, until) = Kind::from(queue).range();
-    let (mut entries, ownership) = (Vec::new(), ownership(storage));
+    let mut entries = Vec::new();
+    let ownership = ownership(storage);
     loop {
         let page = storage.entries(&from, &until, limit)?;
         for (key, _) in &page {
@@ -192,7 +194,8 @@ pub fn queued(
 /// Notifications that a subscription has not received yet.
 pub fn notes_for(storage: &dyn Storage, id: &str) -> Result<Option<Notifications>, StorageError> {
     let (from, until) = Kind::Notification.range();
-    let (mut notes, ownership) = (Vec::new(), ownership(storage));
+    let mut notes = Vec::new();
+    let ownership = ownership(storage);
     for (key, value) in storage.entries(&from, &until, usize::MAX)? {
         let EntryKey::Notification { stream } = EntryKey::decode(&key)? else {
             continue;
@@ -279,7 +282,8 @@ pub fn notes(
     may_notify: impl Fn(&str) -> bool,
 ) -> Result<Vec<Notification>, StorageError> {
     let (mut from, until) = Kind::Notification.range();
-    let (mut notes, ownership) = (Vec::new(), ownership(storage));
+    let mut notes = Vec::new();
+    let ownership = ownership(storage);
     loop {
         let page = storage.entries(&from, &until, limit)?;
         for (key, value) in &page {

@@ -83,7 +83,8 @@ impl Stored {
             if let Some(after) = after.as_mut().filter(|_| is_quiet) {
                 after.links_apart += 1;
             }
-            let (was, was_quiet) = (old.remove(&stream), was_quiet.contains(&stream));
+            let was = old.remove(&stream);
+            let was_quiet = was_quiet.contains(&stream);
             if was.is_some() && was_quiet != is_quiet {
                 overlay.put_entry(key(&id, &stream, was_quiet), None);
             }

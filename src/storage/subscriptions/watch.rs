@@ -176,7 +176,8 @@ fn prefix(pattern: &Pattern) -> String {
 }
 
 pub(crate) fn set_pattern<R: Rows>(overlay: &mut Overlay<'_, R>, pattern: &Pattern) -> Result<Response, StorageError> {
-    let (prefix, id) = (&prefix(pattern), &pattern.id);
+    let prefix = &prefix(pattern);
+    let id = &pattern.id;
     // An earlier version may have stored it without its number.
     drop_pattern(overlay, pattern)?;
     let number = fences_watches(overlay).then_some(pattern.number);
@@ -189,7 +190,8 @@ pub(crate) fn set_pattern<R: Rows>(overlay: &mut Overlay<'_, R>, pattern: &Patte
 
 /// Removes a pattern, unless it belongs to another subscription with the same id.
 pub(crate) fn drop_pattern<R: Rows>(overlay: &mut Overlay<'_, R>, pattern: &Pattern) -> Result<Response, StorageError> {
-    let (prefix, id) = (&prefix(pattern), &pattern.id);
+    let prefix = &prefix(pattern);
+    let id = &pattern.id;
     for number in [None, Some(pattern.number)] {
         let key = EntryKey::Pattern { prefix, id, number };
         remove_if(overlay, key, |known: Pattern| known.number == pattern.number)?;

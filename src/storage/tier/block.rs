@@ -42,7 +42,9 @@ impl Block {
         if checksum(extent.stream_id, extent.start, &encoded) != extent.checksum {
             return None;
         }
-        let (mut rest, mut start, mut rows) = (encoded.clone(), extent.start, Vec::new());
+        let mut rest = encoded.clone();
+        let mut start = extent.start;
+        let mut rows = Vec::new();
         while !rest.is_empty() {
             let length = rest.try_get_u32_le().ok()? as usize;
             let mut row = (length <= rest.len()).then(|| rest.split_to(length))?;

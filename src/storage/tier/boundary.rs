@@ -51,7 +51,8 @@ pub struct LocalBoundary {
 
 /// See [`crate::replica::ReplicaStore::local_boundary`].
 pub(crate) fn find(view: &impl Lookup, query: &BoundaryQuery) -> Result<LocalBoundary, StorageError> {
-    let (mut found, mut query) = (LocalBoundary::default(), query.clone());
+    let mut found = LocalBoundary::default();
+    let mut query = query.clone();
     while let Ok(name) = StreamName::new(&query.stream) {
         let record = view.stream(&name)?;
         let Some(record) =
@@ -85,7 +86,8 @@ fn first_boundary(view: &impl Lookup, id: u64, positions: Range<u64>) -> Result<
     if positions.is_empty() {
         return Ok(None);
     }
-    let (mut at, mut found) = (positions.start, None);
+    let mut at = positions.start;
+    let mut found = None;
     view.rows(id, at, &mut |row| {
         if row.start > at {
             return ControlFlow::Break(());

@@ -64,7 +64,9 @@ impl BucketState {
 
     /// A group without objects may use any bucket.
     pub(super) fn forget_location(&mut self) {
-        (self.location, self.scrubbed_at, self.verify_from) = (String::new(), 0, None);
+        self.location = String::new();
+        self.scrubbed_at = 0;
+        self.verify_from = None;
         self.erased_at = 0;
         self.suspects.clear();
     }
@@ -123,14 +125,17 @@ pub struct Update {
 
 pub(crate) fn update(overlay: &mut Overlay<'_, impl Rows>, update: Update, at: Moment) -> Result<(), StorageError> {
     change(overlay, at, |index| {
-        let (state, bucket) = (&mut index.state, &mut index.bucket);
+        let state = &mut index.state;
+        let bucket = &mut index.bucket;
         if let Some(lineage) = update.begin_lineage.filter(|lineage| *lineage != state.lineage()) {
             bucket.ancestors.push(state.lineage());
-            (state.epoch, bucket.is_shared) = (u64::from(lineage) << u32::BITS, true);
+            state.epoch = u64::from(lineage) << u32::BITS;
+            bucket.is_shared = true;
         }
         bucket.is_shared &= !update.unshare;
         if update.relocate || state.objects == 0 {
-            (bucket.location, bucket.scrubbed_at) = (update.location, index.now);
+            bucket.location = update.location;
+            bucket.scrubbed_at = index.now;
             if bucket.erased_at == 0 {
                 bucket.erased_at = at.wall.as_millis();
             }
@@ -149,7 +154,9 @@ pub(crate) fn update(overlay: &mut Overlay<'_, impl Rows>, update: Update, at: M
         let bucket = &mut index.bucket;
         bucket.unknown_objects = update.unknown_objects.unwrap_or(bucket.unknown_objects);
         bucket.erased_at = update.erased_at.unwrap_or(bucket.erased_at);
-        (bucket.suspects).retain(|id| !update.cleared.contains(id) && !update.suspected.contains(id));
+        bucket
+            .suspects
+            .retain(|id| !update.cleared.contains(id) && !update.suspected.contains(id));
         bucket.suspects.extend(update.suspected);
         bucket.suspects.truncate(MAX_SUSPECTS);
         if update.begin_scrub {

@@ -49,7 +49,8 @@ struct Origin {
 pub fn origins(storage: &dyn Storage, extents: &[Extent]) -> Result<Vec<Extent>, StorageError> {
     let mut origins = extents.to_vec();
     for gap in origins.iter_mut().filter(|extent| extent.is_gap()) {
-        let (stream_id, end) = (gap.stream_id, gap.end);
+        let stream_id = gap.stream_id;
+        let end = gap.end;
         let origin: Option<Origin> = get(storage, Key::Extent { stream_id, end })?;
         *gap = origin.and_then(|origin| origin.extent).unwrap_or(*gap);
     }
@@ -72,7 +73,9 @@ pub(crate) fn scan(
     after: Option<&StreamName>,
     among: Option<&[Extent]>,
 ) -> Result<CutPage, StorageError> {
-    let (mut page, mut tiered, mut visited) = (CutPage::default(), Vec::new(), 0);
+    let mut page = CutPage::default();
+    let mut tiered = Vec::new();
+    let mut visited = 0;
     view.streams("", after.map(StreamName::as_str), &mut |name, record| {
         visited += 1;
         page.next = (visited == PAGE_ENTRIES).then(|| name.clone());
@@ -138,7 +141,8 @@ impl<R: Rows> Index<'_, '_, R> {
         if pieces.is_empty() {
             return Ok((1, pieces));
         }
-        let (count, freed) = (pieces.len(), record.history.freed());
+        let count = pieces.len();
+        let freed = record.history.freed();
         let covered = pieces.iter().map(|piece| piece.start..piece.end).chain(freed.clone());
         let gaps = ranges::without(old.start..old.end, &ranges::normalized(covered.collect()));
         self.replace_with_gaps(&old, &gaps)?;

@@ -104,7 +104,8 @@ impl Extent {
     }
 
     pub(super) fn key(&self) -> String {
-        let (stream_id, end) = (self.stream_id, self.end);
+        let stream_id = self.stream_id;
+        let end = self.end;
         Key::Extent { stream_id, end }.encode()
     }
 }
@@ -322,7 +323,8 @@ pub fn live_objects(storage: &dyn Storage, limit: usize) -> Result<Vec<ObjectId>
 /// # Errors
 /// If the store cannot be read.
 pub fn live_objects_from(storage: &dyn Storage, first: ObjectId, limit: usize) -> Result<Vec<Object>, StorageError> {
-    let (mut found, mut from) = (Vec::new(), Key::Object(first).encode());
+    let mut found = Vec::new();
+    let mut from = Key::Object(first).encode();
     while found.len() < limit {
         let page: Vec<Object> = list(storage, (from, Key::objects().1), PAGE_OBJECTS.min(limit - found.len()))?;
         let Some(last) = page.last() else { break };
@@ -358,7 +360,8 @@ pub fn repack_queue(storage: &dyn Storage, limit: usize) -> Result<Vec<Object>, 
 /// # Errors
 /// If the store cannot be read.
 pub fn current_extent(storage: &dyn Storage, extent: &Extent) -> Result<Option<Extent>, StorageError> {
-    let (stream_id, end) = (extent.stream_id, extent.end);
+    let stream_id = extent.stream_id;
+    let end = extent.end;
     let current: Option<Extent> = get(storage, Key::Extent { stream_id, end })?;
     Ok(current.filter(|current| current.start == extent.start))
 }
@@ -405,13 +408,15 @@ pub fn contents(storage: &dyn Storage, id: ObjectId) -> Result<Vec<(u64, u64)>, 
 /// # Errors
 /// If the store cannot be read.
 pub fn objects_with_dead_blocks(storage: &dyn Storage) -> Result<Vec<ObjectId>, StorageError> {
-    let (mut found, (mut from, until)) = (Vec::new(), Key::objects());
+    let mut found = Vec::new();
+    let (mut from, until) = Key::objects();
     loop {
         let page = storage.entries(&from, &until, PAGE_OBJECTS)?;
         let Some((last, _)) = page.last() else { return Ok(found) };
         from = entry::successor(last);
         for (_, value) in &page {
-            let (object, condition): (Object, Condition) = (entry::decode(value)?, entry::decode(value)?);
+            let object: Object = entry::decode(value)?;
+            let condition: Condition = entry::decode(value)?;
             let header_bytes = match condition.entry_bytes {
                 0 => MAGIC.len() as u64,
                 _ => indexed_bytes(0),

@@ -120,7 +120,9 @@ pub(super) fn lost_ranges(
 
 /// See [`crate::replica::ReplicaStore::scan_lost`].
 pub(crate) fn scan(view: &impl Rows, after: Option<&StreamName>) -> Result<LostPage, StorageError> {
-    let (mut page, mut tiered, mut visited) = (LostPage::default(), Vec::new(), 0);
+    let mut page = LostPage::default();
+    let mut tiered = Vec::new();
+    let mut visited = 0;
     view.streams("", after.map(StreamName::as_str), &mut |name, record| {
         visited += 1;
         page.next = (visited == PAGE_ENTRIES).then(|| name.clone());
@@ -136,12 +138,14 @@ pub(crate) fn scan(view: &impl Rows, after: Option<&StreamName>) -> Result<LostP
 }
 
 fn describe(view: &impl Rows, name: StreamName, record: &StreamRecord) -> Result<Option<LostStream>, StorageError> {
-    let (lost, freed) = (lost_ranges(view, record.id, 0, false)?, record.history.freed());
+    let lost = lost_ranges(view, record.id, 0, false)?;
+    let freed = record.history.freed();
     let ranges = Vec::from_iter(lost.into_iter().flat_map(|range| ranges::without(range, &freed)));
     if ranges.is_empty() {
         return Ok(None);
     }
-    let (mut candidates, mut forks) = (Vec::new(), Vec::new());
+    let mut candidates = Vec::new();
+    let mut forks = Vec::new();
     view.forks(record.id, &mut |fork| {
         candidates.push(fork);
         continue_if(candidates.len() < PAGE_ENTRIES)

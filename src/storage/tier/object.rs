@@ -64,7 +64,8 @@ pub fn read_index(object: ObjectId, data: &[u8]) -> Option<Vec<Extent>> {
         return None;
     }
     let decode = |mut entry: &[u8]| {
-        let (stream_id, start) = (entry.get_u64_le(), entry.get_u64_le());
+        let stream_id = entry.get_u64_le();
+        let start = entry.get_u64_le();
         Some(Extent {
             stream_id,
             start,

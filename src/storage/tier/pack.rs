@@ -100,7 +100,8 @@ impl Pack {
     pub fn add_cut(&mut self, cut: &Cut, blocks: &[Block]) {
         for kept in &cut.kept {
             let mut at = kept.start;
-            while let Some((part, block)) = (blocks.iter())
+            while let Some((part, block)) = blocks
+                .iter()
                 .filter_map(|block| Some((block.part_of(at..kept.end)?, block)))
                 .min_by_key(|(part, _)| (part.start, Reverse(part.end)))
             {
@@ -151,7 +152,8 @@ impl Pack {
 
     /// Each block on its own, so that a read fetches only those that it needs.
     fn compress(&mut self) {
-        let (mut compressor, mut end) = (Compressor::default(), 0);
+        let mut compressor = Compressor::default();
+        let mut end = 0;
         for Part { extent, .. } in &mut self.parts {
             let block = extent.offset as usize..extent.range().end as usize;
             if let Some(frame) = compressor.compress(&self.data[block.clone()]) {
@@ -168,7 +170,8 @@ impl Pack {
 
     /// Adds one block with the beginning of `positions`, and returns where it ends.
     fn add_rows(&mut self, view: &impl Lookup, stream: &Candidate, positions: Range<u64>) -> Result<u64, StorageError> {
-        let (mut at, mut builder) = (positions.start, Builder::default());
+        let mut at = positions.start;
+        let mut builder = Builder::default();
         view.rows(stream.id, at, &mut |row| {
             if row.start > at {
                 return ControlFlow::Break(());

@@ -53,8 +53,10 @@ impl<R: Rows> Index<'_, '_, R> {
         let decoded_bytes: u64 = publish.parts.iter().map(|part| part.extent.decoded_bytes()).sum();
         let is_small = publish.bytes.max(decoded_bytes) < OBJECT_BYTES / SMALL_PART
             && (publish.parts.len() as u64) < OBJECT_EXTENTS as u64 / SMALL_PART;
-        let has_index =
-            (publish.parts.first()).is_some_and(|part| part.extent.offset == indexed_bytes(publish.parts.len()));
+        let has_index = publish
+            .parts
+            .first()
+            .is_some_and(|part| part.extent.offset == indexed_bytes(publish.parts.len()));
         let condition = Condition {
             entry_bytes: if has_index && self.overlay.rules().has(Feature::BucketState) {
                 ENTRY_BYTES
@@ -63,7 +65,8 @@ impl<R: Rows> Index<'_, '_, R> {
             },
             ..Condition::default()
         };
-        let (mut contents, mut live_bytes) = (Contents::default(), 0);
+        let mut contents = Contents::default();
+        let mut live_bytes = 0;
         let mut parts = &publish.parts[..];
         while let Some(Part { extent, stream, from }) = parts.first() {
             let whole = |is_taken: bool| (1, Vec::from_iter(is_taken.then_some(*extent)));

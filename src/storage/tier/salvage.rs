@@ -95,7 +95,8 @@ impl Salvage {
         for (extent, _) in self.wanted.values() {
             by_size.entry(extent.bytes).or_default().push_back(*extent);
         }
-        let (starts, mut trials) = (row_starts(data), 0..MAX_TRIALS);
+        let starts = row_starts(data);
+        let mut trials = 0..MAX_TRIALS;
         for (number, start) in starts.iter().enumerate() {
             for end in &starts[number + 1..] {
                 let Some(candidates) = by_size.get_mut(&((end - start) as u64)) else {
@@ -183,7 +184,9 @@ fn join(extent: &Extent, parts: &[Row]) -> Option<Bytes> {
     if parts.iter().try_fold(extent.start, covered)? < extent.end {
         return None;
     }
-    let (mut builder, mut at, mut encoded) = (Builder::default(), extent.start, Vec::new());
+    let mut builder = Builder::default();
+    let mut at = extent.start;
+    let mut encoded = Vec::new();
     for part in parts {
         if part.end() > at {
             builder.push(&part.as_ref().slice(at..part.end()).as_ref());

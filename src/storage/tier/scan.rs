@@ -52,7 +52,8 @@ pub(crate) fn scan(
     now: Moment,
 ) -> Result<ScanPage, StorageError> {
     let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-    let (mut page, mut visited) = (ScanPage::default(), 0);
+    let mut page = ScanPage::default();
+    let mut visited = 0;
     view.streams("", after.map(StreamName::as_str), &mut |name, record| {
         visited += 1;
         page.next = (visited == PAGE_STREAMS).then(|| name.clone());
@@ -64,7 +65,9 @@ pub(crate) fn scan(
             id: record.id,
             until,
             due_bytes: ranges::size(&due),
-            is_overdue: (due.first()).is_some_and(|due| due.start < older_than(&record, age_ms.saturating_mul(2), now)),
+            is_overdue: due
+                .first()
+                .is_some_and(|due| due.start < older_than(&record, age_ms.saturating_mul(2), now)),
             last_tiered: record.tiered().pop(),
         };
         if candidate.due_bytes > 0 || candidate.last_tiered.is_some() {
@@ -77,7 +80,9 @@ pub(crate) fn scan(
 
 /// The position before which all bytes have at least this age.
 fn older_than(record: &StreamRecord, age_ms: u64, now: Moment) -> u64 {
-    let dated = (record.history).written_by(record.tail, now.steady.as_millis().saturating_sub(age_ms));
+    let dated = record
+        .history
+        .written_by(record.tail, now.steady.as_millis().saturating_sub(age_ms));
     // A stream that was last written before version 5 has only its time of day.
     dated.unwrap_or_else(|| {
         let is_old = record.updated_at.as_millis().saturating_add(age_ms) <= now.wall.as_millis();

@@ -69,7 +69,9 @@ pub(crate) fn leaving_objects(
     split: &Split,
     after: Option<&StreamName>,
 ) -> Result<LeavingPage, StorageError> {
-    let (mut page, mut visited, mut leaving) = (LeavingPage::default(), 0, Vec::new());
+    let mut page = LeavingPage::default();
+    let mut visited = 0;
+    let mut leaving = Vec::new();
     view.streams("", after.map(StreamName::as_str), &mut |name, record| {
         visited += 1;
         leaving.extend(split.takes(&name).then_some(record));
@@ -77,7 +79,8 @@ pub(crate) fn leaving_objects(
         continue_if(page.next.is_none())
     })?;
     for record in leaving {
-        (page.objects).extend(extents(view, &record)?.iter().map(|extent| extent.object));
+        page.objects
+            .extend(extents(view, &record)?.iter().map(|extent| extent.object));
     }
     Ok(page)
 }
@@ -162,10 +165,8 @@ impl ChildIndex {
         let missing = || StorageError::Damaged("an extent has no object".to_owned());
         let object: Object = get(view, Key::Object(original))?.ok_or_else(missing)?;
         let Condition { entry_bytes, .. } = get(view, Key::Object(original))?.ok_or_else(missing)?;
-        let (id, live_bytes) = (
-            self.id_of(original),
-            extents.iter().map(|extent| extent.bytes + entry_bytes),
-        );
+        let id = self.id_of(original);
+        let live_bytes = extents.iter().map(|extent| extent.bytes + entry_bytes);
         let object = Object {
             id,
             live_bytes: live_bytes.sum(),

@@ -106,7 +106,8 @@ impl Subscription {
             link.glob = true;
         }
         if found.is_last {
-            (self.match_at, self.catches_up) = (None, false);
+            self.match_at = None;
+            self.catches_up = false;
         }
         Ok(())
     }
@@ -189,7 +190,8 @@ impl Subscription {
             let Some(link) = self.links.get_mut(stream) else {
                 continue;
             };
-            (link.watched, link.sent) = (false, None);
+            link.watched = false;
+            link.sent = None;
             if !now.exists() {
                 // The restored cluster reuses incarnation ids that the old one assigned after the backup.
                 link.seen = StreamPosition {
@@ -235,7 +237,8 @@ impl Subscription {
             }
             link.seen.gone |= seen.gone;
         } else {
-            (link.seen, link.trimmed_bytes) = (seen, 0);
+            link.seen = seen;
+            link.trimmed_bytes = 0;
             link.cursor = begin_at_base(seen).cursor;
             if known.incarnation != 0 {
                 link.sent = None;

@@ -100,7 +100,8 @@ impl Subscription {
             let moves =
                 context.rules.adapts_deliveries() && !create.base_url.is_empty() && create.base_url != before.base_url;
             if moves {
-                (before.base_url, before.base_url_is_node) = (create.base_url, create.base_url_is_node);
+                before.base_url = create.base_url;
+                before.base_url_is_node = create.base_url_is_node;
             }
             let change = if takes_over || moves {
                 Change::Put(Box::new(before.clone()))

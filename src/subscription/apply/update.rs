@@ -28,7 +28,8 @@ impl Subscription {
         self.wake_limit = None;
         // An undelivered wake starts over without its backoff. A worker that has one may finish it.
         if config.is_webhook() && self.wake.as_ref().is_some_and(|wake| wake.lease_until.is_none()) {
-            (self.failures, self.releases) = (0, 0);
+            self.failures = 0;
+            self.releases = 0;
             self.last_failure.clear();
             self.next_wake(context);
         }

@@ -16,7 +16,8 @@ impl Config {
     /// # Errors
     /// For the first invalid field.
     pub fn parse(body: &[u8]) -> Result<Self, Refusal> {
-        let (mut fields, mut lints) = (Fields::of_body(body)?, Lints::default());
+        let mut fields = Fields::of_body(body)?;
+        let mut lints = Lints::default();
         let is_webhook = match fields.text("type")?.as_deref() {
             Some("webhook") => true,
             Some("pull-wake") => false,

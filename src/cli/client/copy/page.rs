@@ -174,7 +174,8 @@ impl Array {
                 }
                 (b' ' | b'\t' | b'\r' | b'\n', _) => {}
                 (b'[', 0) if !self.is_begun => {
-                    (self.is_begun, self.depth) = (true, 1);
+                    self.is_begun = true;
+                    self.depth = 1;
                     buffer.advance(std::mem::take(&mut self.scanned));
                 }
                 (_, 0) | (b'}', 1) => return Err(NO_ARRAY),
@@ -208,7 +209,9 @@ mod tests {
     use super::*;
 
     fn elements(body: &str, chunk_bytes: usize) -> Option<Vec<Bytes>> {
-        let (mut array, mut buffer, mut found) = (Array::default(), BytesMut::new(), Vec::new());
+        let mut array = Array::default();
+        let mut buffer = BytesMut::new();
+        let mut found = Vec::new();
         for chunk in body.as_bytes().chunks(chunk_bytes) {
             buffer.extend_from_slice(chunk);
             while let Some(element) = array.take(&mut buffer).ok()? {

@@ -79,7 +79,8 @@ mod tests {
     /// The response to a HEAD.
     fn head(incarnation: &str, earliest: u64, tail: u64, more: Option<(&'static str, &str)>) -> FullResponse {
         let offset = |position| Offset::new(position).unwrap().to_string();
-        let (from, until) = (offset(earliest), offset(tail));
+        let from = offset(earliest);
+        let until = offset(tail);
         let always = [
             (headers::STREAM_INCARNATION, incarnation),
             (headers::STREAM_NEXT_OFFSET, &until),
@@ -98,11 +99,10 @@ mod tests {
             target: end,
             target_incarnation: "t".to_owned(),
         };
-        let (closed, limited) = (
-            Some((headers::STREAM_CLOSED, "true")),
-            Some((headers::WEIR_RETAIN_SECONDS, "1")),
-        );
-        let (source, target) = (head("s", 0, 10, None), head("t", 0, 10, None));
+        let closed = Some((headers::STREAM_CLOSED, "true"));
+        let limited = Some((headers::WEIR_RETAIN_SECONDS, "1"));
+        let source = head("s", 0, 10, None);
+        let target = head("t", 0, 10, None);
         for (source, target, expected) in [
             (&source, &target, Ok((false, 0))),
             (&head("s", 0, 12, None), &target, Ok((true, 0))),

@@ -252,7 +252,8 @@ impl<'a> Target<'a> {
             if next <= self.read_from {
                 return Err(CopyError::Differs("in the size of its messages".to_owned()));
             }
-            (self.read_from, self.page) = (next, Some(page));
+            self.read_from = next;
+            self.page = Some(page);
         }
     }
 

@@ -346,7 +346,9 @@ impl Transfer {
 
     /// Prints the result of a stream that was copied. JSON also has those that failed, or that `abort` left unproven.
     pub(super) fn report(&self, json: bool, abort: Option<&str>) -> Result<(), ClientError> {
-        let (name, bytes, closed) = (self.name.as_str(), self.copied_bytes, self.state == State::Closed);
+        let name = self.name.as_str();
+        let bytes = self.copied_bytes;
+        let closed = self.state == State::Closed;
         if let Some(error) = self.error.as_deref().or(abort) {
             let value = json!({ "stream": name, "copied_bytes": bytes, "error": error });
             return if json { output::report(true, &value, "") } else { Ok(()) };

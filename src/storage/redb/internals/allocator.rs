@@ -47,7 +47,8 @@ impl Allocator {
         let Some((regions, catalog)) = header.and_then(|header| Some((header.regions, header.system_root?))) else {
             return Ok(None);
         };
-        let (mut allocator, mut state) = (Self::default(), None);
+        let mut allocator = Self::default();
+        let mut state = None;
         visit(file, regions, catalog, &mut |name, definition| match name {
             STATE_TABLE => state = regions.table_root(definition),
             PENDING_TABLE => allocator.has_pending_frees = regions.table_root(definition).is_some(),

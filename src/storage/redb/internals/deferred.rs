@@ -35,7 +35,8 @@ impl Deferred {
         let writes = self.writes();
         file.read(offset, out)?;
         for (at, data) in writes.iter() {
-            let (start, end) = (offset.max(*at), (offset + out.len() as u64).min(at + data.len() as u64));
+            let start = offset.max(*at);
+            let end = (offset + out.len() as u64).min(at + data.len() as u64);
             if start < end {
                 let within = |base: u64| (start - base) as usize..(end - base) as usize;
                 out[within(offset)].copy_from_slice(&data[within(*at)]);

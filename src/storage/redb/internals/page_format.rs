@@ -112,7 +112,8 @@ impl Regions {
     fn child(self, bytes: &[u8], number_at: usize, checksum_at: usize, tree: Tree) -> Option<Child> {
         let number = u64::from_le_bytes(*bytes.get(number_at..)?.first_chunk()?);
         let order = u8::try_from(number >> 59).ok()?;
-        let (region, index) = ((number >> 20) & 0xF_FFFF, number & (0xF_FFFF >> order));
+        let region = (number >> 20) & 0xF_FFFF;
+        let index = number & (0xF_FFFF >> order);
         let page = self.first_page(region) + (index << order);
         Some(Child {
             offset: page.checked_mul(PAGE_BYTES)?,

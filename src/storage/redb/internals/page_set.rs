@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn runs_have_exactly_the_pages_that_remain() {
-        let (mut set, mut other) = (PageSet::default(), PageSet::default());
+        let mut set = PageSet::default();
+        let mut other = PageSet::default();
         set.insert(3..1000);
         other.insert(0..300);
         set.intersect(&other);

@@ -46,7 +46,8 @@ pub(super) fn visit(
 pub(super) fn leads_to_rows(file: &dyn StorageBackend, offset: u64, key: &[u8; 16]) -> bool {
     let search = || {
         let header = read_header(file).ok()??;
-        let (regions, mut root) = (header.regions, None);
+        let regions = header.regions;
+        let mut root = None;
         visit(file, regions, header.data_root?, &mut |name, definition| {
             if name == ROWS_NAME.as_bytes() {
                 root = regions.table_root(definition);
