@@ -1,8 +1,8 @@
-//! Forks that a backup has without their source.
+//! Finds the forks whose source is missing from a backup.
 //!
-//! A source in another group has a reference for each of its forks from before the fork is made until after it is gone. So a
-//! fork whose reference is missing was made after the source's group was copied, or was gone by then: in either case that
-//! happened after the backup began, and it may leave the fork out.
+//! A source in another group holds a reference for each of its forks, from before the fork is created until after it is deleted.
+//! So a fork without a reference was created after the source's group was copied, or was deleted by then. Either happened after
+//! the backup began, so the backup may leave the fork out.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -12,16 +12,16 @@ use weir_storage::{ForkOf, Reference, Storage, StorageError};
 /// How many references are read at once.
 const PAGE: usize = 10_000;
 
-/// What the stores of all groups have of forks.
+/// The forks and the references in the stores of all groups.
 #[derive(Default)]
 pub(super) struct Forks {
-    /// With the group in which each is.
+    /// Each fork, with its group.
     forks: Vec<(u64, ForkOf)>,
     references: HashSet<Reference>,
 }
 
 impl Forks {
-    /// Adds what the store of a group has.
+    /// Adds the forks and the references in a group's store.
     pub(super) fn add(&mut self, group: u64, store: &dyn Storage) -> Result<(), StorageError> {
         let Some(store) = store.replica() else { return Ok(()) };
         let forks = store.export()?.forks()?;
@@ -37,28 +37,23 @@ impl Forks {
         }
     }
 
-    /// The forks without a source, by group, and those that were made from them.
-    pub(super) fn torn(&self) -> BTreeMap<u64, BTreeSet<StreamName>> {
-        let mut made_from: HashMap<(&StreamName, u64), Vec<usize>> = HashMap::new();
-        let mut torn = Vec::new();
-        for (number, (_, fork)) in self.forks.iter().enumerate() {
-            made_from
-                .entry((&fork.source, fork.source_id))
-                .or_default()
-                .push(number);
-            if fork
-                .reference
-                .as_ref()
-                .is_some_and(|known| !self.references.contains(known))
+    /// The forks without a source, and all forks that descend from them, by group.
+    pub(super) fn orphans(&self) -> BTreeMap<u64, BTreeSet<StreamName>> {
+        let mut by_source: HashMap<(&StreamName, u64), Vec<usize>> = HashMap::new();
+        let mut orphans = Vec::new();
+        for (index, (_, fork)) in self.forks.iter().enumerate() {
+            by_source.entry((&fork.source, fork.source_id)).or_default().push(index);
+            if let Some(reference) = &fork.reference
+                && !self.references.contains(reference)
             {
-                torn.push(number);
+                orphans.push(index);
             }
         }
         let mut by_group: BTreeMap<u64, BTreeSet<StreamName>> = BTreeMap::new();
-        while let Some((group, fork)) = torn.pop().and_then(|number| self.forks.get(number)) {
+        while let Some((group, fork)) = orphans.pop().and_then(|index| self.forks.get(index)) {
             by_group.entry(*group).or_default().insert(fork.name.clone());
-            // Each is taken out once: a fork has one source.
-            torn.extend(made_from.remove(&(&fork.name, fork.id)).unwrap_or_default());
+            // A fork has only one source, so it is added from this map at most once.
+            orphans.extend(by_source.remove(&(&fork.name, fork.id)).unwrap_or_default());
         }
         by_group
     }

@@ -4,8 +4,8 @@
 //! length (4, little-endian) | crc32c of the length and the body (4, little-endian) | body
 //! ```
 //!
-//! An empty frame is the end: a file without one was cut short. From cluster version 6 on, a body may be `0xfe` and a zstd frame
-//! with the real body. `0xfe` alone stands for nothing, and keeps a download from timing out.
+//! An empty frame marks the end: a file without one is truncated. From cluster version 6 on, a body may be `0xfe` followed by a
+//! zstd frame with the real body. `0xfe` alone is a filler, which keeps a download from timing out.
 
 use std::io::{self, Read};
 
@@ -14,18 +14,18 @@ use weir_storage::compression::{Compressor, decompress};
 
 pub(super) const HEAD_BYTES: usize = 8;
 
-/// No other body begins with this: neither a title, nor a chunk, nor an object.
+/// The first byte of a compressed body. No title, chunk or object begins with it.
 const COMPRESSED: u8 = 0xfe;
 
-/// Far more than a chunk or an object has. It bounds what a wrong size makes a reader allocate.
+/// Far larger than any chunk or object. It limits what a reader allocates for a corrupt size.
 const MAX_BODY_BYTES: u64 = 1 << 30;
 
-/// A frame, with all that belongs to it.
+/// Encodes a frame: length, checksum and body.
 pub(super) fn frame(body: &[u8]) -> Bytes {
     frame_of(&[body])
 }
 
-/// As [`frame`], but compressed if that gains.
+/// Encodes a frame, with a compressed body if that saves space.
 pub(super) fn compressed_frame(body: &[u8]) -> Bytes {
     match Compressor::default().compress(body) {
         Some(compressed) => frame_of(&[&[COMPRESSED], &compressed]),
@@ -38,55 +38,56 @@ pub(super) fn filler() -> Bytes {
     frame(&[COMPRESSED])
 }
 
-/// A frame whose body is these parts.
+/// Encodes a frame whose body is the concatenation of `parts`.
 pub(super) fn frame_of(parts: &[&[u8]]) -> Bytes {
     let bytes: usize = parts.iter().map(|part| part.len()).sum();
     let length = u32::try_from(bytes).unwrap_or(u32::MAX);
     let mut frame = BytesMut::with_capacity(HEAD_BYTES + bytes);
     frame.put_u32_le(length);
-    frame.put_u32_le(sum(length, parts));
-    parts.iter().for_each(|part| frame.put_slice(part));
+    frame.put_u32_le(frame_checksum(length, parts));
+    for part in parts {
+        frame.put_slice(part);
+    }
     frame.freeze()
 }
 
-fn sum(length: u32, parts: &[&[u8]]) -> u32 {
+fn frame_checksum(length: u32, parts: &[&[u8]]) -> u32 {
     let head = crc32c::crc32c(&length.to_le_bytes());
     parts.iter().fold(head, |sum, part| crc32c::crc32c_append(sum, part))
 }
 
-/// Why there is no next frame.
+/// Why the next frame cannot be read.
 #[derive(Debug)]
-pub(super) enum Broken {
-    /// The file is not what was written.
+pub(super) enum FrameError {
+    /// The file differs from what was written.
     Damaged(String),
-    /// It cannot be read.
+    /// Reading the file failed.
     Io(io::Error),
 }
 
-/// The frames of a file.
+/// Reads the frames of a file.
 pub(super) struct Frames<R> {
     file: R,
-    /// How long the file is, and how far it was read.
+    /// The length of the file.
     size: u64,
-    at: u64,
-    /// Of all checksums so far: tells one whole file from another.
+    /// How many bytes have been read.
+    position: u64,
+    /// A checksum of all frame checksums so far. It distinguishes one intact file from another.
     checksum: u32,
 }
 
 impl<R: Read> Frames<R> {
     pub(super) fn new(file: R, size: u64) -> Self {
-        let at = 0;
-        let checksum = 0;
         Self {
             file,
             size,
-            at,
-            checksum,
+            position: 0,
+            checksum: 0,
         }
     }
 
-    /// The next body; none at the end.
-    pub(super) fn next(&mut self) -> Result<Option<Bytes>, Broken> {
+    /// The next body, decompressed. `None` at the end.
+    pub(super) fn next(&mut self) -> Result<Option<Bytes>, FrameError> {
         loop {
             let body = self.next_stored()?;
             match body.as_deref() {
@@ -102,29 +103,30 @@ impl<R: Read> Frames<R> {
         }
     }
 
-    fn next_stored(&mut self) -> Result<Option<Bytes>, Broken> {
+    fn next_stored(&mut self) -> Result<Option<Bytes>, FrameError> {
         let mut head = [0; HEAD_BYTES];
         self.file
             .read_exact(&mut head)
             .map_err(|error| self.unreadable(error))?;
-        self.at += HEAD_BYTES as u64;
+        self.position += HEAD_BYTES as u64;
         let (length, expected) = head.split_at(4);
         let [length, expected] = [length, expected].map(|bytes| bytes.try_into().map_or(0, u32::from_le_bytes));
-        if u64::from(length) > self.size - self.at {
+        if u64::from(length) > self.size - self.position {
             return Err(self.damaged("it is truncated"));
         }
         // The allocator would clear a buffer of this size by giving its pages back, and each would then cost a fault.
         let mut body = Vec::with_capacity(length as usize);
         let read = (&mut self.file).take(length.into()).read_to_end(&mut body);
-        self.at += read.map_err(|error| self.unreadable(error))? as u64;
+        let read_bytes = read.map_err(|error| self.unreadable(error))?;
+        self.position += read_bytes as u64;
         if body.len() < length as usize {
             return Err(self.damaged("it is truncated"));
         }
-        if sum(length, &[&body]) != expected {
+        if frame_checksum(length, &[&body]) != expected {
             return Err(self.damaged("a checksum is wrong"));
         }
         self.checksum = crc32c::crc32c_append(self.checksum, &expected.to_le_bytes());
-        match (body.is_empty(), self.at == self.size) {
+        match (body.is_empty(), self.position == self.size) {
             (false, _) => Ok(Some(body.into())),
             (true, true) => Ok(None),
             (true, false) => Err(self.damaged("it has trailing data")),
@@ -133,17 +135,17 @@ impl<R: Read> Frames<R> {
 
     /// How many bytes were read, and a checksum of them.
     pub(super) fn extent(&self) -> (u64, u32) {
-        (self.at, self.checksum)
+        (self.position, self.checksum)
     }
 
-    fn unreadable(&self, error: io::Error) -> Broken {
+    fn unreadable(&self, error: io::Error) -> FrameError {
         match error.kind() {
             io::ErrorKind::UnexpectedEof => self.damaged("it is truncated"),
-            _ => Broken::Io(error),
+            _ => FrameError::Io(error),
         }
     }
 
-    fn damaged(&self, what: &str) -> Broken {
-        Broken::Damaged(format!("{what} (near byte {})", self.at))
+    fn damaged(&self, what: &str) -> FrameError {
+        FrameError::Damaged(format!("{what} (near byte {})", self.position))
     }
 }

@@ -1,4 +1,4 @@
-//! The backup that a command takes from a folder, and what the operator must know about it.
+//! The latest backup in a folder, with its age and warnings for the operator.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -14,9 +14,9 @@ const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Latest {
-    /// Where it is.
+    /// The backup's folder.
     pub folder: Folder,
-    /// What it has.
+    /// The backup's manifest.
     pub manifest: Manifest,
     /// `None` if its date is in the future, or invalid.
     pub age: Option<Duration>,
@@ -38,7 +38,7 @@ impl Latest {
         }
     }
 
-    /// Its time and age, as in `2026-12-25T03:00:00Z, 5h 12m ago`.
+    /// The backup's start time and age, as in `2026-12-25T03:00:00Z, 5h 12m ago`.
     #[must_use]
     pub fn when(&self) -> String {
         let age = self
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_age_is_rounded_down_and_unknown_for_the_future() {
+    fn age_is_rounded_down_and_unknown_in_future() {
         let now = humantime::parse_rfc3339("2026-12-25T12:00:00Z").unwrap();
         for (begun_at, expected) in [
             ("2026-12-25T11:59:01Z", Some("59s")),

@@ -1,4 +1,4 @@
-//! What a backup has, in the file that is written last.
+//! The manifest, which lists a backup's contents and is written last. Also reads the group files that it lists.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -11,7 +11,7 @@ use weir_bucket::Folder;
 use weir_journal::RealDisk;
 use weir_meta::{MetaCommand, MetaState, TokenInfo};
 
-use super::frames::{Broken, Frames, HEAD_BYTES};
+use super::frames::{FrameError, Frames, HEAD_BYTES};
 use super::series::number_of;
 use super::{BackupError, FORMAT, objects, verify_group};
 use crate::control::write_atomically;
@@ -20,26 +20,26 @@ pub(super) const FILE: &str = "backup.json";
 pub(super) const UNFINISHED_FILE: &str = "backup.json.new";
 const TITLE: &str = "weir backup: group";
 
-/// What a backup has.
+/// The contents of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// The cluster that it is of.
+    /// The id of the cluster that was backed up.
     pub cluster: String,
-    /// When it was begun, for people.
+    /// When the backup began, in a human-readable form.
     pub begun_at: String,
     /// How many replicas a group should have.
     pub replication_factor: u32,
-    /// One for each group, in order.
+    /// The file of each group, in the order of their ids.
     pub groups: Vec<GroupFile>,
-    /// The tokens of clients and operators. Backups of programs before them have none.
+    /// The tokens of clients and operators. Backups from releases without tokens have none.
     #[serde(default)]
     pub tokens: Vec<Token>,
 }
 
-/// A token. Nobody can make it again, as only its owner knows its secret.
+/// A token. It cannot be recreated, as only its owner knows its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// Its name.
+    /// The token's name.
     pub name: String,
     /// SHA-256 of the token.
     pub hash: [u8; 32],
@@ -62,7 +62,7 @@ impl Token {
         state.tokens().iter().map(token).collect()
     }
 
-    /// The command by which a new cluster gets it.
+    /// The command that creates this token in a new cluster.
     pub(super) fn command(self) -> MetaCommand {
         let token = TokenInfo {
             hash: self.hash,
@@ -76,13 +76,13 @@ impl Token {
 /// A group's file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupFile {
-    /// Its size.
+    /// The file's size.
     pub bytes: u64,
-    /// Of all that is in it.
+    /// A checksum of the file's contents.
     pub checksum: u32,
 }
 
-/// Where a backup has a group.
+/// The path of a group's file in a backup.
 #[must_use]
 pub fn group_file(backup: &Path, group: u64) -> PathBuf {
     backup.join(group_name(group))
@@ -105,16 +105,17 @@ pub(super) fn is_unfinished(folder: &Folder, name: &str) -> io::Result<bool> {
     }
     let mut start = Vec::new();
     let bytes = (HEAD_BYTES + TITLE.len()) as u64;
-    folder.open(name)?.0.take(bytes).read_to_end(&mut start)?;
+    let (file, _) = folder.open(name)?;
+    file.take(bytes).read_to_end(&mut start)?;
     Ok(start.is_empty() || start.ends_with(TITLE.as_bytes()))
 }
 
-/// What a group's file begins with: a file of another group or cluster is not taken for this one.
+/// The first frame of a group's file. It keeps a file of another group or cluster from being mistaken for this one.
 pub(super) fn title(cluster: &str, group: u64) -> String {
     format!("{TITLE} {group} of cluster {cluster}")
 }
 
-/// What every version of the file says.
+/// The part of the manifest that all formats have in common.
 #[derive(Deserialize)]
 struct Versioned {
     format: u32,
@@ -129,7 +130,7 @@ struct Sealed<'a> {
 }
 
 impl Manifest {
-    /// Reads back the files of `groups` groups that were written to `backup`, and if all are whole says so there.
+    /// Verifies the files of `groups` groups that were written to `backup`. If all are intact, writes the manifest there.
     ///
     /// # Errors
     /// [`BackupError`].
@@ -178,7 +179,7 @@ impl Manifest {
         serde_json::to_vec(&sealed)
     }
 
-    /// What `backup` has.
+    /// Reads the manifest of the backup in a directory.
     ///
     /// # Errors
     /// [`BackupError`].
@@ -186,7 +187,7 @@ impl Manifest {
         Self::read_in(&Folder::directory(backup))
     }
 
-    /// As [`Manifest::read`], in a directory or a bucket.
+    /// Reads the manifest of the backup in a directory or a bucket.
     ///
     /// # Errors
     /// [`BackupError`].
@@ -229,7 +230,7 @@ enum Peeked {
     End,
 }
 
-/// A group's file, piece by piece.
+/// Reads a group's file frame by frame.
 pub(super) struct GroupReader {
     pub(super) path: PathBuf,
     frames: Frames<Box<dyn Read + Send>>,
@@ -253,35 +254,36 @@ impl GroupReader {
             frames: Frames::new(file, size),
             peeked: None,
         };
-        let wanted = title(cluster, group);
+        let expected = title(cluster, group);
         match reader.next()? {
-            Some(found) if found == wanted.as_bytes() => Ok(reader),
+            Some(body) if body == expected.as_bytes() => Ok(reader),
             _ => Err(reader.damaged(format!("it does not belong to group {group} of cluster {cluster}"))),
         }
     }
 
-    /// The next chunk of the group's store; none behind the last one. [`Self::next`] goes on with the objects.
+    /// The next chunk of the group's store. `None` after the last one; [`Self::next`] then continues with the objects.
     pub(super) fn next_chunk(&mut self) -> Result<Option<Bytes>, BackupError> {
-        self.peeked = Some(match self.next()? {
+        match self.next()? {
             Some(body) if objects::parse(&body).is_none() => return Ok(Some(body)),
-            body => body.map_or(Peeked::End, Peeked::Object),
-        });
+            Some(body) => self.peeked = Some(Peeked::Object(body)),
+            None => self.peeked = Some(Peeked::End),
+        }
         Ok(None)
     }
 
-    /// The body of the next frame; none at the end.
+    /// The body of the next frame. `None` at the end.
     pub(super) fn next(&mut self) -> Result<Option<Bytes>, BackupError> {
         match self.peeked.take() {
             Some(Peeked::Object(body)) => Ok(Some(body)),
             Some(Peeked::End) => Ok(None),
-            None => self.frames.next().map_err(|broken| match broken {
-                Broken::Damaged(what) => self.damaged(what),
-                Broken::Io(source) => failed(&self.path, source),
+            None => self.frames.next().map_err(|error| match error {
+                FrameError::Damaged(what) => self.damaged(what),
+                FrameError::Io(source) => failed(&self.path, source),
             }),
         }
     }
 
-    /// What was read so far.
+    /// The size and the checksum of the part that has been read.
     pub(super) fn extent(&self) -> GroupFile {
         let (bytes, checksum) = self.frames.extent();
         GroupFile { bytes, checksum }

@@ -1,30 +1,30 @@
-//! Copies of a running cluster, and new clusters from them.
+//! Backs up a running cluster, and restores a backup as a new cluster.
 //!
-//! | file | what it holds |
+//! | file | contents |
 //! |---|---|
-//! | `frames` | a file with checksums, written and read piece by piece |
-//! | `manifest` | the file that is written last: without it a backup is not whole |
-//! | `stream` | what a group holds, as a node sends it |
+//! | `frames` | the file format: a sequence of frames with checksums |
+//! | `manifest` | the file that is written last: without it a backup is incomplete |
+//! | `stream` | a node streams a group's file to the client |
 //! | `objects` | the cold tier's objects in a group's file |
 //! | `target` | the folder that a backup is being written to |
 //! | `series` | a folder of backups: their order and states, and removing old ones |
-//! | `latest` | the backup that a command takes, and its age |
+//! | `latest` | the latest backup of a series, and its age |
 //! | `verify` | verifying a backup without restoring it |
-//! | `slots` | which of its groups has each slot |
-//! | `restore` | the data directory of a new cluster's first node |
-//! | `tier_copy` | a restore's objects in the new cluster's tier |
+//! | `slots` | which of a backup's groups owns each slot |
+//! | `restore` | creating the data directory of a new cluster's first node |
+//! | `tier_copy` | copying a backup's objects to the new cluster's tier |
 //! | `salvage` | finding the blocks that a cold tier has lost |
-//! | `forks` | forks that a backup has without their source |
-//! | `subscriptions` | subscriptions that know their streams from another moment |
+//! | `forks` | forks whose source is missing from a backup |
+//! | `subscriptions` | updating restored subscriptions with the positions of their streams |
 //!
 //! A backup is a directory, or a path in a bucket, with a file for each group, `group-1` and so on, and `backup.json`.
 //!
 //! Invariants:
-//! - A group's file has all that was acknowledged before it was asked for: it is a view of the store, taken behind a read
-//!   index.
-//! - Groups are copied one after the other. A fork and its source in another group may come from different moments; what is
-//!   then missing was made or deleted after the backup began, and is left out as a whole.
-//! - A new cluster has a new identity, and its logs begin after the copied state: so every node that joins gets that state.
+//! - A group's file contains every write that was acknowledged before the file was requested: it is a view of the store, taken
+//!   after a read index.
+//! - Groups are copied one after the other, so a fork and its source in another group may be copied at different times. A fork
+//!   that then lacks its source was created or deleted after the backup began, and is left out entirely.
+//! - A new cluster has a new identity, and its logs begin after the copied state. So every node that joins receives that state.
 
 mod forks;
 mod frames;
@@ -56,19 +56,19 @@ pub(crate) use stream::stream;
 pub use target::Target;
 pub use verify::verify_group;
 
-/// The layout of a backup.
+/// Version of a backup's format.
 const FORMAT: u32 = 1;
 
 /// Why a backup cannot be finished or restored.
 #[derive(Debug, Error)]
 pub enum BackupError {
-    /// What is written last is not there.
+    /// The manifest, which is written last, is missing.
     #[error(
         "{} is not a complete backup: it has no backup.json. Give the directory that `weir cluster backup` wrote",
         .0.display()
     )]
     Incomplete(PathBuf),
-    /// A file is not what was written.
+    /// A file differs from what was written.
     #[error("{} is damaged: {what}. Use another backup", path.display())]
     Damaged {
         /// The file.
@@ -76,7 +76,7 @@ pub enum BackupError {
         /// What is wrong with it.
         what: String,
     },
-    /// This program cannot read it.
+    /// A file has a newer format than this program supports.
     #[error("{} was written by a newer Weir: {what}. Use that version to restore it", path.display())]
     Newer {
         /// The file.
@@ -87,26 +87,26 @@ pub enum BackupError {
     /// A file or directory cannot be read or written.
     #[error("{}: {source}", path.display())]
     File {
-        /// Which one.
+        /// The file or directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
-    /// The new cluster would have no place for the backup's objects.
+    /// The new cluster has no cold tier for the backup's objects.
     #[error("{} has data of a cold tier, which needs a bucket: give the new cluster's tier_url", .0.display())]
     NeedsTier(PathBuf),
-    /// The new store fails.
+    /// Writing to the new store failed.
     #[error("the streams cannot be written to {}: {source}", path.display())]
     Store {
         /// The store.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: StorageError,
     },
 }
 
 impl BackupError {
-    /// An error while importing `file` into `store`. It names the one that is at fault.
+    /// An error while importing `file` into `store`. It names whichever of the two caused the error.
     fn of_import(source: StorageError, file: &Path, store: &Path) -> Self {
         let path = file.to_owned();
         match (source.damage(), source) {

@@ -4,7 +4,7 @@
 //! 0xff (1) | id (32 hexadecimal digits) | object
 //! ```
 //!
-//! So a backup needs nothing of the cluster's bucket. No chunk begins with that byte, as no table has its number.
+//! So a backup does not depend on the cluster's bucket. No chunk begins with `0xff`, as no table has that number.
 
 use std::io;
 use std::sync::Arc;
@@ -25,11 +25,11 @@ use crate::tier::{Tier, propose_tier};
 
 const MARK: u8 = 0xff;
 
-/// An erasure waits for the end of a hold.
+/// The longest hold on deletions. An erasure has to wait until a hold ends.
 const MAX_HOLD: Duration = Duration::from_secs(60);
 
-/// The command waits longer than this for a piece, so it learns the cause.
-const MAX_PATIENCE: Duration = Duration::from_secs(120);
+/// The longest time for which a read is retried. The backup command waits longer for a piece, so it receives the error.
+const MAX_RETRY_TIME: Duration = Duration::from_secs(120);
 
 /// The object in a frame's body; `None` for a chunk of the store.
 pub(super) fn parse(body: &Bytes) -> Option<(ObjectId, Bytes)> {
@@ -38,7 +38,7 @@ pub(super) fn parse(body: &Bytes) -> Option<(ObjectId, Bytes)> {
     Some((id, body.slice(1 + ObjectId::DIGITS..)))
 }
 
-/// Sends the frames of objects, each verified.
+/// Verifies each object, and sends it as a frame.
 pub(super) async fn send(
     tier: &Tier,
     group: &Arc<Group>,
@@ -46,12 +46,12 @@ pub(super) async fn send(
     began: Instant,
     client: &mpsc::Sender<io::Result<Bytes>>,
 ) -> io::Result<()> {
-    let frame = |object: Object| async move {
+    let fetch_frame = |object: Object| async move {
         let id = object.id;
-        let Some(data) = patiently(began, || tier.client.get(group.id(), object)).await? else {
-            // The next attempt then has the intact blocks in a new object, or names the streams that are lost.
-            if let Some(examined) = tier.of(Arc::clone(group)).and_then(|tier| tier.start_examination(id)) {
-                let _ = examined.await;
+        let Some(data) = with_retries(began, || tier.client.get(group.id(), object)).await? else {
+            // After this check, the next attempt finds the intact blocks in a new object, or reports the lost streams.
+            if let Some(check) = tier.of(Arc::clone(group)).and_then(|tier| tier.start_examination(id)) {
+                let _ = check.await;
             }
             return Err(io::Error::other(format!("the object {id} is missing or damaged")));
         };
@@ -70,22 +70,22 @@ pub(super) async fn send(
     };
     // One object is downloaded while another is verified. No download is open while a slow client holds up the frames.
     for pair in objects.chunks(2) {
-        for frame in try_join_all(pair.iter().copied().map(frame)).await? {
+        for frame in try_join_all(pair.iter().copied().map(fetch_frame)).await? {
             client.send(Ok(frame)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
         }
     }
     Ok(())
 }
 
-/// Retries for as long as the download that `began` then has run, as a failure makes it begin again.
-async fn patiently<T, E, F: Future<Output = Result<T, E>>>(began: Instant, read: impl FnMut() -> F) -> Result<T, E> {
-    let deadline = Instant::now() + began.elapsed().min(MAX_PATIENCE);
+/// Retries `read` for as long as the download has already run since `began`, because a failure restarts the download.
+async fn with_retries<T, E, F: Future<Output = Result<T, E>>>(began: Instant, read: impl FnMut() -> F) -> Result<T, E> {
+    let deadline = Instant::now() + began.elapsed().min(MAX_RETRY_TIME);
     let every_second = ConstantBuilder::new().without_max_times();
     read.retry(every_second).when(|_| Instant::now() < deadline).await
 }
 
-/// Keeps the group from deleting objects until this is dropped, as a backup may take longer than their grace period. If that
-/// fails, the backup may fail too, but it never lacks anything.
+/// Keeps the group from deleting objects until this future is dropped, as a backup may take longer than their grace period. If
+/// the hold fails, the backup may fail too, but it never completes with an object missing.
 pub(super) async fn hold(tier: &Tier, group: &Arc<Group>) {
     while let Some(grace) = tier.options.as_ref().map(|options| options.grace.min(MAX_HOLD)) {
         let command = Command {
@@ -102,13 +102,13 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_download_waits_for_the_bucket_as_long_as_it_has_run() {
+    async fn download_retries_up_to_its_elapsed_time() {
         for (has_run, outage, survives) in [(0, 1, false), (60, 50, true), (60, 70, false), (3600, 130, false)] {
             let began = Instant::now();
             sleep(Duration::from_secs(has_run)).await;
             let back_at = Instant::now() + Duration::from_secs(outage);
             let read = || async { (Instant::now() >= back_at).then_some(()).ok_or(()) };
-            assert_eq!(patiently(began, read).await.is_ok(), survives, "{has_run} {outage}");
+            assert_eq!(with_retries(began, read).await.is_ok(), survives, "{has_run} {outage}");
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The data directory of the first node of a new cluster.
+//! Creates the data directory of a new cluster's first node from a backup.
 //!
-//! The node bootstraps the cluster at its first start, as any other does, but finds the stores of its groups there. Their states
-//! say that they have come further than their logs, as if they had been received from another node: so the logs begin behind
-//! them, and nodes that join get the states.
+//! The node bootstraps the cluster at its first start, as any other does, but the stores of its groups already exist. Each store
+//! is marked as ahead of its log, as if it had been received in a snapshot. So the logs begin after the restored state, and nodes
+//! that join receive that state.
 
 use std::fs;
 use std::io;
@@ -33,26 +33,25 @@ use super::verify::verify_objects;
 use crate::control::{Identity, Member};
 use crate::replicas::{GROUPS_DIR, first_position, replica_dir, store_file};
 
-/// For each store, while it is written.
+/// The cache size of each store while it is written.
 const CACHE_BYTES: usize = 16 << 20;
 
 /// The node that bootstraps the cluster.
 const NODE: NodeId = NodeId(1);
 
-/// Stands for the node's addresses until its first start, when it says where it is.
-const NOWHERE: &str = "restored.invalid:1";
+/// Stands in for the node's addresses until it reports the real ones at its first start.
+const PLACEHOLDER_ADDRESS: &str = "restored.invalid:1";
 
 /// A new cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restored {
-    /// Its id.
+    /// The cluster's id.
     pub cluster: String,
-    /// Forks that were made or deleted while the backup was written, and are left out.
+    /// Forks that were created or deleted while the backup was written, and are left out.
     pub left_out: Vec<StreamName>,
 }
 
-/// Makes `data_dir`, in which nothing is, the data directory of a node that is a cluster of its own and holds all that
-/// `backup` has.
+/// Restores `backup` into the empty `data_dir`, which becomes the data directory of a new single-node cluster.
 ///
 /// # Errors
 /// [`BackupError`]; then nothing is left in `data_dir`.
@@ -95,11 +94,13 @@ impl Restore {
             .tier
             .as_ref()
             .map(|tier| TierCopy::new(tier, data_dir, cluster.to_string(), groups));
-        let restored = fill(self, &manifest, cluster, data_dir, &mut copy);
+        let restored = fill_data_dir(self, &manifest, cluster, data_dir, &mut copy);
         if restored.is_err() {
-            // It may not be there yet. The next attempt removes what stays.
+            // The directory may not exist yet. The next attempt removes whatever is left.
             let _ = fs::remove_dir_all(data_dir.join(GROUPS_DIR));
-            let _ = copy.as_ref().map(TierCopy::abandon);
+            if let Some(copy) = &copy {
+                let _ = copy.abandon();
+            }
         }
         restored
     }
@@ -107,7 +108,7 @@ impl Restore {
     /// Removes the objects that an interrupted restore into `data_dir` has copied to a tier. Call it before the next one.
     ///
     /// # Errors
-    /// Names the folder in which objects stay.
+    /// Names the folder in which objects are left.
     pub fn remove_orphans(data_dir: &Path) -> Result<(), BackupError> {
         tier_copy::remove_orphans(data_dir)
     }
@@ -134,20 +135,21 @@ impl Restore {
         copy: &mut Option<TierCopy<'_>>,
         group: u64,
     ) -> Result<(), BackupError> {
-        let needed = store.run(|streams| {
-            streams
-                .replica()
-                .map_or(Ok(Vec::new()), |store| store.export()?.objects())
+        let needed = store.run(|streams| match streams.replica() {
+            Some(replica) => replica.export()?.objects(),
+            None => Ok(Vec::new()),
         })?;
         let needed = needed.into_iter().map(|object| (object.id, object)).collect();
         verify_objects(file, needed, |id, data| {
-            let needs_tier = || BackupError::NeedsTier(self.backup.path().to_owned());
-            copy.as_mut().ok_or_else(needs_tier)?.put(group, id, &data)
+            let Some(copy) = copy.as_mut() else {
+                return Err(BackupError::NeedsTier(self.backup.path().to_owned()));
+            };
+            copy.put(group, id, &data)
         })
     }
 }
 
-fn fill(
+fn fill_data_dir(
     restore: &Restore,
     manifest: &Manifest,
     cluster: ClusterId,
@@ -155,12 +157,13 @@ fn fill(
     copy: &mut Option<TierCopy<'_>>,
 ) -> Result<Restored, BackupError> {
     let backup = &restore.backup;
-    let impossible = |what: String| BackupError::Damaged {
+    let unusable = |what: String| BackupError::Damaged {
         path: backup.path().to_owned(),
         what: format!("a cluster cannot be created from it: {what}"),
     };
-    let nowhere = NOWHERE.parse::<Address>();
-    let nowhere = nowhere.map_err(|error: AddressError| impossible(error.to_string()))?;
+    let placeholder = PLACEHOLDER_ADDRESS
+        .parse::<Address>()
+        .map_err(|error: AddressError| unusable(error.to_string()))?;
     let mut identity = Identity::generate();
     identity.uuid = restore.node.unwrap_or(identity.uuid);
     let mut bootstrap = Bootstrap {
@@ -171,37 +174,38 @@ fn fill(
         nodes: vec![NewNode {
             uuid: identity.uuid,
             addresses: Addresses {
-                peer: nowhere.clone(),
-                client: nowhere.clone(),
-                admin: nowhere,
+                peer: placeholder.clone(),
+                client: placeholder.clone(),
+                admin: placeholder,
             },
             zone: Zone::default(),
         }],
     };
     let mut state = MetaState::new();
     let bootstrapped = state.apply(MetaCommand::Bootstrap(bootstrap.clone()));
-    bootstrapped.map_err(|error| impossible(error.to_string()))?;
+    bootstrapped.map_err(|error| unusable(error.to_string()))?;
 
     let mut stores = Vec::new();
     let mut forks = Forks::default();
     for (group, written) in (1..).zip(&manifest.groups) {
         let replica = state.group(GroupId(group)).and_then(|info| info.replica_on(NODE));
-        let replica = replica.ok_or_else(|| impossible(format!("there is no group {group}")))?;
+        let replica = replica.ok_or_else(|| unusable(format!("there is no group {group}")))?;
         let dir = replica_dir(&data_dir.join(GROUPS_DIR), group, replica.id.0);
         let mut file = GroupReader::open(backup, &manifest.cluster, group)?;
-        let store = Store::fill(&mut file, &dir)?;
+        let store = Store::import(&mut file, &dir)?;
         restore.copy_objects(&mut file, &store, copy, group)?;
         if file.extent() != *written {
             return Err(file.damaged("it belongs to another backup".to_owned()));
         }
-        bootstrap.version = bootstrap.version.max(store.run(RedbStorage::rules)?.number());
+        let rules = store.run(RedbStorage::rules)?;
+        bootstrap.version = bootstrap.version.max(rules.number());
         stores.push((group, replica.id, store));
     }
     let ownerships = stores
         .iter()
         .map(|(_, _, store)| Ownership::clone(&split::ownership(&store.streams)));
-    let slots =
-        super::slots::table(&Vec::from_iter(ownerships)).ok_or_else(|| impossible(super::slots::TORN.to_owned()))?;
+    let slots = super::slots::table(&Vec::from_iter(ownerships))
+        .ok_or_else(|| unusable(super::slots::INCONSISTENT.to_owned()))?;
     let mut commands = vec![crate::streams::new_epoch().encode()];
     if state.cluster().is_some_and(|cluster| cluster.slots != slots) {
         let command = ExtendedCommand::from(SplitCommand::SetSlots(slots.clone()));
@@ -209,22 +213,20 @@ fn fill(
         let upgraded = state.apply(MetaCommand::Upgrade { to: bootstrap.version });
         upgraded
             .and_then(|_| state.apply_extended(command))
-            .map_err(|error| impossible(error.to_string()))?;
+            .map_err(|error| unusable(error.to_string()))?;
     }
     for (group, _, store) in &stores {
+        let owned = SlotSet::of(|slot| Slot::new(slot).is_some_and(|slot| slots.group(slot).0 == *group));
         store.run(|streams| {
-            end_split(
-                streams,
-                SlotSet::of(|slot| Slot::new(slot).is_some_and(|slot| slots.group(slot).0 == *group)),
-            )?;
+            end_split(streams, owned)?;
             forks.add(*group, streams)
         })?;
     }
-    let torn = forks.torn();
+    let orphans = forks.orphans();
     for (group, replica, store) in &stores {
-        store.begin_anew(*replica, torn.get(group).into_iter().flatten())?;
+        store.make_initial_state(*replica, orphans.get(group).into_iter().flatten())?;
     }
-    let all = Stores {
+    let all_stores = Stores {
         state: &state,
         groups: stores
             .iter()
@@ -233,7 +235,7 @@ fn fill(
     };
     for (_, _, store) in &stores {
         store.run(|streams| {
-            all.tell_subscriptions(streams, latest(streams)?)?;
+            all_stores.update_subscriptions(streams, last_applied_time(streams)?)?;
             streams.checkpoint()
         })?;
     }
@@ -253,13 +255,15 @@ fn fill(
         started: false,
         peers: [].into(),
     });
-    copy.as_ref().map(TierCopy::finish).transpose()?;
+    if let Some(copy) = copy.as_ref() {
+        copy.finish()?;
+    }
     identity
         .save(&RealDisk, data_dir)
         .map_err(|error| file_error(data_dir, io::Error::other(error)))?;
     Ok(Restored {
         cluster: bootstrap.cluster.to_string(),
-        left_out: torn.into_values().flatten().collect(),
+        left_out: orphans.into_values().flatten().collect(),
     })
 }
 
@@ -270,8 +274,8 @@ struct Store {
 }
 
 impl Store {
-    /// Makes it of a group's file.
-    fn fill(file: &mut GroupReader, dir: &Path) -> Result<Self, BackupError> {
+    /// Creates the store from a group's file.
+    fn import(file: &mut GroupReader, dir: &Path) -> Result<Self, BackupError> {
         RealDisk.create_dir(dir).map_err(|source| file_error(dir, source))?;
         let path = store_file(dir);
         let options = RedbOptions {
@@ -294,32 +298,29 @@ impl Store {
         work(&self.streams).map_err(|source| store_error(&self.path, source))
     }
 
-    /// Makes it the state with which a group of one replica begins, without some of its streams.
-    fn begin_anew<'a>(
+    /// Makes the store the initial state of a group with one replica, and deletes the streams in `left_out`.
+    fn make_initial_state<'a>(
         &self,
         replica: ReplicaId,
         left_out: impl Iterator<Item = &'a StreamName>,
     ) -> Result<(), BackupError> {
-        // It is ahead of a log that has the group's first entry only: that one is never sent to others.
+        // The store is ahead of a log that has only the group's first entry. That entry is never sent to other replicas.
         let mark = SnapshotMark::at(self.path.with_extension("snapshot"));
         let marked = mark.and_then(|mark| mark.set());
         marked.map_err(|source| file_error(&self.path, source))?;
         self.run(|streams| {
-            let at = latest(streams)?;
+            let at = last_applied_time(streams)?;
             let delete = |name: &StreamName| Command {
                 at,
                 op: Op::Delete(name.clone()),
             };
+            let position = first_position(&[(replica.0, NODE.0)].into(), at.steady.as_millis());
             streams.apply(Batch {
                 commands: left_out.map(delete).collect(),
-                applied: Some(
-                    first_position(&[(replica.0, NODE.0)].into(), at.steady.as_millis())
-                        .encode_to_vec()
-                        .into(),
-                ),
+                applied: Some(position.encode_to_vec().into()),
                 durable: false,
             })?;
-            // The objects are copies in a folder of the new cluster's own, which its leader then finds and records.
+            // The objects were copied to the new cluster's own folder. The group's leader finds that location and records it.
             let mut update = Update::default();
             update.relocate = true;
             update.unshare = true;
@@ -332,14 +333,13 @@ impl Store {
     }
 }
 
-/// Ends the split that a store was copied in, and makes it forget the old cluster's splits.
+/// Ends the split that was in progress when a store was copied, and clears the store's record of the old cluster's splits.
 fn end_split(streams: &RedbStorage, owned: SlotSet) -> Result<(), StorageError> {
-    let at = latest(streams)?;
+    let at = last_applied_time(streams)?;
     let apply = |id, step| {
+        let op = ExtendedOp::Split(Box::new(split::Command::new(id, step)));
         let mut batch = ExtendedBatch::default();
-        batch
-            .commands
-            .push((at, ExtendedOp::Split(Box::new(split::Command::new(id, step)))));
+        batch.commands.push((at, op));
         streams.apply_extended(batch).map(drop)
     };
     loop {
@@ -353,7 +353,7 @@ fn end_split(streams: &RedbStorage, owned: SlotSet) -> Result<(), StorageError> 
 }
 
 /// The time of the last command that a store has applied, by the steady clock.
-fn latest(streams: &RedbStorage) -> Result<Moment, StorageError> {
+fn last_applied_time(streams: &RedbStorage) -> Result<Moment, StorageError> {
     let applied = streams.applied()?.map(pb::Applied::decode).transpose();
     let applied = applied.map_err(|error| StorageError::Damaged(error.to_string()))?;
     Ok(Moment {

@@ -1,4 +1,4 @@
-//! Finds the blocks that a cluster's bucket has lost in a backup, whether that has them in objects or as rows.
+//! Searches a backup for the blocks that a cluster's bucket has lost. The backup may have them in objects or as rows.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -14,11 +14,11 @@ use super::{BackupError, objects};
 pub struct LostBlock {
     /// The stream's id within its group.
     pub stream_id: u64,
-    /// Its first position in the stream.
+    /// The block's first position in the stream.
     pub start: u64,
     /// The position after its last byte.
     pub end: u64,
-    /// Its checksum.
+    /// The block's checksum.
     pub checksum: u32,
 }
 
@@ -35,13 +35,13 @@ impl LostBlock {
 
 /// A search of one group's file for lost blocks.
 pub struct BlockSearch {
-    /// `None` once nothing more can be found in it.
+    /// `None` once the file is read to the end, or all blocks are found.
     file: Option<GroupReader>,
     salvage: Salvage,
 }
 
 impl BlockSearch {
-    /// Begins a search. The blocks' checksums prove what is found, so the backup may be of the cluster that this one was
+    /// Begins a search. Blocks are verified by their checksums, so the backup may also be of the cluster that this one was
     /// restored from.
     ///
     /// # Errors
@@ -54,21 +54,25 @@ impl BlockSearch {
             checksum: block.checksum,
             ..Extent::default()
         });
-        let has_group = group <= manifest.groups.len() as u64;
+        let file = if group <= manifest.groups.len() as u64 {
+            Some(GroupReader::open(backup, &manifest.cluster, group)?)
+        } else {
+            None
+        };
         Ok(Self {
-            file: has_group
-                .then(|| GroupReader::open(backup, &manifest.cluster, group))
-                .transpose()?,
+            file,
             salvage: Salvage::new(wanted),
         })
     }
 
-    /// Reads on, and returns the next blocks as the argument of [`crate::Admin::restore_blocks`]; `None` after the last.
+    /// Continues reading, and returns the next blocks as the argument of [`crate::Admin::restore_blocks`]; `None` after the last.
     ///
     /// # Errors
     /// If the file cannot be read, or is damaged.
     pub fn next_blocks(&mut self) -> Result<Option<Bytes>, BackupError> {
-        while let Some(file) = self.file.as_mut().filter(|_| self.salvage.found_bytes() < OBJECT_BYTES) {
+        while let Some(file) = self.file.as_mut()
+            && self.salvage.found_bytes() < OBJECT_BYTES
+        {
             let body = if self.salvage.is_complete() { None } else { file.next()? };
             let Some(body) = body else {
                 self.file = None;

@@ -3,8 +3,8 @@
 //! Clocks may be wrong, so the order comes from a file `number-N` in each backup. It is a name rather than content: a listing
 //! shows it, also for a backup that is unfinished, damaged or archived.
 //!
-//! Older releases write no number. A new backup first numbers theirs, in the order of their names. So one without a number
-//! was made after all that have one.
+//! Older releases write no number. A new backup first numbers the unnumbered ones, in the order of their names. So a backup
+//! without a number was made after all numbered ones.
 
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
@@ -14,15 +14,15 @@ use weir_bucket::{Entry, Folder};
 use super::manifest::{FILE, UNFINISHED_FILE, failed, group_name};
 use super::{BackupError, Latest, Manifest, Target};
 
-/// The time in a name, with 0 for each digit.
-const TIME: &str = "0000-00-00T00-00-00Z-";
+/// The pattern of the time in a backup's name, with 0 for each digit.
+const TIME_PATTERN: &str = "0000-00-00T00-00-00Z-";
 
-/// How much of the cluster's id a name has.
+/// How many digits of the cluster's id a backup's name has.
 const CLUSTER_DIGITS: usize = 8;
 
 const NUMBER_PREFIX: &str = "number-";
 
-/// Some tools do not copy empty files.
+/// The content of a number file, which is not empty because some tools do not copy empty files.
 const NUMBER_TEXT: &[u8] = b"The name of this file orders the backup within its series.\n";
 
 /// Backups of one cluster or several.
@@ -33,15 +33,15 @@ pub struct Series(pub Folder);
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ListedBackup {
-    /// Its folder's name, or `backup.json` for a backup in the series' own folder.
+    /// The name of the backup's folder, or `backup.json` for a backup in the series' own folder.
     pub name: String,
     /// When it began, in RFC 3339, by the clock of the command that made it.
     pub begun_at: Option<String>,
-    /// Its cluster's id. Without a manifest, only the start of it is known.
+    /// The cluster's id. Without a manifest, only the start of it is known.
     pub cluster: Option<String>,
-    /// The size of the group files that it has.
+    /// The total size of the group files that exist.
     pub bytes: u64,
-    /// What its manifest and the sizes of its files show.
+    /// The state, according to the manifest and the sizes of the files.
     pub state: BackupState,
 }
 
@@ -63,7 +63,7 @@ pub enum BackupState {
 struct Member {
     name: String,
     folder: Folder,
-    /// `None` without the right to list them.
+    /// `None` without permission to list the folder.
     files: Option<Vec<Entry>>,
 }
 
@@ -83,7 +83,7 @@ impl Member {
     }
 
     fn describe(&self) -> ListedBackup {
-        let groups = self.files.iter().flatten().filter(|file| is_group(&file.name));
+        let groups = self.files.iter().flatten().filter(|file| is_group_file(&file.name));
         let mut listed = ListedBackup {
             name: self.name.clone(),
             begun_at: time_of(&self.name),
@@ -96,10 +96,10 @@ impl Member {
         }
         listed.state = match (Manifest::read_in(&self.folder), &self.files) {
             (Ok(manifest), Some(files)) => {
-                let flaw = find_flaw(&manifest, files);
+                let bad_file = find_bad_file(&manifest, files);
                 listed.begun_at = Some(manifest.begun_at);
                 listed.cluster = Some(manifest.cluster);
-                flaw.map_or(BackupState::Complete, BackupState::Damaged)
+                bad_file.map_or(BackupState::Complete, BackupState::Damaged)
             }
             (Ok(_), None) => BackupState::Unreadable("its files cannot be listed".to_owned()),
             (Err(BackupError::Damaged { what, .. }), _) => BackupState::Damaged(format!("{FILE}: {what}")),
@@ -110,7 +110,7 @@ impl Member {
 }
 
 /// Describes the first file of the manifest that is missing or has another size.
-pub(super) fn find_flaw(manifest: &Manifest, files: &[Entry]) -> Option<String> {
+pub(super) fn find_bad_file(manifest: &Manifest, files: &[Entry]) -> Option<String> {
     (1..).zip(&manifest.groups).find_map(|(group, written)| {
         let name = group_name(group);
         match files.iter().find(|file| file.name == name).and_then(|file| file.bytes) {
@@ -123,13 +123,14 @@ pub(super) fn find_flaw(manifest: &Manifest, files: &[Entry]) -> Option<String> 
 
 /// The cluster in a backup's name; `None` for any other name.
 fn cluster_of(name: &str) -> Option<&str> {
-    let (time, cluster) = name.split_at_checked(TIME.len())?;
+    let (time, cluster) = name.split_at_checked(TIME_PATTERN.len())?;
     let fits = |(letter, wanted): (char, char)| letter == wanted || (wanted == '0' && letter.is_ascii_digit());
-    (time.chars().zip(TIME.chars()).all(fits) && cluster.len() == CLUSTER_DIGITS).then_some(cluster)
+    (time.chars().zip(TIME_PATTERN.chars()).all(fits) && cluster.len() == CLUSTER_DIGITS).then_some(cluster)
 }
 
 fn time_of(name: &str) -> Option<String> {
-    let (date, time) = name.split_once('Z')?.0.split_once('T')?;
+    let (timestamp, _) = name.split_once('Z')?;
+    let (date, time) = timestamp.split_once('T')?;
     Some(format!("{date}T{}Z", time.replace('-', ":")))
 }
 
@@ -137,13 +138,13 @@ pub(super) fn number_of(file: &str) -> Option<u64> {
     file.strip_prefix(NUMBER_PREFIX)?.parse().ok()
 }
 
-fn is_group(file: &str) -> bool {
+fn is_group_file(file: &str) -> bool {
     file.strip_prefix("group-")
         .is_some_and(|number| number.parse::<u64>().is_ok())
 }
 
-fn is_of_weir(file: &str) -> bool {
-    is_group(file) || number_of(file).is_some() || file == FILE || file == UNFINISHED_FILE
+fn is_backup_file(file: &str) -> bool {
+    is_group_file(file) || number_of(file).is_some() || file == FILE || file == UNFINISHED_FILE
 }
 
 fn write_number(folder: &Folder, number: u64) -> Result<(), BackupError> {
@@ -157,7 +158,7 @@ fn entries(folder: &Folder) -> Result<Vec<Entry>, BackupError> {
     folder.entries().map_err(|source| failed(folder.path(), source))
 }
 
-/// `None` without the right to list.
+/// Lists a folder. `None` without permission to list it.
 fn entries_if_allowed(folder: &Folder) -> Result<Option<Vec<Entry>>, BackupError> {
     match folder.entries() {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(None),
@@ -207,13 +208,13 @@ impl Series {
         let entries = entries(&self.0)?;
         let members = self.members(&entries)?;
         // A backup needs an empty folder, so this one is older than those in subfolders.
-        let is_backup = entries.iter().any(|entry| is_of_weir(&entry.name));
-        let own = is_backup.then(|| Member {
+        let is_backup = entries.iter().any(|entry| is_backup_file(&entry.name));
+        let top_level = is_backup.then(|| Member {
             name: FILE.to_owned(),
             folder: self.0.clone(),
             files: Some(entries),
         });
-        Ok(own.iter().chain(&members).map(Member::describe).collect())
+        Ok(top_level.iter().chain(&members).map(Member::describe).collect())
     }
 
     /// The folder of [`Series::find_latest`], or the series' own if it has no backup.
@@ -221,11 +222,12 @@ impl Series {
     /// # Errors
     /// If the series cannot be listed.
     pub fn latest(self) -> Result<Folder, BackupError> {
-        Ok(self.select()?.0)
+        let (folder, _) = self.select()?;
+        Ok(folder)
     }
 
-    /// The last backup that was finished. If that is damaged, an earlier one does not take its place: the operator must choose
-    /// to lose more. A path that ends in `backup.json` names exactly that backup.
+    /// The last backup that was finished. If that is damaged, there is no fallback to an earlier one: losing more data must be
+    /// the operator's choice. A path that ends in `backup.json` names exactly that backup.
     ///
     /// # Errors
     /// If there is none, or its manifest cannot be read.
@@ -236,11 +238,13 @@ impl Series {
 
     /// The latest backup's folder, and why another one might have been expected.
     fn select(&self) -> Result<(Folder, Vec<String>), BackupError> {
-        if let Some(parent) = self.0.parent().filter(|_| self.0.path().ends_with(FILE)) {
+        if self.0.path().ends_with(FILE)
+            && let Some(parent) = self.0.parent()
+        {
             return Ok((parent, Vec::new()));
         }
         let entries = match self.0.entries() {
-            // Reading a backup needs no right to list.
+            // Reading a backup needs no permission to list.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied && self.0.open(FILE).is_ok() => {
                 let warning = "the folder cannot be listed, so it may have later backups".to_owned();
                 return Ok((self.0.clone(), vec![warning]));
@@ -250,36 +254,36 @@ impl Series {
         let members = self.members(&entries)?;
         let finished = members.iter().rposition(|member| !member.is_unfinished());
         let (until_latest, later) = members.split_at(finished.map_or(0, |index| index + 1));
-        let unfinished = later
-            .last()
-            .map(|member| format!("the later backup {} is unfinished", member.name));
+        let mut warnings = Vec::new();
+        if let Some(member) = later.last() {
+            warnings.push(format!("the later backup {} is unfinished", member.name));
+        }
         let Some((latest, earlier)) = until_latest.split_last() else {
-            return Ok((self.0.clone(), unfinished.into_iter().collect()));
+            return Ok((self.0.clone(), warnings));
         };
         let misdated = earlier
             .iter()
             .find(|member| time_of(&member.name) > time_of(&latest.name));
-        let misdated = misdated.map(|member| {
-            format!(
+        if let Some(member) = misdated {
+            warnings.push(format!(
                 "{} has a later date, but was made earlier: a clock was wrong",
                 member.name
-            )
-        });
+            ));
+        }
         let foreign = earlier
             .iter()
             .rfind(|member| !member.is_unfinished() && cluster_of(&member.name) != cluster_of(&latest.name));
-        let foreign = foreign.map(|member| {
-            format!(
+        if let Some(member) = foreign {
+            warnings.push(format!(
                 "the series also has backups of another cluster, the last of which is {}",
                 member.name
-            )
-        });
-        let warnings = [unfinished, misdated, foreign];
-        Ok((latest.folder.clone(), warnings.into_iter().flatten().collect()))
+            ));
+        }
+        Ok((latest.folder.clone(), warnings))
     }
 
-    /// Keeps the backup `newest`, and the complete ones before it up to `keep` in all. Removes that cluster's backups before
-    /// those, and its unfinished ones before `newest`. Returns their names.
+    /// Keeps the backup `newest` and the complete ones before it, up to `keep` in all. Removes the same cluster's older backups,
+    /// and its unfinished ones before `newest`. Returns the names of the removed backups.
     ///
     /// # Errors
     /// If `newest` is not complete, which removes nothing, or if a file cannot be removed.
@@ -296,7 +300,9 @@ impl Series {
         let mut removed = Vec::new();
         for member in members {
             if kept < keep && !member.is_unfinished() {
-                kept += usize::from(is_complete(member));
+                if is_complete(member) {
+                    kept += 1;
+                }
             } else if remove(&member.folder).map_err(|source| failed(member.folder.path(), source))? {
                 removed.push(member.name.clone());
             }
@@ -307,10 +313,10 @@ impl Series {
     /// The backups in subfolders, in order.
     fn members(&self, entries: &[Entry]) -> Result<Vec<Member>, BackupError> {
         let mut members = Vec::new();
-        for Entry { name, .. } in entries
+        let subfolders = entries
             .iter()
-            .filter(|entry| entry.bytes.is_none() && cluster_of(&entry.name).is_some())
-        {
+            .filter(|entry| entry.bytes.is_none() && cluster_of(&entry.name).is_some());
+        for Entry { name, .. } in subfolders {
             let folder = self.0.join(name).map_err(|source| failed(self.0.path(), source))?;
             let files = entries_if_allowed(&folder)?;
             let is_backup = match files.as_deref() {
@@ -318,7 +324,7 @@ impl Series {
                 // A backup begins by creating its directory. In a bucket with versioning, MinIO lists removed ones as empty.
                 Some([]) => !folder.is_bucket(),
                 // A folder with nothing but a user's files is what pruning leaves.
-                Some(files) => files.iter().any(|file| is_of_weir(&file.name)),
+                Some(files) => files.iter().any(|file| is_backup_file(&file.name)),
             };
             if is_backup {
                 let name = name.clone();
@@ -338,11 +344,11 @@ fn remove(backup: &Folder) -> io::Result<bool> {
     if !backup.is_bucket() && Target::is_locked(backup.path()) {
         return Ok(false);
     }
-    // An operator has moved that one elsewhere, so it only leaves the series.
+    // An operator has moved this backup elsewhere, so only the link is removed.
     if !backup.is_bucket() && backup.path().is_symlink() {
         return fs::remove_file(backup.path()).map(|()| true);
     }
-    for name in backup.list()?.iter().filter(|name| is_of_weir(name)) {
+    for name in backup.list()?.iter().filter(|name| is_backup_file(name)) {
         backup.remove(name)?;
     }
     if !backup.is_bucket() && backup.list()?.is_empty() {
@@ -421,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_is_that_of_creation_whatever_the_clocks_and_releases() {
+    fn order_follows_creation_across_clocks_and_releases() {
         let home = Home::new();
         Home::finish(&Target::begin(home.series().0).unwrap(), day(99));
         let mut made = vec![FILE.to_owned()];
@@ -451,8 +457,9 @@ mod tests {
         assert_eq!(home.names(), [FILE, &made[6], &made[7]]);
     }
 
+    /// The last complete backup is never removed.
     #[test]
-    fn only_complete_backups_count_and_the_last_of_them_stays() {
+    fn prune_counts_only_complete_backups() {
         let home = Home::new();
         let [oldest, intact, lacks_file, short, garbled, newer, unfinished, newest] =
             [1, 2, 3, 4, 5, 6, 7, 8].map(|at| home.back_up(day(at)));
@@ -475,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn a_linked_backup_leaves_the_series_and_stays_where_it_is() {
+    fn prune_of_linked_backup_removes_only_link() {
         let home = Home::new();
         let elsewhere = Home::new();
         let [old, new] = [1, 2].map(|at| home.back_up(day(at)));
@@ -486,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn backups_that_overlap_do_not_remove_the_later_or_the_running_one() {
+    fn prune_keeps_later_and_running_backups() {
         let home = Home::new();
         let (slow, target) = home.series().begin(CLUSTER, day(9)).unwrap();
         let quick = home.back_up(day(1));

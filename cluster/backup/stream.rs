@@ -1,7 +1,7 @@
-//! What a group holds, as a node sends it.
+//! Streams a group's backup file from a node to the client.
 //!
-//! The store cannot reuse the pages that its export shows, so it grows with every write during a download. Once that growth is
-//! significant, the rest of the export goes to a temporary file at the disk's speed, and the download continues from there.
+//! The store cannot reuse the pages that an open export refers to, so it grows with every write during a download. Once that
+//! growth is significant, the rest of the export goes to a temporary file at the disk's speed, and the download continues there.
 
 use std::fs::File;
 use std::io;
@@ -28,19 +28,19 @@ use crate::disk::DiskSpace;
 use crate::group::Group;
 use crate::tier::Tier;
 
-/// About how many bytes a chunk has.
+/// The approximate size of a chunk.
 const CHUNK_BYTES: usize = 1024 * 1024;
 
-/// The first chunk has the store's version, and is not compressed. So an earlier release can tell that the backup is newer.
+/// The first chunk has the store's version, and is not compressed. So an earlier release can detect that the backup is newer.
 const FIRST_CHUNK_BYTES: usize = 4096;
 
 /// How often the client gets a filler while the export is being prepared.
 const FILLER_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often the export's staleness is checked while the client takes nothing.
+/// How often the export's staleness is checked while the client is not reading.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The file of a group in a backup. Before cluster version 6, `export` must be ready.
+/// Streams a group's backup file. Before cluster version 6, `export` must be ready.
 pub(crate) fn stream(
     cluster: &str,
     group: Arc<Group>,
@@ -52,7 +52,7 @@ pub(crate) fn stream(
     let disk = Arc::clone(&group.context().disk);
     tokio::spawn(async move {
         let began = Instant::now();
-        let sent = async {
+        let send_file = async {
             let export = loop {
                 match timeout(FILLER_INTERVAL, &mut export).await {
                     Ok(export) => break export?,
@@ -67,20 +67,21 @@ pub(crate) fn stream(
                 compresses: group.rules().has(Feature::CompressedBackups),
                 disk,
             };
-            let mut sent = pin!(async {
+            let mut send_frames = pin!(async {
                 download.run(&sender).await?;
                 objects::send(&tier, &group, &objects, began, &sender).await
             });
             tokio::select! {
                 biased;
-                result = &mut sent => result,
-                () = objects::hold(&tier, &group), if !objects.is_empty() => sent.await,
+                result = &mut send_frames => result,
+                () = objects::hold(&tier, &group), if !objects.is_empty() => send_frames.await,
             }
         };
-        let end = sent
+        let result = send_file
             .await
             .inspect_err(|error| tracing::warn!(group = id, %error, "backup download failed"));
-        let _ = sender.send(end.map(|()| frame(&[]))).await;
+        // An empty frame marks the end of the file.
+        let _ = sender.send(result.map(|()| frame(&[]))).await;
     });
     stream::iter([Ok(frame(title(cluster, id).as_bytes()))]).chain(ReceiverStream::new(receiver))
 }
@@ -88,7 +89,7 @@ pub(crate) fn stream(
 struct Download {
     /// The export and its cursor, until it is read to the end.
     export: Option<(Box<dyn Export>, Bytes)>,
-    /// The temporary file, and its part that is not sent yet.
+    /// The temporary file, and the range of it that is not sent yet.
     spool: Option<(File, Range<u64>)>,
     compresses: bool,
     disk: Arc<DiskSpace>,
@@ -134,14 +135,15 @@ impl Download {
         let max_bytes = if is_first { FIRST_CHUNK_BYTES } else { CHUNK_BYTES };
         let (chunk, next) = export.piece(&cursor, max_bytes).map_err(io::Error::other)?;
         self.export = next.map(|next| (export, next));
-        Ok(Some(if chunk.is_empty() {
-            // An empty frame would be the end.
+        let bytes = if chunk.is_empty() {
+            // No frame is sent, as an empty one would mark the end of the file.
             chunk
         } else if self.compresses && !is_first {
             compressed_frame(&chunk)
         } else {
             frame(&chunk)
-        }))
+        };
+        Ok(Some(bytes))
     }
 
     fn spool_frame(&mut self) -> io::Result<()> {

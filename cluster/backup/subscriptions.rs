@@ -1,16 +1,16 @@
-//! Subscriptions of a restored backup. A subscription and its streams are in groups that were copied at different
-//! moments, so each is told how its streams are now.
+//! Updates the subscriptions of a restored backup. A subscription and its streams are in groups that were copied at different
+//! times, so each subscription gets the positions of its streams as they were restored.
 
 use std::collections::BTreeMap;
 
 use weir_meta::MetaState;
 use weir_protocol::{HeadError, StreamName};
 use weir_storage::{Batch, Command, Moment, Op, RedbStorage, Storage as _, StorageError, subscriptions};
-use weir_subscription::{Action, Command as Order, StreamPosition, StreamPositions};
+use weir_subscription::{Action, Command as SubscriptionCommand, StreamPosition, StreamPositions};
 
 use crate::subscription::seen;
 
-/// Subscriptions that are read at once.
+/// How many subscriptions are read at once.
 const PAGE: usize = 64;
 
 /// The stores of a new cluster, by group.
@@ -20,20 +20,20 @@ pub(super) struct Stores<'a> {
 }
 
 impl Stores<'_> {
-    /// Tells the subscriptions of one store.
-    pub(super) fn tell_subscriptions(&self, store: &RedbStorage, at: Moment) -> Result<(), StorageError> {
+    /// Gives each subscription in one store the current positions of its streams.
+    pub(super) fn update_subscriptions(&self, store: &RedbStorage, at: Moment) -> Result<(), StorageError> {
         let mut after = None;
         loop {
             let page = subscriptions::list(store, "", after.as_deref(), PAGE)?;
             for subscription in &page.subscriptions {
                 let names = subscriptions::linked(store, &subscription.id)?;
-                let found = names.into_iter().map(|name| {
-                    let seen = self.look(&name)?;
-                    Ok((name, seen))
+                let positions = names.into_iter().map(|name| {
+                    let position = self.position_of(&name)?;
+                    Ok((name, position))
                 });
-                let found = found.collect::<Result<StreamPositions, StorageError>>()?;
+                let positions = positions.collect::<Result<StreamPositions, StorageError>>()?;
                 store.apply(Batch {
-                    commands: vec![command(&subscription.id, found, at)],
+                    commands: vec![restore_command(&subscription.id, positions, at)],
                     applied: None,
                     durable: false,
                 })?;
@@ -45,12 +45,12 @@ impl Stores<'_> {
         }
     }
 
-    fn look(&self, name: &str) -> Result<StreamPosition, StorageError> {
+    fn position_of(&self, name: &str) -> Result<StreamPosition, StorageError> {
         let group = self.state.group_of(name).and_then(|group| self.groups.get(&group.0));
         let Some((store, name)) = group.zip(StreamName::new(name).ok()) else {
             return Ok(StreamPosition::default());
         };
-        // Nothing has expired at the beginning of time. The groups remove what has.
+        // At time zero, no stream has expired. The groups remove expired streams later.
         match store.head(&name, Moment::default()) {
             Ok(metadata) => Ok(seen(&metadata)),
             Err(HeadError::NotFound | HeadError::Gone) => Ok(StreamPosition::default()),
@@ -59,15 +59,15 @@ impl Stores<'_> {
     }
 }
 
-fn command(id: &str, found: StreamPositions, at: Moment) -> Command {
+fn restore_command(id: &str, positions: StreamPositions, at: Moment) -> Command {
     let (draw, second_draw) = uuid::Uuid::new_v4().as_u64_pair();
     Command {
         at,
-        op: Op::Subscription(Order {
+        op: Op::Subscription(SubscriptionCommand {
             key: id.to_owned(),
             draw,
             second_draw,
-            action: Some(Action::Restore(found)),
+            action: Some(Action::Restore(positions)),
         }),
     }
 }

@@ -9,19 +9,19 @@ use parking_lot::Mutex;
 use weir_bucket::{FileWriter, Folder};
 
 use super::manifest::{FILE, UNFINISHED_FILE, failed, group_name, is_unfinished};
-use super::series::find_flaw;
+use super::series::find_bad_file;
 use super::verify::verify;
 use super::{BackupError, GroupFile, Manifest};
 
 const TAKEN: &str = "another backup is being written to it";
 
-/// A folder that one backup has for itself.
+/// A folder that one backup has claimed exclusively.
 pub struct Target {
     folder: Folder,
     claim: Claim,
     /// The groups whose files this backup has stored, and so may replace.
     stored: Mutex<BTreeSet<u64>>,
-    /// The slots of those that are verified.
+    /// The slots of each group whose file is verified.
     ownerships: Mutex<std::collections::BTreeMap<u64, weir_storage::split::Ownership>>,
 }
 
@@ -29,7 +29,7 @@ enum Claim {
     /// A locked directory.
     Lock { _directory: File },
     /// A bucket has no locks, so the later of two backups takes over. It writes its random number into a file, and the earlier
-    /// one stops when it finds that. A request of the earlier one may still arrive, so neither replaces the other's files.
+    /// one stops when it reads that. A request of the earlier one may still arrive, so neither replaces the other's files.
     Mark(String),
 }
 
@@ -54,7 +54,7 @@ impl Target {
         &self.folder
     }
 
-    /// Whether a running backup has this directory.
+    /// Whether a running backup has locked this directory.
     pub(super) fn is_locked(directory: &Path) -> bool {
         File::open(directory).is_ok_and(|directory| matches!(directory.try_lock(), Err(TryLockError::WouldBlock)))
     }
@@ -87,13 +87,13 @@ impl Target {
         Ok(file)
     }
 
-    /// Whether the groups that are stored have every slot exactly once. If not, one was split meanwhile.
+    /// Whether the groups that are stored have every slot exactly once. If not, a group was split during the backup.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         super::slots::table(&Vec::from_iter(self.ownerships.lock().values().cloned())).is_some()
     }
 
-    /// Whether a group's file is of no use now that the group has this many slots, or is missing.
+    /// Whether a group's file is missing, or outdated now that the group has this many slots.
     #[must_use]
     pub fn is_outdated(&self, group: u64, slots: usize, has_children: bool) -> bool {
         self.ownerships.lock().get(&group).is_none_or(|stored| {
@@ -105,7 +105,7 @@ impl Target {
             } else {
                 count != slots
             };
-            has_changed || super::slots::is_being_cut(stored)
+            has_changed || super::slots::is_handing_over(stored)
         })
     }
 
@@ -116,7 +116,7 @@ impl Target {
     pub fn finish(&self, manifest: &Manifest) -> Result<(), BackupError> {
         // A caller may have written the files by other means.
         if self.ownerships.lock().len() == manifest.groups.len() && !self.is_whole() {
-            return Err(self.failed(io::Error::other(super::slots::TORN)));
+            return Err(self.failed(io::Error::other(super::slots::INCONSISTENT)));
         }
         self.check_files(manifest).map_err(|source| self.failed(source))?;
         if self.folder.is_bucket() {
@@ -133,45 +133,49 @@ impl Target {
     /// Files that were verified hours ago may have been removed since.
     fn check_files(&self, manifest: &Manifest) -> io::Result<()> {
         self.check_claim()?;
-        let flaw = find_flaw(manifest, &self.folder.entries()?);
-        flaw.map_or(Ok(()), |flaw| {
-            Err(io::Error::other(format!(
-                "it was changed while the backup was written: {flaw}"
-            )))
-        })
+        match find_bad_file(manifest, &self.folder.entries()?) {
+            Some(problem) => Err(io::Error::other(format!(
+                "it was changed while the backup was written: {problem}"
+            ))),
+            None => Ok(()),
+        }
     }
 
     fn put_manifest(&self, manifest: &Manifest) -> io::Result<()> {
         let mut file = self.folder.create_new(FILE)?;
         file.write_all(&manifest.text()?)?;
         file.finish()?;
-        // A backup that takes over writes its mark before it looks for a manifest, so one of the two notices the other.
+        // A backup that takes over writes its mark before it checks for a manifest, so one of the two detects the other.
         if !self.has_claim()? {
             self.folder.remove(FILE)?;
             return Err(io::Error::other(TAKEN));
         }
-        // Keys that may write but not delete leave it behind, where it does no harm.
+        // With credentials that may write but not delete, the mark stays. That does no harm.
         let _ = self.folder.remove(UNFINISHED_FILE);
         Ok(())
     }
 
-    /// Removes what a failed backup has written. The next one removes what stays.
+    /// Removes what a failed backup has written. The next backup removes whatever is left.
     pub fn abandon(self) {
         let _ = self.check_claim().and_then(|()| remove_leftovers(&self.folder, None));
     }
 
-    /// An error of this folder.
+    /// Converts an I/O error into an error that names this folder.
     #[must_use]
     pub fn failed(&self, source: io::Error) -> BackupError {
-        let is_taken = source.kind() == io::ErrorKind::AlreadyExists;
-        failed(
-            self.folder.path(),
-            if is_taken { io::Error::other(TAKEN) } else { source },
-        )
+        let source = match source.kind() {
+            io::ErrorKind::AlreadyExists => io::Error::other(TAKEN),
+            _ => source,
+        };
+        failed(self.folder.path(), source)
     }
 
     fn check_claim(&self) -> io::Result<()> {
-        self.has_claim()?.then_some(()).ok_or_else(|| io::Error::other(TAKEN))
+        if self.has_claim()? {
+            Ok(())
+        } else {
+            Err(io::Error::other(TAKEN))
+        }
     }
 
     fn has_claim(&self) -> io::Result<bool> {
@@ -180,7 +184,7 @@ impl Target {
         };
         match self.folder.read(UNFINISHED_FILE) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            found => Ok(found? == mark.as_bytes()),
+            stored => Ok(stored? == mark.as_bytes()),
         }
     }
 }
@@ -207,7 +211,7 @@ fn claim(folder: &Folder) -> io::Result<Claim> {
 fn leftovers(folder: &Folder) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in folder.entries()?.into_iter().filter(|entry| entry.name != "lost+found") {
-        // In a bucket with versioning, MinIO goes on to list a folder whose objects were all deleted.
+        // In a bucket with versioning, MinIO still lists a folder whose objects were all deleted.
         if entry.bytes.is_none() && folder.is_bucket() && folder.join(&entry.name)?.entries()?.is_empty() {
             continue;
         }

@@ -1,8 +1,8 @@
 //! The objects that a restore copies to the new cluster's tier.
 //!
-//! Those of a restore that does not finish belong to no cluster. So before the first one, a record in the data directory says
-//! where they go, and the next restore there removes them. It does so only while their folder has a marker, which a finished
-//! restore deletes: a stale record, as in a copy of the directory, must not harm a cluster that has come to life.
+//! The objects of an unfinished restore belong to no cluster. So before it copies the first one, a restore records their location
+//! in the data directory, and the next restore into that directory removes them. It does so only while their folder has a marker,
+//! which a finished restore deletes: a stale record, as in a copy of the directory, must not harm a cluster that is running.
 
 use std::path::Path;
 use std::{fs, io};
@@ -55,29 +55,29 @@ impl<'a> TierCopy<'a> {
             let recorded = text.and_then(|text| write_atomically(&RealDisk, self.data_dir, RECORD, &text));
             recorded.map_err(|source| failed(self.data_dir, source))?;
             self.has_begun = true;
-            self.within(&self.record.cluster, |folder| {
+            self.in_folder(&self.record.cluster, |folder| {
                 folder.write(MARKER, b"No cluster uses this folder yet.\n")
             })?;
         }
-        self.within(&tier::folder(&self.record.cluster, group), |folder| {
+        self.in_folder(&tier::folder(&self.record.cluster, group), |folder| {
             folder.write(&id.to_string(), data)
         })
     }
 
-    /// Leaves the objects to the new cluster.
+    /// Removes the marker and the record, after which the objects belong to the new cluster.
     pub(super) fn finish(&self) -> Result<(), BackupError> {
         if !self.has_begun {
             return Ok(());
         }
-        self.within(&self.record.cluster, |folder| folder.remove(MARKER))?;
-        self.forget()
+        self.in_folder(&self.record.cluster, |folder| folder.remove(MARKER))?;
+        self.remove_record()
     }
 
     /// Removes the objects that were copied.
     pub(super) fn abandon(&self) -> Result<(), BackupError> {
         if self.has_begun {
             for group in 1..=self.record.groups {
-                self.within(&tier::folder(&self.record.cluster, group), |folder| {
+                self.in_folder(&tier::folder(&self.record.cluster, group), |folder| {
                     folder.list()?.iter().try_for_each(|name| folder.remove(name))
                 })?;
             }
@@ -85,11 +85,11 @@ impl<'a> TierCopy<'a> {
         self.finish()
     }
 
-    fn forget(&self) -> Result<(), BackupError> {
+    fn remove_record(&self) -> Result<(), BackupError> {
         fs::remove_file(self.data_dir.join(RECORD)).map_err(|source| failed(self.data_dir, source))
     }
 
-    fn within<T>(&self, name: &str, work: impl FnOnce(&Folder) -> io::Result<T>) -> Result<T, BackupError> {
+    fn in_folder<T>(&self, name: &str, work: impl FnOnce(&Folder) -> io::Result<T>) -> Result<T, BackupError> {
         let result = self.tier.join(name).and_then(|folder| work(&folder));
         result.map_err(|source| failed(&self.tier.path().join(name), source))
     }
@@ -110,13 +110,10 @@ pub(super) fn remove_orphans(data_dir: &Path) -> Result<(), BackupError> {
         record,
         has_begun: true,
     };
-    if copy
-        .within(&copy.record.cluster, Folder::list)?
-        .iter()
-        .any(|name| name == MARKER)
-    {
+    let names = copy.in_folder(&copy.record.cluster, Folder::list)?;
+    if names.iter().any(|name| name == MARKER) {
         copy.abandon()
     } else {
-        copy.forget()
+        copy.remove_record()
     }
 }

@@ -53,18 +53,22 @@ pub(super) fn verify(
 pub(super) fn verify_objects(
     file: &mut GroupReader,
     mut needed: BTreeMap<ObjectId, Object>,
-    mut take: impl FnMut(ObjectId, Bytes) -> Result<(), BackupError>,
+    mut on_object: impl FnMut(ObjectId, Bytes) -> Result<(), BackupError>,
 ) -> Result<(), BackupError> {
     while let Some(body) = file.next()? {
-        let is_needed = |(id, data): &(ObjectId, Bytes)| needed.remove(id).is_some_and(|object| object.matches(data));
-        let object = objects::parse(&body).filter(is_needed);
-        let (id, data) = object.ok_or_else(|| file.damaged("an object does not match the index".to_owned()))?;
-        take(id, data)?;
+        if let Some((id, data)) = objects::parse(&body)
+            && let Some(object) = needed.remove(&id)
+            && object.matches(&data)
+        {
+            on_object(id, data)?;
+        } else {
+            return Err(file.damaged("an object does not match the index".to_owned()));
+        }
     }
-    needed
-        .keys()
-        .next()
-        .map_or(Ok(()), |id| Err(file.damaged(format!("it lacks the object {id}"))))
+    match needed.keys().next() {
+        Some(id) => Err(file.damaged(format!("it lacks the object {id}"))),
+        None => Ok(()),
+    }
 }
 
 impl Manifest {
@@ -76,13 +80,13 @@ impl Manifest {
         self.verify_group_in(&Folder::directory(backup), group, progress)
     }
 
-    /// As [`Manifest::verify_group`], in a directory or a bucket.
+    /// Verifies a group's file in a directory or a bucket, as [`Manifest::verify_group`] does.
     ///
     /// # Errors
     /// [`BackupError`].
     pub fn verify_group_in(&self, backup: &Folder, group: u64, progress: impl FnMut(u64)) -> Result<(), BackupError> {
-        let (found, _) = verify(backup, &self.cluster, group, progress)?;
-        if (1..).zip(&self.groups).any(|listed| listed == (group, &found)) {
+        let (file, _) = verify(backup, &self.cluster, group, progress)?;
+        if (1..).zip(&self.groups).any(|listed| listed == (group, &file)) {
             return Ok(());
         }
         Err(BackupError::Damaged {
