@@ -26,13 +26,13 @@ pub(super) const CACHE_BYTES: usize = 8 << 20;
 /// A replica is ready for the fence after a round that has copied no more than this.
 const READY_BYTES: u64 = 16 << 20;
 
-/// Under writes that keep every round larger, it is ready after this many.
+/// If writes keep every round larger than that, the replica is ready after this many rounds.
 const MAX_ROUNDS: u32 = 8;
 
 /// The shortest pause between two rounds of a replica that is ready.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 
-/// How often a waiting build looks at its parent's phase.
+/// How often a waiting build checks its parent's phase.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Why a node does not have the child's store.
@@ -64,19 +64,20 @@ impl Splitter {
     pub(super) async fn build_children(self: Arc<Self>) {
         let mut states = self.states.clone();
         let node = self.manager.context().node;
-        let mut last = 0;
+        let mut last_id = 0;
         loop {
             let state = Arc::clone(&states.borrow_and_update());
-            let own = state.reserved().find(|(_, replica)| replica.node.0 == node);
-            if let (Some(split), Some((_, own))) =
-                (state.splits().current.as_ref().filter(|split| split.id != last), own)
+            let local = state.reserved().find(|(_, replica)| replica.node.0 == node);
+            if let Some(split) = &state.splits().current
+                && split.id != last_id
+                && let Some((_, replica)) = local
             {
-                last = split.id;
+                last_id = split.id;
                 let members = state
                     .reserved()
                     .map(|(_, replica)| (replica.id.0, replica.node.0))
                     .collect();
-                self.build_reported(split, own, &members).await;
+                self.build_and_report(split, replica, &members).await;
             }
             if states.changed().await.is_err() {
                 return;
@@ -84,16 +85,16 @@ impl Splitter {
         }
     }
 
-    async fn build_reported(&self, split: &Split, own: Replica, members: &Members) {
-        // Meanwhile, the replica is not opened. It would start empty, and need a snapshot.
-        let Some(building) = self.manager.begin_build(split.child.0, own.id.0).await else {
+    async fn build_and_report(&self, split: &Split, replica: Replica, members: &Members) {
+        // This guard keeps the replica from being opened during the build. It would start empty, and need a snapshot.
+        let Some(building) = self.manager.begin_build(split.child.0, replica.id.0).await else {
             return;
         };
         *self.progress.lock() = pb::SplitReply {
             id: split.id,
             ..pb::SplitReply::default()
         };
-        let built = self.build(split, own.id.0, members).await;
+        let built = self.build(split, replica.id.0, members).await;
         drop(building);
         match built {
             Ok(built) => self.report(|progress| {
@@ -111,7 +112,7 @@ impl Splitter {
         change(&mut self.progress.lock());
     }
 
-    /// Returns `None` if an earlier process has built the store.
+    /// Builds the child's store. Returns `None` if an earlier process has built it.
     pub(super) async fn build(
         &self,
         split: &Split,
@@ -139,22 +140,26 @@ impl Splitter {
         };
         let id = split.id;
         let shared = Arc::clone(&files);
-        let child = blocking(move || {
+        let begin = blocking(move || {
             disk.create_dir(&dir)?;
             ChildStore::begin(&options, shared, id)
         });
-        let filled = self.fill(&parent, split.id, child.await??).await;
+        let child = begin.await??;
+        let filled = self.fill(&parent, split.id, child).await;
         let members = members.clone();
-        let finished = blocking(move || {
+        let finish = blocking(move || {
             let finished = filled.and_then(|(child, totals, fenced_at)| {
                 child.finish(first_position(&members, fenced_at).encode_to_vec().into())?;
                 files.replace(&building, &built)?;
                 Ok(Some(totals))
             });
-            // The space may be needed at once. The directory goes when the split has ended.
-            finished.inspect_err(|_| drop(files.remove(&building)))
+            if finished.is_err() {
+                // The space may be needed at once. The directory is removed when the split has ended.
+                let _ = files.remove(&building);
+            }
+            finished
         });
-        finished.await?
+        finish.await?
     }
 
     /// Copies until the child is complete. Also returns the time of the fence.
@@ -191,8 +196,8 @@ impl Splitter {
                     rounds += 1;
                     if bytes <= READY_BYTES || rounds >= MAX_ROUNDS {
                         self.report(|reported| reported.is_ready = true);
-                        self.await_phase(parent, id, Phase::Fenced, ROUND_PAUSE.max(began.elapsed()))
-                            .await?;
+                        let pause = ROUND_PAUSE.max(began.elapsed());
+                        self.await_phase(parent, id, Phase::Fenced, pause).await?;
                     }
                     began = Instant::now();
                 }
@@ -216,7 +221,12 @@ impl Splitter {
                 return Err(BuildError::Obsolete);
             }
             let ownership = split::ownership(&*parent.local().ok_or(BuildError::NoParent)?.machine.store());
-            match ownership.phase().filter(|_| ownership.last_split == id) {
+            let phase = if ownership.last_split == id {
+                ownership.phase()
+            } else {
+                None
+            };
+            match phase {
                 Some(phase) if phase >= wanted || began.elapsed() >= timeout => return Ok(phase),
                 None if ownership.last_split >= id || began.elapsed() >= timeout => return Err(BuildError::Obsolete),
                 _ => sleep(POLL_INTERVAL).await,
@@ -224,7 +234,7 @@ impl Splitter {
         }
     }
 
-    /// Fails unless the disk has room for the child of a group. Returns the payload that would leave.
+    /// Fails unless the disk has room for the child of a group. Returns the payload bytes that would move to the child.
     async fn check_room(&self, parent: GroupId) -> Result<u64, BuildError> {
         let leaving = slot_set(&self.state().half_of(parent));
         let group = self.manager.group(parent.0).ok_or(BuildError::NoParent)?;
@@ -235,7 +245,7 @@ impl Splitter {
         Ok(size.payload_bytes)
     }
 
-    /// What this node says about a split.
+    /// Responds with this node's progress in a split, or with the result of a check for disk space.
     pub(crate) async fn serve(&self, request: pb::SplitRequest) -> pb::SplitReply {
         if request.check_group != 0 {
             let checked = self.check_room(GroupId(request.check_group)).await;
@@ -245,24 +255,28 @@ impl Splitter {
             };
         }
         let current = self.state().splits().current.clone();
-        let child = current.and_then(|split| self.manager.group(split.child.0).filter(|_| split.id == request.id));
-        let progress = Some(self.progress.lock().clone()).filter(|progress| progress.id == request.id);
-        pb::SplitReply {
-            is_open: child.is_some_and(|child| child.local().is_some()),
-            ..progress.unwrap_or_default()
+        let child = match current {
+            Some(split) if split.id == request.id => self.manager.group(split.child.0),
+            _ => None,
+        };
+        let mut reply = self.progress.lock().clone();
+        if reply.id != request.id {
+            reply = pb::SplitReply::default();
         }
+        reply.is_open = child.is_some_and(|child| child.local().is_some());
+        reply
     }
 
-    /// The replies of those nodes with a replica of `group` that respond.
+    /// Sends a request to each node with a replica of `group`. Returns the replies that arrive, by node.
     pub(crate) async fn ask(&self, group: GroupId, request: pb::SplitRequest) -> BTreeMap<u64, pb::SplitReply> {
         let state = self.state();
         let context = self.manager.context();
         let nodes = state.group(group).into_iter().flat_map(|info| &info.replicas);
-        let asked = nodes.map(|replica| replica.node.0).map(|node| async move {
+        let calls = nodes.map(|replica| replica.node.0).map(|node| async move {
             if node == context.node {
                 return Some((node, self.serve(request).await));
             }
-            // Waiting for it would lengthen the pause.
+            // Waiting for an unresponsive node would keep the slots fenced for longer.
             if context.peers.reachability().is_silent(node) {
                 return None;
             }
@@ -273,12 +287,14 @@ impl Splitter {
                 crate::limits::READ_TIMEOUT
             };
             let body = Bytes::from(request.encode_to_vec());
-            let reply = context
+            let call = context
                 .peers
                 .call(address, TrafficClass::Control, Method::Split, body, timeout);
-            Some((node, pb::SplitReply::decode(reply.await.ok()?).ok()?))
+            let response = call.await.ok()?;
+            let reply = pb::SplitReply::decode(response).ok()?;
+            Some((node, reply))
         });
-        let replies = futures_util::future::join_all(Vec::from_iter(asked)).await;
+        let replies = futures_util::future::join_all(Vec::from_iter(calls)).await;
         replies.into_iter().flatten().collect()
     }
 }

@@ -23,16 +23,18 @@ use crate::tier::TierError;
 /// How many streams or entries one command converts or drops.
 pub(crate) const PER_COMMAND: u32 = 512;
 
-/// How often the replicas are asked before the fence, and after it.
+/// How often the replicas are polled before the fence, and after it.
 const COPY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const FENCE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long the slots stay fenced while no majority is about to have the child, and how long at most.
-const FENCE_PATIENCE: Duration = Duration::from_secs(3);
+/// How long the slots stay fenced while no majority is close to finishing the child's store.
+const UNREADY_FENCE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long the slots stay fenced at most.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long the parent keeps its data for a replica that has not opened the child, once the child has a majority.
-const OPEN_PATIENCE: Duration = Duration::from_secs(1);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long uploads may be stopped, and how long a split may fail to copy objects.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,12 +49,12 @@ enum DriveError {
     Tier(#[from] TierError),
 }
 
-/// What one leader knows about a split. A new one begins without it.
+/// One leader's in-memory state of a split. A new leader starts with an empty one.
 struct Driver<'a> {
     splitter: &'a Splitter,
     group: Arc<Group>,
     id: u64,
-    /// The stage and the phase of the last step, and since when they have been so.
+    /// The stage and the phase of the last step, and when they last changed.
     position: Option<(SplitStage, Option<Phase>)>,
     since: Instant,
     /// The child's objects that are stored and verified.
@@ -60,7 +62,7 @@ struct Driver<'a> {
 }
 
 impl Splitter {
-    /// One round lasts until the split has ended, or this node no longer leads.
+    /// Drives the current split until it has ended, or this node no longer leads. Returns the pause before the next call.
     pub(super) async fn drive(self: Arc<Self>, group: Arc<Group>) -> Duration {
         let Some(id) = self.state().splits().current.as_ref().map(|split| split.id) else {
             return HOUSEKEEPING_INTERVAL;
@@ -75,12 +77,12 @@ impl Splitter {
         };
         loop {
             let state = self.state();
-            let current = state.splits().current.as_ref();
-            let Some(split) =
-                current.filter(|split| split.id == id && split.parent.0 == driver.group.id() && driver.group.leads())
-            else {
+            let Some(split) = &state.splits().current else {
                 return Duration::ZERO;
             };
+            if split.id != id || split.parent.0 != driver.group.id() || !driver.group.leads() {
+                return Duration::ZERO;
+            }
             let pause = driver.step(&state, split).await.unwrap_or_else(|error| {
                 tracing::debug!(group = %split.parent, %error, "a step of a split failed");
                 COPY_POLL_INTERVAL
@@ -91,11 +93,15 @@ impl Splitter {
 }
 
 impl Driver<'_> {
-    /// Returns the pause before the next one.
+    /// Takes one step. Returns the pause before the next one.
     async fn step(&mut self, state: &MetaState, split: &Split) -> Result<Duration, DriveError> {
         let ownership = self.group.ownership(Consistency::Linearizable).await?;
-        let own = ownership.split.filter(|_| ownership.last_split == self.id);
-        let phase = own.as_ref().map(rules::Split::phase);
+        let stored_split = if ownership.last_split == self.id {
+            ownership.split
+        } else {
+            None
+        };
+        let phase = stored_split.as_ref().map(rules::Split::phase);
         let position = Some((split.stage.clone(), phase));
         if self.position != position {
             self.position = position;
@@ -117,7 +123,7 @@ impl Driver<'_> {
             (SplitStage::Planned(replicas), Some(Phase::Copying)) => return self.seal(split, replicas.len()).await,
             (SplitStage::Planned(_), Some(Phase::Sealed)) => self.fence(split).await?,
             (SplitStage::Planned(replicas), Some(Phase::Fenced)) => {
-                let is_built = own.is_some_and(|own| own.built.is_some());
+                let is_built = stored_split.is_some_and(|stored| stored.built.is_some());
                 self.activate(split, replicas.len(), is_built).await?;
                 return Ok(FENCE_POLL_INTERVAL);
             }
@@ -203,7 +209,7 @@ impl Driver<'_> {
             Ok(Err(error)) => return self.abort(format!("its objects cannot be copied: {error}")).await,
             Err(_) => return self.abort("the bucket is too slow".to_owned()).await,
         }
-        // Only the meta group can end the pause, so it must have a leader now. No split has the id 0.
+        // Only the meta group can end the fence, so check that it has a leader. The command is a no-op: no split has the id 0.
         self.run(SplitCommand::Finish(0)).await?;
         Ok(self.propose(Step::Fence(())).await?)
     }
@@ -217,11 +223,16 @@ impl Driver<'_> {
             let totals = replies
                 .values()
                 .find_map(|reply| Built::decode(reply.built.clone()?).ok());
-            let is_near = is_majority(|reply| reply.error.is_empty() && reply.is_ready);
-            match totals.filter(|_| is_majority(|reply| reply.is_built)) {
-                Some(totals) => self.propose(Step::Built(totals)).await?,
-                None if self.since.elapsed() < if is_near { FENCE_TIMEOUT } else { FENCE_PATIENCE } => return Ok(()),
-                None => {
+            let timeout = if is_majority(|reply| reply.error.is_empty() && reply.is_ready) {
+                FENCE_TIMEOUT
+            } else {
+                UNREADY_FENCE_TIMEOUT
+            };
+            let is_built_by_majority = is_majority(|reply| reply.is_built);
+            match totals {
+                Some(totals) if is_built_by_majority => self.propose(Step::Built(totals)).await?,
+                _ if self.since.elapsed() < timeout => return Ok(()),
+                _ => {
                     let reason =
                         failure(&replies).unwrap_or_else(|| "no majority has built the new group in time".to_owned());
                     return self.abort(reason).await;
@@ -236,14 +247,14 @@ impl Driver<'_> {
         let child = loop {
             match self.splitter.manager.group(split.child.0) {
                 Some(child) => break child,
-                None if self.since.elapsed() < OPEN_PATIENCE => sleep(FENCE_POLL_INTERVAL).await,
+                None if self.since.elapsed() < OPEN_TIMEOUT => sleep(FENCE_POLL_INTERVAL).await,
                 None => return Err(NO_GROUP.into()),
             }
         };
-        // It changes nothing, as no split has the id 0.
+        // This commits an entry that changes nothing, as no split has the id 0.
         propose(&child, 0, Step::Forget(())).await?;
         let committed = Instant::now();
-        while committed.elapsed() < OPEN_PATIENCE && !self.replies(split).await.values().all(|reply| reply.is_open) {
+        while committed.elapsed() < OPEN_TIMEOUT && !self.replies(split).await.values().all(|reply| reply.is_open) {
             sleep(FENCE_POLL_INTERVAL).await;
         }
         tracing::info!(group = %split.parent, child = %split.child, "split a group");

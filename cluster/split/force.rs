@@ -1,4 +1,4 @@
-//! Ends the splits of a forced new cluster. The survivor's meta group and its groups may each have stopped at another step.
+//! Ends the splits of a forced new cluster. On the surviving node, each group may have stopped at a different step.
 //!
 //! The slot table decides. A group that still has slots of a child gives them up, and a child that was never opened here is
 //! built from it first. A group that has dropped slots for a child that the table lacks takes them back, empty.
@@ -23,16 +23,16 @@ use crate::group::Group;
 use crate::limits::{MAINTENANCE_PAUSE, READ_TIMEOUT};
 use crate::replicas::{StoreOptions, building_file, built_file, first_position, replica_dir, store_file};
 
-/// Activates a planned child whose store this node has, as its parent may have dropped the slots. Precedes the moves that
-/// would abort it.
+/// Activates a planned child whose store this node has, as its parent may have dropped the slots. Must run before the
+/// moves that would abort the split.
 pub(crate) async fn keep_built_child(
     commands: &Commands,
     state: &MetaState,
     stores: &StoreOptions,
     node: NodeId,
 ) -> Result<(), CommandError> {
-    let own = state.reserved().find(|(_, replica)| replica.node == node);
-    let (Some(split), Some((child, replica))) = (&state.splits().current, own) else {
+    let local = state.reserved().find(|(_, replica)| replica.node == node);
+    let (Some(split), Some((child, replica))) = (&state.splits().current, local) else {
         return Ok(());
     };
     if has_store(stores, child, replica.id.0) {
@@ -51,7 +51,9 @@ fn has_store(stores: &StoreOptions, group: GroupId, replica: u64) -> bool {
 fn family_slots(state: &MetaState, group: GroupId) -> SlotSet {
     let mut family = BTreeSet::from([group]);
     for (child, parent) in &state.splits().parents {
-        family.extend(family.contains(parent).then_some(*child));
+        if family.contains(parent) {
+            family.insert(*child);
+        }
     }
     let owners = Vec::from_iter(state.cluster().into_iter().flat_map(|cluster| cluster.slots.groups()));
     SlotSet::of(|slot| {
@@ -65,18 +67,15 @@ impl Splitter {
     /// Opens the replicas, each as the only member of its group, and makes all groups own exactly their slots.
     pub(crate) async fn open_forced(&self, state: &MetaState) -> Result<(), BuildError> {
         let mut unopened = BTreeMap::new();
-        // Otherwise an empty replica that stands in for a lost one must learn its slots, too.
-        let first_table = assign_slots(state.groups().len() as u64);
-        let is_first_table = state.cluster().map(|cluster| &cluster.slots) == first_table.as_ref();
+        // Unless the table is still the initial one, an empty replica that replaces a lost one must be given its slots, too.
+        let initial_table = assign_slots(state.groups().len() as u64);
+        let is_initial_table = state.cluster().map(|cluster| &cluster.slots) == initial_table.as_ref();
         for child in state.splits().parents.keys() {
             let replica = replica_of(state, *child)?;
             self.remove_if_empty(*child, replica)?;
-            unopened.extend(
-                self.manager
-                    .begin_build(child.0, replica)
-                    .await
-                    .map(|building| (*child, building)),
-            );
+            if let Some(building) = self.manager.begin_build(child.0, replica).await {
+                unopened.insert(*child, building);
+            }
         }
         self.manager.follow_as_only_node(state).await?;
         for id in state.groups().keys().copied() {
@@ -86,7 +85,7 @@ impl Splitter {
             let Some(group) = self.manager.group(id.0).filter(|group| group.local().is_some()) else {
                 continue;
             };
-            // A replica learns that it votes a moment after it was opened.
+            // A replica becomes a voter only a moment after it is opened.
             let opened = Instant::now();
             while group.serving().is_none() && opened.elapsed() < READ_TIMEOUT {
                 sleep(MAINTENANCE_PAUSE).await;
@@ -94,18 +93,16 @@ impl Splitter {
             let children = state.splits().parents.iter().filter(|(_, parent)| **parent == id);
             let children = Vec::from_iter(children.map(|(child, _)| *child));
             let mut ownership = end_split(&group).await?;
-            if is_first_table && children.is_empty() && ownership == Ownership::default() {
+            if is_initial_table && children.is_empty() && ownership == Ownership::default() {
                 continue;
             }
             for child in children {
                 let leaving = family_slots(state, child);
+                let is_unopened = unopened.contains_key(&child);
                 if !leaving.overlaps(&ownership.foreign) {
-                    self.split_again(state, &group, (child, leaving), unopened.contains_key(&child))
-                        .await?;
+                    self.split_again(state, &group, child, leaving, is_unopened).await?;
                     ownership = end_split(&group).await?;
-                } else if unopened.contains_key(&child)
-                    && !has_store(self.manager.options(), child, replica_of(state, child)?)
-                {
+                } else if is_unopened && !has_store(self.manager.options(), child, replica_of(state, child)?) {
                     tracing::warn!(groups_lost = ?[child.0], "the streams that a split took from group {id} are lost: this node had not received their new group");
                 }
             }
@@ -123,7 +120,7 @@ impl Splitter {
         Ok(())
     }
 
-    /// A replica that has waited for a snapshot has nothing that a build could destroy.
+    /// Removes the store of a replica that was still waiting for a snapshot. It has no data that a build could destroy.
     fn remove_if_empty(&self, group: GroupId, replica: u64) -> Result<(), BuildError> {
         let path = store_file(&self.manager.replica_dir(group.0, replica));
         let files = &self.manager.options().files;
@@ -137,12 +134,13 @@ impl Splitter {
         Ok(())
     }
 
-    /// Takes a group through a split that the slot table has already. It builds the child only if that is `unopened`.
+    /// Takes a group through a split that the slot table has already. Keeps the new store only if the child `is_unopened`.
     async fn split_again(
         &self,
         state: &MetaState,
         group: &Arc<Group>,
-        (child, leaving): (GroupId, SlotSet),
+        child: GroupId,
+        leaving: SlotSet,
         is_unopened: bool,
     ) -> Result<(), BuildError> {
         // With the first attempt's id, the child finds the objects that were copied for it then.
@@ -151,20 +149,16 @@ impl Splitter {
         let foreign = group.ownership(Consistency::Linearizable).await?.foreign;
         let owned = SlotSet::of(|slot| !foreign.contains(slot));
         propose(group, 0, Step::Own(owned.clone())).await?;
-        propose(
-            group,
-            id,
-            Step::Prepare(Plan::new((group.id(), child.0), owned, leaving)),
-        )
-        .await?;
+        let plan = Plan::new((group.id(), child.0), owned, leaving);
+        propose(group, id, Step::Prepare(plan)).await?;
         while group.ownership(Consistency::Linearizable).await?.phase() == Some(Phase::Converting) {
             propose(group, id, Step::Continue(PER_COMMAND)).await?;
         }
         propose(group, id, Step::Fence(())).await?;
-        let built = self
-            .build_now(group, id, (child.0, replica_of(state, child)?), is_unopened)
-            .await?;
-        if let Some(tier) = self.tier.of(Arc::clone(group)).filter(|_| is_unopened)
+        let replica = replica_of(state, child)?;
+        let built = self.build_now(group, id, child.0, replica, is_unopened).await?;
+        if is_unopened
+            && let Some(tier) = self.tier.of(Arc::clone(group))
             && let Err(error) = tier.copy_objects(id, child.0, &mut BTreeSet::new(), &|_| {}).await
         {
             tracing::warn!(group = %child, %error, "some of this group's objects may be missing");
@@ -173,24 +167,22 @@ impl Splitter {
         Ok(propose(group, id, Step::Drop(0)).await?)
     }
 
-    /// Builds the child of a fenced parent. One that is not `kept` only yields the totals for the parent's quotas.
+    /// Builds the child of a fenced parent. Unless it `is_kept`, the build only computes the totals for the parent's quotas.
     async fn build_now(
         &self,
         parent: &Group,
         id: u64,
-        (group, replica): (u64, u64),
+        group: u64,
+        replica: u64,
         is_kept: bool,
     ) -> Result<rules::Built, BuildError> {
-        let fenced_at = parent
-            .ownership(Consistency::Linearizable)
-            .await?
-            .split
-            .map_or(0, |split| split.fenced_at);
+        let ownership = parent.ownership(Consistency::Linearizable).await?;
+        let fenced_at = ownership.split.map_or(0, |split| split.fenced_at);
         let store = parent.local().ok_or(BuildError::NoParent)?.machine.store();
         let dir = self.manager.replica_dir(group, replica);
         let stores = self.manager.options().clone();
         let position = first_position(&[(replica, self.manager.context().node)].into(), fenced_at);
-        let built = blocking(move || {
+        let build = blocking(move || {
             stores.disk.create_dir(&dir)?;
             let mut child = ChildStore::begin(&options(building_file(&dir)), Arc::clone(&stores.files), id)?;
             let built = loop {
@@ -208,7 +200,7 @@ impl Splitter {
             }
             Ok(built)
         });
-        built.await?
+        build.await?
     }
 }
 
@@ -226,7 +218,7 @@ fn replica_of(state: &MetaState, group: GroupId) -> Result<u64, BuildError> {
     Ok(replica.ok_or(BuildError::NoParent)?.id.0)
 }
 
-/// Finishes the group's split if it drops already, and otherwise aborts it.
+/// Finishes the group's split if it is already dropping slots, and otherwise aborts it.
 async fn end_split(group: &Group) -> Result<Ownership, Fault> {
     loop {
         let ownership = group.ownership(Consistency::Linearizable).await?;

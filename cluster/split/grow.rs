@@ -13,10 +13,10 @@ use crate::group::Group;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Adding up a store's streams takes at most this part of the time.
-const SCAN_SHARE: u32 = 1000;
+/// The pause between two scans of a store's sizes, as a multiple of the time that a scan takes.
+const SCAN_PAUSE_FACTOR: u32 = 1000;
 
-/// Each side must get at least this part of the store. No split helps a group that is mostly one stream.
+/// Each side of a split must get at least 1 / `MIN_PART` of the store. No split helps a group that is mostly one stream.
 const MIN_PART: u64 = 4;
 
 impl Splitter {
@@ -31,25 +31,24 @@ impl Splitter {
             }
             for group in self.manager.groups() {
                 let began = Instant::now();
-                if self.is_large(&state, &group) && next_scans.get(&group.id()).is_none_or(|at| *at <= began) {
-                    // What fails is repeated after the next scan.
+                let is_due = next_scans.get(&group.id()).is_none_or(|at| *at <= began);
+                if self.is_split_candidate(&state, &group) && is_due {
+                    // After a failure, the next scan tries again.
                     let _ = self.request_if_even(&state, &group).await;
-                    next_scans.insert(group.id(), Instant::now() + began.elapsed() * SCAN_SHARE);
+                    next_scans.insert(group.id(), Instant::now() + began.elapsed() * SCAN_PAUSE_FACTOR);
                 }
             }
         }
     }
 
-    /// By the size of the file, which may count much that is free.
-    fn is_large(&self, state: &MetaState, group: &Group) -> bool {
+    /// Whether this node leads a group that is too large and may be split. The file's size counts, which may include free space.
+    fn is_split_candidate(&self, state: &MetaState, group: &Group) -> bool {
         let id = GroupId(group.id());
         let usage = group
             .local()
             .and_then(|local| local.machine.with_replica_store(|store| store.disk_usage()));
-        group.leads()
-            && usage.is_some_and(|usage| usage.live_bytes > self.options.max_group_bytes)
-            && !state.splits().requested.contains(&id)
-            && state.check_splittable(id).is_ok()
+        let is_large = usage.is_some_and(|usage| usage.live_bytes > self.options.max_group_bytes);
+        group.leads() && is_large && !state.splits().requested.contains(&id) && state.check_splittable(id).is_ok()
     }
 
     async fn request_if_even(&self, state: &MetaState, group: &Group) -> Result<(), Fault> {
@@ -61,12 +60,11 @@ impl Splitter {
         let owned = state.slots_of(id);
         let all = size(&owned).await?.file_bytes;
         let half = size(&state.half_of(id)).await?.file_bytes;
-        if all > self.options.max_group_bytes && half.min(all.saturating_sub(half)) >= all / MIN_PART {
+        let smaller_side = half.min(all.saturating_sub(half));
+        if all > self.options.max_group_bytes && smaller_side >= all / MIN_PART {
             tracing::info!(group = group.id(), bytes = all, "asking for a split of a large group");
-            let _ = self
-                .commands
-                .run_split(SplitCommand::Request(id, owned.len() as u64))
-                .await;
+            let request = SplitCommand::Request(id, owned.len() as u64);
+            let _ = self.commands.run_split(request).await;
         }
         Ok(())
     }

@@ -6,7 +6,7 @@
 //! | `build` | every node with a replica of the parent builds the child's store |
 //! | `drive` | the parent's leader takes the split through its phases |
 //! | `grow` | a leader asks for a split when its store is too large |
-//! | `force` | a forced new cluster ends a split, whatever its survivor knows of it |
+//! | `force` | a forced new cluster ends a split, at whichever step the surviving node stopped |
 //!
 //! Invariants:
 //! - The meta group decides between activating a child and aborting it. The parent drops or keeps its slots only afterwards.
@@ -41,14 +41,14 @@ use crate::replicas::write::SWITCHING;
 use crate::replicas::{ReplicaManager, Router};
 use crate::tier::Tier;
 
-/// A node's part in splits.
+/// Runs this node's work for splits.
 pub(crate) struct Splitter {
     manager: Arc<ReplicaManager>,
     commands: Arc<Commands>,
     states: watch::Receiver<Arc<MetaState>>,
     tier: Arc<Tier>,
     pub(crate) options: SplitOptions,
-    /// This node's last build.
+    /// The progress of this node's latest build.
     progress: Mutex<pb::SplitReply>,
     /// Raised for a parent when the meta group's state changes.
     due: Trigger,
@@ -84,7 +84,9 @@ impl Splitter {
             let mut states = splitter.states.clone();
             while states.changed().await.is_ok() {
                 let current = splitter.state().splits().current.clone();
-                current.inspect(|split| splitter.due.raise(split.parent.0));
+                if let Some(split) = current {
+                    splitter.due.raise(split.parent.0);
+                }
             }
         });
         let duty = Duty::every(HOUSEKEEPING_INTERVAL, "split").and_on(&self.due);
@@ -104,10 +106,8 @@ impl Splitter {
 
 /// Proposes a step of the split `id`.
 async fn propose(group: &Group, id: u64, step: Step) -> Result<(), Fault> {
-    match group
-        .propose(ExtendedOp::Split(Box::new(Command::new(id, step))))
-        .await?
-    {
+    let op = ExtendedOp::Split(Box::new(Command::new(id, step)));
+    match group.propose(op).await? {
         Outcome::Acknowledge => Ok(()),
         Outcome::If(Err(_)) => Err(SWITCHING),
         other => Err(unexpected_outcome(&other)),
