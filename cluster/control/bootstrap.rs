@@ -23,7 +23,7 @@ use super::reminder::Reminder;
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What a node says about itself, and which nodes it may call.
+/// A node's description of itself, and the addresses that it may call at its first start.
 #[derive(Debug, Clone)]
 pub(crate) struct Introduced {
     /// This node.
@@ -34,7 +34,7 @@ pub(crate) struct Introduced {
     pub(crate) join: Vec<String>,
     /// Number of groups in a new cluster.
     pub(crate) groups: u64,
-    /// Whether it begins with one per node instead, if its version can split them later.
+    /// Whether a new cluster begins with one group per node instead, provided that its version supports splits.
     pub(crate) chooses_groups: bool,
     /// Intended number of replicas per group.
     pub(crate) replication_factor: u32,
@@ -62,7 +62,7 @@ pub enum BootstrapError {
 
 /// Bootstraps a cluster or joins one. Retries until that succeeds.
 pub(crate) async fn bootstrap(introduced: &Introduced, peers: &Arc<Peers>) -> Result<Member, BootstrapError> {
-    let own = introduced.node.addresses.peer.as_str();
+    let own_address = introduced.node.addresses.peer.as_str();
     if !introduced.join.is_empty() {
         return join_any(introduced, peers, &introduced.join).await;
     }
@@ -73,38 +73,38 @@ pub(crate) async fn bootstrap(introduced: &Introduced, peers: &Arc<Peers>) -> Re
             introduced.newest_version,
         ));
     }
-    if !introduced.listed.iter().any(|address| address == own) {
-        return Err(BootstrapError::NotListed(own.to_owned()));
+    if !introduced.listed.iter().any(|address| address == own_address) {
+        return Err(BootstrapError::NotListed(own_address.to_owned()));
     }
     let others: Vec<String> = introduced
         .listed
         .iter()
-        .filter(|address| *address != own)
+        .filter(|address| *address != own_address)
         .cloned()
         .collect();
-    let first = introduced.listed.first().map_or(own, String::as_str);
-    let is_first = first == own;
-    let mut told = false;
+    let first = introduced.listed.first().map_or(own_address, String::as_str);
+    let is_first = first == own_address;
+    let mut has_logged = false;
     let mut reminder = Reminder::new();
     loop {
-        let reasons = match look_around(&others, &introduced.node, peers).await {
-            Around::Cluster => match try_join(introduced, peers, &others).await? {
-                Asked::Admitted(member) => return Ok(member),
-                Asked::InVain(reasons) => reasons,
+        let reasons = match query_listed_nodes(&others, &introduced.node, peers).await {
+            ListedNodes::InCluster => match try_join(introduced, peers, &others).await? {
+                JoinOutcome::Admitted(member) => return Ok(member),
+                JoinOutcome::NotAdmitted(reasons) => reasons,
             },
-            Around::AllNew(others, version) if is_first => {
+            ListedNodes::AllNew(others, version) if is_first => {
                 // In the order of the list, so that a repeated bootstrap numbers the nodes the same way.
                 let nodes = std::iter::once(introduced.node.clone()).chain(others).collect();
                 return Ok(first_member(introduced, nodes, version.min(introduced.newest_version)));
             }
-            Around::AllNew(..) => vec![format!(
+            ListedNodes::AllNew(..) => vec![format!(
                 "{first}: the first node in the list has not formed the cluster yet"
             )],
-            Around::Missing(reasons) => reasons,
+            ListedNodes::Missing(reasons) => reasons,
         };
-        if !told {
+        if !has_logged {
             tracing::info!(nodes = ?introduced.listed, "waiting for the other nodes to form a cluster");
-            told = true;
+            has_logged = true;
         }
         if reminder.is_due() {
             tracing::warn!(asked = ?reasons, "the cluster is not formed yet; retrying");
@@ -116,27 +116,27 @@ pub(crate) async fn bootstrap(introduced: &Introduced, peers: &Arc<Peers>) -> Re
 /// Checks, before a restored node first serves, that the nodes before it in the list belong to no cluster. Of several nodes that
 /// were restored separately, only the first one passes.
 pub(crate) async fn check_restored(introduced: &Introduced, peers: &Arc<Peers>) -> Result<(), BootstrapError> {
-    let own = introduced.node.addresses.peer.as_str();
-    let position = introduced.listed.iter().position(|address| address == own);
+    let own_address = introduced.node.addresses.peer.as_str();
+    let position = introduced.listed.iter().position(|address| address == own_address);
     let earlier = &introduced.listed[..position.unwrap_or(0)];
     let mut reminder = Reminder::new();
     loop {
-        match look_around(earlier, &introduced.node, peers).await {
-            Around::AllNew(..) => return Ok(()),
-            Around::Cluster => return Err(BootstrapError::RestoredSeparately),
-            Around::Missing(reasons) if reminder.is_due() => {
+        match query_listed_nodes(earlier, &introduced.node, peers).await {
+            ListedNodes::AllNew(..) => return Ok(()),
+            ListedNodes::InCluster => return Err(BootstrapError::RestoredSeparately),
+            ListedNodes::Missing(reasons) if reminder.is_due() => {
                 tracing::warn!(asked = ?reasons, "this restored node waits for the nodes before it in the list");
             }
-            Around::Missing(_) => {}
+            ListedNodes::Missing(_) => {}
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 
 /// State of the other nodes in the list.
-enum Around {
+enum ListedNodes {
     /// One of them belongs to a cluster.
-    Cluster,
+    InCluster,
     /// All of them responded, and none belongs to a cluster. Has the nodes, and the newest cluster version that all of them
     /// support.
     AllNew(Vec<NewNode>, u32),
@@ -144,8 +144,8 @@ enum Around {
     Missing(Vec<String>),
 }
 
-async fn look_around(others: &[String], own: &NewNode, peers: &Arc<Peers>) -> Around {
-    let mut new: Vec<NewNode> = Vec::new();
+async fn query_listed_nodes(others: &[String], this_node: &NewNode, peers: &Arc<Peers>) -> ListedNodes {
+    let mut new_nodes: Vec<NewNode> = Vec::new();
     let mut missing = Vec::new();
     let mut version = u32::MAX;
     for address in others {
@@ -162,10 +162,10 @@ async fn look_around(others: &[String], own: &NewNode, peers: &Arc<Peers>) -> Ar
             }
         };
         if !hello.cluster.is_empty() {
-            return Around::Cluster;
+            return ListedNodes::InCluster;
         }
         match new_node(&hello) {
-            Some(node) if node.uuid == own.uuid || new.iter().any(|other| other.uuid == node.uuid) => {
+            Some(node) if node.uuid == this_node.uuid || new_nodes.iter().any(|other| other.uuid == node.uuid) => {
                 tracing::error!(
                     address,
                     "two addresses in the list lead to the same node; list each node once"
@@ -173,7 +173,7 @@ async fn look_around(others: &[String], own: &NewNode, peers: &Arc<Peers>) -> Ar
                 missing.push(format!("{address}: the same node as another address in the list"));
             }
             Some(node) => {
-                new.push(node);
+                new_nodes.push(node);
                 // A node that reports no version supports only the first.
                 version = version.min(hello.newest_version.max(1));
             }
@@ -181,9 +181,9 @@ async fn look_around(others: &[String], own: &NewNode, peers: &Arc<Peers>) -> Ar
         }
     }
     if missing.is_empty() {
-        Around::AllNew(new, version)
+        ListedNodes::AllNew(new_nodes, version)
     } else {
-        Around::Missing(missing)
+        ListedNodes::Missing(missing)
     }
 }
 
@@ -227,8 +227,8 @@ fn first_member(introduced: &Introduced, nodes: Vec<NewNode>, version: u32) -> M
         version,
         nodes,
     };
-    let own = bootstrap.members().find(|(uuid, _, _)| *uuid == introduced.node.uuid);
-    let (_, node, meta_replica) = own.unwrap_or((introduced.node.uuid, NodeId(1), ReplicaId(1)));
+    let this_member = bootstrap.members().find(|(uuid, _, _)| *uuid == introduced.node.uuid);
+    let (_, node, meta_replica) = this_member.unwrap_or((introduced.node.uuid, NodeId(1), ReplicaId(1)));
     Member {
         cluster: bootstrap.cluster,
         node,
@@ -248,26 +248,30 @@ async fn join_any(introduced: &Introduced, peers: &Arc<Peers>, addresses: &[Stri
     let mut reminder = Reminder::new();
     loop {
         match try_join(introduced, peers, addresses).await? {
-            Asked::Admitted(member) => return Ok(member),
-            Asked::InVain(reasons) if reminder.is_due() => {
+            JoinOutcome::Admitted(member) => return Ok(member),
+            JoinOutcome::NotAdmitted(reasons) if reminder.is_due() => {
                 tracing::warn!(asked = ?reasons, "no node has admitted this node yet; retrying");
             }
-            Asked::InVain(_) => {}
+            JoinOutcome::NotAdmitted(_) => {}
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 
 /// The outcome of asking nodes to admit this one.
-enum Asked {
+enum JoinOutcome {
     /// This node belongs to their cluster.
     Admitted(Member),
     /// None of them can admit it now. Has their addresses, each with the reason.
-    InVain(Vec<String>),
+    NotAdmitted(Vec<String>),
 }
 
 /// Asks each of `addresses` in turn to admit this node.
-async fn try_join(introduced: &Introduced, peers: &Arc<Peers>, addresses: &[String]) -> Result<Asked, BootstrapError> {
+async fn try_join(
+    introduced: &Introduced,
+    peers: &Arc<Peers>,
+    addresses: &[String],
+) -> Result<JoinOutcome, BootstrapError> {
     let body = Bytes::from(MetaCommand::RegisterNode(introduced.node.clone()).encode());
     let mut reasons = Vec::new();
     for address in addresses {
@@ -289,9 +293,9 @@ async fn try_join(introduced: &Introduced, peers: &Arc<Peers>, addresses: &[Stri
             return Err(BootstrapError::Refused(reply.refused));
         }
         match reply.cluster.parse() {
-            Ok(cluster) => return Ok(Asked::Admitted(Member::joined(cluster, reply))),
+            Ok(cluster) => return Ok(JoinOutcome::Admitted(Member::joined(cluster, reply))),
             Err(_) => reasons.push(format!("{address}: its cluster id is invalid")),
         }
     }
-    Ok(Asked::InVain(reasons))
+    Ok(JoinOutcome::NotAdmitted(reasons))
 }

@@ -50,62 +50,61 @@ impl Commands {
         self.run_extended(&command.clone().into()).await
     }
 
-    /// As [`Self::run`], for a command about splits.
+    /// Runs a command about splits. See [`Self::run`].
     pub(crate) async fn run_split(&self, command: SplitCommand) -> Result<(), CommandError> {
         self.run_extended(&command.into()).await.map(drop)
     }
 
-    /// As [`Self::run`], for a command of any version.
+    /// Runs a command of any cluster version. See [`Self::run`].
     pub(crate) async fn run_extended(&self, command: &ExtendedCommand) -> Result<MetaOutcome, CommandError> {
         let deadline = Instant::now() + COMMAND_TIMEOUT;
-        let mut named = None;
+        let mut reported_leader = None;
         while Instant::now() < deadline {
-            let reply = match named.take().or_else(|| self.replica.leader().leader) {
-                Some((replica, _)) if replica == self.replica.id() => self.here(command).await.ok(),
-                Some((replica, node)) if node != self.node => self.there(command, replica, node).await.ok(),
+            let leader = reported_leader.take().or_else(|| self.replica.leader().leader);
+            let reply = match leader {
+                Some((replica, _)) if replica == self.replica.id() => self.propose_locally(command).await.ok(),
+                Some((replica, node)) if node != self.node => self.forward(command, replica, node).await.ok(),
                 _ => None,
             };
-            match reply {
-                Some(reply) => return decode(&reply),
-                None => {
-                    let before = self.replica.leader();
-                    self.replica.leader_changed(LEADER_PAUSE * 4).await;
-                    if self.replica.leader() == before {
-                        named = tokio::select! {
-                            named = self.leader_by_others() => named,
-                            () = self.replica.leader_changed(COMMAND_ATTEMPT_TIMEOUT) => None,
-                        };
-                    }
-                }
+            if let Some(reply) = reply {
+                return decode(&reply);
+            }
+            let before = self.replica.leader();
+            self.replica.leader_changed(LEADER_PAUSE * 4).await;
+            if self.replica.leader() == before {
+                reported_leader = tokio::select! {
+                    leader = self.leader_by_others() => leader,
+                    () = self.replica.leader_changed(COMMAND_ATTEMPT_TIMEOUT) => None,
+                };
             }
         }
         Err(CommandError::NoLeader)
     }
 
-    /// The leader according to the other members. If this node moved to another address, the leader does not reach it, and
-    /// it still believes in the previous leader.
+    /// The leader according to the other members. If this node moved to another address, the leader cannot reach it, so
+    /// its replica still names the previous leader.
     async fn leader_by_others(&self) -> Option<(u64, u64)> {
         let status = self.replica.status();
         let others = status.members.iter().filter(|(_, node)| **node != self.node);
-        let asked = others.map(|(replica, node)| group_status(&self.peers, 0, *replica, *node));
-        let responses = futures_util::future::join_all(asked).await;
-        let named = responses.into_iter().flatten().filter_map(|response| {
+        let calls = others.map(|(replica, node)| group_status(&self.peers, 0, *replica, *node));
+        let responses = futures_util::future::join_all(calls).await;
+        let leaders = responses.into_iter().flatten().filter_map(|response| {
             let leader = response.leader?;
             let node = response.members.get(&leader)?;
             Some((response.term, response.is_leader, (leader, *node)))
         });
-        named.max().map(|(_, _, leader)| leader)
+        leaders.max().map(|(_, _, leader)| leader)
     }
 
     /// Runs a command if this node's replica of the meta group leads. Does not retry.
     pub(crate) async fn run_here(&self, command: &MetaCommand) -> Result<MetaOutcome, CommandError> {
-        match self.here(&command.clone().into()).await {
+        match self.propose_locally(&command.clone().into()).await {
             Ok(reply) => decode(&reply),
             Err(_) => Err(CommandError::NoLeader),
         }
     }
 
-    async fn here(&self, command: &ExtendedCommand) -> Result<Bytes, WriteError> {
+    async fn propose_locally(&self, command: &ExtendedCommand) -> Result<Bytes, WriteError> {
         let entry = pb::MetaEntry {
             command: command.encode().into(),
         };
@@ -118,7 +117,7 @@ impl Commands {
         }
     }
 
-    async fn there(&self, command: &ExtendedCommand, replica: u64, node: u64) -> Result<Bytes, CallError> {
+    async fn forward(&self, command: &ExtendedCommand, replica: u64, node: u64) -> Result<Bytes, CallError> {
         let address = Address {
             node,
             group: 0,
@@ -142,7 +141,7 @@ impl Commands {
         let Ok(command) = ExtendedCommand::decode(&body) else {
             return (Status::Malformed, Bytes::new());
         };
-        match self.here(&command).await {
+        match self.propose_locally(&command).await {
             Ok(reply) => (Status::Done, reply),
             Err(WriteError::NotLeader(hint)) => {
                 let (replica, node) = hint.leader.unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Asks which nodes respond at the known addresses: those in the settings, and those that nodes had before, as another node
-//! may have taken them over.
+//! Finds out which nodes respond at the known addresses. These are the addresses in the settings, and the former addresses of
+//! nodes, which another node may have taken over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub enum DiskError {
          other. Stop one of the nodes. To add a node, start it with an empty directory and --join"
     )]
     Copy(String),
-    /// The cluster has removed this node, and gone on without it.
+    /// The cluster has removed this node.
     #[error(
         "the node at {0} reports that this node was removed from the cluster, so its data directory is \
          obsolete. To rejoin, empty it and start with --join"
@@ -63,35 +63,37 @@ pub enum DiskError {
 
 impl Discovery {
     /// Calls all known addresses.
-    pub(crate) async fn ask_around(&self) -> BTreeMap<String, HelloResult> {
-        let known = self.listed.iter().map(|address| address.to_ascii_lowercase());
-        let mut next: BTreeSet<String> = known.chain(self.addresses.all()).collect();
+    pub(crate) async fn call_all(&self) -> BTreeMap<String, HelloResult> {
+        let listed = self.listed.iter().map(|address| address.to_ascii_lowercase());
+        let mut next: BTreeSet<String> = listed.chain(self.addresses.all()).collect();
         {
             let state = Arc::clone(&self.machine.states().borrow());
             let in_use = state.nodes().values().filter(|info| info.state.in_use());
             next.extend(in_use.map(|info| info.addresses.peer.to_string()));
         }
-        let mut heard = BTreeMap::new();
+        let mut responses = BTreeMap::new();
         // An address in the settings may lead to any node, for example through a service name. That node reports its own
         // address, and perhaps a newer one of this node. The second round calls those.
         for _ in 0..2 {
-            next.retain(|address| !heard.contains_key(address));
-            let asked = std::mem::take(&mut next).into_iter().map(|address| async {
-                let heard = self.ask(&address).await;
-                (address, heard)
+            next.retain(|address| !responses.contains_key(address));
+            let calls = std::mem::take(&mut next).into_iter().map(|address| async {
+                let response = self.call(&address).await;
+                (address, response)
             });
-            for (address, response) in futures_util::future::join_all(asked).await {
-                if let Some(hello) = response.as_ref().ok().filter(|hello| hello.cluster == self.cluster) {
-                    let told = [&hello.peer_address, &hello.asker_address];
-                    next.extend(told.into_iter().filter(|address| !address.is_empty()).cloned());
+            for (address, response) in futures_util::future::join_all(calls).await {
+                if let Ok(hello) = &response
+                    && hello.cluster == self.cluster
+                {
+                    let reported = [&hello.peer_address, &hello.asker_address];
+                    next.extend(reported.into_iter().filter(|address| !address.is_empty()).cloned());
                 }
-                heard.insert(address, response);
+                responses.insert(address, response);
             }
         }
-        heard
+        responses
     }
 
-    async fn ask(&self, address: &str) -> HelloResult {
+    async fn call(&self, address: &str) -> HelloResult {
         let response = self.peers.call_at(address, Method::Hello, Bytes::new(), CALL_TIMEOUT);
         let body = response.await.map_err(|error| error.to_string())?;
         pb::HelloReply::decode(body).map_err(|error| error.to_string())
@@ -108,26 +110,28 @@ impl Discovery {
             return Some(self.node);
         }
         let state = Arc::clone(&self.machine.states().borrow());
-        let known = state.node_by_uuid(uuid).map(|(node, _)| node);
-        let named = Some(NodeId(hello.node)).filter(|node| node.0 != 0 && state.node(*node).is_none());
-        known.or(named)
+        if let Some((node, _)) = state.node_by_uuid(uuid) {
+            return Some(node);
+        }
+        let node = NodeId(hello.node);
+        (node.0 != 0 && state.node(node).is_none()).then_some(node)
     }
 
     /// The other nodes of this cluster that responded at their own address.
     pub(crate) fn members<'a>(
         &'a self,
-        heard: &'a BTreeMap<String, HelloResult>,
+        responses: &'a BTreeMap<String, HelloResult>,
     ) -> impl Iterator<Item = (NodeId, &'a str)> + 'a {
-        heard.iter().filter_map(|(address, heard)| {
-            let hello = heard.as_ref().ok()?;
+        responses.iter().filter_map(|(address, response)| {
+            let hello = response.as_ref().ok()?;
             let node = self.member(hello).filter(|node| *node != self.node)?;
             (hello.peer_address == *address).then_some((node, address.as_str()))
         })
     }
 
     /// Describes the responses, for the log.
-    pub(crate) fn describe(&self, heard: &BTreeMap<String, HelloResult>) -> Vec<String> {
-        let told = heard.iter().map(|(address, heard)| match heard {
+    pub(crate) fn describe(&self, responses: &BTreeMap<String, HelloResult>) -> Vec<String> {
+        let lines = responses.iter().map(|(address, response)| match response {
             Err(error) => format!("{address}: {error}"),
             Ok(hello) => match self.member(hello) {
                 Some(node) if node == self.node => format!("{address}: this node"),
@@ -135,43 +139,46 @@ impl Discovery {
                 None => format!("{address}: a node of another cluster"),
             },
         });
-        told.collect()
+        lines.collect()
     }
 
     /// Checks whether a restarted node may take part with its disk.
     pub(crate) async fn check_disk(&self) -> Result<(), DiskError> {
         let mut attempt = 1;
         loop {
-            let heard = self.ask_around().await;
-            match self.objection(&heard) {
+            let responses = self.call_all().await;
+            match self.find_conflict(&responses) {
                 Some(DiskError::Copy(_)) if attempt < ATTEMPTS => {}
-                objection => return objection.map_or(Ok(()), Err),
+                Some(error) => return Err(error),
+                None => return Ok(()),
             }
             attempt += 1;
             tokio::time::sleep(ATTEMPT_PAUSE).await;
         }
     }
 
-    fn objection(&self, heard: &BTreeMap<String, HelloResult>) -> Option<DiskError> {
+    fn find_conflict(&self, responses: &BTreeMap<String, HelloResult>) -> Option<DiskError> {
         let running_ms = self.process.running_ms();
         let state = Arc::clone(&self.machine.states().borrow());
-        let knows = state.node(self.node).is_some_and(|own| own.state == NodeState::Removed);
-        heard.iter().find_map(|(address, heard)| {
-            let hello = heard.as_ref().ok().filter(|hello| hello.cluster == self.cluster)?;
-            let is_other = hello.process != 0 && hello.process != self.process.id;
+        let knows_of_removal = state
+            .node(self.node)
+            .is_some_and(|info| info.state == NodeState::Removed);
+        responses.iter().find_map(|(address, response)| {
+            let hello = response.as_ref().ok().filter(|hello| hello.cluster == self.cluster)?;
+            let is_other_process = hello.process != 0 && hello.process != self.process.id;
             if hello.uuid == self.uuid.to_string() {
-                // The process that started first stays.
-                return (is_other && hello.running_ms >= running_ms).then(|| DiskError::Copy(address.clone()));
+                // The process that started first keeps running.
+                return (is_other_process && hello.running_ms >= running_ms).then(|| DiskError::Copy(address.clone()));
             }
-            (hello.removed && !knows).then(|| DiskError::Removed(address.clone()))
+            (hello.removed && !knows_of_removal).then(|| DiskError::Removed(address.clone()))
         })
     }
 
     /// Checks that no other node of the cluster responds.
     pub(crate) async fn check_alone(&self) -> Result<(), DiskError> {
-        let heard = self.ask_around().await;
-        let others = heard.iter().filter_map(|(address, heard)| {
-            let node = self.member(heard.as_ref().ok()?).filter(|node| *node != self.node)?;
+        let responses = self.call_all().await;
+        let others = responses.iter().filter_map(|(address, response)| {
+            let node = self.member(response.as_ref().ok()?).filter(|node| *node != self.node)?;
             Some(format!("node {node} at {address}"))
         });
         let others: Vec<String> = others.collect();

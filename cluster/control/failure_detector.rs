@@ -1,5 +1,5 @@
 //! Detects which nodes respond, and which local replicas have a leader. Logs and metrics use this, and so do requests that
-//! would otherwise wait in vain.
+//! would otherwise wait until they time out.
 //!
 //! A follower does not notice that its leader is gone: it keeps naming that leader until another replica asks for its vote.
 //! So a leader counts only while it responds, along with a majority.
@@ -18,7 +18,7 @@ use weir_proto::control as pb;
 use weir_protocol::Timestamp;
 
 use super::fitness::{Fitness, is_majority};
-use super::succession::succeed;
+use super::succession::elect_successor;
 use super::{Commands, MetaGroupState};
 use crate::limits::{PING_INTERVAL, SURVEY_TIMEOUT};
 use crate::replicas::ReplicaManager;
@@ -67,7 +67,8 @@ impl Logged {
         self.groups.retain(|group, _| leaders.contains_key(group));
         for (group, leader) in leaders {
             let before = self.groups.get(&group).copied();
-            let now = leader.ok_or_else(|| before.and_then(Result::err).unwrap_or_default().saturating_add(1));
+            let leaderless_rounds = before.and_then(Result::err).unwrap_or_default();
+            let now = leader.ok_or(leaderless_rounds.saturating_add(1));
             match (before, now) {
                 (_, Err(LEADERLESS_ROUNDS)) => changes.leaderless.push(group),
                 // The first leader after a start or a move is not logged as a change.
@@ -102,18 +103,18 @@ impl Changes {
     }
 }
 
-/// Pings the other nodes. Returns those whose process has ended since the last ping, even if a new one is running.
+/// Pings the other nodes. Returns the nodes whose process has ended since the last ping, even if a new one is running.
 async fn ping(peers: &Peers, time: &ClusterTime, fitness: &Fitness, node: u64, state: &MetaState) -> BTreeSet<u64> {
     let others = state
         .nodes()
         .iter()
         .filter(|(id, info)| id.0 != node && info.state.in_use());
-    let asked = others.map(|(id, info)| async move {
+    let pings = others.map(|(id, info)| async move {
         let began = Instant::now();
         let address = info.addresses.peer.to_string();
-        let response = peers.call_at(&address, Method::Hello, Bytes::new(), SURVEY_TIMEOUT);
+        let call = peers.call_at(&address, Method::Hello, Bytes::new(), SURVEY_TIMEOUT);
         let mut cannot_connect = None;
-        let (response, has_ended) = match response.await.map(pb::HelloReply::decode) {
+        let (health, has_ended) = match call.await.map(pb::HelloReply::decode) {
             // The address may belong to another node by now, so its identity must match.
             Ok(Ok(hello)) if hello.uuid == info.uuid.to_string() => {
                 // A restarted node's steady clock is behind. The later it steps forward, the more leases that cuts short.
@@ -126,11 +127,13 @@ async fn ping(peers: &Peers, time: &ClusterTime, fitness: &Fitness, node: u64, s
             Err(CallError::Absent(_)) => (Health::Down, true),
             _ => (Health::Unknown, false),
         };
-        peers.reachability().note(id.0, began, response);
+        peers.reachability().note(id.0, began, health);
         (has_ended.then_some(id.0), cannot_connect)
     });
-    let (ended, cannot_connect): (Vec<_>, Vec<_>) = futures_util::future::join_all(asked).await.into_iter().unzip();
-    fitness.note_blocked(cannot_connect.contains(&Some(true)) && !cannot_connect.contains(&Some(false)));
+    let results = futures_util::future::join_all(pings).await;
+    let (ended, cannot_connect): (Vec<_>, Vec<_>) = results.into_iter().unzip();
+    let is_blocked = cannot_connect.contains(&Some(true)) && !cannot_connect.contains(&Some(false));
+    fitness.note_blocked(is_blocked);
     ended.into_iter().flatten().collect()
 }
 
@@ -161,11 +164,7 @@ impl FailureDetector {
                     false
                 }
             };
-            let Some(state) = self
-                .machine
-                .upgrade()
-                .map(|machine| Arc::clone(&machine.states().borrow()))
-            else {
+            let Some(state) = self.state() else {
                 return;
             };
             let ended = ping(&self.peers, &self.time, &self.fitness, self.node, &state).await;
@@ -188,6 +187,12 @@ impl FailureDetector {
         }
     }
 
+    /// The meta group's state. `None` once the node is closed.
+    fn state(&self) -> Option<Arc<MetaState>> {
+        let machine = self.machine.upgrade()?;
+        Some(Arc::clone(&machine.states().borrow()))
+    }
+
     /// The local replicas, including the meta group's.
     fn replicas(&self) -> Option<Vec<Arc<Replica>>> {
         let commands = self.commands.upgrade()?;
@@ -205,7 +210,7 @@ impl FailureDetector {
         for replica in replicas {
             let leader = replica.leader().leader;
             if leader.is_some_and(|(_, node)| ended.contains(&node)) {
-                tokio::spawn(succeed(Arc::downgrade(replica), Arc::clone(&self.peers)));
+                tokio::spawn(elect_successor(Arc::downgrade(replica), Arc::clone(&self.peers)));
             }
         }
     }
@@ -216,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_event_is_told_once_for_all_groups_together() {
+    fn each_change_is_logged_once_for_all_groups() {
         let mut logged = Logged::default();
         let mut update = |silent: &[u64], leaders: [Option<u64>; 3]| {
             logged.update(silent.iter().copied().collect(), (1..).zip(leaders).collect())
@@ -236,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_never_had_a_leader_is_told_of() {
+    fn group_without_first_leader_is_logged() {
         let mut logged = Logged::default();
         let none = || BTreeMap::from([(0, None)]);
         assert_eq!(logged.update(BTreeSet::new(), none()), Changes::default());

@@ -1,5 +1,6 @@
-//! A node that should not lead: its clock is wrong, its disk is full, the others cannot connect to it, or it is about to
-//! end. It hands its groups over to nodes that are better off, and the meta group's leader gives it none.
+//! Decides whether this node is fit to lead groups. It is not if its clock is wrong, its disk is full, the other nodes cannot
+//! connect to it, or it is shutting down. It then transfers its leaderships to healthy nodes, and the meta group's leader assigns
+//! it none.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,20 +18,20 @@ use crate::time::ClusterTime;
 /// How often the node checks itself.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// For how long the others must say that they cannot connect. After a restart or a partition, they need a moment to notice that
-/// they can. Raft sees no fault, as a leader replicates over connections that it has opened itself.
+/// How long the other nodes must report that they cannot connect to this one. After a restart or a partition, they need a moment
+/// to reconnect. Raft does not detect this fault, as a leader replicates over connections that it has opened itself.
 const BLOCKED_AFTER: Duration = Duration::from_secs(3);
 
 /// The reason that a node reports while it shuts down.
 pub(crate) const ENDING: &str = "it is shutting down";
 
-/// Why this node should not lead, if it should not. Its response to `Hello` has it.
+/// Why this node should not lead, if it should not. The node reports this in its response to `Hello`.
 #[derive(Debug, Default)]
 pub(crate) struct Fitness {
     trouble: Mutex<Option<&'static str>>,
     is_ending: AtomicBool,
     has_started: AtomicBool,
-    /// The first and the last round of pings in a row in which the others could not connect.
+    /// The times of the first and the last of the consecutive ping rounds in which the other nodes could not connect.
     blocked: Mutex<Option<(Instant, Instant)>>,
 }
 
@@ -42,7 +43,7 @@ impl Fitness {
         *self.trouble.lock()
     }
 
-    /// The node's replicas have caught up.
+    /// Records that the node's replicas have caught up.
     pub(crate) fn started(&self) {
         self.has_started.store(true, Ordering::Relaxed);
     }
@@ -56,11 +57,12 @@ impl Fitness {
         self.trouble().is_none() && !self.is_starting()
     }
 
-    /// Records whether all nodes that responded to a round of pings said that they cannot connect to this one.
+    /// Records whether all nodes that responded to a round of pings reported that they cannot connect to this one.
     pub(super) fn note_blocked(&self, is_blocked: bool) {
         let mut blocked = self.blocked.lock();
         let now = Instant::now();
-        *blocked = is_blocked.then_some((blocked.map_or(now, |(first, _)| first), now));
+        let first = blocked.map_or(now, |(first, _)| first);
+        *blocked = is_blocked.then_some((first, now));
     }
 
     /// Whether this node reaches others, but none of them reaches it.
@@ -70,19 +72,19 @@ impl Fitness {
             .is_some_and(|(first, last)| last - first >= BLOCKED_AFTER)
     }
 
-    /// The node is about to end.
+    /// Records that the node is shutting down.
     pub(crate) fn end(&self) {
         self.is_ending.store(true, Ordering::Relaxed);
     }
 
-    /// Returns the previous value.
-    fn note(&self, trouble: Option<&'static str>) -> Option<&'static str> {
+    /// Records why the node should not lead. Returns the previous reason.
+    fn replace_trouble(&self, trouble: Option<&'static str>) -> Option<&'static str> {
         std::mem::replace(&mut *self.trouble.lock(), trouble)
     }
 }
 
-/// Checks periodically, forever. `meta` is this node's replica of the meta group, which needs a good leader as any
-/// other.
+/// Checks this node's fitness periodically, forever. `meta` is this node's replica of the meta group, which needs a fit leader
+/// like any other group.
 pub(crate) async fn run(
     fitness: Arc<Fitness>,
     time: Arc<ClusterTime>,
@@ -99,7 +101,8 @@ pub(crate) async fn run(
             (false, false) => Some("its disk is full"),
             (false, true) => None,
         };
-        if fitness.note(trouble) != trouble {
+        let previous = fitness.replace_trouble(trouble);
+        if previous != trouble {
             tracing::warn!(trouble, "this node's eligibility to lead groups changed");
         }
         if trouble.is_none() {
@@ -112,18 +115,18 @@ pub(crate) async fn run(
             continue;
         }
         let state = Arc::clone(&machine.states().borrow());
-        // Disks often fill together. By an earlier round, their nodes would hand the groups back and forth.
+        // Disks often fill together. With the results of an earlier survey, their nodes would hand the groups back and forth.
         let latest = survey.round(in_use(&state)).await;
         for replica in led {
-            let is_better_off = |node: u64| {
+            let is_fit = |node: u64| {
                 let response = latest.get(&node);
                 response.is_some_and(|response| response.trouble.is_empty() && response.is_healthy_in(replica.group()))
             };
             // A successor could not replicate to this node.
-            if is_blocked && !is_majority(&replica, &is_better_off) {
+            if is_blocked && !is_majority(&replica, &is_fit) {
                 continue;
             }
-            if let Some(target) = target(&replica, &is_better_off)
+            if let Some(target) = target(&replica, &is_fit)
                 && let Err(error) = replica.transfer_leadership(target).await
             {
                 tracing::debug!(target, %error, "leadership transfer failed");
@@ -132,24 +135,25 @@ pub(crate) async fn run(
     }
 }
 
-/// Whether the nodes that count have a majority of the group's voters.
+/// Whether the nodes for which `counts` is true have a majority of the group's voters.
 pub(super) fn is_majority(replica: &Replica, counts: &dyn Fn(u64) -> bool) -> bool {
     let status = replica.status();
-    let counts = |id: &&u64| status.members.get(*id).is_some_and(|node| counts(*node));
+    let is_counted = |id: &&u64| status.members.get(*id).is_some_and(|node| counts(*node));
     status
         .voters
         .iter()
-        .all(|voters| voters.iter().filter(counts).count() * 2 > voters.len())
+        .all(|voters| voters.iter().filter(is_counted).count() * 2 > voters.len())
 }
 
 /// The voter that can take over soonest, among those whose nodes may lead.
 pub(crate) fn target(replica: &Replica, may_lead: &dyn Fn(u64) -> bool) -> Option<u64> {
     let status = replica.status();
-    let others = status.voters.iter().flatten();
-    let able = others.filter(|id| {
+    let voters = status.voters.iter().flatten();
+    let candidates = voters.filter(|id| {
         let node = status.members.get(*id);
         replica.can_take_over(**id) && node.is_some_and(|node| may_lead(*node))
     });
-    able.max_by_key(|id| status.matched.get(*id).copied().unwrap_or_default())
+    candidates
+        .max_by_key(|id| status.matched.get(*id).copied().unwrap_or_default())
         .copied()
 }

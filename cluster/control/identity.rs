@@ -33,7 +33,7 @@ impl IdentityError {
 /// A node's identity. A node with an empty disk is a new node, whatever its host name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
-    /// Drawn at random when the data directory is created.
+    /// Generated at random when the data directory is created.
     pub(crate) uuid: NodeUuid,
     /// Set when the node joins a cluster, and never changed to another one.
     pub(crate) member: Option<Member>,
@@ -43,7 +43,7 @@ pub(crate) struct Identity {
     pub(crate) restored: Vec<Vec<u8>>,
 }
 
-/// A node's place in its cluster.
+/// A node's membership in its cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Member {
     pub(crate) cluster: ClusterId,
@@ -62,7 +62,7 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// The place of a node that the cluster has just registered.
+    /// The membership of a node that the cluster has just registered.
     pub(crate) fn joined(cluster: ClusterId, reply: JoinReply) -> Self {
         Self {
             cluster,
@@ -100,7 +100,7 @@ struct Sealed<'a> {
 }
 
 impl Identity {
-    /// Draws a new identity.
+    /// Generates a new identity.
     pub(crate) fn generate() -> Self {
         Self {
             uuid: NodeUuid(uuid::Uuid::new_v4().as_u128()),
@@ -178,7 +178,7 @@ pub(crate) fn unseal<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
 pub(crate) fn write_atomically(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let temporary = dir.join(format!("{name}.new"));
     let file = match disk.create(&temporary) {
-        // A running node has all that was in a deleted directory.
+        // The directory was deleted. A running node has everything that it contained, so it is created again.
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             disk.create_dir(dir)?;
             disk.create(&temporary)?
@@ -205,14 +205,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_newer_file_is_not_taken_for_a_damaged_one() {
+    fn newer_format_is_not_reported_as_damage() {
         let newer = unseal::<Identity>(br#"{"format":2,"crc32c":1,"something":"new"}"#).unwrap_err();
         assert!(newer.to_string().contains("a newer Weir wrote it"), "{newer}");
         assert!(!is_damage(&newer));
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_flipped_bit_is_detected() {
         let mut identity = Identity::generate();
         identity.member = Some(Member {
             cluster: ClusterId(uuid::Uuid::new_v4().as_u128()),

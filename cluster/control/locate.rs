@@ -15,10 +15,10 @@ use super::reminder::Reminder;
 use crate::replicas::calls::group_status;
 
 /// How often a node without a leader checks for one and searches for the other nodes.
-const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_WITHOUT_LEADER: Duration = Duration::from_secs(1);
 
 /// How often a node with a leader checks.
-const CALM_PAUSE: Duration = Duration::from_secs(5);
+const PAUSE_WITH_LEADER: Duration = Duration::from_secs(5);
 
 /// Searches for the other members of the meta group.
 #[derive(Clone)]
@@ -31,24 +31,26 @@ pub(crate) struct Locator {
 impl Locator {
     /// Checks for a leader periodically.
     pub(crate) async fn run(self) {
-        let mut missed: Option<Reminder> = None;
-        let mut pause = PAUSE;
+        let mut leaderless: Option<Reminder> = None;
+        let mut pause = PAUSE_WITHOUT_LEADER;
         loop {
             tokio::time::sleep(pause).await;
-            if self.hears_leader().await {
-                if missed.take().is_some_and(|missed| missed.was_logged()) {
+            if self.has_confirmed_leader().await {
+                if let Some(reminder) = leaderless.take()
+                    && reminder.was_logged()
+                {
                     tracing::info!("the meta group has a leader again");
                 }
-                pause = CALM_PAUSE;
+                pause = PAUSE_WITH_LEADER;
                 continue;
             }
-            pause = PAUSE;
-            let missed = missed.get_or_insert_with(Reminder::new);
-            let heard = self.discovery.ask_around().await;
-            self.take_over(&heard);
-            if missed.is_due() {
+            pause = PAUSE_WITHOUT_LEADER;
+            let reminder = leaderless.get_or_insert_with(Reminder::new);
+            let responses = self.discovery.call_all().await;
+            self.record_addresses(&responses);
+            if reminder.is_due() {
                 tracing::warn!(
-                    asked = ?self.discovery.describe(&heard),
+                    asked = ?self.discovery.describe(&responses),
                     "this node knows no leader of the meta group, which needs a majority of its members; if \
                      nodes have new addresses, list them in nodes or join"
                 );
@@ -57,7 +59,7 @@ impl Locator {
     }
 
     /// Whether this node's leader confirms that it leads. If this node's replica leads, whether a majority follows it.
-    async fn hears_leader(&self) -> bool {
+    async fn has_confirmed_leader(&self) -> bool {
         let replica = self.commands.replica();
         if replica.is_leader() {
             return replica.is_acknowledged();
@@ -69,8 +71,8 @@ impl Locator {
         status.is_some_and(|status| status.is_leader)
     }
 
-    fn take_over(&self, heard: &BTreeMap<String, HelloResult>) {
-        for (node, address) in self.discovery.members(heard) {
+    fn record_addresses(&self, responses: &BTreeMap<String, HelloResult>) {
+        for (node, address) in self.discovery.members(responses) {
             if self.discovery.addresses.find(node.0, address) {
                 tracing::info!(%node, address, "a node responds at a new address");
             }

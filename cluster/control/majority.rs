@@ -46,9 +46,12 @@ pub(crate) async fn check_majorities(
         return Err(Needed::Running(node));
     }
     let is_healthy = |id: NodeId, group: u64| {
-        let own = (id.0 == survey.node()).then_some(&own_problems);
-        let problems = own.or_else(|| response_of(id).map(|response| &response.problems));
-        // Group 0 has the damage that would end all of a node's replicas at its next start.
+        let problems = if id.0 == survey.node() {
+            Some(&own_problems)
+        } else {
+            response_of(id).map(|response| &response.problems)
+        };
+        // Damage that would take down all of a node's replicas at its next start is reported for group 0.
         let affects = |problem: &pb::ReplicaProblem| {
             problem.group == group || (problem.group, problem.kind()) == (0, Kind::Damaged)
         };
@@ -66,7 +69,8 @@ pub(crate) async fn check_majorities(
         async move {
             let before = statuses(peers, group, &replicas).await;
             tokio::time::sleep(CATCH_UP_TIME).await;
-            (!has_majority(&before, &statuses(peers, group, &replicas).await)).then_some(group)
+            let after = statuses(peers, group, &replicas).await;
+            (!has_majority(&before, &after)).then_some(group)
         }
     });
     let checks: Vec<_> = checks.collect();
@@ -79,10 +83,10 @@ pub(crate) async fn check_majorities(
 }
 
 async fn statuses(peers: &Arc<Peers>, group: u64, replicas: &[(u64, NodeId)]) -> Vec<ReplicaStatus> {
-    let asked = replicas
+    let calls = replicas
         .iter()
         .map(|(replica, node)| group_status(peers, group, *replica, node.0));
-    join_all(asked).await.into_iter().flatten().collect()
+    join_all(calls).await.into_iter().flatten().collect()
 }
 
 /// Whether a majority of each set of voters follows one leader, and has all the entries that this leader had `before`. A
@@ -124,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn only_voters_that_respond_and_have_the_log_count() {
+    fn majority_counts_only_responding_voters_with_log() {
         let holds = |responding: &[u64], voters: &[&[u64]], matched| {
             let statuses = group(responding, voters, matched);
             has_majority(&statuses, &statuses)
@@ -142,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deposed_leader_proves_nothing() {
+    fn deposed_leader_proves_no_majority() {
         let before = group(&[1, 2], &[&[1, 2, 3]], [100, 0]);
         let mut after = before.clone();
         after[1].term += 1;

@@ -1,4 +1,4 @@
-//! The meta group's replicated state. It is small, and kept as a whole in memory and in one file.
+//! The meta group's replicated state. It is small, so all of it is kept in memory, and in one file.
 
 use std::io;
 use std::path::PathBuf;
@@ -32,7 +32,7 @@ pub(crate) struct MetaGroupState {
     /// `None` without a file.
     mark: Option<SnapshotMark>,
     states: watch::Sender<Arc<MetaState>>,
-    /// What the file has, if it exists. Locked while the file is written or verified.
+    /// The file's content, if it exists. Locked while the file is written or verified.
     saved: Mutex<Option<Bytes>>,
     newest_version: u32,
 }
@@ -57,8 +57,14 @@ fn invalid(what: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Err
 impl MetaGroupState {
     /// Opens the state of a replica of the meta group. Without a file, it is empty.
     pub(crate) fn open(state_file: Option<StateFile>) -> io::Result<Self> {
-        let saved = state_file.as_ref().map(load).transpose()?.flatten();
-        let current = saved.as_deref().map(decode).transpose()?.unwrap_or_default();
+        let saved = match &state_file {
+            Some(state_file) => load(state_file)?,
+            None => None,
+        };
+        let current = match &saved {
+            Some(bytes) => decode(bytes)?,
+            None => Current::default(),
+        };
         Ok(Self {
             mark: match &state_file {
                 Some(state_file) => Some(SnapshotMark::at(
@@ -74,7 +80,7 @@ impl MetaGroupState {
         })
     }
 
-    /// Limits the versions to those that an older program knows.
+    /// Limits the supported cluster versions to `versions`, which may be those of an older program.
     pub(crate) fn knowing(self, versions: Versions) -> io::Result<Self> {
         check_version(self.current().state.cluster_version(), versions.newest)?;
         Ok(Self {
@@ -92,9 +98,9 @@ impl MetaGroupState {
         self.current.lock()
     }
 
-    /// Makes writers of the file take turns. A writer takes the lock before it reads the state, so that an older state
+    /// Serializes the writers of the file. A writer takes the lock before it reads the state, so that an older state
     /// never overwrites a newer one. Closing a replica makes a checkpoint while an earlier one may still be running.
-    fn turn_to_save(&self) -> MutexGuard<'_, Option<Bytes>> {
+    fn lock_file(&self) -> MutexGuard<'_, Option<Bytes>> {
         self.saved.lock()
     }
 
@@ -108,7 +114,8 @@ impl MetaGroupState {
 
     /// The state's file, if it differs from what was saved. Blocks.
     pub(crate) fn damaged_file(&self) -> io::Result<Option<PathBuf>> {
-        let (Some(state_file), saved) = (&self.state_file, self.turn_to_save()) else {
+        let saved = self.lock_file();
+        let Some(state_file) = &self.state_file else {
             return Ok(None);
         };
         let is_damaged = match load(state_file) {
@@ -127,7 +134,7 @@ impl MetaGroupState {
 
     /// Writes the last checkpoint again. The current state may be ahead of the durable log. Blocks.
     pub(crate) fn save_again(&self) -> io::Result<()> {
-        let mut saved = self.turn_to_save();
+        let mut saved = self.lock_file();
         let bytes = saved.clone().unwrap_or_else(|| encode(&Current::default()));
         self.save(&mut saved, bytes)
     }
@@ -143,6 +150,16 @@ fn check_version(version: u32, newest: u32) -> io::Result<()> {
         Err(invalid(StateError::Newer(version)))
     } else {
         Ok(())
+    }
+}
+
+/// The cluster version that a command sets, if it sets one.
+fn version_set_by(command: &ExtendedCommand) -> Option<u32> {
+    match command {
+        ExtendedCommand::Basic(MetaCommand::Upgrade { to }) => Some(*to),
+        ExtendedCommand::Basic(MetaCommand::Bootstrap(Bootstrap { version, .. }))
+        | ExtendedCommand::BootstrapAutomatic(Bootstrap { version, .. }) => Some(*version),
+        _ => None,
     }
 }
 
@@ -208,12 +225,8 @@ impl ReplicatedState for MetaGroupState {
             };
             let entry = pb::MetaEntry::decode(command).map_err(invalid)?;
             let command = ExtendedCommand::decode(&entry.command).map_err(invalid)?;
-            if let ExtendedCommand::Basic(
-                MetaCommand::Upgrade { to: version } | MetaCommand::Bootstrap(Bootstrap { version, .. }),
-            )
-            | ExtendedCommand::BootstrapAutomatic(Bootstrap { version, .. }) = &command
-            {
-                check_version(*version, self.newest_version)?;
+            if let Some(version) = version_set_by(&command) {
+                check_version(version, self.newest_version)?;
             }
             let reply = match current.state.apply_extended(command) {
                 Ok(outcome) => pb::meta_reply::Reply::Outcome(outcome.encode().into()),
@@ -231,21 +244,24 @@ impl ReplicatedState for MetaGroupState {
 
     /// Writes the whole state at once, as it is small and rarely changes.
     fn begin_checkpoint(&self, log_end: u64) -> io::Result<PendingCheckpoint> {
-        let mut saved = self.turn_to_save();
+        let mut saved = self.lock_file();
         let current = self.current().clone();
         match self.save(&mut saved, encode(&current)) {
             // As on a full disk, the log keeps what the file lacks. The repair reports the file.
             Err(error) if is_lost_name(&error) => return Err(io::Error::new(io::ErrorKind::StorageFull, error)),
-            saved => saved?,
+            result => result?,
         }
-        let mark = self.mark.as_ref().filter(|_| current.position.index() <= log_end);
-        mark.map_or(Ok(()), |mark| mark.clear(mark.times_set()))?;
+        if let Some(mark) = &self.mark
+            && current.position.index() <= log_end
+        {
+            mark.clear(mark.times_set())?;
+        }
         Ok(Box::new(|| Ok(())))
     }
 
     fn snapshot(&self) -> io::Result<(Position, Arc<dyn SnapshotSource>)> {
         let current = self.current();
-        Ok((current.position.clone(), Arc::new(Whole(encode(&current)))))
+        Ok((current.position.clone(), Arc::new(SingleChunk(encode(&current)))))
     }
 
     fn came_by_snapshot(&self) -> bool {
@@ -261,7 +277,7 @@ impl ReplicatedState for MetaGroupState {
     }
 
     fn receive(&self) -> io::Result<Box<dyn SnapshotSink>> {
-        Ok(Box::new(Gathered(BytesMut::new())))
+        Ok(Box::new(SnapshotBuffer(BytesMut::new())))
     }
 
     fn install(&self, staged: Staged, position: Position) -> io::Result<()> {
@@ -274,8 +290,10 @@ impl ReplicatedState for MetaGroupState {
         if received.position != position {
             return Err(invalid("a snapshot's state does not match its metadata"));
         }
-        let mut saved = self.turn_to_save();
-        self.mark.as_ref().map_or(Ok(()), SnapshotMark::set)?;
+        let mut saved = self.lock_file();
+        if let Some(mark) = &self.mark {
+            mark.set()?;
+        }
         self.save(&mut saved, *bytes)?;
         let mut current = self.current();
         *current = received;
@@ -285,17 +303,17 @@ impl ReplicatedState for MetaGroupState {
 }
 
 /// A snapshot that consists of a single chunk.
-struct Whole(Bytes);
+struct SingleChunk(Bytes);
 
-impl SnapshotSource for Whole {
+impl SnapshotSource for SingleChunk {
     fn chunk(&self, _cursor: &Bytes, _max_bytes: usize) -> io::Result<(Bytes, Option<Bytes>)> {
         Ok((self.0.clone(), None))
     }
 }
 
-struct Gathered(BytesMut);
+struct SnapshotBuffer(BytesMut);
 
-impl SnapshotSink for Gathered {
+impl SnapshotSink for SnapshotBuffer {
     fn put(&mut self, chunk: Bytes) -> io::Result<()> {
         self.0.put_slice(&chunk);
         Ok(())
@@ -313,7 +331,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn checkpoints_at_the_same_time_do_not_get_in_each_others_way() {
+    fn concurrent_checkpoints_do_not_conflict() {
         let dir = tempfile::tempdir().unwrap();
         let state_file = || StateFile {
             disk: Arc::new(RealDisk),

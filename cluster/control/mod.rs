@@ -2,17 +2,17 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `identity` | the file with a node's identity and its place in the cluster |
+//! | `identity` | the file with a node's identity and its membership in the cluster |
 //! | `bootstrap` | the first start: bootstrapping a cluster, or joining one |
 //! | `majority` | whether the cluster can do without a node's files |
-//! | `succession` | another leader for a group whose leader's process has ended |
+//! | `succession` | an early election in a group whose leader's process has exited |
 //! | `discovery` | which nodes respond at the known addresses |
 //! | `reminder` | when to log that something is still missing |
 //! | `locate` | finding nodes that came back at other addresses |
 //! | `meta_group_state` | the meta group's state machine |
 //! | `commands` | commands to the meta group, from any node |
-//! | `reconcile`, `moves` | what the meta group's leader does about groups that are not as they should be |
-//! | `splits` | when it starts a split |
+//! | `reconcile`, `moves` | the meta group's leader brings each group to its intended members |
+//! | `splits` | when the meta group's leader starts a split |
 //! | `failure_detector` | which nodes respond, and which groups have a leader |
 //! | `survey` | asks all nodes for their versions, clocks and fitness |
 //! | `fitness` | whether this node should lead groups |

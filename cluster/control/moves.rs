@@ -27,8 +27,8 @@ struct GroupWithLeader<'a> {
 impl Reconciler {
     /// Takes the next step for every group with a move, or for `all` groups. Returns the leaders' nodes.
     pub(super) async fn groups(&self, state: &MetaState, all: bool) -> BTreeMap<GroupId, NodeId> {
-        let asked = state.groups().iter().filter(|(_, info)| all || info.change.is_some());
-        let asked = asked.map(|(group, info)| async move {
+        let groups = state.groups().iter().filter(|(_, info)| all || info.change.is_some());
+        let steps = groups.map(|(group, info)| async move {
             let (leader, status) = self.leader(*group, info).await?;
             let led = GroupWithLeader {
                 group: *group,
@@ -39,18 +39,18 @@ impl Reconciler {
             self.step(state, &led).await;
             Some((*group, leader.node))
         });
-        let leaders = futures_util::future::join_all(asked).await;
+        let leaders = futures_util::future::join_all(steps).await;
         leaders.into_iter().flatten().collect()
     }
 
     /// The leader with the latest term. An older one may not know yet that it was replaced.
     async fn leader(&self, group: GroupId, info: &GroupInfo) -> Option<(Replica, ReplicaStatus)> {
-        let asked = info.replicas.iter().copied().chain(info.incoming());
-        let asked = asked.map(|replica| async move {
+        let replicas = info.replicas.iter().copied().chain(info.incoming());
+        let calls = replicas.map(|replica| async move {
             let status = group_status(&self.peers, group.0, replica.id.0, replica.node.0).await;
             status.map(|status| (replica, status))
         });
-        let responses = futures_util::future::join_all(asked).await;
+        let responses = futures_util::future::join_all(calls).await;
         let leaders = responses.into_iter().flatten().filter(|(_, status)| status.is_leader);
         leaders.max_by_key(|(_, status)| status.term)
     }
@@ -66,7 +66,7 @@ impl Reconciler {
         };
         if !is_joint {
             if is_stranded(state, info) && info.incoming().is_some_and(|to| !voters.contains(&to.id.0)) {
-                return self.withdraw(led).await;
+                return self.abort_move(led).await;
             }
             if voters == goal {
                 return self.finish(led, goal).await;
@@ -83,12 +83,15 @@ impl Reconciler {
         }
         if !goal.contains(&led.leader.id.0) {
             // A leader that is about to be removed transfers its leadership first, so that the group always has a leader.
-            let at = (led.leader.id.0, led.leader.node.0);
-            for target in goal
+            let leader = (led.leader.id.0, led.leader.node.0);
+            let candidates = goal
                 .iter()
-                .filter(|id| voters.contains(id) && is_caught_up(status, **id))
-            {
-                if transfer_leadership(&self.peers, led.group.0, at, *target).await.is_ok() {
+                .filter(|id| voters.contains(id) && is_caught_up(status, **id));
+            for target in candidates {
+                if transfer_leadership(&self.peers, led.group.0, leader, *target)
+                    .await
+                    .is_ok()
+                {
                     return;
                 }
             }
@@ -104,7 +107,7 @@ impl Reconciler {
             return;
         }
         if led.info.change.is_some() {
-            // The status may come from an old leader, of a time when the group had the same voters before.
+            // The status may come from a deposed leader, and describe an earlier time when the group had the same voters.
             if !leads(&self.peers, led.group.0, led.leader.id.0, led.leader.node.0).await {
                 return;
             }
@@ -116,7 +119,7 @@ impl Reconciler {
             tracing::info!(group = %led.group, ?finished, "replica move finished");
             return;
         }
-        // Members left over from moves that were given up.
+        // Members left over from aborted moves.
         let members: BTreeSet<u64> = led.status.members.keys().copied().collect();
         let left: BTreeSet<u64> = members.difference(&goal).copied().collect();
         if !left.is_empty() {
@@ -125,12 +128,11 @@ impl Reconciler {
         }
     }
 
-    /// Gives up a move whose new replica has no vote yet. First, the group commits that the replica is no member. After
+    /// Aborts a move whose new replica has no vote yet. First, the group commits that the replica is no member. After
     /// that, no request sent earlier can add it.
-    async fn withdraw(&self, led: &GroupWithLeader<'_>) {
-        let Some((change, to)) = led.info.change.and_then(|change| Some((change, change.to?))) else {
-            return;
-        };
+    async fn abort_move(&self, led: &GroupWithLeader<'_>) {
+        let Some(change) = led.info.change else { return };
+        let Some(to) = change.to else { return };
         let removed = self.change(led, remove_learners(&BTreeSet::from([to.id.0]))).await;
         tracing::info!(group = %led.group, replica = %to.id, removed, "removing the new replica of an aborted move");
         if removed {
@@ -146,8 +148,8 @@ impl Reconciler {
 
     /// Asks the group's leader for a membership change. Returns whether it was made.
     async fn change(&self, led: &GroupWithLeader<'_>, change: weir_proto::control::change_members::Change) -> bool {
-        let at = (&led.status, led.leader.node.0);
-        let changed = change_members(&self.peers, led.group.0, at, change).await;
+        let leader = (&led.status, led.leader.node.0);
+        let changed = change_members(&self.peers, led.group.0, leader, change).await;
         if let Err(error) = &changed {
             tracing::debug!(group = %led.group, ?error, "changing a group's members failed");
         }

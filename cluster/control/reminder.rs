@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long it may be missing before that is logged, and the interval at which it is logged again.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The delay before the first log message, and the interval between later ones.
+const FIRST_DELAY: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_secs(60);
 
 /// A period in which something is missing.
@@ -15,7 +15,7 @@ pub(crate) struct Reminder {
 }
 
 impl Reminder {
-    /// The period begins now.
+    /// Begins the period now.
     pub(crate) fn new() -> Self {
         Self {
             since: Instant::now(),
@@ -23,11 +23,11 @@ impl Reminder {
         }
     }
 
-    /// Whether to log it now. If so, it counts as logged.
+    /// Whether a log message is due. If so, records that it was logged.
     pub(crate) fn is_due(&mut self) -> bool {
         let is_due = match self.logged {
             Some(logged) => logged.elapsed() >= INTERVAL,
-            None => self.since.elapsed() >= PATIENCE,
+            None => self.since.elapsed() >= FIRST_DELAY,
         };
         if is_due {
             self.logged = Some(Instant::now());
@@ -35,7 +35,7 @@ impl Reminder {
         is_due
     }
 
-    /// Whether it was ever logged.
+    /// Whether a message was logged in this period.
     pub(crate) fn was_logged(&self) -> bool {
         self.logged.is_some()
     }

@@ -12,31 +12,30 @@ use weir_consensus::raft::{Replica, ReplicaStatus};
 use crate::replicas::calls::group_status;
 
 /// Pause between two checks whether this replica should lead, and the number of checks.
-const TURN: Duration = Duration::from_millis(100);
-const TURNS: u32 = 20;
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_CHECKS: u32 = 20;
 
 /// Starts an election if this replica is the best candidate and the leader has missed a heartbeat. Ends when another
 /// replica leads.
-pub(crate) async fn succeed(replica: Weak<Replica>, peers: Arc<Peers>) {
-    let mut gone = None;
-    for _ in 0..TURNS {
-        let Some((group, own)) = replica.upgrade().map(|replica| (replica.group(), replica.status())) else {
+pub(crate) async fn elect_successor(replica: Weak<Replica>, peers: Arc<Peers>) {
+    let mut exited_leader = None;
+    for _ in 0..MAX_CHECKS {
+        let Some((group, local)) = replica.upgrade().map(|replica| (replica.group(), replica.status())) else {
             return;
         };
-        let Some(leader) = own.leader.filter(|leader| *gone.get_or_insert(*leader) == *leader) else {
+        let Some(leader) = local.leader else { return };
+        let exited = *exited_leader.get_or_insert(leader);
+        if leader != exited {
             return;
-        };
-        let others = own
+        }
+        let others = local
             .members
             .iter()
-            .filter(|(id, _)| **id != own.replica && **id != leader);
-        let asked = others.map(|(id, node)| group_status(&peers, group, *id, *node));
-        let others: Vec<_> = futures_util::future::join_all(asked)
-            .await
-            .into_iter()
-            .flatten()
-            .collect();
-        if is_next(&own, &others)
+            .filter(|(id, _)| **id != local.replica && **id != leader);
+        let calls = others.map(|(id, node)| group_status(&peers, group, *id, *node));
+        let responses = futures_util::future::join_all(calls).await;
+        let others: Vec<_> = responses.into_iter().flatten().collect();
+        if is_next(&local, &others)
             && let Some(replica) = replica.upgrade()
         {
             match replica.succeed().await {
@@ -45,22 +44,21 @@ pub(crate) async fn succeed(replica: Weak<Replica>, peers: Arc<Peers>) {
                 Err(error) => tracing::debug!(group, %error, "no succession"),
             }
         }
-        tokio::time::sleep(TURN).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
 /// Whether this replica is a voter with the longest log, and a majority responds. The replica id decides a tie.
-fn is_next(own: &ReplicaStatus, others: &[ReplicaStatus]) -> bool {
-    let place = |status: &ReplicaStatus| (status.last_log, status.replica);
-    let is_there = |id: &&u64| **id == own.replica || others.iter().any(|other| other.replica == **id);
-    let mut sets = own.voters.iter();
-    let votes = own.voters.iter().flatten();
-    let rivals = others
+fn is_next(local: &ReplicaStatus, others: &[ReplicaStatus]) -> bool {
+    let rank = |status: &ReplicaStatus| (status.last_log, status.replica);
+    let is_voter = |replica: u64| local.voters.iter().any(|voters| voters.contains(&replica));
+    let responds = |id: &&u64| **id == local.replica || others.iter().any(|other| other.replica == **id);
+    let has_majority = local
+        .voters
         .iter()
-        .filter(|other| votes.clone().any(|id| *id == other.replica));
-    votes.clone().any(|id| *id == own.replica)
-        && sets.all(|voters| voters.iter().filter(is_there).count() * 2 > voters.len())
-        && rivals.into_iter().all(|other| place(other) < place(own))
+        .all(|voters| voters.iter().filter(responds).count() * 2 > voters.len());
+    let mut rivals = others.iter().filter(|other| is_voter(other.replica));
+    is_voter(local.replica) && has_majority && rivals.all(|other| rank(other) < rank(local))
 }
 
 #[cfg(test)]
@@ -77,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn one_voter_is_next() {
+    fn exactly_one_voter_is_next() {
         assert!(is_next(&status(1, 8), &[status(2, 7)]) && !is_next(&status(2, 7), &[status(1, 8)]));
         assert!(is_next(&status(2, 8), &[status(1, 8)]) && !is_next(&status(1, 8), &[status(2, 8)]));
         // Without a majority an election is futile, and would disturb a leader that is alive after all.

@@ -40,13 +40,13 @@ pub(crate) struct Upgrader {
     pub(crate) survey: Arc<Survey>,
     pub(crate) versions: Arc<Compatibility>,
     pub(crate) fitness: Arc<Fitness>,
-    /// How long all nodes must have supported a newer version before it comes into force by itself. Zero: never.
+    /// How long all nodes must have supported a newer version before it is raised automatically. Zero: never.
     pub(crate) after: Duration,
 }
 
 impl Upgrader {
     /// The newest version that all nodes in use support, by their current responses.
-    async fn common(&self, state: &MetaState) -> Result<u32, UpgradeError> {
+    async fn common_version(&self, state: &MetaState) -> Result<u32, UpgradeError> {
         let current = state.cluster_version();
         let mut common = self.versions.known().newest;
         if common <= current {
@@ -73,10 +73,10 @@ impl Upgrader {
     pub(crate) async fn upgrade(&self) -> Result<u32, UpgradeError> {
         let state = Arc::clone(&self.machine.states().borrow());
         let from = state.cluster_version();
-        let to = self.common(&state).await?;
+        let to = self.common_version(&state).await?;
         if to > from {
             self.commands.run(&MetaCommand::Upgrade { to }).await?;
-            // The caller may use at once what the new version brings.
+            // The caller may use the new version's features at once.
             self.versions.note_running(to);
             tracing::info!(
                 from,
@@ -87,22 +87,22 @@ impl Upgrader {
         Ok(to)
     }
 
-    /// On the meta group's leader, raises the version when it is time.
+    /// On the meta group's leader, raises the version once all nodes have supported a newer one for long enough.
     pub(crate) async fn run(self: Arc<Self>) {
-        let mut known_since: Option<Instant> = None;
+        let mut supported_since: Option<Instant> = None;
         loop {
             tokio::time::sleep(SURVEY_INTERVAL.min(self.after.max(LEADER_PAUSE))).await;
             let state = Arc::clone(&self.machine.states().borrow());
             let may_rise = (1..self.versions.known().newest).contains(&state.cluster_version());
             if self.after.is_zero() || !may_rise || !self.commands.replica().is_leader() {
-                known_since = None;
+                supported_since = None;
                 continue;
             }
-            known_since = match self.common(&state).await {
-                Ok(_) => known_since.or_else(|| Some(Instant::now())),
+            supported_since = match self.common_version(&state).await {
+                Ok(_) => supported_since.or_else(|| Some(Instant::now())),
                 Err(_) => None,
             };
-            if known_since.is_some_and(|since| since.elapsed() >= self.after)
+            if supported_since.is_some_and(|since| since.elapsed() >= self.after)
                 && let Err(error) = self.upgrade().await
             {
                 tracing::warn!(%error, "the cluster version cannot be raised yet");
