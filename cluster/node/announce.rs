@@ -15,7 +15,7 @@ use crate::control::{CommandError, Commands, MetaGroupState};
 /// Pause after a failed attempt.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Longest pause while the cluster refuses the addresses, which lasts until the node that holds them reports others.
+/// Longest pause while the cluster refuses the addresses. It refuses them until the node that holds them reports new ones.
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,12 +38,12 @@ impl Announcer {
         // A node that takes over this node's address marks this node as moved. That may overwrite a newer address, which is
         // then reported again.
         while states.changed().await.is_ok() {
-            let is_nowhere = {
+            let is_marked_as_moved = {
                 let state = states.borrow_and_update();
-                let known = state.node(self.node).map(|info| &info.addresses.peer);
-                known.is_some_and(|peer| Some(peer) == nowhere(self.node).as_ref())
+                let recorded = state.node(self.node).map(|info| &info.addresses.peer);
+                recorded.is_some_and(|peer| Some(peer) == moved_placeholder(self.node).as_ref())
             };
-            if is_nowhere {
+            if is_marked_as_moved {
                 self.report().await;
             }
         }
@@ -54,7 +54,7 @@ impl Announcer {
         let mut pause = PAUSE;
         let mut logged = None;
         let mut refusals = Backoff::new(PAUSE * 2, LONGEST_PAUSE);
-        while !self.is_known() {
+        while !self.is_recorded() {
             let Err(error) = self.update_node(self.node, self.own.addresses.clone()).await else {
                 return;
             };
@@ -74,7 +74,7 @@ impl Announcer {
         }
     }
 
-    fn is_known(&self) -> bool {
+    fn is_recorded(&self) -> bool {
         let state = Arc::clone(&self.machine.states().borrow());
         let info = state.node(self.node);
         info.is_none_or(|info| info.addresses == self.own.addresses && info.zone == self.own.zone)
@@ -91,30 +91,33 @@ impl Announcer {
     }
 
     /// Frees this node's address in the state. Two nodes may have swapped their addresses, and neither can register its own
-    /// while the other one holds it. An address that leads to this node leads to no other, so `holder` is recorded as being
-    /// nowhere until it reports its new address.
+    /// while the other one holds it. An address that leads to this node leads to no other, so `holder` gets a placeholder
+    /// address until it reports its new address.
     async fn free_address(&self, holder: NodeId) -> bool {
-        let own = self.own.addresses.peer.as_str();
-        let response = self.peers.call_at(own, Method::Hello, Bytes::new(), CALL_TIMEOUT).await;
+        let own_address = self.own.addresses.peer.as_str();
+        let response = self
+            .peers
+            .call_at(own_address, Method::Hello, Bytes::new(), CALL_TIMEOUT)
+            .await;
         let hello = response.ok().and_then(|body| HelloReply::decode(body).ok());
         if hello.is_none_or(|hello| hello.uuid != self.own.uuid.to_string()) {
             return false;
         }
         let state = Arc::clone(&self.machine.states().borrow());
-        let known = state.node(holder).map(|info| info.addresses.clone());
-        let (Some(known), Some(peer)) = (known, nowhere(holder)) else {
+        let recorded = state.node(holder).map(|info| info.addresses.clone());
+        let (Some(recorded), Some(peer)) = (recorded, moved_placeholder(holder)) else {
             return false;
         };
-        if known.peer != self.own.addresses.peer {
+        if recorded.peer != self.own.addresses.peer {
             // The holder has reported its new address meanwhile.
             return false;
         }
-        tracing::info!(%holder, address = own, "this node has the former address of another node");
-        self.update_node(holder, Addresses { peer, ..known }).await.is_ok()
+        tracing::info!(%holder, address = own_address, "this node has the former address of another node");
+        self.update_node(holder, Addresses { peer, ..recorded }).await.is_ok()
     }
 }
 
 /// The address recorded for a node that has moved to an unknown one. No name below `invalid` ever resolves (RFC 6761).
-fn nowhere(node: NodeId) -> Option<Address> {
+fn moved_placeholder(node: NodeId) -> Option<Address> {
     format!("node-{node}.moved.invalid:1").parse().ok()
 }

@@ -10,7 +10,7 @@ use weir_consensus::peer::{Connection, PeerListener};
 
 use super::options::{NodeOptions, NodeSetup, OpenError};
 
-/// The source of a setup for each attempt.
+/// Provides a setup for each attempt to open the node.
 pub(super) struct Attempts {
     setup: NodeSetup,
     port: Port,
@@ -18,11 +18,15 @@ pub(super) struct Attempts {
 
 enum Port {
     Tcp(std::net::TcpListener),
-    /// With the number of the attempt that gets the connections. A stream wakes only the task that polled it last.
-    Other(Arc<Mutex<(u32, Incoming)>>),
+    Other(Arc<Mutex<SharedIncoming>>),
 }
 
-type Incoming = BoxStream<'static, io::Result<Box<dyn Connection>>>;
+/// The incoming connections, shared by all attempts.
+struct SharedIncoming {
+    /// The only attempt that gets connections, as a stream wakes only the task that polled it last.
+    latest_attempt: u32,
+    incoming: BoxStream<'static, io::Result<Box<dyn Connection>>>,
+}
 
 fn port_error(error: io::Error) -> OpenError {
     OpenError::Replica(format!("the peer port cannot be used: {error}"))
@@ -30,10 +34,14 @@ fn port_error(error: io::Error) -> OpenError {
 
 impl Attempts {
     pub(super) fn new(mut setup: NodeSetup) -> Result<Self, OpenError> {
-        let none = PeerListener::Other(stream::empty().boxed());
-        let port = match std::mem::replace(&mut setup.options.peer_listener, none) {
+        let placeholder = PeerListener::Other(stream::empty().boxed());
+        let listener = std::mem::replace(&mut setup.options.peer_listener, placeholder);
+        let port = match listener {
             PeerListener::Tcp(listener) => Port::Tcp(listener.into_std().map_err(port_error)?),
-            PeerListener::Other(incoming) => Port::Other(Arc::new(Mutex::new((0, incoming)))),
+            PeerListener::Other(incoming) => Port::Other(Arc::new(Mutex::new(SharedIncoming {
+                latest_attempt: 0,
+                incoming,
+            }))),
         };
         Ok(Self { setup, port })
     }
@@ -73,11 +81,15 @@ impl Port {
             Self::Tcp(listener) => tokio::net::TcpListener::from_std(listener.try_clone()?).map(PeerListener::Tcp),
             Self::Other(shared) => {
                 let shared = Arc::clone(shared);
-                let attempt = shared.lock().0 + 1;
-                shared.lock().0 = attempt;
-                let incoming = stream::poll_fn(move |context| match &mut *shared.lock() {
-                    (latest, incoming) if *latest == attempt => incoming.poll_next_unpin(context),
-                    _ => Poll::Ready(None),
+                let attempt = shared.lock().latest_attempt + 1;
+                shared.lock().latest_attempt = attempt;
+                let incoming = stream::poll_fn(move |context| {
+                    let mut shared = shared.lock();
+                    if shared.latest_attempt == attempt {
+                        shared.incoming.poll_next_unpin(context)
+                    } else {
+                        Poll::Ready(None)
+                    }
                 });
                 Ok(PeerListener::Other(incoming.boxed()))
             }

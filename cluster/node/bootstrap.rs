@@ -11,7 +11,7 @@ use crate::control::{CommandError, Commands, Identity, Introduced, Member, MetaG
 use crate::limits::LEADER_PAUSE;
 use crate::replicas::StorageKind;
 
-/// What this node says about itself when it bootstraps or joins a cluster.
+/// Describes this node for bootstrapping or joining a cluster.
 pub(super) fn introduce(
     options: &NodeOptions,
     chooses_groups: bool,
@@ -59,14 +59,14 @@ pub(super) async fn bootstrap_cluster(
     }
     let failed = |error: String| OpenError::Replica(format!("the cluster cannot be bootstrapped: {error}"));
     let mut command = ExtendedCommand::decode(&member.bootstrap).map_err(|error| failed(error.to_string()))?;
+    // The node may have moved since the command was recorded, and a restored node has only placeholder addresses in it.
     if let ExtendedCommand::Basic(MetaCommand::Bootstrap(bootstrap)) | ExtendedCommand::BootstrapAutomatic(bootstrap) =
         &mut command
+        && let Some(recorded) = bootstrap.nodes.iter_mut().find(|node| node.uuid == own.uuid)
     {
-        // It may be elsewhere since it was to bootstrap the cluster, and one that was restored has been nowhere yet.
-        let known = bootstrap.nodes.iter_mut().find(|node| node.uuid == own.uuid);
-        known.into_iter().for_each(|known| known.clone_from(own));
+        recorded.clone_from(own);
     }
-    insist(commands, &command)
+    run_with_retries(commands, &command)
         .await
         .map_err(|error| failed(error.to_string()))
 }
@@ -80,7 +80,7 @@ pub(super) async fn complete_restored(data_dir: &mut DataDirectory, commands: &A
     let failed = |error: String| OpenError::Replica(format!("the restored cluster cannot be completed: {error}"));
     for command in &data_dir.identity.restored {
         let command = ExtendedCommand::decode(command).map_err(|error| failed(error.to_string()))?;
-        insist(commands, &command)
+        run_with_retries(commands, &command)
             .await
             .map_err(|error| failed(error.to_string()))?;
     }
@@ -91,7 +91,7 @@ pub(super) async fn complete_restored(data_dir: &mut DataDirectory, commands: &A
 }
 
 /// Repeats a command until a leader has run it.
-async fn insist(commands: &Arc<Commands>, command: &ExtendedCommand) -> Result<(), CommandError> {
+async fn run_with_retries(commands: &Arc<Commands>, command: &ExtendedCommand) -> Result<(), CommandError> {
     loop {
         match commands.run_extended(command).await {
             Err(CommandError::NoLeader) => tokio::time::sleep(LEADER_PAUSE).await,
@@ -103,7 +103,7 @@ async fn insist(commands: &Arc<Commands>, command: &ExtendedCommand) -> Result<(
 /// Waits for the first state that includes this node. After a restart, that is the stored state. Otherwise, it arrives
 /// after the cluster has registered the node. Later states still count as unseen in `states`.
 pub(super) async fn wait_for_state(states: &mut signal::Receiver<Arc<MetaState>>, node: NodeId) -> Arc<MetaState> {
-    let known = states.wait_for(|state| state.node(node).is_some()).await;
+    let state = states.wait_for(|state| state.node(node).is_some()).await;
     // The caller holds the state machine, so the channel is open.
-    known.map(|state| Arc::clone(&state)).unwrap_or_default()
+    state.map(|state| Arc::clone(&state)).unwrap_or_default()
 }

@@ -30,8 +30,8 @@ impl DataDirectory {
         let identity = if in_memory {
             Identity::generate()
         } else {
-            let made = disk.create_dir(&dir);
-            made.map_err(|source| OpenError::DataDir {
+            let created = disk.create_dir(&dir);
+            created.map_err(|source| OpenError::DataDir {
                 path: dir.clone(),
                 source,
             })?;
@@ -60,7 +60,7 @@ impl DataDirectory {
         Ok(())
     }
 
-    /// Returns the node's place in its cluster. At the first start, bootstraps, restores or joins one.
+    /// Returns the node's membership in its cluster. At the first start, bootstraps, restores or joins one.
     pub(super) async fn belong(
         &mut self,
         introduced: &Introduced,
@@ -68,9 +68,9 @@ impl DataDirectory {
         versions: &Arc<Compatibility>,
         restore: Option<RestoreHook>,
     ) -> Result<Member, OpenError> {
-        let nobody = Arc::default();
+        let no_addresses = Arc::default();
         let versions = Arc::clone(versions);
-        let bootstrap_peers = Arc::new(Peers::new(String::new(), 0, nobody, network.clone(), versions));
+        let bootstrap_peers = Arc::new(Peers::new(String::new(), 0, no_addresses, network.clone(), versions));
         if let Some(member) = &self.identity.member {
             if !member.started && !member.bootstrap.is_empty() {
                 check_restored(introduced, &bootstrap_peers).await?;
@@ -78,10 +78,13 @@ impl DataDirectory {
             return Ok(member.clone());
         }
         let member = bootstrap(introduced, &bootstrap_peers).await?;
-        if let Some(restore) = restore.filter(|_| !member.bootstrap.is_empty()) {
+        if let Some(restore) = restore
+            && !member.bootstrap.is_empty()
+        {
             let uuid = self.identity.uuid;
-            let restored = on_its_own_thread("restore", move || restore(uuid)).map_err(OpenError::Thread)?;
-            restored.await.map_err(OpenError::Thread)?.map_err(OpenError::Restore)?;
+            let thread = on_its_own_thread("restore", move || restore(uuid)).map_err(OpenError::Thread)?;
+            let restored = thread.await.map_err(OpenError::Thread)?;
+            restored.map_err(OpenError::Restore)?;
             self.identity = Identity::load(&*self.disk, &self.dir)?;
             let member = self.identity.member.clone();
             return member.ok_or_else(|| OpenError::Restore("it left no cluster".to_owned()));

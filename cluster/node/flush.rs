@@ -20,7 +20,8 @@ pub(super) async fn flush_memtables(manager: Arc<ReplicaManager>, requested: Arc
     metrics::describe_gauge!(MEMTABLE_BYTES, "applied changes that are not in the stores' files yet");
     loop {
         metrics::gauge!(MEMTABLE_BYTES).set(manager.options().memtables.used_bytes() as f64);
-        if timeout(HOUSEKEEPING_INTERVAL, requested.notified()).await.is_ok() && !flush_largest(&manager).await {
+        let is_requested = timeout(HOUSEKEEPING_INTERVAL, requested.notified()).await.is_ok();
+        if is_requested && !flush_largest(&manager).await {
             sleep(RETRY_PAUSE).await;
         }
     }
@@ -28,20 +29,14 @@ pub(super) async fn flush_memtables(manager: Arc<ReplicaManager>, requested: Arc
 
 /// Flushes the largest memtable that is due and not being written. Returns whether there was one.
 async fn flush_largest(manager: &ReplicaManager) -> bool {
-    let mut due: Vec<_> = manager
-        .groups()
-        .into_iter()
-        .filter_map(|group| {
-            Some((
-                group
-                    .local()?
-                    .machine
-                    .with_replica_store(|store| store.memtable_bytes()),
-                group,
-            ))
-        })
-        .filter(|(bytes, _)| manager.options().memtables.is_flush_due(*bytes))
-        .collect();
+    let mut due = Vec::new();
+    for group in manager.groups() {
+        let Some(local) = group.local() else { continue };
+        let bytes = local.machine.with_replica_store(|store| store.memtable_bytes());
+        if manager.options().memtables.is_flush_due(bytes) {
+            due.push((bytes, group));
+        }
+    }
     due.sort_by_key(|(bytes, _)| Reverse(*bytes));
     for (_, group) in due {
         if group.flush().await {

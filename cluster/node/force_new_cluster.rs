@@ -4,7 +4,7 @@
 //! Its state is then reduced to a cluster of this node. What a majority without this node had committed is lost.
 //!
 //! A marker file in the data directory lets the next start continue after an interruption. It also prevents a repetition if
-//! the order stays in the settings: by then, the cluster may have other nodes to lose.
+//! `force_new_cluster` stays in the settings: by then, the cluster may have other nodes to lose.
 
 use std::io;
 use std::sync::Arc;
@@ -25,32 +25,32 @@ use crate::tier::Tier;
 const FILE: &str = "forced-new-cluster";
 const BEGUN: &[u8] = b"begun\n";
 const DONE: &[u8] = b"done\n";
-/// Done, and ordered again since, so the directory may be a copy. It stays until the cold tier has begun a new lineage. An
-/// empty file fits on a full disk.
+/// The marker's content once a start has ignored the setting, which means that the directory may be a copy. It stays until the
+/// cold tier has begun a new lineage. It is empty because an empty file fits on a full disk.
 const IGNORED: &[u8] = b"";
 
 /// What a start does about forcing a new cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Order {
     None,
-    /// It was ordered and not done before, or it was interrupted.
+    /// It is requested and was not done before, or it was interrupted.
     Due,
     /// See [`IGNORED`].
     Ignored,
 }
 
-pub(super) fn order(data_dir: &DataDirectory, ordered: bool) -> Result<Order, OpenError> {
+pub(super) fn order(data_dir: &DataDirectory, is_requested: bool) -> Result<Order, OpenError> {
     if data_dir.in_memory {
         return Ok(Order::None);
     }
     match read(&*data_dir.disk, &data_dir.dir.join(FILE)) {
         Ok(text) if text == BEGUN => Ok(Order::Due),
-        Ok(text) if ordered => {
+        Ok(text) if is_requested => {
             tracing::warn!(
                 "force_new_cluster is ignored, because it was already carried out. Remove it from the \
                  configuration; to force a new cluster again, delete the file {FILE} in the data directory"
             );
-            // That must not keep the node from starting.
+            // A failure to write the marker must not keep the node from starting.
             if text != IGNORED
                 && let Err(error) = write_atomically(&*data_dir.disk, &data_dir.dir, FILE, IGNORED)
             {
@@ -58,8 +58,9 @@ pub(super) fn order(data_dir: &DataDirectory, ordered: bool) -> Result<Order, Op
             }
             Ok(Order::Ignored)
         }
-        Ok(text) => Ok(if text == IGNORED { Order::Ignored } else { Order::None }),
-        Err(error) if error.kind() == io::ErrorKind::NotFound && ordered => match &data_dir.identity.member {
+        Ok(text) if text == IGNORED => Ok(Order::Ignored),
+        Ok(_) => Ok(Order::None),
+        Err(error) if error.kind() == io::ErrorKind::NotFound && is_requested => match &data_dir.identity.member {
             Some(_) => Ok(Order::Due),
             None => Err(OpenError::NothingToForce(data_dir.dir.clone())),
         },
@@ -68,13 +69,15 @@ pub(super) fn order(data_dir: &DataDirectory, ordered: bool) -> Result<Order, Op
     }
 }
 
-/// Keeps the cold tier as it is after an ignored order, as the original of a copy may still run. It precedes the tier's
-/// background work.
+/// Suspends changes to the cold tier after the setting was ignored: this directory may be a copy whose original still runs. Call
+/// it before the tier's background work starts.
 pub(super) fn suspend_tier(data_dir: &DataDirectory, tier: &Tier) {
     let disk = Arc::clone(&data_dir.disk);
     let dir = data_dir.dir.clone();
-    // If this fails, the next start only begins another lineage.
-    tier.suspend(Box::new(move || drop(write_atomically(&*disk, &dir, FILE, DONE))));
+    tier.suspend(Box::new(move || {
+        // If this fails, the next start only begins another lineage.
+        let _ = write_atomically(&*disk, &dir, FILE, DONE);
+    }));
 }
 
 fn failed(data_dir: &DataDirectory, source: io::Error) -> OpenError {
@@ -101,11 +104,12 @@ pub(super) async fn begin(
         group: 0,
         replica: member.meta_replica.0,
     };
-    let left = become_only_member(journal, key, member.node.0, machine).await;
-    left.map_err(|error| OpenError::Replica(error.to_string()))
+    let result = become_only_member(journal, key, member.node.0, machine).await;
+    result.map_err(|error| OpenError::Replica(error.to_string()))
 }
 
-/// Keeps all groups from deleting the objects of the cluster that this one came from. It precedes the tier's background work.
+/// Keeps all groups from deleting the objects of the cluster that this one came from. Call it before the tier's background work
+/// starts.
 pub(super) async fn leave_objects(manager: &ReplicaManager, state: &MetaState) -> Result<(), OpenError> {
     if !state.has(Feature::BucketState) {
         return Ok(());
@@ -132,13 +136,11 @@ pub(super) async fn take_over(
         let done = commands.run(&command).await;
         done.map_err(|error| OpenError::Replica(format!("forcing a new cluster failed: {error}")))
     };
-    // The state may have this node as lost.
+    // The state may list this node as lost.
     run(MetaCommand::RegisterNode(own.clone())).await?;
     // The epoch and the lineage of tier objects need recent versions, and no node is left that has to agree.
-    run(MetaCommand::Upgrade {
-        to: stores.versions.newest,
-    })
-    .await?;
+    let to = stores.versions.newest;
+    run(MetaCommand::Upgrade { to }).await?;
     run(crate::streams::new_epoch()).await?;
     let state = Arc::clone(&machine.states().borrow());
     let kept = crate::split::keep_built_child(commands, &state, stores, node).await;

@@ -17,10 +17,10 @@ use crate::background::Supervisor;
 use crate::control::{Identity, Member};
 use crate::disk::{DiskSpace, JOURNAL_DIR, MemoryDisk, SparingDisk};
 
-/// With more segments, the journal moves live entries forward. One less is its least budget: 512 MiB.
+/// With more segments, the journal moves live entries forward. One segment fewer is its smallest budget: 512 MiB.
 const MAX_SEGMENTS: usize = 9;
 
-/// How often the journal's segments are fitted to the disk, and how many such rounds must be quiet for it to rest.
+/// How often the journal's segments are fitted to the disk, and for how many such rounds it must be quiet to count as idle.
 const SIZING_INTERVAL: Duration = Duration::from_secs(1);
 const QUIET_ROUNDS: u64 = 60;
 
@@ -35,7 +35,7 @@ pub(super) async fn open_journal(
     supervisor: &Supervisor,
 ) -> Result<Arc<Journal>, OpenError> {
     let path = dir.join(JOURNAL_DIR);
-    // Checked before a new journal is created in its place, which the next start would take for the old one.
+    // Checked before a new journal is created in its place, which the next start would mistake for the old one.
     if member.started && !in_memory && !has_segments(&**disk, &path) {
         return Err(OpenError::JournalLost(path));
     }

@@ -53,7 +53,7 @@ pub struct NodeOptions {
     /// Payload bytes of each group's log that are kept for lagging replicas. A replica that lacks more gets a snapshot.
     /// All groups together keep at most eight times as much, or 512 MiB if that is more.
     pub keep_log_bytes: u64,
-    /// How long all nodes must have supported a newer cluster version before it comes into force by itself. Zero: never.
+    /// How long all nodes must have supported a newer cluster version before it is raised automatically. Zero: never.
     pub upgrade_after: Duration,
     /// The cluster versions that the node supports: those of the program, unless a test simulates an older one.
     pub versions: Versions,
@@ -75,7 +75,7 @@ impl NodeOptions {
     }
 }
 
-/// [`NodeOptions`] with a memory budget, and with what not every node has.
+/// [`NodeOptions`] with a memory budget, and with the optional parts of a node.
 pub struct NodeSetup {
     pub(super) options: NodeOptions,
     pub(super) memory: MemoryBudget,
@@ -172,8 +172,12 @@ pub(super) enum Failure {
 
 impl Failure {
     pub(super) fn new(message: String, is_damage: bool) -> Self {
-        let kind = if is_damage { Self::Damage } else { Self::Other };
-        kind(OpenError::Replica(message))
+        let error = OpenError::Replica(message);
+        if is_damage {
+            Self::Damage(error)
+        } else {
+            Self::Other(error)
+        }
     }
 
     pub(super) fn into_error(self) -> OpenError {
@@ -200,7 +204,7 @@ fn advice(error: &weir_journal::OpenError) -> String {
     }
 }
 
-/// Why a node did not close as it should. What was acknowledged is durable all the same.
+/// Why a node did not close cleanly. Acknowledged writes are durable nevertheless.
 #[derive(Debug, Error)]
 #[error("the node could not be closed: {0}")]
 pub struct CloseError(pub(super) String);

@@ -15,7 +15,7 @@ use crate::background::Supervisor;
 use crate::control::{Fitness, Identity, Member, Process};
 use crate::time::ClusterTime;
 
-/// What this node says about itself to other nodes.
+/// This node's description of itself, for its responses to `Hello`.
 pub(super) fn hello(options: &NodeOptions, identity: &Identity) -> Hello {
     Hello {
         uuid: identity.uuid.to_string(),
@@ -52,7 +52,7 @@ pub(super) struct PeerEndpoint {
 }
 
 impl PeerEndpoint {
-    /// Names the node's cluster from the start, if it belongs to one. It may take long until the rest of the node is open,
+    /// Reports the node's cluster from the start, if it belongs to one. It may take long until the rest of the node is open,
     /// and a node that finds no cluster may found another one.
     pub(super) fn of(hello: Hello, identity: &Identity, state: NodeState, memory: MemoryBudget) -> Self {
         let endpoint = Self {
@@ -81,15 +81,8 @@ impl PeerEndpoint {
         let versions = Arc::clone(&dispatcher.versions);
         let stopped = stopped.clone();
         supervisor.spawn_critical("peer-port", async move {
-            if let Err(error) = serve(
-                listener,
-                name,
-                versions,
-                Arc::new(SharedDispatcher(dispatcher)),
-                stopped,
-            )
-            .await
-            {
+            let dispatcher = Arc::new(SharedDispatcher(dispatcher));
+            if let Err(error) = serve(listener, name, versions, dispatcher, stopped).await {
                 tracing::error!(%error, "peers cannot be served");
             }
         });
@@ -118,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_names_its_cluster_before_it_can_say_more() {
+    fn hello_reports_cluster_before_node_is_open() {
         let mut identity = Identity::generate();
         let state = NodeState {
             versions: Arc::default(),

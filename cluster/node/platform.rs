@@ -1,4 +1,4 @@
-//! What a node uses of its machine: disk, network, threads. Simulations replace it.
+//! A node's access to its machine: disk, network, threads. Simulations replace it.
 
 use std::sync::Arc;
 

@@ -36,12 +36,12 @@ pub struct Probe {
     subscriptions: Arc<Service>,
 }
 
-/// What a group has to do for subscriptions.
+/// A group's pending work for subscriptions.
 #[derive(Debug, Clone, Default)]
 pub struct SubscriptionWork {
     /// Streams that have changed, with the subscriptions that have not been notified yet.
     pub notes: Vec<Note>,
-    /// The group's subscriptions that need upkeep, without their links: the simulation asks after every step.
+    /// The group's subscriptions that need upkeep, without their links: the simulation reads this after every step.
     pub subscriptions: Vec<Subscription>,
     /// The steady clock, in milliseconds.
     pub now_ms: u64,
@@ -129,7 +129,7 @@ impl Probe {
         versions
     }
 
-    /// What a replica on this node has to do for subscriptions, if it leads.
+    /// The work for subscriptions that a replica on this node has pending if it leads.
     ///
     /// # Errors
     /// When the state cannot be read, or this node has no such replica.
@@ -159,7 +159,7 @@ impl Probe {
         self.manager.group(group)?.local()?.peek_clock(&self.time)
     }
 
-    /// Keeps this node's routing table as it is for a while.
+    /// Suspends updates of this node's routing table for `time`.
     pub fn hold_routing(&self, time: std::time::Duration) {
         let routing = self.manager.context().routing.clone();
         tokio::spawn(async move { routing.hold(time).await });
@@ -167,7 +167,7 @@ impl Probe {
 
     /// Holds back this node's commands for subscriptions, as a busy machine would, so that others overtake them.
     pub fn delay_subscription_commands(&self, delay: fn(&weir_subscription::Command) -> Option<std::time::Duration>) {
-        // The first one stays.
+        // Only the first call has an effect.
         let _ = self.subscriptions.command_delay.set(delay);
     }
 
@@ -188,13 +188,9 @@ impl Probe {
     pub fn tier_keys(&self, group: u64) -> io::Result<Vec<String>> {
         let local = self.manager.group(group).and_then(|group| group.local());
         let store = local.ok_or(io::ErrorKind::NotFound)?.machine.store();
-        let objects = tier::live_objects(&*store, usize::MAX);
+        let objects = tier::live_objects(&*store, usize::MAX).map_err(io::Error::other)?;
         let client = &self.tier.client;
-        Ok(objects
-            .map_err(io::Error::other)?
-            .into_iter()
-            .map(|id| client.key(group, id))
-            .collect())
+        Ok(objects.into_iter().map(|id| client.key(group, id)).collect())
     }
 
     fn replica(&self, group: u64) -> Option<Arc<Replica>> {
@@ -219,7 +215,7 @@ pub struct Done {
     pub outcome: Option<Outcome>,
 }
 
-fn done(command: Bytes, outcomes: Vec<Option<Outcome>>) -> io::Result<Vec<Done>> {
+fn decode_proposals(command: Bytes, outcomes: Vec<Option<Outcome>>) -> io::Result<Vec<Done>> {
     let invalid = || io::Error::new(io::ErrorKind::InvalidData, "a log entry cannot be decoded");
     let batch = pb::Batch::decode(command).map_err(io::Error::other)?;
     let proposals = batch.proposals.into_iter().zip(outcomes);
@@ -232,12 +228,14 @@ fn done(command: Bytes, outcomes: Vec<Option<Outcome>>) -> io::Result<Vec<Done>>
             // The other later operations change no stream.
             op => op.into_basic(),
         };
-        done.extend(op.map(|op| Done {
-            origin: batch.client,
-            id,
-            op,
-            outcome,
-        }));
+        if let Some(op) = op {
+            done.push(Done {
+                origin: batch.client,
+                id,
+                op,
+                outcome,
+            });
+        }
     }
     Ok(done)
 }
@@ -333,11 +331,9 @@ impl Replay {
         let entry = advance(&mut self.position, id, payload)?;
         let command = entry.command.clone();
         let responses = self.machine.apply(vec![entry], self.position.clone())?;
-        match (
-            command,
-            responses.into_iter().next().and_then(ApplyResult::downcast::<Outcomes>),
-        ) {
-            (Some(command), Some(outcomes)) => done(command, outcomes),
+        let outcomes = responses.into_iter().next().and_then(ApplyResult::downcast::<Outcomes>);
+        match (command, outcomes) {
+            (Some(command), Some(outcomes)) => decode_proposals(command, outcomes),
             _ => Ok(Vec::new()),
         }
     }
@@ -347,9 +343,10 @@ impl Replay {
     /// # Errors
     /// When the store fails.
     pub fn producers(&self) -> io::Result<ProducerTable> {
-        self.streams
-            .as_ref()
-            .map_or_else(|| Ok(ProducerTable::new()), |streams| streams.producers())
+        match &self.streams {
+            Some(streams) => streams.producers(),
+            None => Ok(ProducerTable::new()),
+        }
     }
 
     /// The hash that [`Probe::state_hash`] returns.

@@ -32,7 +32,8 @@ pub(super) async fn serve(parts: &MemberParts, body: bytes::Bytes) -> Option<pb:
     let MetaCommand::RegisterNode(successor) = MetaCommand::decode(&request.successor).ok()? else {
         return None;
     };
-    let verdict = match decide(parts, request.uuid.parse().ok()?, successor, request.commit).await {
+    let uuid = request.uuid.parse().ok()?;
+    let verdict = match decide(parts, uuid, successor, request.commit).await {
         Ok(joined) => Verdict::Granted(joined),
         Err(Objection::Wait(reason)) => Verdict::Wait(reason),
         Err(Objection::Refuse(reason)) => Verdict::Refused(reason),
@@ -50,13 +51,16 @@ async fn decide(
     commit: bool,
 ) -> Result<pb::JoinReply, Objection> {
     let replica = parts.commands.replica();
-    let turn = parts.rejoining.try_lock();
-    let _turn = turn.map_err(|_| Objection::Wait("it is handling another request".to_owned()))?;
-    let confirmed = async { replica.applied(replica.read_index(None).await.ok()?).await.ok() };
-    let leads = replica.is_leader() && matches!(tokio::time::timeout(CONFIRM_TIMEOUT, confirmed).await, Ok(Some(())));
+    let guard = parts.rejoining.try_lock();
+    let _guard = guard.map_err(|_| Objection::Wait("it is handling another request".to_owned()))?;
+    let confirm = async {
+        let index = replica.read_index(None).await.ok()?;
+        replica.applied(index).await.ok()
+    };
+    let leads = replica.is_leader() && matches!(tokio::time::timeout(CONFIRM_TIMEOUT, confirm).await, Ok(Some(())));
     let state = parts.state();
     // Any node may refuse: a cluster that needs the damaged node has no leader to do so.
-    let old = examine(&state, uuid, &successor)?;
+    let old = check_state(&state, uuid, &successor)?;
     if !leads {
         let reason = "it is not the leader of a majority of the meta group";
         return Err(Objection::Wait(reason.to_owned()));
@@ -92,8 +96,8 @@ async fn decide(
     let reply = parts.joined(&outcome.detail);
     let reply = reply.ok_or_else(|| failed(CommandError::NoLeader))?;
     // A node that still has replicas may be the only one that can take them.
-    let is_empty = !state.groups().iter().any(|(_, group)| group.touches(old));
-    if is_empty && state.node(old).is_some_and(|info| info.state == NodeState::Draining) {
+    let has_replicas = state.groups().iter().any(|(_, group)| group.touches(old));
+    if !has_replicas && state.node(old).is_some_and(|info| info.state == NodeState::Draining) {
         let drain = MetaCommand::SetDraining(NodeId(reply.node));
         if let Err(error) = parts.commands.run_here(&drain).await {
             tracing::warn!(node = reply.node, %error, "a decommissioned node has rejoined as an active one");
@@ -103,7 +107,7 @@ async fn decide(
 }
 
 /// The checks that need only the state. Returns the damaged node, if the state has it.
-fn examine(state: &MetaState, uuid: NodeUuid, successor: &NewNode) -> Result<Option<NodeId>, Objection> {
+fn check_state(state: &MetaState, uuid: NodeUuid, successor: &NewNode) -> Result<Option<NodeId>, Objection> {
     let Some((old, info)) = state.node_by_uuid(uuid) else {
         return Ok(None);
     };
@@ -172,8 +176,8 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_needs_the_node_or_is_too_old_refuses() {
-        let verdict = |state| examine(&state, NodeUuid(2), &node(9, 2));
+    fn rejoin_is_refused_without_majority_or_version() {
+        let verdict = |state| check_state(&state, NodeUuid(2), &node(9, 2));
         assert_eq!(verdict(cluster(3, 3, Feature::Rejoin.version())), Ok(Some(NodeId(2))));
         for (nodes, factor, version) in [(2, 3, 6), (3, 1, 6), (3, 2, 6), (3, 3, 5)] {
             let verdict = verdict(cluster(nodes, factor, version));
@@ -184,10 +188,11 @@ mod tests {
         }
     }
 
+    /// The successor must not have another node's address, and only one successor is accepted.
     #[test]
-    fn a_node_takes_no_address_of_another_and_is_replaced_once() {
+    fn rejoin_needs_free_address_and_happens_once() {
         let mut state = cluster(3, 3, Feature::Rejoin.version());
-        let verdict = |state: &MetaState, successor| examine(state, NodeUuid(2), &successor);
+        let verdict = |state: &MetaState, successor| check_state(state, NodeUuid(2), &successor);
         assert!(matches!(verdict(&state, node(9, 3)), Err(Objection::Wait(_))));
         assert_eq!(verdict(&state, node(9, 7)), Ok(Some(NodeId(2))));
         state.apply(MetaCommand::RegisterNode(node(9, 2))).unwrap();

@@ -73,7 +73,7 @@ impl Intent {
         }))
     }
 
-    /// Finds out from the intact files which node this was. `None` unless that is certain, and it has other nodes to ask.
+    /// Finds out from the intact files which node this was. `None` if that is uncertain, or if there is no other node to ask.
     pub(super) fn new(options: &NodeOptions, cause: &OpenError) -> Option<Self> {
         let disk = &options.platform.disk;
         let dir = &options.data_dir;
@@ -96,14 +96,18 @@ impl Intent {
             peers.extend(others.map(|(_, address)| address.clone()));
         }
         if let Some(state) = stored_state(disk, dir)
-            && let Some((own, _)) = state.node_by_uuid(uuid)
+            && let Some((this_node, _)) = state.node_by_uuid(uuid)
         {
-            let mut others = addresses(&state).filter(|(node, _)| *node != own.0).peekable();
+            let mut others = addresses(&state).filter(|(node, _)| *node != this_node.0).peekable();
+            // The only node of a cluster has no other node to ask.
             others.peek()?;
             peers.extend(others.map(|(_, address)| address));
         }
         peers.remove(&options.peer_address);
-        (!peers.is_empty()).then(|| Self {
+        if peers.is_empty() {
+            return None;
+        }
+        Some(Self {
             cluster,
             uuid,
             successor: Identity::generate().uuid,
@@ -142,11 +146,9 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
             restored: Vec::new(),
         },
     };
-    // The operator has declared this directory the last copy.
-    if matches!(
-        force_new_cluster::order(&data_dir, is_forced),
-        Ok(force_new_cluster::Order::Due) | Err(_)
-    ) {
+    // By forcing a new cluster, the operator has declared this directory the last copy.
+    let order = force_new_cluster::order(&data_dir, is_forced);
+    if matches!(order, Ok(force_new_cluster::Order::Due) | Err(_)) {
         return Ok(false);
     }
     tracing::error!(
@@ -154,8 +156,8 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
         "this node's files are damaged; it will rejoin as a new node if its groups have a healthy majority \
          without it"
     );
-    let known = NodeState::of(&options);
-    let versions = Arc::clone(&known.versions);
+    let node_state = NodeState::of(&options);
+    let versions = Arc::clone(&node_state.versions);
     let client = Client {
         successor: introduce(&options, false, &data_dir.identity)?.node,
         peers: Peers::new(
@@ -168,7 +170,12 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
     };
     // Other nodes learn that the old node is gone, and a node with an empty disk learns that there is a cluster.
     let (_stop, stopped) = signal::channel(false);
-    let endpoint = PeerEndpoint::of(hello(&options, &data_dir.identity), &data_dir.identity, known, memory);
+    let endpoint = PeerEndpoint::of(
+        hello(&options, &data_dir.identity),
+        &data_dir.identity,
+        node_state,
+        memory,
+    );
     endpoint.name_cluster(intent.cluster);
     endpoint.open(options.peer_listener, &stopped, &Supervisor::default());
 
@@ -190,7 +197,7 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
     let member = Member::joined(intent.cluster, joined);
     let node = member.node;
     data_dir.identity.member = Some(member);
-    let replaced = blocking(move || {
+    let replace_files = blocking(move || {
         let kept = old_files
             .set_aside()
             .and_then(|()| old_files.keep_if_room(&data_dir.space()));
@@ -201,7 +208,7 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
         removed.map_err(file_error(&intent_path))?;
         Ok::<_, OpenError>(is_kept.then(|| old_files.path().display().to_string()))
     });
-    let old_files = replaced.await.map_err(OpenError::Thread)??;
+    let old_files = replace_files.await.map_err(OpenError::Thread)??;
     tracing::warn!(%node, old_files, "this node has rejoined as a new node, and its replicas are being rebuilt");
     Ok(true)
 }
@@ -209,7 +216,7 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
 /// Calls the cluster on behalf of the new node.
 struct Client {
     successor: NewNode,
-    /// They name the cluster, so the nodes of any other refuse the calls.
+    /// Its calls carry the cluster's id, so the nodes of any other cluster refuse them.
     peers: Peers,
 }
 
@@ -224,14 +231,14 @@ impl Client {
         let body = Bytes::from(request.encode_to_vec());
         let mut reminder = Reminder::new();
         loop {
-            let asked = intent
+            let calls = intent
                 .peers
                 .iter()
                 .map(|address| self.ask(address.clone(), body.clone()));
-            let mut asked: FuturesUnordered<_> = asked.collect();
+            let mut calls: FuturesUnordered<_> = calls.collect();
             let mut reasons = Vec::new();
             let mut refusal = None;
-            while let Some((address, reply)) = asked.next().await {
+            while let Some((address, reply)) = calls.next().await {
                 intent.peers.extend(reply.peers);
                 match reply.verdict {
                     Some(Verdict::Granted(joined)) => return Some(joined),
