@@ -86,7 +86,10 @@ impl OldFiles {
             }
         }
         let dirs = [&self.path, &self.data_dir.join(DIR), &self.data_dir];
-        dirs.into_iter().try_for_each(|dir| File::open(dir)?.sync_all())
+        for dir in dirs {
+            File::open(dir)?.sync_all()?;
+        }
+        Ok(())
     }
 
     /// Whether a directory is a link or a mount point. The new node's files must go there as well.
@@ -95,11 +98,12 @@ impl OldFiles {
         dir.is_dir() && (dir.is_symlink() || device(dir) != device(&self.data_dir))
     }
 
-    /// Moves the node's files into a subdirectory of theirs, and returns that. Others' files may share the disk.
+    /// Moves the node's files in `dir` into a subdirectory of `dir`, and returns that. Unrelated files stay in place.
     fn set_aside_within(&self, dir: &Path) -> io::Result<PathBuf> {
         let aside = fs::canonicalize(dir)?.join(self.name_elsewhere());
         fs::create_dir_all(&aside)?;
-        for name in RealDisk.list(dir)?.into_iter().filter(|name| is_own(dir, name)) {
+        let names = RealDisk.list(dir)?;
+        for name in names.into_iter().filter(|name| belongs_to_node(dir, name)) {
             fs::rename(dir.join(&name), aside.join(&name))?;
         }
         File::open(&aside)?.sync_all()?;
@@ -111,16 +115,16 @@ impl OldFiles {
         format!("{DIR}-{}", self.uuid)
     }
 
-    /// Deletes what is only linked from here.
+    /// Deletes the files that were set aside on other disks, to which this directory only links.
     fn delete_elsewhere(&self) -> io::Result<()> {
-        let listed = |name: &str| {
+        let node_files_in = |name: &str| {
             let dir = self.path.join(name);
             let mut names = RealDisk.list(&dir).unwrap_or_default();
-            names.retain(|name| is_own(&dir, name));
+            names.retain(|name| belongs_to_node(&dir, name));
             names.into_iter().map(move |name| dir.join(name))
         };
-        let stores = listed(GROUPS_DIR).map(|replica| store_file(&replica));
-        for file in stores.chain(listed(JOURNAL_DIR)).filter(|file| file.is_file()) {
+        let stores = node_files_in(GROUPS_DIR).map(|replica| store_file(&replica));
+        for file in stores.chain(node_files_in(JOURNAL_DIR)).filter(|file| file.is_file()) {
             RealDisk.remove(&file)?;
         }
         for name in [GROUPS_DIR, META_DIR, JOURNAL_DIR] {
@@ -134,8 +138,8 @@ impl OldFiles {
         Ok(())
     }
 
-    /// Deletes the files unless as much again fits beside them. Returns whether they stay. The caller has just learned that
-    /// the cluster can do without them.
+    /// Deletes the files unless the disk has room for a rebuild beside them. Returns whether they are kept. The caller must have
+    /// just confirmed that the cluster can do without them.
     pub(crate) fn keep_if_room(&self, space: &DiskSpace) -> io::Result<bool> {
         let is_kept = space.has_room_for(allocated_bytes(&self.path.join(GROUPS_DIR)) + JOURNAL_BYTES);
         if !is_kept {
@@ -156,8 +160,8 @@ impl OldFiles {
 
 const NO_ROOM: &str = "the disk has no room for them, and every group has a healthy majority";
 
-/// Whether something in one of a node's directories is the node's.
-fn is_own(dir: &Path, name: &str) -> bool {
+/// Whether the node created this entry of one of its directories.
+fn belongs_to_node(dir: &Path, name: &str) -> bool {
     let is_number = |text: &str| text.parse::<u64>().is_ok();
     match (name.split_once('-'), name.split_once('.')) {
         (Some((group, replica)), None) => {
@@ -181,7 +185,7 @@ fn allocated_bytes(path: &Path) -> u64 {
 }
 
 impl Repairs {
-    /// Deletes the files of former nodes once they may go. Ends when none are left.
+    /// Deletes the files of former nodes once that is safe. Returns when none are left.
     pub(super) async fn delete_old_files(&self, data_dir: &Path) {
         let data_dir = data_dir.to_owned();
         let all = blocking(move || OldFiles::all(&data_dir)).await;
@@ -204,12 +208,16 @@ impl Repairs {
             sleep(ROUND_PAUSE).await;
             let state = self.state();
             let former = state.node_by_uuid(uuid);
-            if former.is_none_or(|(_, info)| info.state != NodeState::Removed) || self.is_damage_reported().await {
+            let is_removed = former.is_some_and(|(_, info)| info.state == NodeState::Removed);
+            if !is_removed || self.is_damage_reported().await {
                 continue;
             }
             let mut is_verified = true;
             for group in self.manager.groups() {
-                is_verified = is_verified && self.scrub_store(&group, |_| {}).await.is_ok();
+                if self.scrub_store(&group, |_| {}).await.is_err() {
+                    is_verified = false;
+                    break;
+                }
             }
             if is_verified && !self.is_damage_reported().await {
                 return;
@@ -246,8 +254,9 @@ impl Repairs {
 mod tests {
     use super::*;
 
+    /// The node's files are set aside on the disk that the link leads to.
     #[test]
-    fn linked_directories_keep_their_disk_and_others_files() {
+    fn linked_directories_keep_links_and_unrelated_files() {
         let data_dir = tempfile::tempdir().unwrap();
         let disk = tempfile::tempdir().unwrap();
         let own = [

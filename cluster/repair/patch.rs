@@ -1,7 +1,7 @@
-//! Repairs a store when no replica can provide a whole copy.
+//! Repairs a store when no replica can provide a complete, intact copy.
 //!
 //! Payload never changes, so each damaged range can come from any replica that has it intact. The store is then rewritten, which
-//! also leaves behind the damage of streams that were deleted.
+//! also drops the damaged rows of deleted streams.
 
 use std::sync::Arc;
 
@@ -13,26 +13,30 @@ use super::source::Source;
 use super::{RepairError, Repairs};
 use crate::group::{Group, MAX_COPIED_ROWS_BYTES};
 
-/// Damaged ranges that one attempt patches.
+/// How many damaged ranges one attempt patches at most.
 const MAX_RANGES: usize = 4096;
 
 impl Repairs {
     pub(super) async fn patch(&self, group: &Group) -> Result<(), RepairError> {
-        // Ranges end at the row boundaries of this store. A snapshot may replace it with one that has others.
+        // Ranges end at the row boundaries of this store. A snapshot may replace it with a store that has other boundaries.
         let store = group.local().ok_or(RepairError::NoIntactCopy)?.machine.store();
         let mut lost = Vec::new();
-        let scrubbed = self.scrub_store(group, |step| {
+        let scrub = self.scrub_store(group, |step| {
             lost.extend(step.damage.into_iter().filter_map(|damage| damage.rows));
             lost.truncate(MAX_RANGES);
         });
-        scrubbed.await?;
+        scrub.await?;
         let sources = Source::all(&self.manager.context().peers, group);
-        let mut patched = Ok(());
+        let mut first_error = None;
         // A range without an intact copy does not keep the others from being repaired.
         for range in lost {
-            patched = patched.and(patch_range(&store, &sources, range).await);
+            if let Err(error) = patch_range(&store, &sources, range).await {
+                first_error.get_or_insert(error);
+            }
         }
-        patched?;
+        if let Some(error) = first_error {
+            return Err(error);
+        }
         self.rewrite(group).await
     }
 
@@ -42,16 +46,20 @@ impl Repairs {
         // A store is copied as of a checkpoint.
         local.replica.checkpoint(true).await.map_err(std::io::Error::other)?;
         let disk = Arc::clone(&self.manager.context().disk);
-        let rewritten = blocking(move || {
+        let rewrite = blocking(move || {
             local.machine.replace_file(|store| {
                 let store = store.replica().ok_or(RepairError::NoIntactCopy)?;
                 if !disk.has_room_for(store.copy_bytes()?) {
                     return Err(RepairError::NoSpace);
                 }
-                store.rewrite()?.then_some(()).ok_or(RepairError::NoIntactCopy)
+                if store.rewrite()? {
+                    Ok(())
+                } else {
+                    Err(RepairError::NoIntactCopy)
+                }
             })
         });
-        rewritten.await?
+        rewrite.await?
     }
 }
 

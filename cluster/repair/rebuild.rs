@@ -67,7 +67,7 @@ impl Repairs {
             cache_bytes: CACHE_BYTES,
             waits_for_space: false,
         };
-        let rebuilt = async {
+        let steps = async {
             self.download(source, &copy).await?;
             let applied = verify(copy.clone()).await?;
             self.check_log_reaches(group.id(), replica, applied)?;
@@ -75,7 +75,7 @@ impl Repairs {
             self.check_log_reaches(group.id(), replica, applied)?;
             self.install(group, replica, &store).await
         };
-        let rebuilt = rebuilt.await;
+        let rebuilt = steps.await;
         if rebuilt.is_err() {
             let _ = blocking(move || fs::remove_file(copy.path)).await;
         }
@@ -90,22 +90,23 @@ impl Repairs {
         path: &Path,
     ) -> Result<Option<Placement>, RepairError> {
         let copy_bytes = source.copy(Request::Estimate(true)).await?.estimated_bytes;
-        let full = group
-            .local()
-            .filter(|_| *issue == HealthIssue::DiskFull)
-            .map(|local| local.machine.store());
+        let full_store = if *issue == HealthIssue::DiskFull {
+            group.local().map(|local| local.machine.store())
+        } else {
+            None
+        };
         let path = path.to_owned();
-        let full = blocking(move || {
-            let measured = full.map(|store| {
-                let file_bytes = fs::metadata(path)?.blocks() * 512;
-                let copy_bytes = store.require_replica()?.copy_bytes()?;
-                Ok::<_, RepairError>(FullStore { file_bytes, copy_bytes })
-            });
-            measured.transpose()
+        let measure = blocking(move || -> Result<Option<FullStore>, RepairError> {
+            let Some(store) = full_store else { return Ok(None) };
+            let file_bytes = fs::metadata(path)?.blocks() * 512;
+            let copy_bytes = store.require_replica()?.copy_bytes()?;
+            Ok(Some(FullStore { file_bytes, copy_bytes }))
         });
-        let full = full.await??;
-        let room = self.manager.context().disk.room();
-        Ok(room.map_or(Some(Placement::Beside), |room| place(room, copy_bytes, full)))
+        let full = measure.await??;
+        match self.manager.context().disk.room() {
+            Some(room) => Ok(place(room, copy_bytes, full)),
+            None => Ok(Some(Placement::Beside)),
+        }
     }
 
     async fn download(&self, source: &Source<'_>, copy: &RedbOptions) -> Result<(), RepairError> {
@@ -116,19 +117,14 @@ impl Repairs {
         while let Some(cursor) = next {
             let began = Instant::now();
             let chunk = source.copy(Request::Chunk(CopyChunk { session, cursor })).await?;
-            if self
-                .manager
-                .context()
-                .disk
-                .free_bytes()
-                .is_some_and(|free| free < SPARED_BYTES)
-            {
+            let free_bytes = self.manager.context().disk.free_bytes();
+            if free_bytes.is_some_and(|free| free < SPARED_BYTES) {
                 return Err(RepairError::NoSpace);
             }
-            let at_rate = Duration::from_micros(chunk.data.len() as u64 * 1_000_000 / SNAPSHOT_BYTES_PER_SECOND);
+            let min_duration = Duration::from_micros(chunk.data.len() as u64 * 1_000_000 / SNAPSHOT_BYTES_PER_SECOND);
             next = chunk.next_cursor;
             import = blocking(move || import.put(chunk.data).map(|()| import)).await??;
-            sleep_until(began + at_rate).await;
+            sleep_until(began + min_duration).await;
         }
         Ok(blocking(move || import.finish()).await??)
     }
@@ -145,11 +141,10 @@ impl Repairs {
 
     /// Closes `replica`, if it is still open. The node then serves the group through other nodes.
     pub(super) async fn take_offline(&self, group: &Group, replica: u64, issue: HealthIssue) {
-        let lock = self.manager.lock().await;
-        let Some(local) = group
-            .local()
-            .filter(|local| lock.is_some() && local.replica.id() == replica)
-        else {
+        let Some(_lock) = self.manager.lock().await else {
+            return;
+        };
+        let Some(local) = group.local().filter(|local| local.replica.id() == replica) else {
             return;
         };
         let machine = Arc::downgrade(&local.machine);
@@ -172,35 +167,34 @@ impl Repairs {
             .offline()
             .filter(|offline| offline.replica == replica)
             .ok_or(REMOVED)?;
-        let released = async {
+        let until_released = async {
             while offline.machine.strong_count() > 0 {
                 sleep(LEADER_PAUSE / 5).await;
             }
         };
-        let released = timeout(RELEASE_TIMEOUT, released).await;
+        let released = timeout(RELEASE_TIMEOUT, until_released).await;
         released.map_err(|_| RepairError::Interrupted("the old store is still in use"))
     }
 
     /// Moves the verified copy over `store`, and opens the replica.
     async fn install(&self, group: &Arc<Group>, replica: u64, store: &Path) -> Result<(), RepairError> {
         let _lock = self.manager.lock().await.ok_or(REMOVED)?;
-        group
-            .offline()
-            .filter(|offline| offline.replica == replica)
-            .ok_or(REMOVED)?;
+        if group.offline().is_none_or(|offline| offline.replica != replica) {
+            return Err(REMOVED);
+        }
         let files = Arc::clone(&self.manager.options().files);
         let store = store.to_owned();
-        let replaced = blocking(move || {
+        let replace = blocking(move || {
             SnapshotMark::at(store.with_extension("snapshot"))?.set()?;
             files.replace(&rebuild_file(&store), &store)
         });
-        replaced.await??;
+        replace.await??;
         let hosted = self.manager.host_or_await_rebuild(group, replica, &self.state()).await;
         hosted.map_err(std::io::Error::other)?;
-        group
-            .local()
-            .map(drop)
-            .ok_or(RepairError::Interrupted("the copy was damaged when it was opened"))
+        if group.local().is_none() {
+            return Err(RepairError::Interrupted("the copy was damaged when it was opened"));
+        }
+        Ok(())
     }
 }
 

@@ -10,7 +10,7 @@ use weir_proto::control::{self as pb, copy_request::Request};
 use super::RepairError;
 use crate::group::Group;
 
-/// The first chunk waits for a checkpoint.
+/// Timeout of one request. It is long because the first chunk waits for a checkpoint.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A replica on another node.

@@ -24,8 +24,8 @@ pub(super) enum Placement {
     Instead,
 }
 
-/// `None` if the copy does not fit, or would leave the disk as full as it is. `full` is absent for a store that must be
-/// rebuilt in any case.
+/// Decides where a copy goes. `None` if it does not fit, or would leave the disk as full as it is. `full` is absent for a store
+/// that must be rebuilt in any case.
 pub(super) fn place(room: Room, copy_bytes: u64, full: Option<FullStore>) -> Option<Placement> {
     let beside = (copy_bytes + SPARED_BYTES <= room.free_bytes).then_some(Placement::Beside);
     let Some(old) = full else {
@@ -37,15 +37,16 @@ pub(super) fn place(room: Room, copy_bytes: u64, full: Option<FullStore>) -> Opt
     let is_smaller = copy_bytes < old.copy_bytes / 10 * 9 || worst_bytes + SPARED_BYTES < old.file_bytes;
     let helps = is_smaller || worst_bytes + room.reserved_bytes <= available_bytes;
     let instead = (worst_bytes + SPARED_BYTES <= available_bytes).then_some(Placement::Instead);
-    beside.or(instead).filter(|_| helps)
+    if helps { beside.or(instead) } else { None }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// Only a full store is deleted to make room.
     #[test]
-    fn only_a_full_store_gives_way_and_only_to_a_copy_that_helps() {
+    fn full_store_is_replaced_only_if_copy_helps() {
         let room = |free: u64| Room {
             total_bytes: u64::MAX,
             free_bytes: free << 20,
