@@ -49,11 +49,11 @@ pub(super) fn run(args: &AppendArgs) -> Result<(), BenchError> {
         body,
     });
     let starts = (0..args.connections as usize).map(|client| {
-        let (node, mine) = streams.share(client);
+        let (node, assigned) = streams.share(client);
         let append = Append {
             address: streams.addresses[node].clone(),
-            next: client % mine.len(),
-            mine,
+            next: client % assigned.len(),
+            assigned,
             messages: Arc::clone(&messages),
             request: Vec::new(),
         };
@@ -95,7 +95,7 @@ struct Messages {
 struct Append {
     address: String,
     /// The streams that this connection appends to.
-    mine: Vec<usize>,
+    assigned: Vec<usize>,
     next: usize,
     messages: Arc<Messages>,
     /// Head and message in one buffer, so that one write sends both.
@@ -111,8 +111,8 @@ impl Operation for Append {
     }
 
     async fn perform(&mut self, connection: &mut Connection) -> Result<Done, Failed> {
-        let stream = self.mine[self.next];
-        self.next = (self.next + 1) % self.mine.len();
+        let stream = self.assigned[self.next];
+        self.next = (self.next + 1) % self.assigned.len();
         let body = &self.messages.body;
         self.request.clear();
         self.request.extend_from_slice(&self.messages.heads[stream]);

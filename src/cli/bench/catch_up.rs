@@ -43,13 +43,13 @@ pub(super) fn run(args: &CatchUpArgs) -> Result<(), BenchError> {
     prepare::fill(&streams, args.stream_bytes, &message, CONTENT_TYPE)?;
     let starts = (0..args.connections as usize).map(|client| {
         let first = client % streams.streams.len();
-        let mine = streams.streams[first..].iter().step_by(args.connections as usize);
+        let assigned = streams.streams[first..].iter().step_by(args.connections as usize);
         // A target that redirects to leaders serves only some of them at this node.
-        let mine = mine.filter(|stream| stream.leader == streams.streams[first].leader);
+        let assigned = assigned.filter(|stream| stream.leader == streams.streams[first].leader);
         let (node, _) = streams.share(client);
         threads::client(CatchUp {
             address: streams.addresses[node].clone(),
-            paths: mine.map(|stream| stream.path.clone()).collect(),
+            paths: assigned.map(|stream| stream.path.clone()).collect(),
             next: 0,
             stream_bytes: args.stream_bytes,
         })
@@ -97,9 +97,9 @@ impl Operation for CatchUp {
             let request = target::get(&self.address, path, &format!("offset={offset}"));
             let mut progress = target::Progress::default();
             let mut page_bytes = 0;
-            let take = |piece: &[u8]| page_bytes += piece.len() as u64;
+            let count_bytes = |piece: &[u8]| page_bytes += piece.len() as u64;
             let head = connection
-                .exchange(&request, |name, value| progress.see(name, value), take)
+                .exchange(&request, |name, value| progress.read_header(name, value), count_bytes)
                 .await?;
             requests += 1;
             let done = head.expect(&[200], 0)?;

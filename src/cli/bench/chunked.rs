@@ -22,7 +22,7 @@ enum State {
     /// The beginning of a line in the trailer; an empty line ends the body.
     TrailerStart,
     Trailer,
-    Over,
+    Complete,
 }
 
 /// The body is not chunked correctly.
@@ -31,18 +31,18 @@ pub(super) struct Malformed;
 
 impl Chunked {
     /// Whether the body has ended.
-    pub(super) fn is_over(&self) -> bool {
-        self.state == State::Over
+    pub(super) fn is_complete(&self) -> bool {
+        self.state == State::Complete
     }
 
-    /// Decodes `bytes` and passes the data to `take`. Returns how many of the bytes belong to the body.
-    pub(super) fn read(&mut self, bytes: &[u8], mut take: impl FnMut(&[u8])) -> Result<usize, Malformed> {
+    /// Decodes `bytes` and passes the data to `on_data`. Returns how many of the bytes belong to the body.
+    pub(super) fn read(&mut self, bytes: &[u8], mut on_data: impl FnMut(&[u8])) -> Result<usize, Malformed> {
         let mut at = 0;
-        while at < bytes.len() && self.state != State::Over {
+        while at < bytes.len() && self.state != State::Complete {
             if self.state == State::Data {
-                let there = bytes.len() - at;
-                let piece = usize::try_from(self.left).map_or(there, |left| left.min(there));
-                take(&bytes[at..at + piece]);
+                let available = bytes.len() - at;
+                let piece = usize::try_from(self.left).map_or(available, |left| left.min(available));
+                on_data(&bytes[at..at + piece]);
                 at += piece;
                 self.left -= piece as u64;
                 if self.left == 0 {
@@ -70,7 +70,7 @@ impl Chunked {
             (State::DataEnd, b'\r', _) => State::DataEnd,
             (State::DataEnd, b'\n', _) => State::FirstDigit,
             (State::TrailerStart, b'\r', _) => State::TrailerStart,
-            (State::TrailerStart, b'\n', _) => State::Over,
+            (State::TrailerStart, b'\n', _) => State::Complete,
             (State::Trailer, b'\n', _) => State::TrailerStart,
             (State::TrailerStart | State::Trailer, _, _) => State::Trailer,
             _ => return Err(Malformed),

@@ -9,7 +9,7 @@ use super::connection::{Broken, Connection, Head};
 use super::error::BenchError;
 use super::gate::{Gate, Window};
 use super::pace::Pace;
-use super::tally::Shared;
+use super::tally::SharedTally;
 
 /// Pause after a failed attempt to connect.
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
@@ -64,7 +64,7 @@ impl From<Broken> for Failed {
 }
 
 impl Failed {
-    /// Its name in the report.
+    /// The failure's name in the report.
     pub(super) fn name(&self) -> Cow<'static, str> {
         match self {
             Self::Status { status, .. } => Cow::Owned(status.to_string()),
@@ -89,13 +89,13 @@ pub(super) struct Client {
     pub(super) index: usize,
     pub(super) clients: usize,
     pub(super) gate: Arc<Gate>,
-    pub(super) tally: Arc<Shared>,
+    pub(super) tally: Arc<SharedTally>,
     pub(super) timeout: Duration,
     pub(super) rate: Option<f64>,
 }
 
 impl Client {
-    /// Repeats the operation until the run is over.
+    /// Repeats the operation until the run ends.
     ///
     /// # Errors
     /// When the first connection fails. Later failures are counted instead.
@@ -106,8 +106,8 @@ impl Client {
         let window = self.gate.ready().await;
         let mut pace = Pace::new(self.rate, self.index, self.clients, window.opened).map_err(BenchError::Thread)?;
         loop {
-            let start = pace.turn().await.map_err(BenchError::Thread)?;
-            if window.is_over(Instant::now()) {
+            let start = pace.tick().await.map_err(BenchError::Thread)?;
+            if window.has_ended(Instant::now()) {
                 let late = pace.left(start, &window);
                 self.tally.lock().failed(Cow::Borrowed("not sent in time"), late);
                 return Ok(());
@@ -115,7 +115,7 @@ impl Client {
             if !self.gate.may_begin() {
                 return Ok(());
             }
-            let outcome = tokio::time::timeout(self.timeout, once(&mut operation, &mut link)).await;
+            let outcome = tokio::time::timeout(self.timeout, perform_once(&mut operation, &mut link)).await;
             let outcome = outcome.unwrap_or(Err(Failed::Timeout));
             self.record(&window, start, &outcome);
             match outcome {
@@ -151,7 +151,7 @@ impl Client {
     }
 }
 
-async fn once<O: Operation>(operation: &mut O, link: &mut Option<Connection>) -> Result<Done, Failed> {
+async fn perform_once<O: Operation>(operation: &mut O, link: &mut Option<Connection>) -> Result<Done, Failed> {
     let connection = match link {
         Some(connection) => connection,
         None => link.insert(connect(operation.address(), O::BUFFER_BYTES).await?),

@@ -1,6 +1,6 @@
 //! A persistent HTTP/1.1 connection.
 //!
-//! It is simpler than a general client. It sends requests as they are, keeps only those response headers that the caller
+//! It is simpler than a general client. It sends requests as they are, keeps only the response headers that the caller
 //! needs, and passes on the body as it arrives. An operation mostly takes one write and one read.
 
 use std::io;
@@ -74,16 +74,16 @@ impl Connection {
         })
     }
 
-    /// Sends a request and receives the response. Passes each header to `see`, and the body to `take` as it arrives.
+    /// Sends a request and receives the response. Passes each header to `on_header`, and the body to `on_body` as it arrives.
     pub(super) async fn exchange(
         &mut self,
         request: &[u8],
-        see: impl FnMut(&str, &[u8]),
-        take: impl FnMut(&[u8]),
+        on_header: impl FnMut(&str, &[u8]),
+        on_body: impl FnMut(&[u8]),
     ) -> Result<Head, Broken> {
         self.send(request).await?;
-        let head = self.head(see).await?;
-        self.body(&head, take).await?;
+        let head = self.head(on_header).await?;
+        self.body(&head, on_body).await?;
         Ok(head)
     }
 
@@ -93,11 +93,11 @@ impl Connection {
     }
 
     /// Receives the head of a response.
-    pub(super) async fn head(&mut self, mut see: impl FnMut(&str, &[u8])) -> Result<Head, Broken> {
+    pub(super) async fn head(&mut self, mut on_header: impl FnMut(&str, &[u8])) -> Result<Head, Broken> {
         loop {
             // Parsed from the beginning each time, as a head rarely arrives in parts.
             if self.filled > self.used
-                && let Some((bytes, head)) = parse_head(&self.buffer[self.used..self.filled], &mut see)?
+                && let Some((bytes, head)) = parse_head(&self.buffer[self.used..self.filled], &mut on_header)?
             {
                 self.used += bytes;
                 // Informational responses such as 100 precede the real one.
@@ -111,32 +111,36 @@ impl Connection {
     }
 
     /// Receives the body of a response, in pieces.
-    pub(super) async fn body(&mut self, head: &Head, mut take: impl FnMut(&[u8])) -> Result<(), Broken> {
-        let take = |piece: &[u8]| {
-            take(piece);
+    pub(super) async fn body(&mut self, head: &Head, mut on_body: impl FnMut(&[u8])) -> Result<(), Broken> {
+        let take_all = |piece: &[u8]| {
+            on_body(piece);
             true
         };
-        self.body_while(head, take).await
+        self.body_while(head, take_all).await
     }
 
-    /// Receives the body of a response, in pieces, until `take` returns false. After that the connection cannot be used any
-    /// more.
-    pub(super) async fn body_while(&mut self, head: &Head, mut take: impl FnMut(&[u8]) -> bool) -> Result<(), Broken> {
+    /// Receives the body of a response, in pieces, until `on_body` returns false. After that the connection cannot be used
+    /// any more.
+    pub(super) async fn body_while(
+        &mut self,
+        head: &Head,
+        mut on_body: impl FnMut(&[u8]) -> bool,
+    ) -> Result<(), Broken> {
         match head.framing {
-            Framing::Length(length) => self.sized(length, take).await,
+            Framing::Length(length) => self.sized(length, on_body).await,
             Framing::Chunked => {
                 let mut chunked = Chunked::default();
                 let mut more = true;
-                while more && !chunked.is_over() {
+                while more && !chunked.is_complete() {
                     if self.used == self.filled {
                         self.fill().await?;
                     }
-                    self.used += chunked.read(&self.buffer[self.used..self.filled], |piece| more &= take(piece))?;
+                    self.used += chunked.read(&self.buffer[self.used..self.filled], |piece| more &= on_body(piece))?;
                 }
                 Ok(())
             }
             Framing::Close => loop {
-                if !take(&self.buffer[self.used..self.filled]) {
+                if !on_body(&self.buffer[self.used..self.filled]) {
                     return Ok(());
                 }
                 self.used = self.filled;
@@ -149,23 +153,23 @@ impl Connection {
         }
     }
 
-    async fn sized(&mut self, length: u64, mut take: impl FnMut(&[u8]) -> bool) -> Result<(), Broken> {
+    async fn sized(&mut self, length: u64, mut on_body: impl FnMut(&[u8]) -> bool) -> Result<(), Broken> {
         let mut left = length;
         let mut more = true;
         while more && left > 0 {
             if self.used == self.filled {
                 self.fill().await?;
             }
-            let there = self.filled - self.used;
-            let piece = usize::try_from(left).map_or(there, |left| left.min(there));
-            more = take(&self.buffer[self.used..self.used + piece]);
+            let available = self.filled - self.used;
+            let piece = usize::try_from(left).map_or(available, |left| left.min(available));
+            more = on_body(&self.buffer[self.used..self.used + piece]);
             self.used += piece;
             left -= piece as u64;
         }
         Ok(())
     }
 
-    /// Reads more bytes after those that are not processed yet.
+    /// Reads more bytes into the buffer, after the unprocessed ones.
     async fn fill(&mut self) -> Result<(), Broken> {
         self.buffer.copy_within(self.used..self.filled, 0);
         self.filled -= self.used;
@@ -185,7 +189,7 @@ impl Connection {
 }
 
 /// Parses the head at the beginning of `bytes` and returns it with its length; `None` while it is incomplete.
-fn parse_head(bytes: &[u8], see: &mut impl FnMut(&str, &[u8])) -> Result<Option<(usize, Head)>, Broken> {
+fn parse_head(bytes: &[u8], on_header: &mut impl FnMut(&str, &[u8])) -> Result<Option<(usize, Head)>, Broken> {
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut response = httparse::Response::new(&mut headers);
     let Ok(parsed) = response.parse(bytes) else {
@@ -201,15 +205,15 @@ fn parse_head(bytes: &[u8], see: &mut impl FnMut(&str, &[u8])) -> Result<Option<
     };
     let mut closes = false;
     for header in response.headers.iter() {
-        let is = |name: &str| header.name.eq_ignore_ascii_case(name);
-        if is("content-length") && !matches!(status, 204 | 304) {
+        let has_name = |name: &str| header.name.eq_ignore_ascii_case(name);
+        if has_name("content-length") && !matches!(status, 204 | 304) {
             framing = Framing::Length(number(header.value).ok_or(Broken::Malformed)?);
-        } else if is("transfer-encoding") {
+        } else if has_name("transfer-encoding") {
             framing = Framing::Chunked;
-        } else if is("connection") {
+        } else if has_name("connection") {
             closes = header.value.eq_ignore_ascii_case(b"close");
         } else {
-            see(header.name, header.value);
+            on_header(header.name, header.value);
         }
     }
     closes |= framing == Framing::Close;
@@ -250,16 +254,16 @@ mod tests {
         let mut connection = Connection::open(&address, 0).await.unwrap();
         let mut seen = String::new();
         let mut body = Vec::new();
-        let see = |name: &str, value: &[u8]| seen += &format!("{name}={} ", String::from_utf8_lossy(value));
+        let on_header = |name: &str, value: &[u8]| seen += &format!("{name}={} ", String::from_utf8_lossy(value));
         let head = connection
-            .exchange(b"GET", see, |piece| body.extend_from_slice(piece))
+            .exchange(b"GET", on_header, |piece| body.extend_from_slice(piece))
             .await;
         server.await.unwrap();
         Ok((head?.status, seen, body))
     }
 
     #[tokio::test]
-    async fn an_answer_is_the_same_wherever_it_is_cut() {
+    async fn response_parses_at_any_split() {
         let responses: [(&[u8], u16, &str, &[u8]); 5] = [
             (
                 b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\nx: y\r\n\r\nhello",
@@ -300,7 +304,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_no_answer_is_told() {
+    async fn malformed_or_truncated_response_fails() {
         let bytes: [&[u8]; 4] = [
             b"SSH-2.0-OpenSSH\r\n",
             b"HTTP/1.1 200 OK\r\nContent-Length: many\r\n\r\n",

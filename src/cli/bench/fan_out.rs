@@ -35,7 +35,7 @@ pub(super) fn measure(
     options: &Options,
     args: &WriterArgs,
     connections: u32,
-    reader: impl Fn((String, String)) -> Start,
+    reader: impl Fn(String, String) -> Start,
 ) -> Result<(), BenchError> {
     options.must_be_timed()?;
     let streams = prepare::streams(options, args.streams.into(), Format::Text.content_type())?;
@@ -50,7 +50,10 @@ pub(super) fn measure(
         args.size as usize,
         |client, opened| Pace::new(client.rate, 0, 1, opened),
     );
-    let readers = (0..connections as usize).map(|index| reader(streams.reader(index)));
+    let readers = (0..connections as usize).map(|index| {
+        let (address, path) = streams.reader(index);
+        reader(address, path)
+    });
     let starts = std::iter::once(writer).chain(readers).collect();
     let measured = threads::run(options, Some(args.rate), starts)?;
     let settings = vec![

@@ -44,11 +44,11 @@ pub(super) struct Window {
 impl Window {
     /// Whether an operation that begins at `start` is measured.
     pub(super) fn measures(&self, start: Instant) -> bool {
-        start >= self.from && !self.is_over(start)
+        start >= self.from && !self.has_ended(start)
     }
 
     /// Whether no more operations may begin.
-    pub(super) fn is_over(&self, now: Instant) -> bool {
+    pub(super) fn has_ended(&self, now: Instant) -> bool {
         self.until.is_some_and(|until| now >= until)
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn run(args: &LongPollArgs) -> Result<(), BenchError> {
         &args.options,
         &args.writer,
         args.connections,
-        |(address, path)| {
+        |address, path| {
             Box::new(move |client| {
                 let reader = Reader {
                     receiver: Receiver::new(Arc::clone(&client.tally), size),
@@ -54,8 +54,8 @@ pub(super) fn run(args: &LongPollArgs) -> Result<(), BenchError> {
 const BUFFER_BYTES: usize = 16 * 1024;
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// How long a server may hold a long-poll without messages, in addition to `--timeout`.
-const SILENCE: Duration = Duration::from_secs(60);
+/// How long a server may hold an idle long-poll, in addition to `--timeout`.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One reader.
 struct Reader {
@@ -94,9 +94,9 @@ impl Reader {
             offset: "-1".to_owned(),
             cursor: None,
         };
-        while !self.receiver.is_over {
-            let patience = self.client.timeout + SILENCE;
-            let outcome = tokio::time::timeout(patience, self.poll(window, &mut link, &mut position)).await;
+        while !self.receiver.is_finished {
+            let timeout = self.client.timeout + IDLE_TIMEOUT;
+            let outcome = tokio::time::timeout(timeout, self.poll(window, &mut link, &mut position)).await;
             let Err(failed) = outcome.unwrap_or(Err(Failed::Timeout)) else {
                 continue;
             };
@@ -125,7 +125,7 @@ impl Reader {
         let request = target::get(&self.address, &self.path, &query);
         let mut progress = Progress::default();
         connection.send(&request).await?;
-        let head = connection.head(|name, value| progress.see(name, value)).await?;
+        let head = connection.head(|name, value| progress.read_header(name, value)).await?;
         if head.status != 200 {
             connection.body(&head, |_| {}).await?;
             head.expect(&[200, 204], 0)?;

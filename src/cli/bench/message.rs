@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 
 use super::gate::Window;
-use super::tally::Shared;
+use super::tally::SharedTally;
 
 /// The encoding of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +41,7 @@ struct Token<'a> {
 pub(super) struct Message {
     /// When it should have been sent, in nanoseconds since the clients began.
     pub(super) sent_nanos: u64,
-    /// Its number in the stream, from 0.
+    /// The sequence number in the stream, from 0.
     pub(super) number: u64,
     /// Whether it is the stream's last.
     pub(super) is_last: bool,
@@ -76,23 +76,23 @@ impl Message {
 /// Checks and measures the messages of one reader's stream.
 #[derive(Debug)]
 pub(super) struct Receiver {
-    tally: Arc<Shared>,
+    tally: Arc<SharedTally>,
     size: usize,
     /// The message that is being received.
     part: Vec<u8>,
     next_number: u64,
     /// Whether the last message has arrived.
-    pub(super) is_over: bool,
+    pub(super) is_finished: bool,
 }
 
 impl Receiver {
-    pub(super) fn new(tally: Arc<Shared>, size: usize) -> Self {
+    pub(super) fn new(tally: Arc<SharedTally>, size: usize) -> Self {
         Self {
             tally,
             size,
             part: Vec::with_capacity(size),
             next_number: 0,
-            is_over: false,
+            is_finished: false,
         }
     }
 
@@ -105,40 +105,41 @@ impl Receiver {
             self.part.extend_from_slice(piece);
             bytes = rest;
             if self.part.len() == self.size {
-                self.message(Message::read(&self.part), window, now);
+                self.record(Message::read(&self.part), window, now);
                 self.part.clear();
             }
         }
     }
 
-    /// Processes a whole array of a JSON stream's messages.
+    /// Processes a complete array of a JSON stream's messages.
     pub(super) fn take_array(&mut self, window: &Window, array: &[u8]) {
         let now = Instant::now();
         let Ok(tokens) = serde_json::from_slice::<Vec<Token<'_>>>(array) else {
-            self.message(None, window, now);
+            self.record(None, window, now);
             return;
         };
         for Token { token } in tokens {
-            self.message(Message::read(token.as_bytes()), window, now);
+            self.record(Message::read(token.as_bytes()), window, now);
         }
     }
 
-    fn message(&mut self, note: Option<Message>, window: &Window, now: Instant) {
+    /// Checks a message and records its latency. `None` stands for a message that could not be parsed.
+    fn record(&mut self, message: Option<Message>, window: &Window, now: Instant) {
         let mut tally = self.tally.lock();
         tally.seen += 1;
-        let Some(note) = note else {
+        let Some(message) = message else {
             tally.failed(Cow::Borrowed("not what was sent"), 1);
             return;
         };
-        if note.number < self.next_number {
+        if message.number < self.next_number {
             tally.failed(Cow::Borrowed("repeated or out of order"), 1);
             return;
         }
-        tally.failed(Cow::Borrowed("missing"), note.number - self.next_number);
-        self.next_number = note.number + 1;
-        self.is_over = note.is_last;
-        let sent = window.opened + Duration::from_nanos(note.sent_nanos);
-        if !note.is_last && window.measures(sent) {
+        tally.failed(Cow::Borrowed("missing"), message.number - self.next_number);
+        self.next_number = message.number + 1;
+        self.is_finished = message.is_last;
+        let sent = window.opened + Duration::from_nanos(message.sent_nanos);
+        if !message.is_last && window.measures(sent) {
             tally.done(now.saturating_duration_since(sent), self.size as u64);
         }
     }
@@ -166,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_finds_what_is_missing_or_repeated_however_it_is_cut() {
+    fn receiver_detects_gaps_and_repeats_in_any_chunking() {
         let opened = Instant::now() - Duration::from_secs(1);
         let window = Window {
             opened,
@@ -181,13 +182,13 @@ mod tests {
             note(4, true),
         ]);
         for size in [1, 47, 48, 49, all.len()] {
-            let tally = Arc::new(Shared::default());
+            let tally = Arc::new(SharedTally::default());
             let mut receiver = Receiver::new(Arc::clone(&tally), 48);
             for piece in all.chunks(size) {
-                assert!(!receiver.is_over);
+                assert!(!receiver.is_finished);
                 receiver.take(&window, piece);
             }
-            assert!(receiver.is_over);
+            assert!(receiver.is_finished);
             let tally = tally.lock();
             assert_eq!(tally.operations(), 3);
             assert!(tally.latency.min() > 990_000 && tally.latency.max() < 5_000_000);
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_repeated_reordered_and_foreign_tokens_are_errors() {
+    fn receiver_counts_lost_repeated_and_invalid_tokens() {
         let opened = Instant::now();
         let window = Window {
             opened,
@@ -210,7 +211,7 @@ mod tests {
             assert_eq!(message.len(), 48);
             String::from_utf8(message).unwrap()
         });
-        let tally = Arc::new(Shared::default());
+        let tally = Arc::new(SharedTally::default());
         let mut receiver = Receiver::new(Arc::clone(&tally), 48);
         receiver.take_array(&window, format!("[{}]", tokens.join(",\n")).as_bytes());
         receiver.take_array(&window, b"[1]");
@@ -228,14 +229,14 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_sent_by_the_writer_is_an_error() {
+    fn receiver_counts_unparsable_message_as_error() {
         let opened = Instant::now();
         let window = Window {
             opened,
             from: opened,
             until: None,
         };
-        let tally = Arc::new(Shared::default());
+        let tally = Arc::new(SharedTally::default());
         Receiver::new(Arc::clone(&tally), 48).take(&window, &[b'x'; 48]);
         assert_eq!(tally.lock().errors.get("not what was sent"), Some(&1));
     }

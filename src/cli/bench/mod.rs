@@ -5,7 +5,7 @@
 //! | `options` | flags that all workloads share |
 //! | `target` | the paths and headers of each kind of server |
 //! | `connection` | a persistent HTTP/1.1 connection |
-//! | `stream` | its socket, with or without TLS |
+//! | `stream` | a connection's socket, with or without TLS |
 //! | `chunked` | decoding chunked bodies |
 //! | `gate` | the beginning and end of the measurement |
 //! | `pace` | closed loop, or a fixed rate |

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_host_and_port() {
+    fn address_extracts_host_and_port() {
         assert_eq!(address("http://127.0.0.1:4437").unwrap(), "127.0.0.1:4437");
         assert_eq!(address("http://[::1]:4437/").unwrap(), "[::1]:4437");
         assert_eq!(address("http://node").unwrap(), "node:80");
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_is_a_name_everywhere() {
+    fn prefix_must_be_valid_on_all_targets() {
         assert_eq!(prefix("run-1").unwrap(), "run-1");
         for text in ["run", "Run-1", "a/bcd", "a b c", "__ds"] {
             assert!(prefix(text).is_err(), "{text}");
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_is_a_positive_number() {
+    fn rate_must_be_positive() {
         assert_eq!(positive("0.5").unwrap(), 0.5);
         for text in ["0", "-1", "NaN", "inf", "x"] {
             assert!(positive(text).is_err(), "{text}");

@@ -14,7 +14,7 @@ pub(super) enum Pace {
     Open(Schedule),
 }
 
-/// Times at equal intervals.
+/// Ticks at equal intervals.
 #[derive(Debug)]
 pub(super) struct Schedule {
     next: Instant,
@@ -37,8 +37,8 @@ impl Pace {
         Ok(pace)
     }
 
-    /// Like [`Self::new`], for thousands of clients: a turn may be two milliseconds late, but takes no system call, and a
-    /// client needs no file descriptor for it.
+    /// A pace that uses the runtime's timers, for thousands of clients. A tick may be two milliseconds late, but takes no
+    /// system call and no file descriptor.
     ///
     /// # Errors
     /// When there are more than `u32::MAX` clients.
@@ -61,34 +61,34 @@ impl Pace {
     ///
     /// # Errors
     /// When the system's timer fails.
-    pub(super) async fn turn(&mut self) -> io::Result<Instant> {
+    pub(super) async fn tick(&mut self) -> io::Result<Instant> {
         let schedule = match self {
             Self::Closed => return Ok(Instant::now()),
             Self::Open(schedule) => schedule,
         };
-        let turn = schedule.next;
+        let tick = schedule.next;
         schedule.next += schedule.step;
-        let wait = turn.saturating_duration_since(Instant::now());
+        let wait = tick.saturating_duration_since(Instant::now());
         if !wait.is_zero() {
             match &schedule.timer {
                 Some(timer) => timer.sleep(wait).await?,
-                None => tokio::time::sleep_until(turn.into()).await,
+                None => tokio::time::sleep_until(tick.into()).await,
             }
         }
-        Ok(turn)
+        Ok(tick)
     }
 
-    /// How many measured operations are left from `turn` on. The server was too slow for them.
-    pub(super) fn left(&self, turn: Instant, window: &Window) -> u64 {
+    /// How many measured operations are scheduled from `tick` on. They were not sent because the server was too slow.
+    pub(super) fn left(&self, tick: Instant, window: &Window) -> u64 {
         let (Self::Open(schedule), Some(until)) = (self, window.until) else {
             return 0;
         };
-        let time = until.saturating_duration_since(turn.max(window.from));
+        let time = until.saturating_duration_since(tick.max(window.from));
         u64::try_from(time.as_nanos().div_ceil(schedule.step.as_nanos().max(1))).unwrap_or(u64::MAX)
     }
 }
 
-/// A timer of the system. Those of the runtime are up to two milliseconds late, which would count as latency.
+/// A timer of the operating system. The runtime's timers are up to two milliseconds late, which would count as latency.
 #[cfg(target_os = "linux")]
 #[derive(Debug)]
 struct Timer(tokio::io::unix::AsyncFd<rustix::fd::OwnedFd>);
@@ -146,22 +146,22 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn turns_do_not_wait_for_late_clients() {
+    async fn tick_keeps_schedule_for_late_client() {
         let opened = Instant::now();
         // 3 clients with 300 operations per second in total: each begins one every 10 ms, this one from 3.3 ms on.
         let mut pace = Pace::new(Some(300.0), 1, 3, opened).unwrap();
-        let first = pace.turn().await.unwrap();
+        let first = pace.tick().await.unwrap();
         assert!(Instant::now() >= first);
         assert!((first - opened).abs_diff(Duration::from_micros(3333)) < Duration::from_micros(1));
         tokio::time::sleep(Duration::from_millis(50)).await;
         let late = Instant::now();
-        let second = pace.turn().await.unwrap();
+        let second = pace.tick().await.unwrap();
         assert!((second - first).abs_diff(Duration::from_millis(10)) < Duration::from_micros(1));
         assert!(second < late, "a turn that has passed is still one");
     }
 
     #[tokio::test]
-    async fn turns_that_were_missed_are_counted() {
+    async fn missed_ticks_are_counted() {
         let opened = Instant::now();
         let pace = Pace::new(Some(10.0), 0, 1, opened).unwrap();
         let window = Window {

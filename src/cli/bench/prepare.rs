@@ -24,7 +24,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// A stream of the run.
 #[derive(Debug, Clone)]
 pub(super) struct Stream {
-    /// Its path on the server.
+    /// The stream's path on the server.
     pub(super) path: String,
     /// The leader's node, if the target accepts writes only there.
     pub(super) leader: Option<usize>,
@@ -39,7 +39,8 @@ pub(super) struct Streams {
 }
 
 impl Streams {
-    /// The node for a client, and the streams that it can write to there: all, or those that this node leads.
+    /// The node for a client, and the streams that it can write to there: all of them, or only the streams
+    /// that this node leads.
     pub(super) fn share(&self, client: usize) -> (usize, Vec<usize>) {
         let all = 0..self.streams.len();
         match self.streams[client % self.streams.len()].leader {
@@ -50,9 +51,7 @@ impl Streams {
             }
         }
     }
-}
 
-impl Streams {
     /// The node and the path for a reader. The node is the stream's leader if the target accepts writes only there.
     pub(super) fn reader(&self, client: usize) -> (String, String) {
         let stream = &self.streams[client % self.streams.len()];
@@ -67,7 +66,7 @@ impl Streams {
 /// When a server does not respond or refuses.
 pub(super) fn streams(options: &Options, count: u64, content_type: &str) -> Result<Streams, BenchError> {
     let addresses = options.addresses()?;
-    let maker = Arc::new(Creator {
+    let creator = Arc::new(Creator {
         target: options.target,
         prefix: options.prefix(),
         content_type: content_type.to_owned(),
@@ -76,20 +75,21 @@ pub(super) fn streams(options: &Options, count: u64, content_type: &str) -> Resu
         addresses: addresses.clone(),
     });
     let runtime = Builder::new_current_thread().enable_all().build();
-    let made = runtime.map_err(BenchError::Thread)?.block_on(async {
+    let result = runtime.map_err(BenchError::Thread)?.block_on(async {
         let connections = 0..CONNECTIONS.min(count);
-        let mut makers: JoinSet<_> = connections
-            .map(|index| create_share(Arc::clone(&maker), index))
+        let mut tasks: JoinSet<_> = connections
+            .map(|index| create_share(Arc::clone(&creator), index))
             .collect();
-        let mut made = Vec::new();
-        while let Some(some) = makers.join_next().await {
-            made.extend(some.map_err(|_| BenchError::ThreadFailed)??);
+        let mut created = Vec::new();
+        while let Some(joined) = tasks.join_next().await {
+            let share = joined.map_err(|_| BenchError::ThreadFailed)??;
+            created.extend(share);
         }
-        Ok::<_, BenchError>(made)
+        Ok::<_, BenchError>(created)
     });
-    let mut made = made?;
-    made.sort_by_key(|(number, _)| *number);
-    let streams = made.into_iter().map(|(_, stream)| stream).collect();
+    let mut created = result?;
+    created.sort_by_key(|(number, _)| *number);
+    let streams = created.into_iter().map(|(_, stream)| stream).collect();
     Ok(Streams { addresses, streams })
 }
 
@@ -102,57 +102,57 @@ struct Creator {
     addresses: Vec<String>,
 }
 
-async fn create_share(maker: Arc<Creator>, index: u64) -> Result<Vec<(u64, Stream)>, BenchError> {
-    let nodes = maker.addresses.len();
+async fn create_share(creator: Arc<Creator>, index: u64) -> Result<Vec<(u64, Stream)>, BenchError> {
+    let nodes = creator.addresses.len();
     let mut connections: Vec<Option<Connection>> = (0..nodes).map(|_| None).collect();
-    let mut made = Vec::new();
+    let mut created = Vec::new();
     // Begins with any node.
     let mut node = usize::try_from(index).unwrap_or(0) % nodes;
     loop {
-        let number = maker.next.fetch_add(1, Ordering::Relaxed);
-        if number >= maker.count {
-            return Ok(made);
+        let number = creator.next.fetch_add(1, Ordering::Relaxed);
+        if number >= creator.count {
+            return Ok(created);
         }
-        let path = maker.target.path(&maker.prefix, number);
-        node = maker.make(&path, node, &mut connections).await?;
-        let leader = (maker.target == Target::Ursula).then_some(node);
-        made.push((number, Stream { path, leader }));
+        let path = creator.target.path(&creator.prefix, number);
+        node = creator.create(&path, node, &mut connections).await?;
+        let leader = (creator.target == Target::Ursula).then_some(node);
+        created.push((number, Stream { path, leader }));
     }
 }
 
 impl Creator {
     /// Creates a stream, trying `node` first. Returns the node that created it.
-    async fn make(
+    async fn create(
         &self,
         path: &str,
         mut node: usize,
         connections: &mut [Option<Connection>],
     ) -> Result<usize, BenchError> {
-        let mut last = String::new();
+        let mut last_response = String::new();
         for _ in 0..ATTEMPTS {
             match self.try_create(path, node, &mut connections[node]).await {
-                Ok(CreateOutcome::Made) => return Ok(node),
-                Ok(CreateOutcome::Elsewhere(other)) => {
+                Ok(CreateOutcome::Created) => return Ok(node),
+                Ok(CreateOutcome::Redirected(other)) => {
                     node = other;
-                    "307".clone_into(&mut last);
+                    "307".clone_into(&mut last_response);
                     continue;
                 }
-                Ok(CreateOutcome::Later(status)) => last = status.to_string(),
+                Ok(CreateOutcome::Retry(status)) => last_response = status.to_string(),
                 Ok(CreateOutcome::Refused(status)) => {
-                    last = status.to_string();
+                    last_response = status.to_string();
                     break;
                 }
                 Err(failed @ Failed::Connect(_)) => return Err(unreachable_at(&self.addresses[node], &failed)),
                 Err(failed) => {
                     connections[node] = None;
-                    last = failed.name().into_owned();
+                    last_response = failed.name().into_owned();
                 }
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
         Err(BenchError::Prepare {
             what: format!("{path} cannot be created"),
-            response: last,
+            response: last_response,
         })
     }
 
@@ -169,22 +169,22 @@ impl Creator {
         };
         let request = target::request_with_body("PUT", address, path, &self.content_type, b"");
         let mut location = None;
-        let see = |name: &str, value: &[u8]| {
+        let on_header = |name: &str, value: &[u8]| {
             if name.eq_ignore_ascii_case("location") {
                 location = Some(String::from_utf8_lossy(value).into_owned());
             }
         };
-        let head = connected.exchange(&request, see, |_| {}).await?;
+        let head = connected.exchange(&request, on_header, |_| {}).await?;
         if head.closes {
             *connection = None;
         }
         Ok(match head.status {
-            200 | 201 => CreateOutcome::Made,
+            200 | 201 => CreateOutcome::Created,
             307 => {
                 let other = location.and_then(|location| self.node_of(&location));
-                other.map_or(CreateOutcome::Refused(307), CreateOutcome::Elsewhere)
+                other.map_or(CreateOutcome::Refused(307), CreateOutcome::Redirected)
             }
-            429 | 500.. => CreateOutcome::Later(head.status),
+            429 | 500.. => CreateOutcome::Retry(head.status),
             status => CreateOutcome::Refused(status),
         })
     }
@@ -255,8 +255,8 @@ impl Filler {
 }
 
 enum CreateOutcome {
-    Made,
-    Elsewhere(usize),
-    Later(u16),
+    Created,
+    Redirected(usize),
+    Retry(u16),
     Refused(u16),
 }

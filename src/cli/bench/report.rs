@@ -13,7 +13,7 @@ use crate::format::size;
 /// The workload, besides the shared options.
 #[derive(Debug)]
 pub(super) struct WorkloadInfo {
-    /// Its name on the command line.
+    /// The workload's name on the command line.
     pub(super) name: &'static str,
     /// The name of its operations.
     pub(super) operations: &'static str,

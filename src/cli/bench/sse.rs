@@ -35,13 +35,9 @@ pub(super) struct SseArgs {
 
 pub(super) fn run(args: &SseArgs) -> Result<(), BenchError> {
     let size = args.writer.size as usize;
-    fan_out::measure(
-        "sse",
-        &args.options,
-        &args.writer,
-        args.connections,
-        |(address, path)| Subscriber::start(address, path, Format::Text, size),
-    )
+    fan_out::measure("sse", &args.options, &args.writer, args.connections, |address, path| {
+        Subscriber::start(address, path, Format::Text, size)
+    })
 }
 
 /// Events are short.
@@ -56,7 +52,7 @@ pub(super) struct Subscriber {
     client: Client,
     receiver: Receiver,
     events: Parser,
-    /// The last control event's data, which says where to go on.
+    /// The last control event's data, which has the offset to resume at.
     control: Vec<u8>,
 }
 
@@ -105,17 +101,17 @@ impl Subscriber {
             let events = &mut self.events;
             let control = &mut self.control;
             let (link, head) = connection;
-            let take = |bytes: &[u8]| {
+            let on_body = |bytes: &[u8]| {
                 events.read(bytes, |event| match event.kind {
                     b"data" if self.format == Format::Json => receiver.take_array(window, event.data),
                     b"data" => receiver.take(window, event.data),
                     b"control" => event.data.clone_into(control),
                     _ => {}
                 });
-                !receiver.is_over
+                !receiver.is_finished
             };
-            let ended = link.body_while(head, take).await;
-            if self.receiver.is_over {
+            let ended = link.body_while(head, on_body).await;
+            if self.receiver.is_finished {
                 return;
             }
             if let Err(broken) = ended {

@@ -10,11 +10,11 @@ use parking_lot::{Mutex, MutexGuard};
 /// Upper bound of recorded latencies, in microseconds: an hour.
 const MAX_LATENCY_MICROS: u64 = 3_600_000_000;
 
-/// The tally of one thread's clients. Only that thread takes the lock, and now and then the progress bar.
+/// The tally of one thread's clients. Only that thread takes the lock, and occasionally the progress bar.
 #[derive(Debug, Default)]
-pub(super) struct Shared(Mutex<Tally>);
+pub(super) struct SharedTally(Mutex<Tally>);
 
-impl Shared {
+impl SharedTally {
     /// Locks the tally. Every update leaves it valid, so a panic elsewhere does no harm.
     pub(super) fn lock(&self) -> MutexGuard<'_, Tally> {
         self.0.lock()

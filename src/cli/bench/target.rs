@@ -23,7 +23,7 @@ pub(super) enum Target {
 }
 
 impl Target {
-    /// Its name in reports and on the command line.
+    /// The target's name in reports and on the command line.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Weir => "weir",
@@ -34,8 +34,8 @@ impl Target {
 
     /// The parser of `--target`. It recognises the former target `etcd`, to point to its replacement.
     pub(super) fn parser() -> impl TypedValueParser<Value = Self> {
-        let known = Self::value_variants().iter().filter_map(Self::to_possible_value);
-        PossibleValuesParser::new(known.chain([PossibleValue::new("etcd").hide(true)]))
+        let targets = Self::value_variants().iter().filter_map(Self::to_possible_value);
+        PossibleValuesParser::new(targets.chain([PossibleValue::new("etcd").hide(true)]))
             .try_map(|name| Self::from_str(&name, false).map_err(|_| "puts to etcd are measured by tests/bench/run.py"))
     }
 
@@ -50,13 +50,11 @@ impl Target {
 
 /// The `Authorization` header, with the token of `WEIR_TOKEN` or `WEIR_TOKEN_FILE`. Empty without one.
 static AUTHORIZATION: LazyLock<String> = LazyLock::new(|| {
-    let token = TokenArgs::from_environment()
-        .find(false)
-        .ok()
-        .and_then(|found| found.token);
-    token.map_or_else(String::new, |token| {
-        format!("Authorization: Bearer {}\r\n", token.expose())
-    })
+    let credentials = TokenArgs::from_environment().find(false).unwrap_or_default();
+    match credentials.token {
+        Some(token) => format!("Authorization: Bearer {}\r\n", token.expose()),
+        None => String::new(),
+    }
 });
 
 /// Encodes a request with a body. `path` and `content_type` come from this program and need no escaping.
@@ -80,7 +78,7 @@ pub(super) fn get(address: &str, path: &str, query: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-/// What a response's headers tell a reader.
+/// The response headers that a reader needs.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// The offset of the next read.
@@ -93,14 +91,14 @@ pub(super) struct Progress {
 
 impl Progress {
     /// Reads a header.
-    pub(super) fn see(&mut self, name: &str, value: &[u8]) {
-        let is = |known: &str| name.eq_ignore_ascii_case(known);
+    pub(super) fn read_header(&mut self, name: &str, value: &[u8]) {
+        let has_name = |header: &str| name.eq_ignore_ascii_case(header);
         let text = || std::str::from_utf8(value).ok().map(ToOwned::to_owned);
-        if is(headers::STREAM_NEXT_OFFSET) {
+        if has_name(headers::STREAM_NEXT_OFFSET) {
             self.next_offset = text();
-        } else if is(headers::STREAM_CURSOR) {
+        } else if has_name(headers::STREAM_CURSOR) {
             self.cursor = text();
-        } else if is(headers::STREAM_UP_TO_DATE) {
+        } else if has_name(headers::STREAM_UP_TO_DATE) {
             self.up_to_date = value.eq_ignore_ascii_case(b"true");
         }
     }

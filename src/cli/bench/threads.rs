@@ -16,7 +16,7 @@ use super::client::{Client, Operation};
 use super::error::BenchError;
 use super::gate::{Gate, Window};
 use super::options::Options;
-use super::tally::{Shared, Tally};
+use super::tally::{SharedTally, Tally};
 
 /// A running client.
 pub(super) type ClientFuture = Pin<Box<dyn Future<Output = Result<(), BenchError>> + Send>>;
@@ -43,7 +43,7 @@ pub(super) struct Measured {
 
 const TICK: Duration = Duration::from_millis(200);
 
-/// Runs all clients until the run is over.
+/// Runs all clients until the run ends.
 ///
 /// # Errors
 /// When a client cannot begin.
@@ -54,7 +54,7 @@ pub(super) fn run(options: &Options, rate: Option<f64>, starts: Vec<Start>) -> R
         None => Gate::timed(clients, options.warm_up, options.duration),
     });
     let threads = usize::from(options.threads).min(clients);
-    let tallies: Vec<Arc<Shared>> = (0..threads).map(|_| Arc::default()).collect();
+    let tallies: Vec<Arc<SharedTally>> = (0..threads).map(|_| Arc::default()).collect();
     let mut shares: Vec<Vec<ClientFuture>> = (0..threads).map(|_| Vec::new()).collect();
     for (index, start) in starts.into_iter().enumerate() {
         shares[index % threads].push(start(Client {
@@ -70,8 +70,11 @@ pub(super) fn run(options: &Options, rate: Option<f64>, starts: Vec<Start>) -> R
     for share in shares {
         let sender = sender.clone();
         let thread = thread::Builder::new().name("bench".to_owned());
-        // The receiver is gone if another thread has failed.
-        let work = move || drop(sender.send(run_clients(share)));
+        let work = move || {
+            let result = run_clients(share);
+            // The receiver is gone if another thread has failed.
+            let _ = sender.send(result);
+        };
         thread.spawn(work).map_err(BenchError::Thread)?;
     }
     drop(sender);
@@ -94,7 +97,7 @@ fn run_clients(share: Vec<ClientFuture>) -> Result<(), BenchError> {
 /// measurement.
 fn watch(
     gate: &Gate,
-    tallies: &[Arc<Shared>],
+    tallies: &[Arc<SharedTally>],
     ended: &Receiver<Result<(), BenchError>>,
 ) -> Result<Measured, BenchError> {
     let bar = Bar::new(gate.count());
@@ -107,7 +110,7 @@ fn watch(
             if now >= window.from && cpu_at_start.is_none() {
                 cpu_at_start = Some(cpu_seconds());
             }
-            if window.is_over(now) && cpu_at_end.is_none() {
+            if window.has_ended(now) && cpu_at_end.is_none() {
                 cpu_at_end = Some(cpu_seconds());
             }
             bar.show(&window, now, tallies.iter().map(|tally| tally.lock().seen).sum());
@@ -121,8 +124,8 @@ fn watch(
     bar.clear();
     let window = gate.window().ok_or(BenchError::ThreadFailed)?;
     let mut tally = Tally::default();
-    for one in tallies {
-        tally.add(&one.lock());
+    for thread_tally in tallies {
+        tally.add(&thread_tally.lock());
     }
     let end = window.until.or(tally.last_end).unwrap_or(window.from);
     let cpu_at_end = cpu_at_end.unwrap_or_else(cpu_seconds);

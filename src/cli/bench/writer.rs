@@ -32,36 +32,34 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Starts the writer as one of the run's clients.
-    pub(super) fn start(streams: Vec<(String, String)>, format: Format, size: usize, pace: MakePace) -> Start {
+    pub(super) fn start(streams: Vec<(String, String)>, format: Format, size: usize, make_pace: MakePace) -> Start {
         Box::new(move |client| {
-            Box::pin(
-                Self {
-                    client,
-                    streams,
-                    format,
-                    size,
-                }
-                .run(pace),
-            )
+            let writer = Self {
+                client,
+                streams,
+                format,
+                size,
+            };
+            Box::pin(writer.run(make_pace))
         })
     }
 
-    /// Appends until the measured time is over, then sends each stream's last message.
+    /// Appends until the measurement ends, then sends each stream's last message.
     ///
     /// # Errors
     /// When the first connection fails. Later failures are counted instead.
-    async fn run(self, pace: MakePace) -> Result<(), BenchError> {
+    async fn run(self, make_pace: MakePace) -> Result<(), BenchError> {
         let mut links: Vec<Option<Connection>> = self.streams.iter().map(|_| None).collect();
         let mut numbers = vec![0; links.len()];
-        let mut message = Vec::new();
+        let mut body = Vec::new();
         let (address, _) = &self.streams[0];
         let first = connect(address, BUFFER_BYTES).await;
         links[0] = Some(first.map_err(|failed| unreachable_at(address, &failed))?);
         let window = self.client.gate.ready().await;
-        let mut pace = pace(&self.client, window.opened).map_err(BenchError::Thread)?;
+        let mut pace = make_pace(&self.client, window.opened).map_err(BenchError::Thread)?;
         for stream in (0..links.len()).cycle() {
-            let start = pace.turn().await.map_err(BenchError::Thread)?;
-            if window.is_over(start) {
+            let start = pace.tick().await.map_err(BenchError::Thread)?;
+            if window.has_ended(start) {
                 break;
             }
             // The readers have given up by now, so the rest of the backlog would only prolong the run.
@@ -70,15 +68,15 @@ impl Writer {
                 self.client.tally.lock().failed(Cow::Borrowed("not sent in time"), late);
                 return Ok(());
             }
-            let note = Message {
+            let message = Message {
                 sent_nanos: nanos(start.saturating_duration_since(window.opened)),
                 number: numbers[stream],
                 is_last: false,
             };
             numbers[stream] += 1;
-            note.write(self.format, self.size, &mut message);
+            message.write(self.format, self.size, &mut body);
             let written = self
-                .append(stream, &mut links[stream], &message, self.client.timeout)
+                .append(stream, &mut links[stream], &body, self.client.timeout)
                 .await;
             let mut tally = self.client.tally.lock();
             match written {
@@ -88,19 +86,19 @@ impl Writer {
             }
         }
         for (stream, link) in links.iter_mut().enumerate() {
-            let note = Message {
+            let message = Message {
                 sent_nanos: 0,
                 number: numbers[stream],
                 is_last: true,
             };
-            note.write(self.format, self.size, &mut message);
-            self.end(stream, link, &message).await;
+            message.write(self.format, self.size, &mut body);
+            self.send_last(stream, link, &body).await;
         }
         Ok(())
     }
 
     /// Sends a stream's last message. If this fails, readers time out, and count that as an error.
-    async fn end(&self, stream: usize, link: &mut Option<Connection>, message: &[u8]) {
+    async fn send_last(&self, stream: usize, link: &mut Option<Connection>, message: &[u8]) {
         for _ in 0..LAST_ATTEMPTS {
             if self.append(stream, link, message, LAST_TIMEOUT).await.is_ok() {
                 return;

@@ -15,10 +15,10 @@ use weir_server::config;
 
 use crate::client::error::ClientError;
 use crate::client::http::Client;
-use crate::client::input::{self, Opened};
+use crate::client::input::{self, OpenedInput};
 use crate::client::json_input::Arrays;
 use crate::client::split::{Piece, Pieces, Split, SplitError};
-use crate::client::stream_name::{self, Named};
+use crate::client::stream_name::{self, StreamArg};
 use crate::client::{output, retry};
 use crate::format::size;
 
@@ -34,7 +34,7 @@ use crate::format::size;
 pub(crate) struct AppendArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing)]
-    pub(super) name: Named,
+    pub(super) name: StreamArg,
     /// What to append; standard input when it is - or absent
     #[arg(conflicts_with = "file", allow_negative_numbers = true)]
     data: Option<String>,
@@ -68,7 +68,7 @@ pub(crate) async fn run(client: &Client, args: &AppendArgs) -> Result<(), Client
         Some(content_type) => content_type.clone(),
         None => head.content_type().ok_or(ClientError::NoStreamServer("Content-Type"))?,
     };
-    let Opened {
+    let OpenedInput {
         input,
         name,
         length,
@@ -102,28 +102,29 @@ pub(crate) async fn run(client: &Client, args: &AppendArgs) -> Result<(), Client
     loop {
         let piece = pieces
             .next()
-            .map_err(|cause| upload.partly(cannot_read(&name, cause)))?;
+            .map_err(|cause| upload.with_progress(cannot_read(&name, cause)))?;
         let Some(piece) = piece else { break };
         let read_bytes = piece.read_bytes;
         let sent = upload.send(piece).await;
-        sent.map_err(|cause| upload.partly(cause))?;
+        sent.map_err(|cause| upload.with_progress(cause))?;
         upload.appended_bytes = read_bytes;
         bar.set_position(read_bytes);
     }
     bar.finish_and_clear();
-    match pieces.was_one_array().filter(|_| !args.elements && upload.appends > 0) {
-        Some(false) => {
-            output::print_stderr("weir: the line is one message; --elements appends each element of its array")
+    if !args.elements
+        && upload.appends > 0
+        && let Some(was_split) = pieces.was_one_array()
+    {
+        if was_split {
+            output::print_stderr("weir: each element of the array is a message; [[...]] appends an array as one");
+        } else {
+            output::print_stderr("weir: the line is one message; --elements appends each element of its array");
         }
-        Some(true) => {
-            output::print_stderr("weir: each element of the array is a message; [[...]] appends an array as one")
-        }
-        None => {}
     }
-    let names_encoding = upload.content_type.contains("charset") && !upload.content_type.contains("utf-8");
-    if let Some(odd) = pieces.odd_text().filter(|_| !names_encoding) {
+    let declares_other_charset = upload.content_type.contains("charset") && !upload.content_type.contains("utf-8");
+    if !declares_other_charset && let Some(warning) = pieces.encoding_warning() {
         output::print_stderr(format!(
-            "weir: the input {odd}, and is stored as it is; readers of {} expect plain UTF-8",
+            "weir: the input {warning}, and is stored as it is; readers of {} expect plain UTF-8",
             upload.content_type
         ));
     }
@@ -133,7 +134,7 @@ pub(crate) async fn run(client: &Client, args: &AppendArgs) -> Result<(), Client
         );
     }
     if args.close && !upload.closed {
-        upload.close().await.map_err(|cause| upload.partly(cause))?;
+        upload.close().await.map_err(|cause| upload.with_progress(cause))?;
     } else if upload.appends == 0 {
         return Err(ClientError::BadInput("there is nothing to append".to_owned()));
     }
@@ -188,17 +189,16 @@ impl Upload<'_> {
         with_body: impl Fn(RequestBuilder) -> RequestBuilder,
     ) -> Result<(), ClientError> {
         let request = || {
-            let request = self
+            let mut request = self
                 .client
                 .stream(Method::POST, &self.args.name)
                 .header(headers::PRODUCER_ID, &self.producer_id)
                 .header(headers::PRODUCER_EPOCH, 0)
                 .header(headers::PRODUCER_SEQ, self.appends);
-            with_body(if close {
-                request.header(headers::STREAM_CLOSED, "true")
-            } else {
-                request
-            })
+            if close {
+                request = request.header(headers::STREAM_CLOSED, "true");
+            }
+            with_body(request)
         };
         let response = retry::send(self.client, self.args.retry_for, request).await?;
         self.next_offset = response.next_offset()?;
@@ -207,7 +207,8 @@ impl Upload<'_> {
         Ok(())
     }
 
-    fn partly(&self, cause: ClientError) -> ClientError {
+    /// Adds to an error how much of the input was appended before it.
+    fn with_progress(&self, cause: ClientError) -> ClientError {
         match self.appended_bytes {
             0 => cause,
             appended_bytes => ClientError::Partly {
@@ -239,7 +240,7 @@ impl Upload<'_> {
     }
 }
 
-/// Unique for every run, as sequence numbers begin at 0.
+/// A producer id that is unique for every run, because sequence numbers begin at 0.
 fn producer_id() -> String {
     let random = || RandomState::new().hash_one(std::process::id());
     format!("weir-cli-{:016x}{:016x}", random(), random())

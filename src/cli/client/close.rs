@@ -8,14 +8,14 @@ use weir_protocol::headers;
 use crate::client::error::ClientError;
 use crate::client::http::Client;
 use crate::client::output;
-use crate::client::stream_name::{self, Named};
+use crate::client::stream_name::{self, StreamArg};
 
 /// Close a stream: nothing can be appended any more.
 #[derive(Debug, Args)]
 pub(crate) struct CloseArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing)]
-    pub(super) name: Named,
+    pub(super) name: StreamArg,
     /// Print JSON
     #[arg(long)]
     json: bool,

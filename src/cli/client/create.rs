@@ -12,14 +12,14 @@ use weir_server::config;
 use crate::client::error::ClientError;
 use crate::client::http::{Client, FullResponse};
 use crate::client::output;
-use crate::client::stream_name::{self, Named};
+use crate::client::stream_name::{self, StreamArg};
 
 /// Create a stream, or confirm that it exists as described.
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
     /// The stream
     #[arg(value_parser = stream_name::new)]
-    pub(super) name: Named,
+    pub(super) name: StreamArg,
     /// Its content type; by default application/octet-stream
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
@@ -155,9 +155,11 @@ async fn with_types(client: &Client, args: &CreateArgs, error: ClientError) -> C
         StatusCode::CONFLICT => client.send(client.stream(Method::HEAD, &args.name)).await.ok(),
         _ => None,
     };
-    let asked = args.content_type.as_deref().unwrap_or(DEFAULT_TYPE);
+    let requested = args.content_type.as_deref().unwrap_or(DEFAULT_TYPE);
     match head.and_then(|head| head.content_type()) {
-        Some(own) if !own.eq_ignore_ascii_case(asked) => error.and(&format!("it has '{own}', not '{asked}'")),
+        Some(actual) if !actual.eq_ignore_ascii_case(requested) => {
+            error.and(&format!("it has '{actual}', not '{requested}'"))
+        }
         _ => error,
     }
 }
@@ -184,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ttl_is_a_number_or_a_duration_of_whole_seconds() {
+    fn ttl_parses_number_or_whole_seconds() {
         assert_eq!(whole_seconds("3600"), Ok(3600));
         assert_eq!(whole_seconds("1h 5s"), Ok(3605));
         assert!(whole_seconds("1500ms").is_err());

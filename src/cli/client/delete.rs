@@ -9,12 +9,12 @@ use weir_server::exit::Exit;
 
 use crate::client::error::ClientError;
 use crate::client::http::Client;
-use crate::client::stream_name::{self, Named, Prefix};
+use crate::client::stream_name::{self, Prefix, StreamArg};
 use crate::client::{list, output, retry};
 use crate::confirm::confirm;
 use crate::format::count;
 
-/// How many names the question shows from each end of the list.
+/// How many names the prompt shows from each end of the list.
 const SHOWN_NAMES: usize = 5;
 const CONCURRENT_DELETES: usize = 16;
 
@@ -26,9 +26,9 @@ const CONCURRENT_DELETES: usize = 16;
 pub(crate) struct DeleteArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing, required = true, conflicts_with = "prefix")]
-    pub(super) name: Option<Named>,
+    pub(super) name: Option<StreamArg>,
     /// Delete what `weir stream list PREFIX` shows to this token, after asking; chat includes chatter, and chat/ does not
-    #[arg(long, value_parser = some_streams)]
+    #[arg(long, value_parser = non_empty_prefix)]
     pub(super) prefix: Option<Prefix>,
     /// Do not ask
     #[arg(short, long)]
@@ -38,8 +38,8 @@ pub(crate) struct DeleteArgs {
     json: bool,
 }
 
-/// An unset shell variable must not select everything.
-fn some_streams(text: &str) -> Result<Prefix, String> {
+/// Parses a prefix and refuses an empty one: an unset shell variable must not select every stream.
+fn non_empty_prefix(text: &str) -> Result<Prefix, String> {
     let prefix = stream_name::prefix(text)?;
     if prefix.value.is_empty() {
         return Err("an empty prefix would select all streams".to_owned());
@@ -87,13 +87,13 @@ async fn delete_all(client: &Client, names: &[StreamName], json: bool) -> Result
     };
     let mut results = stream::iter(names).map(delete).buffered(CONCURRENT_DELETES);
     let mut left = names.len();
-    let mut failure = None;
+    let mut first_failure = None;
     while let Some((name, result)) = results.next().await {
         match result {
             // A missing stream has expired, or an attempt without a response has deleted it.
             Err(error) if error.exit() != Exit::NotFound => {
                 output::print_stderr(format!("weir: {error}"));
-                failure.get_or_insert(error.exit());
+                first_failure.get_or_insert(error.exit());
                 if error.is_transient() {
                     break;
                 }
@@ -106,7 +106,10 @@ async fn delete_all(client: &Client, names: &[StreamName], json: bool) -> Result
         }
     }
     let summary = format!("{left} of {} may still exist", count(names.len() as u64, "stream"));
-    failure.map_or(Ok(()), |exit| Err(ClientError::Incomplete { summary, exit }))
+    match first_failure {
+        Some(exit) => Err(ClientError::Incomplete { summary, exit }),
+        None => Ok(()),
+    }
 }
 
 fn report(name: &StreamName, json: bool) -> Result<(), ClientError> {

@@ -187,7 +187,7 @@ impl ClientError {
         }
     }
 
-    /// Adds to the details of a response.
+    /// Appends to the details of an error response. Other errors stay unchanged.
     pub(crate) fn and(mut self, more: &str) -> Self {
         if let Self::ErrorResponse { detail, .. } = &mut self {
             let separator = if detail.is_empty() { "" } else { "; " };
@@ -205,7 +205,7 @@ impl ClientError {
         }
     }
 
-    /// See `ErrorResponse`.
+    /// The error code or problem type, if the response has one.
     pub(crate) fn code(&self) -> Option<&str> {
         match self {
             Self::ErrorResponse { code, .. } => code.as_deref(),

@@ -8,17 +8,17 @@ use crate::client::create::{self, LifetimeArgs, RetentionArgs};
 use crate::client::error::ClientError;
 use crate::client::http::Client;
 use crate::client::offset;
-use crate::client::stream_name::{self, Named};
+use crate::client::stream_name::{self, StreamArg};
 
 /// Create a stream that begins with another one's messages.
 #[derive(Debug, Args)]
 pub(crate) struct ForkArgs {
     /// The stream whose messages it begins with
     #[arg(value_parser = stream_name::existing)]
-    pub(super) source: Named,
+    pub(super) source: StreamArg,
     /// The new stream
     #[arg(value_parser = stream_name::new)]
-    pub(super) name: Named,
+    pub(super) name: StreamArg,
     /// Where it leaves its source: an offset, -1 for the beginning, or now (the default) for the tail
     #[arg(long, allow_hyphen_values = true)]
     offset: Option<String>,

@@ -14,8 +14,8 @@ use weir_server::text::{self, Place};
 use weir_subscription::Root;
 
 use crate::client::error::ClientError;
-use crate::client::problem::{self, Requested};
-use crate::client::token::{Found, TokenArgs};
+use crate::client::problem::{self, RequestInfo};
+use crate::client::token::{Credentials, TokenArgs};
 use crate::trust::TrustArgs;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,16 +31,16 @@ const KEEP_ALIVE_PROBES: u32 = 3;
 pub(crate) struct Client {
     http: reqwest::Client,
     live: reqwest::Client,
-    /// With the login that a proxy may need.
+    /// The server's address, with the login that a proxy may need.
     base: Redacted<Url>,
     /// `base` without a login, for messages.
     url: Url,
-    /// Whether the address is meant to be that of an admin port.
+    /// Whether the address is expected to be an admin port.
     is_admin: bool,
     trust: TrustArgs,
     /// The bearer token, as a header value that is marked as sensitive.
     token: Option<HeaderValue>,
-    /// See [`Found::unreadable`].
+    /// See [`Credentials::unreadable`].
     unreadable: Option<String>,
 }
 
@@ -59,12 +59,12 @@ impl Client {
     /// When `url` is not a server's address, the files of `trust` cannot be used, or the token cannot be read.
     pub(crate) fn new(url: &str, trust: &TrustArgs, login: &TokenArgs) -> Result<Self, ClientError> {
         let base = server_address(url)?;
-        let Found { token, unreadable } = login.find(is_this_machine(&base))?;
+        let Credentials { token, unreadable } = login.find(is_this_machine(&base))?;
         let client = Self::at(base, trust, token)?;
         Ok(Self { unreadable, ..client })
     }
 
-    /// Like [`Client::new`], for an admin port.
+    /// Creates a client for the admin port at `url`.
     pub(crate) fn for_admin(url: &str, trust: &TrustArgs, login: &TokenArgs) -> Result<Self, ClientError> {
         Ok(Self {
             is_admin: true,
@@ -81,18 +81,8 @@ impl Client {
                 ..Self::with_token(base, trust, None)?
             });
         }
-        let header = |token: Secret<String>| {
-            let defect = if token.expose().contains('\n') {
-                "the token has several lines"
-            } else {
-                "the token contains invalid characters"
-            };
-            let value = HeaderValue::from_bytes(format!("Bearer {}", token.expose()).as_bytes());
-            let mut value = value.map_err(|_| ClientError::BadInput(defect.to_owned()))?;
-            value.set_sensitive(true);
-            Ok::<_, ClientError>(value)
-        };
-        Self::with_token(base, trust, token.map(header).transpose()?)
+        let token = token.map(bearer_header).transpose()?;
+        Self::with_token(base, trust, token)
     }
 
     fn with_token(base: Url, trust: &TrustArgs, token: Option<HeaderValue>) -> Result<Self, ClientError> {
@@ -101,10 +91,10 @@ impl Client {
             // Reading the system's CAs takes a while.
             _ => weir_tls::trust_nobody(),
         };
-        let is_here = is_this_machine(&base);
+        let is_local = is_this_machine(&base);
         let build = |builder: reqwest::ClientBuilder| {
-            // Proxies from the environment are for other machines: a proxy would take a loopback address for its own.
-            let builder = if is_here { builder.no_proxy() } else { builder };
+            // Proxies from the environment are for other machines: a proxy would connect to its own loopback address.
+            let builder = if is_local { builder.no_proxy() } else { builder };
             let headers = token.iter().map(|token| (AUTHORIZATION, token.clone())).collect();
             builder
                 .default_headers(headers)
@@ -163,9 +153,10 @@ impl Client {
     /// A catch-up read.
     pub(crate) fn read(&self, name: &StreamName, offset: &str, tail: Option<usize>) -> RequestBuilder {
         let mut url = self.stream_url(name);
-        url.query_pairs_mut()
-            .append_pair("offset", offset)
-            .extend_pairs(tail.map(|count| ("tail", count.to_string())));
+        url.query_pairs_mut().append_pair("offset", offset);
+        if let Some(count) = tail {
+            url.query_pairs_mut().append_pair("tail", &count.to_string());
+        }
         self.http.get(url)
     }
 
@@ -174,8 +165,10 @@ impl Client {
         let mut url = self.stream_url(name);
         url.query_pairs_mut()
             .append_pair("offset", offset)
-            .append_pair("live", "long-poll")
-            .extend_pairs(cursor.map(|cursor| ("cursor", cursor)));
+            .append_pair("live", "long-poll");
+        if let Some(cursor) = cursor {
+            url.query_pairs_mut().append_pair("cursor", cursor);
+        }
         self.live.get(url)
     }
 
@@ -194,11 +187,17 @@ impl Client {
         self.subscription_below("", method, parts)
     }
 
-    /// The same for a client of the root that the id begins with, if it has one. Names in it are relative to that root.
+    /// A request for a subscription, sent below the root that its id begins with, if any. Stream names in the request and
+    /// the response are then relative to that root.
     pub(crate) fn subscription_in_root(&self, method: Method, id: &str, action: Option<&str>) -> RequestBuilder {
-        let (root, id) =
-            Root::of_id(id).map_or((String::new(), id), |(root, id)| (root.path().to_url_path() + "/", id));
-        self.subscription_below(&root, method, &Vec::from_iter([id].into_iter().chain(action)))
+        let (root_path, id) = match Root::of_id(id) {
+            Some((root, id)) => (root.path().to_url_path() + "/", id),
+            None => (String::new(), id),
+        };
+        match action {
+            Some(action) => self.subscription_below(&root_path, method, &[id, action]),
+            None => self.subscription_below(&root_path, method, &[id]),
+        }
     }
 
     fn subscription_below(&self, root: &str, method: Method, parts: &[&str]) -> RequestBuilder {
@@ -229,7 +228,7 @@ impl Client {
         StreamName::from_url_path(path.strip_prefix('/')?).ok()
     }
 
-    /// Sends a request once and receives the whole response.
+    /// Sends a request once and receives the complete response.
     ///
     /// # Errors
     /// When there is no response, or one without a success status.
@@ -247,12 +246,12 @@ impl Client {
         let (http, request) = request.build_split();
         let request = request.map_err(|error| unsendable(&error))?;
         let offset = request.url().query_pairs().find(|(key, _)| key == "offset");
-        let requested = Requested {
+        let requested = RequestInfo {
             stream: self.stream_of(request.url()),
             offset: offset.map(|(_, value)| value.into_owned()),
             headers: request.headers().clone(),
         };
-        let head = (request.method() == Method::HEAD).then(|| request.url().clone());
+        let head_url = (request.method() == Method::HEAD).then(|| request.url().clone());
         let mut response = http.execute(request).await.map_err(broken)?;
         if response.status().is_success() {
             return Ok(response);
@@ -275,13 +274,17 @@ impl Client {
             Some(unreadable) if status == StatusCode::UNAUTHORIZED => refusal.and(unreadable),
             _ => refusal,
         };
-        match head.filter(|_| !problem::is_clear(status) && !refusal.is_transient()) {
-            Some(url) => Err(self.reason(url).await.unwrap_or(refusal)),
-            None => Err(refusal),
+        if let Some(url) = head_url
+            && !problem::is_unambiguous(status)
+            && !refusal.is_transient()
+        {
+            return Err(self.explain_head_error(url).await.unwrap_or(refusal));
         }
+        Err(refusal)
     }
 
-    /// Both ports refuse requests alike, but each describes its own API without authentication.
+    /// Whether the address is a client port. Both ports return the same errors, but each serves its own OpenAPI document
+    /// without authentication.
     async fn is_client_port(&self) -> bool {
         let describe = async {
             let request = self.http.get(self.resource("/openapi.json")).timeout(CONNECT_TIMEOUT);
@@ -294,7 +297,7 @@ impl Client {
     }
 
     /// Finds out why a stream's HEAD was refused. A HEAD response has no body, so this takes another request.
-    async fn reason(&self, mut url: Url) -> Option<ClientError> {
+    async fn explain_head_error(&self, mut url: Url) -> Option<ClientError> {
         url.query_pairs_mut().append_pair("offset", "now");
         let refusal = Box::pin(self.begin(self.http.get(url))).await.err();
         refusal.filter(|error| matches!(error, ClientError::ErrorResponse { .. }))
@@ -368,7 +371,7 @@ impl FullResponse {
     }
 }
 
-/// Makes a request fail with 412 if the stream was re-created or restored, so that old offsets mean nothing.
+/// Makes a request fail with 412 if the stream was re-created or restored, which invalidates old offsets.
 pub(crate) fn in_incarnation(request: RequestBuilder, incarnation: Option<&str>) -> RequestBuilder {
     match incarnation {
         Some(incarnation) => request.header(headers::STREAM_INCARNATION, incarnation),
@@ -376,7 +379,20 @@ pub(crate) fn in_incarnation(request: RequestBuilder, incarnation: Option<&str>)
     }
 }
 
-/// An argument that no request can have, such as a content type with control characters.
+/// The value of the `Authorization` header for a token, marked as sensitive.
+fn bearer_header(token: Secret<String>) -> Result<HeaderValue, ClientError> {
+    let defect = if token.expose().contains('\n') {
+        "the token has several lines"
+    } else {
+        "the token contains invalid characters"
+    };
+    let value = HeaderValue::from_bytes(format!("Bearer {}", token.expose()).as_bytes());
+    let mut value = value.map_err(|_| ClientError::BadInput(defect.to_owned()))?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
+/// The error for an argument that cannot be sent, such as a content type with control characters.
 fn unsendable(error: &reqwest::Error) -> ClientError {
     let cause = error.source().map_or_else(|| error.to_string(), ToString::to_string);
     ClientError::Argument(format!("an argument has characters that cannot be sent: {cause}"))
@@ -384,15 +400,15 @@ fn unsendable(error: &reqwest::Error) -> ClientError {
 
 /// Whether a content type is `application/json`, whatever its parameters.
 pub(crate) fn is_json(content_type: &str) -> bool {
-    essence(content_type) == "application/json"
+    media_type(content_type) == "application/json"
 }
 
 /// Whether a content type is text.
 pub(crate) fn is_text(content_type: &str) -> bool {
-    essence(content_type).starts_with("text/")
+    media_type(content_type).starts_with("text/")
 }
 
-fn essence(content_type: &str) -> &str {
+fn media_type(content_type: &str) -> &str {
     content_type.split(';').next().unwrap_or_default().trim()
 }
 
@@ -435,7 +451,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_is_addressed_in_many_ways() {
+    fn server_address_accepts_common_forms() {
         let trust = TrustArgs::default();
         let login = TokenArgs::default();
         for (written, url) in [
@@ -463,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn only_servers_on_this_machine_do_without_a_proxy() {
+    fn only_local_servers_bypass_proxy() {
         let here = [
             "localhost:1",
             "a.localhost",

@@ -7,7 +7,7 @@ use weir_protocol::{StreamName, headers};
 
 use crate::client::error::ClientError;
 use crate::client::http::Client;
-use crate::client::stream_name::{self, Named};
+use crate::client::stream_name::{self, StreamArg};
 use crate::client::{list, output, retry};
 use crate::format::size;
 
@@ -16,7 +16,7 @@ use crate::format::size;
 pub(crate) struct InfoArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing)]
-    pub(super) name: Named,
+    pub(super) name: StreamArg,
     /// Print JSON
     #[arg(long)]
     json: bool,

@@ -10,7 +10,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::client::error::ClientError;
 
-/// An input that can tell whether its writer pauses.
+/// An input that can detect a pause of its writer.
 pub(super) trait Input: Read {
     /// Waits until there is more to read, or the input ends. Returns false if nothing arrived by `deadline`.
     fn wait_readable(&self, deadline: Instant) -> bool;
@@ -44,11 +44,11 @@ impl Input for File {
 }
 
 /// An opened input.
-pub(super) struct Opened {
+pub(super) struct OpenedInput {
     pub(super) input: Box<dyn Input>,
-    /// Its name in messages.
+    /// The input's name in error messages.
     pub(super) name: PathBuf,
-    /// Its length, if known.
+    /// The length in bytes, if known.
     pub(super) length: Option<u64>,
     /// Whether it is an argument.
     pub(super) is_argument: bool,
@@ -61,30 +61,30 @@ const STANDARD_INPUT: &str = "-";
 ///
 /// # Errors
 /// When it cannot be read.
-pub(super) fn open(data: Option<&str>, file: Option<&Path>) -> Result<Opened, ClientError> {
+pub(super) fn open(data: Option<&str>, file: Option<&Path>) -> Result<OpenedInput, ClientError> {
     match (data, file) {
-        (Some(data), _) if data != STANDARD_INPUT => Ok(Opened {
+        (Some(data), _) if data != STANDARD_INPUT => Ok(OpenedInput {
             input: Box::new(io::Cursor::new(data.to_owned())),
             name: PathBuf::from("the argument"),
             length: Some(data.len() as u64),
             is_argument: true,
         }),
-        (None, Some(path)) if path != Path::new(STANDARD_INPUT) => of(path, File::open(path)),
+        (None, Some(path)) if path != Path::new(STANDARD_INPUT) => from_file(path, File::open(path)),
         // Not through the standard library's buffer, as polling does not see the data in it.
-        _ => of(
+        _ => from_file(
             Path::new("standard input"),
             io::stdin().as_fd().try_clone_to_owned().map(File::from),
         ),
     }
 }
 
-fn of(name: &Path, file: io::Result<File>) -> Result<Opened, ClientError> {
+fn from_file(name: &Path, file: io::Result<File>) -> Result<OpenedInput, ClientError> {
     let measured = file.and_then(|file| Ok((file.metadata()?, file)));
     let (metadata, file) = measured.map_err(|cause| ClientError::Input {
         path: name.to_owned(),
         cause,
     })?;
-    Ok(Opened {
+    Ok(OpenedInput {
         input: Box::new(file),
         name: name.to_owned(),
         length: metadata.is_file().then_some(metadata.len()),
@@ -94,4 +94,4 @@ fn of(name: &Path, file: io::Result<File>) -> Result<Opened, ClientError> {
 
 /// How long to wait for the beginning of JSON input. Another program may write it in several parts, and an error in any of
 /// them should leave the stream unchanged.
-pub(super) const BEGINNING: Duration = Duration::from_millis(100);
+pub(super) const JSON_START_TIMEOUT: Duration = Duration::from_millis(100);

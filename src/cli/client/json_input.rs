@@ -26,15 +26,15 @@ pub(super) struct Values {
     column: usize,
 }
 
-/// Which arrays have messages for their elements.
+/// Which arrays are split into one message per element.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Arrays {
-    /// One that is the whole input and has several lines. `weir stream read` prints a message as a line, so one line is a
-    /// single message, whether or not a line break follows.
+    /// An array that is the whole input and has several lines. `weir stream read` prints a message as a line, so one line is
+    /// a single message, whether or not a line break follows.
     Documents,
-    /// One that is the whole input.
+    /// An array that is the whole input.
     Alone,
-    /// All.
+    /// Every array.
     All,
 }
 
@@ -55,7 +55,7 @@ impl Values {
 
     /// If the input was one array: whether its elements are the messages. The user may have meant the opposite.
     pub(super) fn was_one_array(&self) -> Option<bool> {
-        self.first_array.filter(|_| self.count == 1)
+        if self.count == 1 { self.first_array } else { None }
     }
 
     /// Takes values from the beginning of `input`, up to about one append. `input` begins after the values taken before. An
@@ -120,25 +120,24 @@ impl Values {
         // Also takes white space after the last value. If it stayed in the buffer, this piece would not be known as the
         // last one.
         end += text[end..].iter().take_while(|byte| byte.is_ascii_whitespace()).count();
-        (self.lines, self.column) = {
-            let (line, column) = self.position(&text[..end]);
-            (line - 1, column - 1)
-        };
+        let (line, column) = self.position(&text[..end]);
+        self.lines = line - 1;
+        self.column = column - 1;
         self.count = count;
         Ok((messages.finish(), mark + end))
     }
 
-    /// Length of the byte order mark; `None` while there are too few bytes to tell.
+    /// Length of the byte order mark; `None` while there are too few bytes to decide.
     fn mark_bytes(&self, input: &[u8], ended: bool) -> Result<Option<usize>, SplitError> {
-        const MARK: &[u8] = b"\xef\xbb\xbf";
+        const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
         match self.count {
-            0 if !ended && input.len() < MARK.len() && MARK.starts_with(input) => Ok(None),
+            0 if !ended && input.len() < BYTE_ORDER_MARK.len() && BYTE_ORDER_MARK.starts_with(input) => Ok(None),
             0 => text::mark_bytes(input).map(Some).map_err(SplitError::Encoding),
             _ => Ok(Some(0)),
         }
     }
 
-    /// Whether an array at the beginning is a document. `None` while there is too little input to tell.
+    /// Whether an array at the beginning is a document. `None` while there is too little input to decide.
     fn is_document(&self, array: &str, rest: &[u8], ended: bool) -> Option<bool> {
         let is_line = self.arrays == Arrays::Documents && !array.contains('\n');
         if is_line || !rest.trim_ascii().is_empty() {
@@ -159,13 +158,14 @@ impl Values {
     /// Converts the parser's error. Its position counts from the beginning of the buffer.
     fn invalid(&self, text: &[u8], error: &serde_json::Error) -> SplitError {
         let line = self.lines + error.line();
-        let column = error.column() + if error.line() == 1 { self.column } else { 0 };
+        let columns_before = if error.line() == 1 { self.column } else { 0 };
+        let column = columns_before + error.column();
         if let Err(encoding) = str::from_utf8(text)
             && encoding.error_len().is_some()
         {
-            let odd = self.position(&text[..encoding.valid_up_to()]);
-            if odd <= (line, column) {
-                let (line, column) = odd;
+            let invalid_at = self.position(&text[..encoding.valid_up_to()]);
+            if invalid_at <= (line, column) {
+                let (line, column) = invalid_at;
                 return SplitError::NotUtf8 { line, column };
             }
         }
@@ -197,7 +197,9 @@ impl Messages {
 
     fn add_elements(&mut self, array: &str) -> Result<(), serde_json::Error> {
         let elements: Vec<&RawValue> = serde_json::from_str(array)?;
-        elements.iter().for_each(|element| self.push(element.get()));
+        for element in elements {
+            self.push(element.get());
+        }
         Ok(())
     }
 

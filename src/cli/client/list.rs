@@ -124,18 +124,18 @@ pub(super) async fn names(client: &Client, prefix: &str) -> Result<Vec<StreamNam
     names_within(client, prefix, retry::READ_RETRY_TIME).await
 }
 
-/// As [`names`], and retries each request for `patience`.
+/// The names of all streams that begin with `prefix`. Retries each request for `retry_for`.
 pub(super) async fn names_within(
     client: &Client,
     prefix: &str,
-    patience: Duration,
+    retry_for: Duration,
 ) -> Result<Vec<StreamName>, ClientError> {
     let mut names = Vec::new();
     let collect = |streams: &[Value]| {
         names.extend(streams.iter().map(|stream| StreamName::new(text(stream, "name"))));
         Ok(())
     };
-    each_page_within(client, &STREAMS, &[("prefix", prefix)], None, patience, collect).await?;
+    each_page_within(client, &STREAMS, &[("prefix", prefix)], None, retry_for, collect).await?;
     let names: Result<_, _> = names.into_iter().collect();
     names.map_err(|_| ClientError::NoStreamServer("list of valid names"))
 }
@@ -164,7 +164,7 @@ async fn each_page_within(
     listing: &Listing,
     selection: &[(&str, &str)],
     limit: Option<usize>,
-    patience: Duration,
+    retry_for: Duration,
     mut print: impl FnMut(&[Value]) -> io::Result<()>,
 ) -> Result<(), ClientError> {
     let mut left = limit.unwrap_or(usize::MAX);
@@ -173,8 +173,10 @@ async fn each_page_within(
         let limit = left.min(listing.page).to_string();
         let mut query = selection.to_vec();
         query.push(("limit", &limit));
-        query.extend(after.as_deref().map(|after| ("after", after)));
-        let response = retry::begin_within(client, patience, || client.list(listing.path, &query)).await?;
+        if let Some(after) = after.as_deref() {
+            query.push(("after", after));
+        }
+        let response = retry::begin_within(client, retry_for, || client.list(listing.path, &query)).await?;
         let page: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         let entries = listing.entries_of(&page).ok_or(ClientError::NoStreamServer("list"))?;
         if !entries.is_empty() {
@@ -201,7 +203,7 @@ pub(crate) fn print_lines(lines: impl IntoIterator<Item: Display>) -> io::Result
     out.flush()
 }
 
-/// The server says `name`, and all other commands say `stream`.
+/// Copies the server's field `name` to `stream`, which is the field that all other commands print.
 fn with_stream_field(entry: &Value) -> Value {
     let mut entry = entry.clone();
     if let Some(name) = entry.get("name").cloned() {
@@ -220,13 +222,13 @@ fn row(stream: &Value) -> [String; 5] {
     [size, messages, state.to_owned(), content_type, name]
 }
 
-/// The size and the number of messages. The server counts only a fork's own, and keeps counting trimmed messages.
+/// The size and the number of messages. The server leaves out what a fork inherits, and keeps counting trimmed messages.
 pub(super) fn totals(stream: &Value) -> [String; 2] {
     let number = |key| stream.get(key).and_then(Value::as_u64).unwrap_or_default();
     let position = |key| Offset::parse(text(stream, key)).map_or(0, Offset::position);
     let bytes = number("total_bytes");
     let base = position("fork_offset");
-    // A trim that has reached the fork's own bytes has left nothing of the others.
+    // Once a trim has reached the fork's own bytes, no inherited bytes are left.
     let inherits = base > 0 && base + bytes == position("next_offset");
     let more = if inherits { " + inherited" } else { "" };
     let is_trimmed = base + bytes < position("next_offset");
@@ -235,7 +237,7 @@ pub(super) fn totals(stream: &Value) -> [String; 2] {
         count if is_trimmed => format!("{count} incl. trimmed"),
         count => count.to_string(),
     };
-    [size(bytes), messages].map(|own| own + more)
+    [size(bytes), messages].map(|total| total + more)
 }
 
 fn text<'a>(stream: &'a Value, key: &str) -> &'a str {
@@ -247,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn totals_tell_of_trimmed_messages() {
+    fn totals_mention_trimmed_messages() {
         for (bytes, expected) in [(6, "3"), (4, "3 incl. trimmed"), (0, "0")] {
             let tail = "0000000000000000_0000000000000006";
             let stream = json!({"total_bytes": bytes, "message_count": 3, "next_offset": tail});

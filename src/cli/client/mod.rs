@@ -53,7 +53,7 @@ pub(crate) use list::{Listing, each_page, print_lines};
 pub(crate) use output::{page as print_page, print_stderr, report};
 pub(crate) use pages::Pages;
 pub(crate) use retry::delays;
-pub(crate) use stream_name::{Named, existing as existing_stream};
+pub(crate) use stream_name::{StreamArg, existing as existing_stream};
 pub(crate) use token::TokenArgs;
 
 /// The heading of the flags that select a server, in `--help`.
@@ -106,7 +106,7 @@ pub(crate) struct StreamArgs {
     operation: Operation,
 }
 
-// Without comments here, the help of each is the whole comment of its arguments.
+// The variants have no doc comments, so that clap uses the full doc comment of each argument struct as the help text.
 #[derive(Debug, Subcommand)]
 enum Operation {
     Create(create::CreateArgs),

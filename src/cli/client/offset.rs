@@ -11,13 +11,13 @@ use crate::client::retry;
 /// short form is expanded only if the stream's tail has Weir's format; anything else is left to the server.
 pub(super) async fn resolve(client: &Client, name: &StreamName, typed: &str) -> Result<String, ClientError> {
     if let (Some(ReadFrom::At(offset)), Err(_)) = (input::offset(typed), Offset::parse(typed)) {
-        let has_weirs_form = match retry::begin(client, || client.stream(Method::HEAD, name)).await {
+        let has_weir_format = match retry::begin(client, || client.stream(Method::HEAD, name)).await {
             Ok(head) => Offset::parse(&head.next_offset()?).is_ok(),
-            // The token may only trim. The request itself reports any other error.
+            // The token may allow only trimming. The request itself reports any other error.
             Err(error) if error.status() == Some(reqwest::StatusCode::FORBIDDEN) => true,
             Err(error) => return Err(error),
         };
-        if has_weirs_form {
+        if has_weir_format {
             return Ok(offset.to_string());
         }
     }

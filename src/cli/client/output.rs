@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_messages_become_lines_with_their_own_spelling() {
+    fn json_lines_keep_original_bytes() {
         let lines = json_lines(b"[{\"a\":\r\n 1.0},\"x\\ny\" ,[1, 2]]").unwrap();
         assert_eq!(lines.concat(), b"{\"a\":   1.0}\n\"x\\ny\"\n[1, 2]\n");
         assert!(json_lines(b"").unwrap().is_empty());

@@ -16,9 +16,9 @@ pub(crate) struct Pages<'a> {
     pub(crate) offset: String,
     /// Whether the stream is closed and was read completely.
     pub(crate) closed: bool,
-    /// The incarnation that all pages must have; by default that of the first.
+    /// The incarnation that all pages must have; by default the first page's.
     incarnation: Option<String>,
-    /// Skips all but so many messages.
+    /// Reads only this many messages before the tail.
     tail: Option<usize>,
     begun: bool,
     done: bool,
@@ -55,7 +55,7 @@ impl<'a> Pages<'a> {
     }
 
     /// Reads only this incarnation, if the server has reported one.
-    pub(crate) fn of(self, incarnation: Option<&str>) -> Self {
+    pub(crate) fn with_incarnation(self, incarnation: Option<&str>) -> Self {
         Self {
             incarnation: incarnation.map(ToOwned::to_owned),
             ..self
@@ -90,7 +90,7 @@ impl<'a> Pages<'a> {
         if self.incarnation.is_none() {
             self.incarnation = response.incarnation().map(ToOwned::to_owned);
         }
-        // A server may send nothing without saying that this is the tail. It must not be asked for ever.
+        // A server may send an empty page without `Stream-Up-To-Date`. Stop there, or the read would never end.
         self.done = self.closed || response.is_true(headers::STREAM_UP_TO_DATE) || response.body.is_empty();
         Ok(())
     }

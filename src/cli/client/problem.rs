@@ -43,21 +43,21 @@ impl From<Control> for Document {
     }
 }
 
-/// How a port with TLS responds to a request without it.
+/// The beginning of a TLS port's response to a plain HTTP request.
 const WANTS_TLS: &[u8] = b"This port speaks HTTPS";
 
 /// Maximum length of the text shown from another kind of body, in characters.
-const LONGEST_TEXT: usize = 200;
+const MAX_TEXT_CHARS: usize = 200;
 
 /// What the refused request asked for.
 #[derive(Debug, Default)]
-pub(super) struct Requested {
+pub(super) struct RequestInfo {
     pub(super) stream: Option<StreamName>,
     pub(super) offset: Option<String>,
     pub(super) headers: HeaderMap,
 }
 
-impl Requested {
+impl RequestInfo {
     /// The value that a problem of this type is about.
     fn refused(&self, kind: &str) -> Option<&str> {
         let header = |name: &str| self.headers.get(name)?.to_str().ok();
@@ -78,12 +78,12 @@ pub(super) fn from_response(
     status: StatusCode,
     headers: &HeaderMap,
     body: &[u8],
-    requested: &Requested,
+    requested: &RequestInfo,
 ) -> ClientError {
     let document = serde_json::from_slice(body);
     let document = document.or_else(|_| serde_json::from_slice::<Control>(body).map(Document::from));
     let mut problem = document.unwrap_or_else(|_| plain(status, body, requested.stream.as_ref()));
-    // The server avoids 403 only for the sake of other producers.
+    // This is a permission error. The server sends another status than 403 only for the sake of other producers.
     let status = if problem.kind.ends_with(":producer-forbidden") {
         StatusCode::FORBIDDEN
     } else {
@@ -93,9 +93,17 @@ pub(super) fn from_response(
     if problem.detail.eq_ignore_ascii_case(&problem.title) {
         problem.detail.clear();
     }
-    let quoted = |value: &str| Some(format!("'{value}'")).filter(|quoted| !problem.detail.contains(quoted));
-    let name = requested.stream.as_ref().and_then(|name| quoted(name.as_str()));
-    let refused = requested.refused(&problem.kind).and_then(quoted);
+    // A value that the detail already quotes is not repeated.
+    let quote = |value: &str| {
+        let quoted = format!("'{value}'");
+        if problem.detail.contains(&quoted) {
+            None
+        } else {
+            Some(quoted)
+        }
+    };
+    let name = requested.stream.as_ref().and_then(|name| quote(name.as_str()));
+    let refused = requested.refused(&problem.kind).and_then(quote);
     let is_missing = matches!(status, StatusCode::NOT_FOUND);
     let hint = match &requested.stream {
         Some(name) if is_missing => input::stream(name.as_str())
@@ -133,8 +141,8 @@ pub(super) fn from_response(
     }
 }
 
-/// Whether a refusal of a HEAD needs no body, as the status has only one meaning.
-pub(super) fn is_clear(status: StatusCode) -> bool {
+/// Whether the status has only one meaning, so that it explains a failed HEAD without a body.
+pub(super) fn is_unambiguous(status: StatusCode) -> bool {
     matches!(status, StatusCode::FORBIDDEN | StatusCode::NOT_FOUND | StatusCode::GONE)
 }
 
@@ -159,17 +167,17 @@ fn plain(status: StatusCode, body: &[u8], stream: Option<&StreamName>) -> Docume
         (StatusCode::GONE, Some(_)) if body.is_empty() => "The stream is deleted".to_owned(),
         _ => format!("HTTP {status}"),
     };
-    let is_passing = matches!(
+    let is_temporary = matches!(
         status,
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT
     );
-    let detail = if is_passing && body.is_empty() {
+    let detail = if is_temporary && body.is_empty() {
         "the server is temporarily unavailable".to_owned()
     } else {
         String::from_utf8_lossy(body)
             .trim()
             .chars()
-            .take(LONGEST_TEXT)
+            .take(MAX_TEXT_CHARS)
             .collect()
     };
     Document {
@@ -184,17 +192,17 @@ mod tests {
     use super::*;
 
     fn message_of(status: StatusCode, body: &str, stream: Option<&str>) -> String {
-        let mut requested = Requested {
+        let mut requested = RequestInfo {
             stream: stream.map(|name| StreamName::new(name).unwrap()),
             offset: Some("0".to_owned()),
-            ..Requested::default()
+            ..RequestInfo::default()
         };
         requested.headers.insert(CONTENT_TYPE, "json".parse().unwrap());
         from_response(status, &HeaderMap::new(), body.as_bytes(), &requested).to_string()
     }
 
     #[test]
-    fn a_problem_is_told_once_and_names_the_stream() {
+    fn message_names_stream_without_repeating_title() {
         let missing = r#"{"type":"urn:weir:problem:stream-not-found","title":"The stream does not exist","status":404,"detail":"the stream does not exist"}"#;
         let told_missing = "The stream does not exist: 'x'";
         assert_eq!(message_of(StatusCode::NOT_FOUND, missing, Some("x")), told_missing);
@@ -208,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_value_is_quoted_and_the_stream_is_not_taken_for_it() {
+    fn message_quotes_invalid_value_apart_from_stream() {
         for (kind, title, expected) in [
             (
                 "invalid-offset",
@@ -227,9 +235,14 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_of_a_control_path_is_told_by_its_message() {
+    fn control_path_error_keeps_message_and_code() {
         let refused = br#"{"error":{"code":"FENCED","message":"the wake is over"}}"#;
-        let error = from_response(StatusCode::CONFLICT, &HeaderMap::new(), refused, &Requested::default());
+        let error = from_response(
+            StatusCode::CONFLICT,
+            &HeaderMap::new(),
+            refused,
+            &RequestInfo::default(),
+        );
         assert_eq!(
             (error.to_string().as_str(), error.code()),
             ("the wake is over", Some("FENCED"))
@@ -237,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_without_a_document_is_told_by_its_status() {
+    fn response_without_document_reports_status() {
         for (status, body, stream, expected) in [
             (
                 StatusCode::BAD_GATEWAY,

@@ -5,7 +5,7 @@ use clap::Args;
 use crate::client::error::ClientError;
 use crate::client::http::Client;
 use crate::client::pages::Pages;
-use crate::client::stream_name::{self, Named};
+use crate::client::stream_name::{self, StreamArg};
 use crate::client::{offset, output};
 
 /// Print what a stream holds now.
@@ -15,7 +15,7 @@ use crate::client::{offset, output};
 pub(crate) struct ReadArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing)]
-    pub(super) name: Named,
+    pub(super) name: StreamArg,
     /// Where to begin: an offset, also without its leading zeros, -1 for the beginning, or snapshot
     #[arg(long, default_value = "-1", allow_hyphen_values = true)]
     offset: String,

@@ -11,14 +11,14 @@ use crate::client::http::{Client, FullResponse};
 use crate::client::output;
 
 const FIRST_DELAY: Duration = Duration::from_millis(100);
-/// Jitter adds up to as much again. People wait for the command, and a server restarts in seconds.
+/// Jitter can double this. It is short because a user is waiting, and a server restarts in seconds.
 const LONGEST_DELAY: Duration = Duration::from_secs(1);
 
 /// How long reads are retried.
 pub(crate) const READ_RETRY_TIME: Duration = Duration::from_secs(30);
 
 /// How long the last retry may take beyond the limit.
-const LAST_CHANCE: Duration = Duration::from_secs(1);
+const LAST_RETRY_GRACE: Duration = Duration::from_secs(1);
 
 /// An endless sequence of delays.
 pub(crate) fn delays() -> ExponentialBackoff {
@@ -30,7 +30,7 @@ pub(crate) fn delays() -> ExponentialBackoff {
         .build()
 }
 
-/// The retries within a time limit, which counts from the first failure. Requests count as pauses do.
+/// The retries within a time limit, which counts from the first failure. Both requests and pauses count towards it.
 pub(crate) struct Retries {
     limit: Duration,
     failing_since: Option<Instant>,
@@ -51,7 +51,7 @@ impl Retries {
         self.limit.saturating_sub(used.unwrap_or_default())
     }
 
-    /// The delay after a failure. `None` if the time is over, or will be when the server wants the next request.
+    /// The delay after a failure. `None` if the time limit has passed, or passes before the server's `Retry-After`.
     pub(crate) fn next_delay(&mut self, retry_after: Duration) -> Option<Duration> {
         let left = self.time_left();
         self.failing_since.get_or_insert_with(Instant::now);
@@ -62,16 +62,16 @@ impl Retries {
     }
 }
 
-/// Sends a request and retries transient errors for `patience`. Reports each retry on stderr. Only for idempotent requests.
+/// Sends a request and retries transient errors for `retry_for`. Reports each retry on stderr. Only for idempotent requests.
 ///
 /// # Errors
-/// The last error when `patience` runs out, or the first permanent one.
+/// The last error when `retry_for` runs out, or the first permanent one.
 pub(crate) async fn send(
     client: &Client,
-    patience: Duration,
+    retry_for: Duration,
     request: impl Fn() -> RequestBuilder,
 ) -> Result<FullResponse, ClientError> {
-    retry(patience, || client.send(request()), ClientError::is_transient).await
+    retry(retry_for, || client.send(request()), ClientError::is_transient).await
 }
 
 /// Sends the first request of a read-only command. Retries if the server is temporarily unavailable, as during an
@@ -80,30 +80,31 @@ pub(crate) async fn begin(client: &Client, request: impl Fn() -> RequestBuilder)
     begin_within(client, READ_RETRY_TIME, request).await
 }
 
-/// As [`begin`], with another time limit.
+/// Like [`begin`], but retries for `retry_for`.
 pub(crate) async fn begin_within(
     client: &Client,
-    patience: Duration,
+    retry_for: Duration,
     request: impl Fn() -> RequestBuilder,
 ) -> Result<FullResponse, ClientError> {
-    let is_there = |error: &ClientError| error.is_transient() && !matches!(error, ClientError::Unreachable { .. });
-    retry(patience, || client.send(request()), is_there).await
+    let is_unavailable =
+        |error: &ClientError| error.is_transient() && !matches!(error, ClientError::Unreachable { .. });
+    retry(retry_for, || client.send(request()), is_unavailable).await
 }
 
 async fn retry<T, F: Future<Output = Result<T, ClientError>>>(
-    patience: Duration,
+    retry_for: Duration,
     attempt: impl Fn() -> F,
-    is_worth_it: impl Fn(&ClientError) -> bool,
+    is_retryable: impl Fn(&ClientError) -> bool,
 ) -> Result<T, ClientError> {
-    let mut retries = Retries::new(patience);
+    let mut retries = Retries::new(retry_for);
     let mut result = attempt().await;
     while let Err(error) = &result
-        && is_worth_it(error)
+        && is_retryable(error)
         && let Some(delay) = retries.next_delay(error.retry_after().unwrap_or_default())
     {
         output::print_stderr(format!("weir: {error}; retrying in {}", show(delay)));
         sleep(delay).await;
-        match timeout(retries.time_left().saturating_add(LAST_CHANCE), attempt()).await {
+        match timeout(retries.time_left().saturating_add(LAST_RETRY_GRACE), attempt()).await {
             Ok(next) => result = next,
             Err(_) => break,
         }
@@ -146,7 +147,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn retry_ends_at_its_time_limit() {
+    async fn retry_stops_at_time_limit() {
         assert_eq!(give_up(0, 5, 0).await, (0, 1));
         assert!(matches!(give_up(10, 0, 0).await, (10, 8..)));
         assert_eq!(give_up(10, 5, 1).await, (11, 3));

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use thiserror::Error;
 
 use crate::client::http::{is_json, is_text};
-use crate::client::input::{BEGINNING, Input};
+use crate::client::input::{Input, JSON_START_TIMEOUT};
 use crate::client::json_input::{Arrays, Values};
 
 /// How the input for a content type is split.
@@ -83,7 +83,7 @@ pub(crate) struct Piece {
     pub(crate) body: Vec<u8>,
     /// How many bytes of the input are in this piece and the earlier ones.
     pub(crate) read_bytes: u64,
-    /// Whether this is known to be the last piece. An input whose end shows only on the next read has none.
+    /// Whether this is known to be the last piece. No piece is marked if only a later read detects the end.
     pub(crate) last: bool,
 }
 
@@ -94,16 +94,16 @@ pub(crate) struct Pieces<R> {
     split: Split,
     values: Values,
     piece_bytes: usize,
-    /// Whether the input's writer pauses. Its data should not wait until a piece is full.
+    /// Whether the input's writer pauses. Buffered data is then sent without waiting for a full piece.
     paused: bool,
     buffer: Vec<u8>,
     ended: bool,
     read_bytes: u64,
     /// Do not try to split fewer bytes than this. An incomplete long value is parsed again only when the buffer has
     /// doubled, which avoids quadratic time.
-    worth_cutting: usize,
+    min_cut_bytes: usize,
     ready: VecDeque<Vec<u8>>,
-    odd_text: Option<&'static str>,
+    encoding_warning: Option<&'static str>,
 }
 
 impl<R: Input> Pieces<R> {
@@ -119,9 +119,9 @@ impl<R: Input> Pieces<R> {
             buffer: Vec::new(),
             ended: false,
             read_bytes: 0,
-            worth_cutting: 1,
+            min_cut_bytes: 1,
             ready: VecDeque::new(),
-            odd_text: None,
+            encoding_warning: None,
         }
     }
 
@@ -132,7 +132,7 @@ impl<R: Input> Pieces<R> {
                 return Ok(Some(self.piece(body)));
             }
             let full = self.buffer.len() >= self.piece_bytes || self.paused;
-            if self.ended || (full && self.buffer.len() >= self.worth_cutting) {
+            if self.ended || (full && self.buffer.len() >= self.min_cut_bytes) {
                 self.cut()?;
             }
             if self.ready.is_empty() {
@@ -149,9 +149,9 @@ impl<R: Input> Pieces<R> {
         self.values.was_one_array()
     }
 
-    /// What may confuse readers that expect plain UTF-8. The input is stored unchanged, so that copies are exact.
-    pub(crate) fn odd_text(&self) -> Option<&'static str> {
-        self.odd_text
+    /// Describes what may confuse readers that expect plain UTF-8. The input is stored unchanged, so that copies are exact.
+    pub(crate) fn encoding_warning(&self) -> Option<&'static str> {
+        self.encoding_warning
     }
 
     fn piece(&self, body: Vec<u8>) -> Piece {
@@ -162,11 +162,11 @@ impl<R: Input> Pieces<R> {
         }
     }
 
-    /// Reads until a piece is full, and one byte more to tell whether it is the last one. Stops earlier if the input
+    /// Reads until a piece is full, and one byte more to detect whether it is the last one. Stops earlier if the input
     /// pauses.
     fn read(&mut self) -> Result<(), SplitError> {
         let target = (self.piece_bytes + 1)
-            .max(self.worth_cutting)
+            .max(self.min_cut_bytes)
             .max(self.buffer.len() + 1);
         let mut deadline = None;
         loop {
@@ -181,8 +181,12 @@ impl<R: Input> Pieces<R> {
                 Err(error) => return Err(error.into()),
             }
             let is_beginning = self.split == Split::Json && self.read_bytes == 0;
-            let patience = if is_beginning { BEGINNING } else { Duration::ZERO };
-            let deadline = *deadline.get_or_insert_with(|| Instant::now() + patience);
+            let timeout = if is_beginning {
+                JSON_START_TIMEOUT
+            } else {
+                Duration::ZERO
+            };
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + timeout);
             self.paused = !self.ended && !self.input.wait_readable(deadline);
             if self.ended || self.paused || self.buffer.len() >= target {
                 return Ok(());
@@ -198,9 +202,9 @@ impl<R: Input> Pieces<R> {
         };
         let body = &self.buffer[..end];
         if self.split == Split::Text && str::from_utf8(body).is_err() {
-            self.odd_text = Some("is not UTF-8");
-        } else if self.split == Split::Text && self.read_bytes == 0 && body.starts_with(MARK) {
-            self.odd_text = Some("begins with a byte order mark");
+            self.encoding_warning = Some("is not UTF-8");
+        } else if self.split == Split::Text && self.read_bytes == 0 && body.starts_with(BYTE_ORDER_MARK) {
+            self.encoding_warning = Some("begins with a byte order mark");
         }
         if end > 0 {
             self.ready.push_back(body.to_vec());
@@ -219,7 +223,7 @@ impl<R: Input> Pieces<R> {
     fn consume(&mut self, end: usize) {
         self.buffer.drain(..end);
         self.read_bytes += end as u64;
-        self.worth_cutting = match self.buffer.len() {
+        self.min_cut_bytes = match self.buffer.len() {
             _ if end > 0 => 1,
             short @ ..LONG_VALUE => short + 1,
             long => long * 2,
@@ -228,7 +232,7 @@ impl<R: Input> Pieces<R> {
 }
 
 /// The UTF-8 byte order mark.
-const MARK: &[u8] = b"\xef\xbb\xbf";
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Incomplete values below this size are parsed again after every read.
 const LONG_VALUE: usize = 16 * 1024;
@@ -239,15 +243,15 @@ fn text_end(text: &[u8], limit: usize, ended: bool) -> usize {
     if ended && text.len() <= limit {
         return text.len();
     }
-    let reach = &text[..text.len().min(limit)];
+    let prefix = &text[..text.len().min(limit)];
     if text.len() > limit
-        && let Some(line) = reach.iter().rposition(|byte| *byte == b'\n')
+        && let Some(line) = prefix.iter().rposition(|byte| *byte == b'\n')
     {
         return line + 1;
     }
-    match std::str::from_utf8(reach) {
+    match std::str::from_utf8(prefix) {
         Err(error) if error.error_len().is_none() => error.valid_up_to(),
-        _ => reach.len(),
+        _ => prefix.len(),
     }
 }
 
@@ -291,19 +295,19 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_cut_by_size() {
+    fn bytes_split_by_size() {
         assert_eq!(bodies(b"abcdefghij", Split::Bytes, 4, true, 3), ["abcd", "efgh", "ij"]);
         assert_eq!(bodies(b"abcdefgh", Split::Bytes, 4, true, 3), ["abcd", "efgh"]);
         assert!(bodies(b"", Split::Bytes, 4, true, 3).is_empty());
     }
 
     #[test]
-    fn a_pipe_is_not_waited_for() {
+    fn paused_input_is_sent_without_waiting() {
         assert_eq!(bodies(b"abcdefgh", Split::Bytes, 4, false, 3), ["abc", "def", "gh"]);
     }
 
     #[test]
-    fn the_last_piece_of_a_file_is_known_and_positions_add_up() {
+    fn file_marks_last_piece_and_tracks_position() {
         for (split, input) in [
             (Split::Bytes, &b"0123456789abcdef"[..]),
             (Split::Text, b"01\n3456\n89abcde\n"),
@@ -318,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_cut_behind_lines_and_never_inside_a_character() {
+    fn text_splits_at_lines_or_character_boundaries() {
         assert_eq!(
             bodies(b"ab\ncd\nefgh\n", Split::Text, 7, true, 2),
             ["ab\ncd\n", "efgh\n"]
@@ -334,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn every_json_value_is_a_message_an_array_too() {
+    fn json_values_including_arrays_are_messages() {
         let input = b"{\"a\": 1}\n[2, [3]] \"four\" [] 5";
         let expected = "[{\"a\": 1},[2, [3]],\"four\",[],5]";
         assert_eq!(bodies(input, Split::Json, 1000, true, 7), [expected]);
@@ -348,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn an_array_by_itself_is_a_document_unless_it_is_a_line() {
+    fn lone_array_is_split_unless_single_line() {
         for (input, expected) in [
             ("[1,[2]]", "[[1,[2]]]"),
             ("\n[\n1,\n[2]\n]\n", "[1,[2]]"),
@@ -382,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_array_makes_several_appends_and_a_large_value_one() {
+    fn large_array_is_split_but_large_value_is_not() {
         assert_eq!(
             bodies(b"[11,22,33,\n44]", Split::Json, 8, true, 64),
             ["[11,22]", "[33,44]"]
@@ -394,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_one_append_is_refused_whole_and_by_its_own_line() {
+    fn invalid_json_rejects_entire_piece_with_position() {
         for (input, expected) in [
             ("1\n2\nnope", "expected ident at line 3 column 2"),
             (
@@ -416,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn another_encoding_is_told_by_its_first_byte() {
+    fn non_utf8_error_points_at_first_invalid_byte() {
         for (input, expected) in [
             (
                 &b"{\"name\":\"Zo\xeb\"}"[..],
@@ -432,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_further_on_is_told_by_its_place_in_the_whole_input() {
+    fn error_position_counts_from_start_of_input() {
         let input = b"11\n22\n33 44\n55 66 oops";
         let mut pieces = Pieces::new(Portions(input, 3, true), Split::Json, 8, Arrays::Documents);
         let refused = loop {

@@ -11,13 +11,13 @@ use crate::client::error::ClientError;
 
 /// A stream given on the command line.
 #[derive(Debug, Clone)]
-pub(crate) struct Named {
+pub(crate) struct StreamArg {
     name: StreamName,
-    /// The server's address, if a whole URL was given.
+    /// The server's address, if a full URL was given.
     pub(crate) server: Option<String>,
 }
 
-impl Deref for Named {
+impl Deref for StreamArg {
     type Target = StreamName;
 
     fn deref(&self) -> &StreamName {
@@ -25,7 +25,7 @@ impl Deref for Named {
     }
 }
 
-impl fmt::Display for Named {
+impl fmt::Display for StreamArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.name.fmt(f)
     }
@@ -35,18 +35,20 @@ impl fmt::Display for Named {
 pub(super) type Prefix = Input<String>;
 
 /// Parses a stream that may exist already, whatever its name.
-pub(crate) fn existing(text: &str) -> Result<Named, String> {
+pub(crate) fn existing(text: &str) -> Result<StreamArg, String> {
     let Input { value, server, .. } = checked(input::stream(text))?;
-    Ok(Named { name: value, server })
+    Ok(StreamArg { name: value, server })
 }
 
 /// Parses a stream to create. Refuses names that look like a part of a URL, as nobody would find such a stream again.
-pub(super) fn new(text: &str) -> Result<Named, String> {
+pub(super) fn new(text: &str) -> Result<StreamArg, String> {
     let named = existing(text)?;
-    match input::url_advice(text).filter(|_| named.as_str() == text) {
-        Some(advice) => Err(advice),
-        None => Ok(named),
+    if named.as_str() == text
+        && let Some(advice) = input::url_advice(text)
+    {
+        return Err(advice);
     }
+    Ok(named)
 }
 
 pub(super) fn prefix(text: &str) -> Result<Prefix, String> {
@@ -55,10 +57,11 @@ pub(super) fn prefix(text: &str) -> Result<Prefix, String> {
 
 /// For a prefix that has matched nothing: fails if it looks like a mistake.
 pub(super) fn refuse_mistake(prefix: &Prefix) -> Result<(), ClientError> {
-    prefix.advice.as_ref().map_or(Ok(()), |advice| {
-        let text = format!("no stream's name begins with '{}'; {advice}", prefix.value);
-        Err(ClientError::Argument(text))
-    })
+    let Some(advice) = &prefix.advice else {
+        return Ok(());
+    };
+    let text = format!("no stream's name begins with '{}'; {advice}", prefix.value);
+    Err(ClientError::Argument(text))
 }
 
 /// Normalises the server's address, so that two of them can be compared.
@@ -75,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_stream_has_no_part_of_a_url_for_its_name() {
+    fn new_name_rejects_url_parts() {
         for (text, meant) in [
             ("v1/stream/x", "'x'"),
             ("a%20b", "'a b'"),

@@ -12,7 +12,7 @@ use weir_protocol::{Offset, StreamName, headers};
 use crate::client::error::ClientError;
 use crate::client::http::{Client, FullResponse, in_incarnation, is_text};
 use crate::client::pages::Pages;
-use crate::client::stream_name::{self, Named};
+use crate::client::stream_name::{self, StreamArg};
 use crate::client::{offset, output, retry};
 
 /// Print a stream's last lines, and with -f what follows.
@@ -22,7 +22,7 @@ use crate::client::{offset, output, retry};
 pub(crate) struct TailArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing)]
-    pub(super) name: Named,
+    pub(super) name: StreamArg,
     /// Continue until the stream is closed, across server restarts; fails if it is re-created or restored
     #[arg(short, long)]
     follow: bool,
@@ -40,22 +40,24 @@ pub(crate) struct TailArgs {
 /// The lines to print.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Lines {
-    /// This many at the end.
+    /// The last N lines.
     Last(usize),
-    /// All but this many at the beginning.
+    /// All but the first N lines.
     Without(usize),
 }
 
 fn lines(text: &str) -> Result<Lines, String> {
-    let last = text.strip_prefix('-').unwrap_or(text);
-    let (count, is_from) = text.strip_prefix('+').map_or((last, false), |count| (count, true));
-    let number = count.parse().ok().filter(|_| !count.starts_with('+'));
-    let count: usize = number.ok_or_else(|| "it must be a number, such as 10 or +1".to_owned())?;
-    Ok(if is_from {
-        Lines::Without(count.saturating_sub(1))
+    let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let count = match digits.parse::<usize>() {
+        // `parse` would accept a second sign.
+        Ok(count) if !digits.starts_with('+') => count,
+        _ => return Err("it must be a number, such as 10 or +1".to_owned()),
+    };
+    if text.starts_with('+') {
+        Ok(Lines::Without(count.saturating_sub(1)))
     } else {
-        Lines::Last(count)
-    })
+        Ok(Lines::Last(count))
+    }
 }
 
 /// How many bytes before the tail of a text stream are read first, and at most.
@@ -88,8 +90,11 @@ pub(crate) async fn run(client: &Client, args: &TailArgs) -> Result<(), ClientEr
     };
     let is_text = head.content_type().is_some_and(|kind| is_text(&kind));
     let position = match (&args.offset, args.lines) {
-        (Some(typed), _) if typed != "now" => tail.from(&offset::resolve(client, &args.name, typed).await?, 0).await?,
-        (None, Lines::Without(count)) => tail.from("-1", count).await?,
+        (Some(typed), _) if typed != "now" => {
+            tail.print_from(&offset::resolve(client, &args.name, typed).await?, 0)
+                .await?
+        }
+        (None, Lines::Without(count)) => tail.print_from("-1", count).await?,
         (None, Lines::Last(count @ 1..)) if tail.is_json => tail.last_messages(count).await?,
         (None, Lines::Last(count @ 1..)) => tail.last_lines(count, &head.next_offset()?, is_text).await?,
         // Not the server's `now`: if that response got lost, so would all messages appended meanwhile.
@@ -117,7 +122,7 @@ struct Tail<'a> {
 
 impl<'a> Tail<'a> {
     fn pages(&self, offset: &str) -> Pages<'a> {
-        Pages::new(self.client, self.name, offset).of(self.incarnation)
+        Pages::new(self.client, self.name, offset).with_incarnation(self.incarnation)
     }
 
     /// Prints the body of a response.
@@ -139,7 +144,7 @@ impl<'a> Tail<'a> {
     }
 
     /// Prints everything from `offset` on, except for the first `without` lines.
-    async fn from(&self, offset: &str, mut without: usize) -> Result<Position, ClientError> {
+    async fn print_from(&self, offset: &str, mut without: usize) -> Result<Position, ClientError> {
         let mut pages = self.pages(offset);
         while let Some(page) = pages.next().await? {
             if without == 0 {
@@ -163,7 +168,7 @@ impl<'a> Tail<'a> {
 
     /// Prints the last `count` messages. A server that ignores `tail` sends more.
     async fn last_messages(&self, count: usize) -> Result<Position, ClientError> {
-        let mut pages = Pages::last(self.client, self.name, count).of(self.incarnation);
+        let mut pages = Pages::last(self.client, self.name, count).with_incarnation(self.incarnation);
         let mut last = VecDeque::new();
         while let Some(page) = pages.next().await? {
             last.extend(output::json_lines(&page.body)?);
@@ -181,7 +186,7 @@ impl<'a> Tail<'a> {
             let mut start = start_of_window(tail, window);
             let mut pages = self.pages(&start);
             let first = match pages.next().await {
-                // The window reaches into what is trimmed.
+                // The window begins in the trimmed part.
                 Err(error) if error.status() == Some(StatusCode::GONE) => {
                     start = "-1".to_owned();
                     pages = self.pages(&start);
@@ -193,17 +198,16 @@ impl<'a> Tail<'a> {
             while let Some(page) = pages.next().await? {
                 text.extend_from_slice(&page.body);
             }
+            if !is_text && !looks_like_text(&text) {
+                output::print_stderr(format!(
+                    "weir: '{}' is not text, so it has no last lines; --offset -1 prints all of it",
+                    self.name
+                ));
+                return Ok(pages.into());
+            }
             let begin = begin_of_last_lines(&text, count);
-            let is_binary = !is_text && !looks_like_text(&text);
-            if is_binary || begin > 0 || start == "-1" || window >= LARGEST_WINDOW {
-                if is_binary {
-                    output::print_stderr(format!(
-                        "weir: '{}' is not text, so it has no last lines; --offset -1 prints all of it",
-                        self.name
-                    ));
-                } else {
-                    self.print_lines(&text[begin..])?;
-                }
+            if begin > 0 || start == "-1" || window >= LARGEST_WINDOW {
+                self.print_lines(&text[begin..])?;
                 return Ok(pages.into());
             }
             window *= 4;
@@ -266,7 +270,7 @@ impl<'a> Follower<'a> {
             } = self.tail;
             let request = client.long_poll(name, &self.position.offset, self.cursor.as_deref());
             match client.send(in_incarnation(request, incarnation)).await {
-                Ok(response) => self.take(&response)?,
+                Ok(response) => self.print_response(&response)?,
                 Err(error) if error.is_transient() => self.wait(&error).await,
                 Err(error) => return Err(error),
             }
@@ -275,7 +279,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Prints a response. It is always complete, so nothing is printed twice.
-    fn take(&mut self, response: &FullResponse) -> Result<(), ClientError> {
+    fn print_response(&mut self, response: &FullResponse) -> Result<(), ClientError> {
         if self.outage.take().is_some() {
             output::print_stderr(format!("weir: reconnected, resuming at {}", self.position.offset));
         }
@@ -310,7 +314,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_lines_are_counted_from_the_end() {
+    fn last_lines_count_from_end() {
         let cases: [(&[u8], usize, usize); 7] = [
             (b"", 3, 0),
             (b"a\nb\nc\n", 2, 2),
@@ -326,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_counted_from_either_end() {
+    fn line_count_parses_signs() {
         assert_eq!(lines("3"), Ok(Lines::Last(3)));
         assert_eq!(lines("-3"), Ok(Lines::Last(3)));
         assert_eq!(lines("+1"), Ok(Lines::Without(0)));
@@ -338,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_known_by_its_bytes() {
+    fn text_is_detected_from_bytes() {
         for text in [&b""[..], b"hi", "Zo\u{eb}\n".as_bytes(), &"\u{eb}\n".as_bytes()[1..]] {
             assert!(looks_like_text(text), "{text:?}");
         }
@@ -348,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_begins_at_an_offset_or_at_the_beginning() {
+    fn window_starts_at_offset_or_beginning() {
         let tail = Offset::new(100).unwrap().to_string();
         assert_eq!(start_of_window(&tail, 40), Offset::new(60).unwrap().to_string());
         assert_eq!(start_of_window(&tail, 100), "-1");

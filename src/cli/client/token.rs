@@ -29,14 +29,14 @@ pub(crate) struct TokenArgs {
 
 /// The credentials of a command.
 #[derive(Debug, Default)]
-pub(crate) struct Found {
+pub(crate) struct Credentials {
     /// `None` to try without one.
     pub(crate) token: Option<Secret<String>>,
     /// Why a file had no token, to show if authentication is required.
     pub(crate) unreadable: Option<String>,
 }
 
-impl Found {
+impl Credentials {
     /// An empty file is no error yet, as the server may need no token.
     fn in_file(path: &Path) -> Result<Self, ClientError> {
         let token = read(path)?;
@@ -54,7 +54,7 @@ impl Found {
     }
 }
 
-impl From<Secret<String>> for Found {
+impl From<Secret<String>> for Credentials {
     fn from(token: Secret<String>) -> Self {
         Self {
             token: Some(token),
@@ -64,21 +64,21 @@ impl From<Secret<String>> for Found {
 }
 
 impl TokenArgs {
-    /// For a command without the flag.
+    /// Reads the environment only, for a command without `--token-file`.
     pub(crate) fn from_environment() -> Self {
         Self {
             token_file: std::env::var_os("WEIR_TOKEN_FILE"),
         }
     }
 
-    /// The token: from the file, or else from `WEIR_TOKEN`, or else the one of the server's own configuration. That one
-    /// allows everything, so it is sent to this machine only.
+    /// The token: from the file, or else from `WEIR_TOKEN`, or else from the local server's configuration. The
+    /// server's token allows everything, so it is sent to this machine only.
     ///
     /// # Errors
     /// When the file of this command cannot be read.
-    pub(crate) fn find(&self, is_this_machine: bool) -> Result<Found, ClientError> {
+    pub(crate) fn find(&self, is_this_machine: bool) -> Result<Credentials, ClientError> {
         if let Some(path) = self.token_file.as_deref().filter(|path| !path.is_empty()) {
-            return Found::in_file(Path::new(path));
+            return Credentials::in_file(Path::new(path));
         }
         let variable = std::env::var("WEIR_TOKEN").unwrap_or_default();
         let token = text::value(&variable, Place::Environment);
@@ -86,15 +86,16 @@ impl TokenArgs {
             return Ok(Secret::new(token.to_owned()).into());
         }
         if !is_this_machine {
-            return Ok(Found::default());
+            return Ok(Credentials::default());
         }
         // If the configuration is invalid or unreadable for this user, try without a token.
         let Some(path) = Config::of_local_server().and_then(|config| config.auth_token_file) else {
-            return Ok(Found::default());
+            return Ok(Credentials::default());
         };
-        // A relative path means another file in another directory.
+        // A relative path depends on the working directory, so errors show the absolute one.
         let path = std::path::absolute(&path).unwrap_or(path);
-        Ok(Found::in_file(&path).unwrap_or_else(|error| Found::none(format!("the server's auth_token_file {error}"))))
+        Ok(Credentials::in_file(&path)
+            .unwrap_or_else(|error| Credentials::none(format!("the server's auth_token_file {error}"))))
     }
 }
 

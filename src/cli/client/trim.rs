@@ -7,7 +7,7 @@ use weir_protocol::{Offset, headers};
 
 use crate::client::error::ClientError;
 use crate::client::http::Client;
-use crate::client::stream_name::{self, Named};
+use crate::client::stream_name::{self, StreamArg};
 use crate::client::{offset, output};
 
 /// Drop a stream's messages before an offset. The others keep their offsets.
@@ -15,7 +15,7 @@ use crate::client::{offset, output};
 pub(crate) struct TrimArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing)]
-    pub(super) name: Named,
+    pub(super) name: StreamArg,
     /// The offset of the first message to keep; now drops all messages
     #[arg(long, value_name = "OFFSET", allow_negative_numbers = true)]
     before: String,

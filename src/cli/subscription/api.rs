@@ -82,7 +82,7 @@ struct Login {
 }
 
 impl Subscription {
-    /// Its condition, or its status from a server that reports no condition.
+    /// The subscription's condition, or its status if the server reports no condition.
     pub(super) fn condition(&self) -> &str {
         self.condition.as_deref().unwrap_or(&self.status)
     }
@@ -93,7 +93,7 @@ impl Subscription {
     }
 
     /// The webhook's last response, and its time.
-    pub(super) fn last_answer(&self) -> Option<String> {
+    pub(super) fn last_response(&self) -> Option<String> {
         let LastResponse { status, at, failure } = self.last_answer.as_ref()?;
         let what = match (status, failure) {
             (Some(status), _) => status.to_string(),
@@ -122,15 +122,15 @@ pub(super) fn name(path: &str) -> Result<StreamName, ClientError> {
     StreamName::from_url_path(path).map_err(|_| ClientError::NoStreamServer("valid name of a stream"))
 }
 
-/// Like [`name`], for a name that is relative to the root of the subscription `id`.
-pub(super) fn whole_name(id: &str, path: &str) -> Result<StreamName, ClientError> {
-    Root::of_id(id).map_or_else(
-        || name(path),
-        |(root, _)| name(&format!("{}/{path}", root.path().to_url_path())),
-    )
+/// Decodes a stream's name that is relative to the root of the subscription `id`.
+pub(super) fn full_name(id: &str, path: &str) -> Result<StreamName, ClientError> {
+    match Root::of_id(id) {
+        Some((root, _)) => name(&format!("{}/{path}", root.path().to_url_path())),
+        None => name(path),
+    }
 }
 
-/// Like [`name`], for messages.
+/// Decodes a stream's name for display. An invalid one is shown as it is.
 pub(super) fn shown(path: &str) -> String {
     name(path).map_or_else(|_| path.to_owned(), |name| name.to_string())
 }

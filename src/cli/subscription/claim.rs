@@ -71,7 +71,8 @@ impl HeldWake {
     async fn post<'a>(
         &self,
         client: &Client,
-        (id, action): (&str, &str),
+        id: &str,
+        action: &str,
         acks: impl Iterator<Item = (&'a str, &'a str)>,
         done: bool,
     ) -> Result<bytes::Bytes, ClientError> {
@@ -92,14 +93,14 @@ impl HeldWake {
         acks: impl Iterator<Item = (&'a str, &'a str)>,
         done: bool,
     ) -> Result<bool, ClientError> {
-        let answer = self.post(client, (id, "ack"), acks, done).await?;
-        let (_, answer): (_, Acknowledged) = api::parse(&answer)?;
-        Ok(answer.next_wake)
+        let body = self.post(client, id, "ack", acks, done).await?;
+        let (_, acknowledged): (_, Acknowledged) = api::parse(&body)?;
+        Ok(acknowledged.next_wake)
     }
 
     /// Releases the wake.
     pub(super) async fn release(&self, client: &Client, id: &str) -> Result<(), ClientError> {
-        self.post(client, (id, "release"), std::iter::empty(), false)
+        self.post(client, id, "release", std::iter::empty(), false)
             .await
             .map(drop)
     }
@@ -114,7 +115,7 @@ pub(super) async fn run(client: &Client, args: &ClaimArgs) -> Result<(), ClientE
     let lease = humantime::format_duration(Duration::from_millis(held.lease_ttl_ms));
     let mut text = format!("{}: wake {}, generation {}", args.id, held.wake_id, held.generation);
     if args.ack {
-        let tails = held.pending().map(|work| (&*work.path, &*work.tail_offset));
+        let tails = held.pending().map(|stream| (&*stream.path, &*stream.tail_offset));
         let next = held.acknowledge(client, &args.id, tails, true).await?;
         value["acknowledged"] = json!(true);
         value["next_wake"] = json!(next);
@@ -122,12 +123,12 @@ pub(super) async fn run(client: &Client, args: &ClaimArgs) -> Result<(), ClientE
     } else {
         text += &format!(", lease {lease}\ntoken {}", held.token);
     }
-    for work in held.pending() {
+    for stream in held.pending() {
         text += &format!(
             "\n{}  from {} to {}",
-            shown(&work.path),
-            work.acked_offset,
-            work.tail_offset
+            shown(&stream.path),
+            stream.acked_offset,
+            stream.tail_offset
         );
     }
     report(args.json, &value, &text)

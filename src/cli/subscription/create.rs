@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use reqwest::{Method, StatusCode};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use weir_auth::secret::Redacted;
 use weir_server::config;
 use weir_server::exit::Exit;
@@ -12,7 +12,7 @@ use weir_subscription::{Headers, Root};
 
 use super::api::{self, Subscription};
 use super::update::headers_file;
-use crate::client::{Client, ClientError, Named, existing_stream, print_stderr, report};
+use crate::client::{Client, ClientError, StreamArg, existing_stream, print_stderr, report};
 
 /// Create a subscription, or confirm that it exists as described.
 ///
@@ -29,7 +29,7 @@ pub(super) struct CreateArgs {
     pattern: Option<String>,
     /// Link this stream, which need not exist yet; may be repeated
     #[arg(long = "stream", value_name = "NAME", value_parser = existing_stream)]
-    streams: Vec<Named>,
+    streams: Vec<StreamArg>,
     /// Where the server posts wakes
     #[arg(long, value_name = "URL")]
     webhook: Option<Redacted<String>>,
@@ -41,7 +41,7 @@ pub(super) struct CreateArgs {
     pending_only: bool,
     /// The stream in which the server announces wakes
     #[arg(long, value_name = "NAME", value_parser = existing_stream)]
-    wake_stream: Option<Named>,
+    wake_stream: Option<StreamArg>,
     /// How long a worker keeps the wake without a heartbeat; by default 30s
     #[arg(long, value_name = "DURATION", value_parser = config::duration)]
     lease: Option<Duration>,
@@ -55,39 +55,42 @@ pub(super) struct CreateArgs {
 
 impl CreateArgs {
     fn body(&self) -> Value {
-        let mut fields = Map::new();
-        let mut put = |name: &str, value: Option<Value>| fields.extend(value.map(|value| (name.to_owned(), value)));
         let kind = if self.webhook.is_some() { "webhook" } else { "pull-wake" };
-        put("type", Some(json!(kind)));
-        put("pattern", self.pattern.as_ref().map(|pattern| json!(pattern)));
-        let streams: Vec<String> = self.streams.iter().map(|stream| stream.to_url_path()).collect();
-        put("streams", (!streams.is_empty()).then(|| json!(streams)));
-        let headers = self
-            .headers_file
-            .as_ref()
-            .map(|headers| Value::from_iter(headers.iter()));
-        put(
-            "webhook",
-            self.webhook
+        let mut body = json!({ "type": kind });
+        if let Some(pattern) = &self.pattern {
+            body["pattern"] = json!(pattern);
+        }
+        if !self.streams.is_empty() {
+            let streams: Vec<String> = self.streams.iter().map(|stream| stream.to_url_path()).collect();
+            body["streams"] = json!(streams);
+        }
+        if let Some(url) = &self.webhook {
+            let headers = self
+                .headers_file
                 .as_ref()
-                .map(|url| json!({"url": url.expose(), "headers": headers})),
-        );
-        put("pending_only", self.pending_only.then_some(Value::Bool(true)));
-        let wake_stream = self.wake_stream.as_ref();
-        put("wake_stream", wake_stream.map(|stream| json!(stream.to_url_path())));
-        put(
-            "lease_ttl_ms",
-            self.lease
-                .map(|lease| json!(u64::try_from(lease.as_millis()).unwrap_or(u64::MAX))),
-        );
-        put("description", self.description.as_ref().map(|text| json!(text)));
-        Value::Object(fields)
+                .map(|headers| Value::from_iter(headers.iter()));
+            body["webhook"] = json!({"url": url.expose(), "headers": headers});
+        }
+        if self.pending_only {
+            body["pending_only"] = json!(true);
+        }
+        if let Some(stream) = &self.wake_stream {
+            body["wake_stream"] = json!(stream.to_url_path());
+        }
+        if let Some(lease) = self.lease {
+            let millis = u64::try_from(lease.as_millis()).unwrap_or(u64::MAX);
+            body["lease_ttl_ms"] = json!(millis);
+        }
+        if let Some(text) = &self.description {
+            body["description"] = json!(text);
+        }
+        body
     }
 }
 
 pub(super) async fn run(client: &Client, args: &CreateArgs) -> Result<(), ClientError> {
     if Root::of_id(&args.id).is_some() {
-        // Below a path that is no root, the request would create a stream.
+        // If the path is not a configured root, the PUT would create a stream instead.
         let probe = client
             .send(client.subscription_in_root(Method::GET, &args.id, None))
             .await;
@@ -114,7 +117,7 @@ pub(super) async fn run(client: &Client, args: &CreateArgs) -> Result<(), Client
     let Some(stream) = &args.wake_stream else {
         return Ok(());
     };
-    let stream = api::whole_name(&args.id, &stream.to_url_path())?;
+    let stream = api::full_name(&args.id, &stream.to_url_path())?;
     if let Err(error) = client.send(client.stream(Method::HEAD, &stream)).await
         && matches!(error.exit(), Exit::NotFound)
     {

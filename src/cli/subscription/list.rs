@@ -23,7 +23,7 @@ pub(super) struct ListArgs {
     json: bool,
 }
 
-/// Each subscription comes with all its streams, so pages are smaller than those of streams.
+/// Each subscription comes with all its streams, so these pages are smaller than pages of streams.
 const SUBSCRIPTIONS: Listing = Listing {
     path: "/v1/stream/__ds/subscriptions",
     entries: "subscriptions",
@@ -44,14 +44,14 @@ pub(super) async fn run(client: &Client, args: &ListArgs) -> Result<(), ClientEr
 }
 
 fn row(subscription: &Subscription) -> [String; 5] {
-    let answer = subscription
-        .last_answer()
-        .map(|answer| format!("last response {answer}"));
+    let last_response = subscription
+        .last_response()
+        .map(|response| format!("last response {response}"));
     let remark = subscription
         .suspended
         .clone()
         .or_else(|| subscription.delivery_failure())
-        .or(answer);
+        .or(last_response);
     let remark = remark.map(|remark| format!(": {remark}"));
     [
         subscription.condition().to_owned(),

@@ -11,11 +11,11 @@ use crate::format::{count, size, table};
 
 pub(super) async fn run(client: &Client, id: &str, json: bool) -> Result<(), ClientError> {
     let (value, subscription) = api::get(client, id).await?;
-    report(json, &value, &text::shown_lines(&described(&subscription)))
+    report(json, &value, &text::shown_lines(&describe(&subscription)))
 }
 
-fn described(subscription: &Subscription) -> String {
-    let told = match (&subscription.webhook, &subscription.wake_stream) {
+fn describe(subscription: &Subscription) -> String {
+    let destination = match (&subscription.webhook, &subscription.wake_stream) {
         (Some(webhook), _) => format!("posted to {}", Redacted::new(&webhook.url)),
         (None, Some(stream)) => format!("announced in {}", shown(stream)),
         (None, None) => String::new(),
@@ -39,7 +39,7 @@ fn described(subscription: &Subscription) -> String {
         .webhook
         .as_ref()
         .and_then(|webhook| webhook.header_names.as_ref());
-    let named = match subscription.wake_limit {
+    let wake_contents = match subscription.wake_limit {
         Some(limit) => Some(format!(
             "up to {limit} pending streams, since the receiver responded with 413"
         )),
@@ -48,9 +48,9 @@ fn described(subscription: &Subscription) -> String {
     let fields = [
         ("id", Some(subscription.id.clone())),
         ("description", subscription.description.clone()),
-        ("wakes are", Some(told)),
+        ("wakes are", Some(destination)),
         ("headers", headers.map(|names| names.join(", "))),
-        ("wakes name", named),
+        ("wakes name", wake_contents),
         ("pattern", subscription.pattern.clone()),
         ("lease", Some(humantime::format_duration(lease).to_string())),
         ("created", Some(subscription.created_at.clone())),
@@ -58,7 +58,7 @@ fn described(subscription: &Subscription) -> String {
         ("suspended", subscription.suspended.clone()),
         ("condition", Some(subscription.condition().to_owned())),
         ("delivery", subscription.delivery_failure()),
-        ("last response", subscription.last_answer()),
+        ("last response", subscription.last_response()),
         ("wake", wake),
         ("behind", Some(behind)),
         ("left out", subscription.streams_left_out.then(|| left_out.to_owned())),

@@ -39,7 +39,7 @@ pub(super) async fn run(client: &Client, args: &TailArgs) -> Result<(), ClientEr
         args,
         wakes,
         held: None,
-        printed: None,
+        last_printed: None,
     };
     let ended = tokio::select! {
         ended = worker.run() => ended,
@@ -52,7 +52,7 @@ pub(super) async fn run(client: &Client, args: &TailArgs) -> Result<(), ClientEr
     ended
 }
 
-/// The wake stream, from some offset on.
+/// A reader of the wake stream.
 struct Wakes {
     name: StreamName,
     incarnation: Option<String>,
@@ -77,7 +77,7 @@ impl Wakes {
         loop {
             let request = client.long_poll(&self.name, &self.offset, self.cursor.as_deref());
             let response = match client.send(in_incarnation(request, self.incarnation.as_deref())).await {
-                // Events that were trimmed, or those of a new wake stream, may have announced a wake.
+                // The wake stream was trimmed or re-created. The missed events may have announced a wake.
                 Err(error) if matches!(error.status(), Some(StatusCode::GONE | StatusCode::PRECONDITION_FAILED)) => {
                     *self = Self::new(client, self.name.clone()).await?;
                     return Ok(());
@@ -112,7 +112,7 @@ struct Worker<'a> {
     wakes: Wakes,
     held: Option<HeldWake>,
     /// The stream that was printed last.
-    printed: Option<String>,
+    last_printed: Option<String>,
 }
 
 impl Worker<'_> {
@@ -167,14 +167,14 @@ impl Worker<'_> {
             if !held.streams[at].has_pending {
                 continue;
             }
-            let name = api::whole_name(id, &held.streams[at].path)?;
+            let name = api::full_name(id, &held.streams[at].path)?;
             let offset = held.streams[at].acked_offset.clone();
             let mut pages = Pages::new(client, &name, &offset);
             loop {
                 let page = match pages.next().await {
                     Ok(Some(page)) => page,
                     Ok(None) => break,
-                    // It was deleted, re-created or trimmed: then the next wake begins with what remains.
+                    // The stream was deleted, re-created or trimmed. The next wake begins with what remains.
                     Err(error)
                         if error.exit() == Exit::NotFound
                             || error.status() == Some(StatusCode::PRECONDITION_FAILED) =>
@@ -184,16 +184,16 @@ impl Worker<'_> {
                     }
                     Err(error) => return Err(error),
                 };
-                if !page.body.is_empty() && self.printed.as_deref() != Some(name.as_str()) {
+                if !page.body.is_empty() && self.last_printed.as_deref() != Some(name.as_str()) {
                     print_stderr(format!("==> {name} <=="));
-                    self.printed = Some(name.to_string());
+                    self.last_printed = Some(name.to_string());
                 }
                 print_page(page.is_json, &page.body)?;
                 held.streams[at].acked_offset.clone_from(&pages.offset);
                 let work = &held.streams[at];
                 let ack = std::iter::once((&*work.path, &*work.acked_offset));
                 match held.acknowledge(client, id, ack, false).await {
-                    // It was re-created or unlinked. The wake goes on for the other streams.
+                    // The stream was re-created or unlinked. The wake continues for the other streams.
                     Err(error) if error.code() == Some("INVALID_OFFSET") => break,
                     acknowledged => acknowledged?,
                 };
@@ -211,7 +211,7 @@ mod tests {
     use super::announces;
 
     #[test]
-    fn events_of_others_are_passed_over() {
+    fn announces_ignores_other_subscriptions() {
         let events = br#"[{"type":"wake","subscription_id":"a"},{"type":"wake","subscription_id":"b/c"}]"#;
         assert!(announces(events, "a") && announces(events, "b/c"));
         assert!(!announces(events, "b") && !announces(b"[]", "a"));

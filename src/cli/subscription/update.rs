@@ -54,11 +54,11 @@ pub(super) fn headers_file(path: &str) -> Result<Headers, String> {
 }
 
 pub(super) async fn run(client: &Client, args: &UpdateArgs) -> Result<(), ClientError> {
-    let headers = args
-        .headers_file
-        .as_ref()
-        .map(|headers| BTreeMap::from_iter(headers.iter()));
-    let headers = headers.or(args.no_headers.then(BTreeMap::new));
+    let headers = match &args.headers_file {
+        Some(headers) => Some(BTreeMap::from_iter(headers.iter())),
+        None if args.no_headers => Some(BTreeMap::new()),
+        None => None,
+    };
     let url = args.webhook.as_ref().map(Redacted::expose);
     let body = json!({"webhook": {"url": url, "headers": headers}, "pending_only": args.pending_only});
     let request = client.subscription(Method::POST, &[&args.id, "update"]);

@@ -13,27 +13,27 @@ use weir_auth::token::{self, SecretHash};
 use weir_server::config;
 use weir_server::exit::Exit;
 
-use super::after;
+use super::expiry_after;
 use crate::client::{
-    Client, ClientError, DEFAULT_URL, Named, existing_stream, or_default, print_stderr, report, server_address,
+    Client, ClientError, DEFAULT_URL, StreamArg, existing_stream, or_default, print_stderr, report, server_address,
     without_login,
 };
 use crate::cluster::AdminArgs;
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a refused token is tried again, as nodes learn of a new one within a second.
-const NEW_TOKEN_TIME: Duration = Duration::from_millis(1500);
+/// How long a refused token is retried, because a new token takes up to a second to reach all nodes.
+const NEW_TOKEN_TIMEOUT: Duration = Duration::from_millis(1500);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// The shortest validity of the link that is checked. The one that is printed may expire during the check.
+/// Minimum validity of the link that is signed for the check. The printed link could expire during the check.
 const CHECKED_VALIDITY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub(super) struct LinkArgs {
     /// The stream, or its URL as its readers know it, such as https://example.org/v1/stream/chat/lobby
     #[arg(value_parser = existing_stream)]
-    stream: Named,
+    stream: StreamArg,
     /// The server's address as the stream's readers know it
     #[arg(long, env = "WEIR_URL", hide_env_values = true, value_name = "URL", default_value = DEFAULT_URL)]
     url: Redacted<String>,
@@ -43,17 +43,17 @@ pub(super) struct LinkArgs {
 }
 
 pub(super) async fn run(admin: &AdminArgs, args: &LinkArgs, json: bool) -> Result<(), ClientError> {
-    let found = admin.login.find(false)?;
-    let token = found.token.as_ref().map_or("", |token| token.expose());
+    let credentials = admin.login.find(false)?;
+    let token = credentials.token.as_ref().map_or("", |token| token.expose());
     let Some(name) = token::name_of(token) else {
         let wrong_kind = "a link must be signed with a token of `weir token create`, not the operator's: give its file with --token-file";
         return Err(ClientError::BadInput(
-            found.unreadable.unwrap_or_else(|| wrong_kind.to_owned()),
+            credentials.unreadable.unwrap_or_else(|| wrong_kind.to_owned()),
         ));
     };
     let stream = &args.stream;
     let server = stream.server.as_deref().unwrap_or(or_default(&args.url, DEFAULT_URL));
-    // The link is for other people.
+    // The link is for other people, so it must not contain a proxy login.
     let server = without_login(server_address(server)?);
     let sign = |expires_at| {
         let signed = link::sign(name, &SecretHash::of(token), stream.as_str(), expires_at);
@@ -63,7 +63,7 @@ pub(super) async fn run(admin: &AdminArgs, args: &LinkArgs, json: bool) -> Resul
         url.set_query(Some(&format!("{}={signed}", link::PARAMETER)));
         url
     };
-    let checked = sign(after(args.duration.max(CHECKED_VALIDITY)));
+    let checked = sign(expiry_after(args.duration.max(CHECKED_VALIDITY)));
     let refused = |summary, exit| Err(ClientError::Incomplete { summary, exit });
     match refusal(admin, &server, &checked).await {
         Ok(None) => {}
@@ -78,7 +78,7 @@ pub(super) async fn run(admin: &AdminArgs, args: &LinkArgs, json: bool) -> Resul
         }
         Err(error) => print_stderr(format_args!("weir: the link is not checked: {error}")),
     }
-    let expires_at = after(args.duration);
+    let expires_at = expiry_after(args.duration);
     let url = sign(expires_at);
     report(
         json,
@@ -90,7 +90,7 @@ pub(super) async fn run(admin: &AdminArgs, args: &LinkArgs, json: bool) -> Resul
 /// The status with which Weir refuses the link. The stream need not exist yet.
 async fn refusal(admin: &AdminArgs, server: &Url, link: &Url) -> Result<Option<StatusCode>, ClientError> {
     let client = Client::at(server.clone(), &admin.trust, None)?;
-    let deadline = Instant::now() + NEW_TOKEN_TIME;
+    let deadline = Instant::now() + NEW_TOKEN_TIMEOUT;
     loop {
         let request = client.request(Method::HEAD, link.clone()).timeout(CHECK_TIMEOUT);
         let response = request.send().await.map_err(|error| client.broken(&error))?;

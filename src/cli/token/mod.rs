@@ -62,11 +62,11 @@ struct CreateArgs {
 /// `/v1/tokens`.
 #[derive(Debug, Deserialize)]
 struct Tokens {
-    tokens: Vec<Line>,
+    tokens: Vec<TokenEntry>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Line {
+struct TokenEntry {
     name: String,
     grants: Vec<String>,
     expires_at: Option<u64>,
@@ -75,7 +75,8 @@ struct Line {
 /// The title of the admin API's error for an unknown path.
 const NOT_SERVED: &str = "Nothing is served under this path";
 
-fn after(duration: Duration) -> u64 {
+/// The Unix time `duration` from now, in seconds, limited to [`MAX_EXPIRY`].
+fn expiry_after(duration: Duration) -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     now.saturating_add(duration).as_secs().min(MAX_EXPIRY)
 }
@@ -109,13 +110,13 @@ impl TokensArgs {
             .iter()
             .map(|byte| format!("{byte:02x}"))
             .collect();
-        let order = json!({
+        let body = json!({
             "name": args.name,
             "hash": hash,
             "grants": args.allow.iter().map(ToString::to_string).collect::<Vec<_>>(),
-            "expires_at": args.expires_in.map(after),
+            "expires_at": args.expires_in.map(expiry_after),
         });
-        let mut response = api::post(client, "/v1/tokens", &order).await?;
+        let mut response = api::post(client, "/v1/tokens", &body).await?;
         if let Some(fields) = response.as_object_mut() {
             fields.insert("token".to_owned(), json!(token));
         }
@@ -135,16 +136,19 @@ impl TokensArgs {
     }
 }
 
-/// Parses a grant for a new token, and refuses one that cannot mean what its author meant.
+/// Parses a grant for a new token, and refuses one that is evidently a mistake.
 fn new_grant(text: &str) -> Result<Grant, String> {
     let grant: Grant = text.parse().map_err(|error| format!("{error}"))?;
-    grant.advice().map_or(Ok(grant), Err)
+    match grant.advice() {
+        Some(advice) => Err(advice),
+        None => Ok(grant),
+    }
 }
 
-fn row(token: &Line) -> [String; 3] {
+fn row(token: &TokenEntry) -> [String; 3] {
     let expires = match token.expires_at {
         None => "never".to_owned(),
-        // The library writes no later years.
+        // `humantime` cannot format later years.
         Some(at) if at >= MAX_EXPIRY => "after 9999".to_owned(),
         Some(at) => humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at)).to_string(),
     };

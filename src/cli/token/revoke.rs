@@ -44,7 +44,10 @@ pub(super) async fn run(client: &Client, args: &RevokeArgs, json: bool) -> Resul
 async fn check_value(client: &Client, name: &str, value: &Secret<String>) -> Result<(), ClientError> {
     let request = client.admin(Method::GET, "/v1/whoami").bearer_auth(value.expose());
     let is_current = match client.send(request).await {
-        Ok(response) => api::parse_response::<Value>(client, &response.body)?.0["name"] == name,
+        Ok(response) => {
+            let (identity, _) = api::parse_response::<Value>(client, &response.body)?;
+            identity["name"] == name
+        }
         Err(error) if error.status() == Some(StatusCode::UNAUTHORIZED) => false,
         Err(error) => return Err(error),
     };
@@ -58,13 +61,14 @@ async fn check_value(client: &Client, name: &str, value: &Secret<String>) -> Res
 }
 
 fn unknown(name: &str) -> ClientError {
-    not_found(if looks_like_secret(name) || !token::is_name(name) {
+    let summary = if looks_like_secret(name) || !token::is_name(name) {
         "there is no token with this name or value. The operator's token and JWTs are not revoked: replace the file or \
          the key"
             .to_owned()
     } else {
         format!("there is no token '{name}'; `weir token list` shows all")
-    })
+    };
+    not_found(summary)
 }
 
 fn not_found(summary: String) -> ClientError {

@@ -16,10 +16,10 @@ pub(super) enum CopyError {
     Source(ClientError),
     #[error("target: {0}")]
     Target(ClientError),
-    /// A request to the target has failed, and has had all its retries.
+    /// A request to the target has failed, and its retries are used up.
     #[error("target: {0}")]
     Retried(ClientError),
-    /// Another attempt finds out whether the change was a write of this copy.
+    /// The target changed during the attempt. The next attempt finds out whether this copy made the change.
     #[error("the target has changed")]
     Raced,
     #[error("the target differs from the source {0}; delete the target, or copy to another name")]

@@ -5,13 +5,13 @@
 //! | `source` | the source server, and which of its streams are copied |
 //! | `transfer` | brings one target stream up to date |
 //! | `target` | compares with a target stream, and appends to it |
-//! | `proof` | the last comparison of both streams |
+//! | `proof` | the final comparison of both streams |
 //! | `page` | splits a response into messages while it arrives |
 //! | `error` | why a stream was not copied |
 //!
 //! The target is the only record of progress. A copy compares what the target has with the source, and appends the rest
 //! with `Stream-Expected-Offset`. So no retry, late request of a killed process or concurrent copy appends twice. A state
-//! file would save the comparison, but could not tell that a source was re-created: most servers have no incarnations.
+//! file would save the comparison, but could not detect that a source was re-created: most servers have no incarnations.
 
 mod error;
 mod page;
@@ -37,7 +37,7 @@ use crate::client::append::append_bytes;
 use crate::client::error::ClientError;
 use crate::client::http::Client;
 use crate::client::output;
-use crate::client::stream_name::{self, Named};
+use crate::client::stream_name::{self, StreamArg};
 use crate::format::{count, size};
 use crate::progress::Progress;
 use error::CopyError;
@@ -61,7 +61,7 @@ pub(crate) struct CopyArgs {
     source: SourceArgs,
     /// The target stream, by default named like the source; with --names or --prefix, a path to put the copies below
     #[arg(value_parser = stream_name::new)]
-    pub(super) name: Option<Named>,
+    pub(super) name: Option<StreamArg>,
     /// Keep copying new messages and streams; Ctrl-C makes a last pass and exits
     #[arg(short, long)]
     follow: bool,
@@ -91,7 +91,7 @@ struct Context<'a> {
     compared_bytes: Cell<u64>,
 }
 
-/// By the target's name.
+/// The transfers, by the target's name.
 type Transfers = BTreeMap<StreamName, Transfer>;
 
 pub(crate) async fn run(target: &Client, args: &CopyArgs) -> Result<(), ClientError> {
@@ -138,7 +138,7 @@ impl Context<'_> {
             self.source.refuse_loop(&streams, self.target).await?;
             for (name, url) in streams {
                 // The file of names may have been edited.
-                if transfers.get(&name).is_none_or(|known| known.url != url) {
+                if transfers.get(&name).is_none_or(|transfer| transfer.url != url) {
                     transfers.insert(name.clone(), Transfer::new(url, name));
                 }
             }

@@ -18,7 +18,7 @@ const TOO_LARGE: &str = "a message is larger than 1 GiB";
 /// The content types with which a server sends a JSON stream as lines, as Ursula does.
 const LINE_TYPES: [&str; 3] = ["application/x-ndjson", "application/ndjson", "application/jsonl"];
 
-/// What a message is.
+/// How a body is split into messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Framing {
     /// An element of the array or a line of NDJSON, byte for byte.
@@ -103,7 +103,8 @@ impl<'a> Page<'a> {
         match self.framing {
             Framing::Json if self.array.depth > 0 => Err(NO_ARRAY),
             Framing::Json => Ok(None),
-            Framing::Bytes(_) => Ok(Some(self.buffer.split().freeze()).filter(|rest| !rest.is_empty())),
+            Framing::Bytes(_) if self.buffer.is_empty() => Ok(None),
+            Framing::Bytes(_) => Ok(Some(self.buffer.split().freeze())),
         }
     }
 }
@@ -111,7 +112,9 @@ impl<'a> Page<'a> {
 /// Takes a piece once the buffer exceeds `limit`. Readers may decode each response by itself, so a piece ends after a line
 /// if possible, or else after a character.
 fn take_piece(buffer: &mut BytesMut, limit: usize) -> Option<Bytes> {
-    buffer.get(limit)?;
+    if buffer.len() <= limit {
+        return None;
+    }
     let ends = || (1..=limit).rev();
     let line = ends().find(|end| buffer[end - 1] == b'\n');
     let end = line.or_else(|| ends().take(4).find(|end| buffer[*end] & 0xc0 != 0x80));
@@ -129,14 +132,13 @@ impl Lines {
     /// Takes the next line that is not blank off the buffer; `None` if that needs more input.
     fn take(&mut self, buffer: &mut BytesMut) -> Result<Option<Bytes>, ClientError> {
         while let Some(newline) = buffer[self.scanned..].iter().position(|byte| *byte == b'\n') {
-            let line = buffer
-                .split_to(std::mem::take(&mut self.scanned) + newline + 1)
-                .freeze();
+            let line = buffer.split_to(self.scanned + newline + 1).freeze();
+            self.scanned = 0;
             let message = line.trim_ascii();
             if message.is_empty() {
                 continue;
             }
-            // In a batch, the target would take `1,2` for two messages.
+            // In a batch, the target would read `1,2` as two messages.
             return match serde_json::from_slice::<&RawValue>(message) {
                 Ok(_) => Ok(Some(line.slice_ref(message))),
                 Err(_) => Err(ClientError::NoStreamServer("JSON value in one of its lines")),
@@ -176,12 +178,16 @@ impl Array {
                 (b'[', 0) if !self.is_begun => {
                     self.is_begun = true;
                     self.depth = 1;
-                    buffer.advance(std::mem::take(&mut self.scanned));
+                    buffer.advance(self.scanned);
+                    self.scanned = 0;
                 }
                 (_, 0) | (b'}', 1) => return Err(NO_ARRAY),
                 (b',' | b']', 1) => {
-                    self.depth -= usize::from(byte == b']');
-                    let text = buffer.split_to(std::mem::take(&mut self.scanned)).freeze();
+                    if byte == b']' {
+                        self.depth = 0;
+                    }
+                    let text = buffer.split_to(self.scanned).freeze();
+                    self.scanned = 0;
                     let element = text[..text.len() - 1].trim_ascii();
                     if !element.is_empty() {
                         self.has_elements = true;
@@ -222,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_keep_their_bytes_wherever_the_body_is_cut() {
+    fn array_elements_keep_bytes_in_any_chunking() {
         let messages = [
             "1.50e+3",
             "[]",
@@ -244,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_messages_wherever_the_body_is_cut() {
+    fn ndjson_lines_parse_in_any_chunking() {
         let body = b"12\n\n[1, 2]\r\n \"\\n\" \n{";
         for chunk_bytes in 1..=body.len() {
             let mut lines = Lines::default();
@@ -261,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_end_after_a_line_or_a_character() {
+    fn piece_ends_at_line_or_character_boundary() {
         let piece = |bytes: &[u8]| take_piece(&mut bytes.into(), 4);
         assert_eq!(piece(b"a\nbc"), None);
         assert_eq!(piece(b"a\nbcd").unwrap(), "a\n");

@@ -1,4 +1,4 @@
-//! The last comparison of a copy with its source, by incarnation, range and end.
+//! The final comparison of a copy with its source, by incarnation, range and end.
 
 use weir_protocol::Offset;
 
@@ -24,7 +24,7 @@ pub(super) struct Checkpoint {
 pub(super) struct Gaps {
     /// The source has later messages, or was closed.
     pub(super) source_has_grown: bool,
-    /// So has the target, perhaps by another copy. That part is not compared yet.
+    /// The target has later messages or was closed, perhaps by another copy. That part is not compared yet.
     pub(super) target_has_grown: bool,
     pub(super) trimmed_bytes: u64,
 }
@@ -46,7 +46,7 @@ impl Checkpoint {
         let mut source_trim = 0;
         if let Some(source) = source {
             let tail = source.next_offset().map_err(CopyError::Source)?;
-            // A server's reads may be ahead of its HEAD, so only the incarnation tells of another stream.
+            // A server's reads may be ahead of its HEAD, so only the incarnation identifies a re-created stream.
             if source.incarnation() != self.source_incarnation.as_deref() {
                 return Err(CopyError::Outdated(
                     "the source was re-created or restored during the copy",
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn every_change_after_the_last_pass_is_found() {
+    fn compare_detects_changes_after_last_pass() {
         let end = Offset::new(10).unwrap();
         let checkpoint = Checkpoint {
             source: end.to_string(),

@@ -89,7 +89,8 @@ pub(super) struct Source<'a> {
     root: Url,
     below: Option<&'a StreamName>,
     selection: Selection<'a>,
-    /// Whether the copies would be listed as sources, if both addresses led to one cluster. Cleared once they do not.
+    /// Whether the copies would be listed as sources, if both addresses led to one cluster. Cleared once the clusters are
+    /// known to differ.
     may_list_copies: Cell<bool>,
 }
 
@@ -122,21 +123,21 @@ impl<'a> Source<'a> {
             (_, Some(path)) if path.is_file() => Selection::File(path),
             (_, Some(pipe)) => Selection::Fixed(read_names(pipe, &root, name)?),
             (None, None) => {
-                let name = name
-                    .cloned()
-                    .map_or_else(|| name_in(root.path()), Ok)
-                    .map_err(|cause| {
+                let name = match name {
+                    Some(name) => name.clone(),
+                    None => name_in(root.path()).map_err(|cause| {
                         ClientError::Argument(format!(
                             "the URL names no stream ({cause}): add a name, --names or --prefix"
                         ))
-                    })?;
+                    })?,
+                };
                 Selection::Fixed([(name, root.clone())].into())
             }
         };
         let selects_copies = |prefix: &str| name.is_none_or(|name| format!("{name}/{prefix}").starts_with(prefix));
         let may_list_copies = args.prefix.as_ref().is_some_and(|prefix| selects_copies(&prefix.value));
         if may_list_copies && client.url() == target.url() {
-            return Err(copies_its_copies());
+            return Err(copy_loop_error());
         }
         Ok(Self {
             may_list_copies: Cell::new(may_list_copies),
@@ -152,7 +153,7 @@ impl<'a> Source<'a> {
         !matches!(self.selection, Selection::Fixed(_))
     }
 
-    /// Whether the server itself names the streams, so that a missing one is no typo.
+    /// Whether the server itself names the streams, so that a missing stream cannot be a typo.
     pub(super) fn is_listed(&self) -> bool {
         matches!(self.selection, Selection::Prefix(_))
     }
@@ -175,16 +176,16 @@ impl<'a> Source<'a> {
         };
         let copy = sources().find(|(name, _)| streams.contains_key(name));
         for (name, url) in sources().take(1).chain(copy) {
-            let there = self.client.send(self.request(Method::HEAD, url.clone())).await;
-            let here = target.send(target.stream(Method::HEAD, &name)).await;
-            let is_same = match (there, here) {
-                (Ok(there), Ok(here)) => is_same_incarnation(&there, &here),
+            let source_head = self.client.send(self.request(Method::HEAD, url.clone())).await;
+            let target_head = target.send(target.stream(Method::HEAD, &name)).await;
+            let is_same = match (source_head, target_head) {
+                (Ok(source_head), Ok(target_head)) => is_same_incarnation(&source_head, &target_head),
                 (Ok(_), Err(error)) if error.exit() == Exit::NotFound => false,
-                // Copying the stream reports a lasting error.
+                // If the error is permanent, copying the stream will report it.
                 _ => continue,
             };
             if is_same {
-                return Err(CopyError::Source(copies_its_copies()));
+                return Err(CopyError::Source(copy_loop_error()));
             }
             self.may_list_copies.set(false);
             break;
@@ -219,7 +220,7 @@ impl<'a> Source<'a> {
     }
 }
 
-fn copies_its_copies() -> ClientError {
+fn copy_loop_error() -> ClientError {
     ClientError::Argument("the copies would be among the streams to copy, as the target is the same cluster".to_owned())
 }
 
@@ -234,18 +235,15 @@ fn read_names(path: &Path, root: &Url, below: Option<&StreamName>) -> Result<Str
     })?;
     let text = text.replace("\r\n", "\n");
     let mut streams = Streams::new();
-    for (line, number) in text
-        .split(['\n', '\r'])
-        .map(str::trim)
-        .zip(1_u64..)
-        .filter(|(line, _)| !line.is_empty())
-    {
+    let lines = text.split(['\n', '\r']).map(str::trim);
+    for (line, number) in lines.zip(1_u64..) {
+        if line.is_empty() {
+            continue;
+        }
         let invalid = |cause: String| ClientError::Argument(format!("{}, line {number}: {cause}", path.display()));
         let (name, url) = locate(line, root, below).map_err(|cause| invalid(cause.to_string()))?;
-        if streams
-            .insert(name.clone(), url.clone())
-            .is_some_and(|other| other != url)
-        {
+        let previous = streams.insert(name.clone(), url.clone());
+        if previous.is_some_and(|previous| previous != url) {
             return Err(invalid(format!("another stream is copied to '{name}', too")));
         }
     }

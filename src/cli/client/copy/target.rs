@@ -28,13 +28,15 @@ pub(super) struct Target<'a> {
     pub(super) tail: Offset,
     pub(super) copied_bytes: u64,
     is_closed: bool,
-    /// Where the source's next message belongs.
+    /// The position in the target of the source's next message.
     pub(super) position: u64,
-    /// What lies before this is trimmed, and cannot be compared.
+    /// Data before this offset is trimmed, and cannot be compared.
     earliest: Offset,
-    /// The read of the stored messages: the offset of its next page, its page, and the rest of its message.
+    /// The offset of the next page of stored messages to compare.
     read_from: Offset,
+    /// The page that is being compared.
     page: Option<Page<'a>>,
+    /// The part of the current stored message that is not compared yet.
     stored: Bytes,
     /// The body of the next append.
     batch: Vec<u8>,
@@ -46,7 +48,7 @@ pub(super) struct Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    /// Creates the stream as the source's HEAD describes it, or confirms that it is so. This renews its TTL.
+    /// Creates the stream as the source's HEAD describes it, or confirms that the existing one matches. This renews its TTL.
     pub(super) async fn open(
         context: &'a Context<'a>,
         name: &'a StreamName,
@@ -70,7 +72,7 @@ impl<'a> Target<'a> {
             client.send(request)
         };
         let mut response = create(lifetime, false).await;
-        // An earlier pass may have closed it, or created it when the source had another time left.
+        // An earlier pass may have closed it, or created it when the source's remaining TTL was different.
         let is_conflict = matches!(&response, Err(error) if error.status() == Some(StatusCode::CONFLICT));
         if is_conflict && (source.closed() || ttl_may_count_down(source)) {
             match client.send(client.stream(Method::HEAD, name)).await {
@@ -81,7 +83,7 @@ impl<'a> Target<'a> {
                     };
                     response = create(lifetime, source.closed() && existing.closed()).await;
                 }
-                // The name is held by forks, which the conflict says.
+                // Forks still hold the name. The conflict error explains that.
                 Err(error) if error.status() == Some(StatusCode::GONE) => {}
                 Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => return Err(CopyError::Raced),
                 Err(error) => return Err(CopyError::Target(error)),
@@ -135,7 +137,7 @@ impl<'a> Target<'a> {
     ///
     /// The mark also names the `source`, which is the only proof once retention has emptied the stream.
     pub(super) async fn align(&mut self, source: &str, origin: Option<&str>) -> Result<(), CopyError> {
-        // Its end tells most, and a `Producer-Id` is short.
+        // A `Producer-Id` is short, so keep only the end of `source`, which is its most specific part.
         let source = source
             .get(source.len().saturating_sub(MARKED_SOURCE_BYTES)..)
             .unwrap_or(source);
@@ -151,7 +153,8 @@ impl<'a> Target<'a> {
         if self.is_closed || (origin.is_none() && !is_emptied) {
             return Ok(());
         }
-        // A duplicate if the stream knows the mark, and refused otherwise, as the stream is not empty.
+        // The probe never appends: it is a duplicate if the stream has the mark, and otherwise fails its precondition, as
+        // the stream is not empty.
         let probe = || {
             let request = self.context.target.stream(Method::POST, self.name);
             let request = request.header(headers::STREAM_EXPECTED_OFFSET, "-1");
@@ -166,7 +169,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Whether the stream has more than the source has shown so far.
+    /// Whether the target has more data than has been read from the source so far.
     pub(super) fn is_ahead(&self) -> bool {
         self.position < self.tail.position()
     }
@@ -205,11 +208,16 @@ impl<'a> Target<'a> {
         let bytes = message.len() as u64 + 1;
         let end = self.position + bytes;
         let is_trimmed = end <= self.earliest.position();
-        if is_trimmed || (end <= self.tail.position() && is_same_json(&self.read().await?, message)) {
-            Ok(bytes)
-        } else {
-            Err(CopyError::Differs(format!("in the message at byte {}", self.position)))
+        if is_trimmed {
+            return Ok(bytes);
         }
+        if end <= self.tail.position() {
+            let stored = self.read().await?;
+            if is_same_json(&stored, message) {
+                return Ok(bytes);
+            }
+        }
+        Err(CopyError::Differs(format!("in the message at byte {}", self.position)))
     }
 
     /// Compares and consumes the beginning of `bytes`. Returns its length.
@@ -240,14 +248,14 @@ impl<'a> Target<'a> {
     async fn read(&mut self) -> Result<Bytes, CopyError> {
         loop {
             if let Some(page) = &mut self.page
-                && let Some(message) = page.next().await.map_err(failed)?
+                && let Some(message) = page.next().await.map_err(target_error)?
             {
                 return Ok(message);
             }
             let client = self.context.target;
             let request = client.read(self.name, &self.read_from.to_string(), None);
             let request = request.header(headers::STREAM_INCARNATION, &self.incarnation);
-            let page = Page::open(client, request, self.framing).await.map_err(failed)?;
+            let page = Page::open(client, request, self.framing).await.map_err(target_error)?;
             let next = next_offset(&page.head)?;
             if next <= self.read_from {
                 return Err(CopyError::Differs("in the size of its messages".to_owned()));
@@ -257,17 +265,15 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Appends the messages that wait.
+    /// Appends the batched messages.
     pub(super) async fn flush(&mut self) -> Result<(), CopyError> {
         if self.batch.is_empty() {
             return Ok(());
         }
         let bytes = self.batch.len() as u64;
-        let body = body(
-            self.framing,
-            std::mem::take(&mut self.batch),
-            std::mem::take(&mut self.batch_messages),
-        );
+        let batch = std::mem::take(&mut self.batch);
+        let body = body(self.framing, batch, self.batch_messages);
+        self.batch_messages = 0;
         let mark = self.mark.take();
         let append = || {
             let request = self.write().header(CONTENT_TYPE, self.content_type).body(body.clone());
@@ -298,11 +304,11 @@ impl<'a> Target<'a> {
         request.header(headers::STREAM_EXPECTED_OFFSET, self.tail.to_string())
     }
 
-    /// Retries by itself, as a new attempt of the transfer would read the source's page again.
+    /// Sends a request to the target. It retries here, because a new attempt of the transfer would read the source's page again.
     async fn send(&self, request: impl Fn() -> RequestBuilder) -> Result<FullResponse, CopyError> {
         let request = || request().header(headers::STREAM_INCARNATION, &self.incarnation);
         let response = retry::send(self.context.target, self.context.args.retry_for, request).await;
-        response.map_err(|error| match failed(error) {
+        response.map_err(|error| match target_error(error) {
             CopyError::Target(error) => CopyError::Retried(error),
             other => other,
         })
@@ -328,12 +334,12 @@ fn marked(request: RequestBuilder, mark: &str) -> RequestBuilder {
         .header(headers::PRODUCER_SEQ, 0)
 }
 
-/// Nothing is left that would show the target to be a copy.
+/// The error for a target without any message left to prove that it is a copy.
 pub(super) fn all_trimmed() -> CopyError {
     CopyError::Differs("as all its messages were trimmed".to_owned())
 }
 
-/// Whether a source's `Stream-TTL` may be the time that it has left, as the protocol allows. Weir's is the whole window.
+/// Whether a source's `Stream-TTL` may be the remaining time, as the protocol allows. Weir reports the full TTL.
 pub(super) fn ttl_may_count_down(head: &FullResponse) -> bool {
     head.header(headers::STREAM_TTL).is_some() && head.incarnation().is_none()
 }
@@ -347,7 +353,7 @@ pub(super) fn earliest(head: &FullResponse) -> Offset {
     offset_in(head, headers::STREAM_EARLIEST_OFFSET).unwrap_or_default()
 }
 
-fn failed(error: ClientError) -> CopyError {
+fn target_error(error: ClientError) -> CopyError {
     match error.status() {
         Some(StatusCode::CONFLICT | StatusCode::GONE | StatusCode::PRECONDITION_FAILED) => CopyError::Raced,
         _ => CopyError::Target(error),
@@ -385,7 +391,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn state_events_may_differ_only_in_their_offset() {
+    fn state_event_comparison_ignores_only_offset() {
         let event =
             |value: &str, more: &str| format!(r#"{{"value":{value},"headers":{{{more}"operation":"insert"}}}}"#);
         let source = event("100000000000000000001", "");

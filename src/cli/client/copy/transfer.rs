@@ -47,9 +47,9 @@ pub(super) struct Transfer {
     name: StreamName,
     pub(super) state: State,
     checkpoint: Option<Checkpoint>,
-    /// The furthest position of any attempt. Retries go on while it grows.
-    reached: u64,
-    /// Whether the source has shown an incarnation. Only Weir does.
+    /// The furthest position of any attempt. Retries continue while it grows.
+    furthest_position: u64,
+    /// Whether the source has reported an incarnation. Only Weir does.
     is_weir: bool,
     copied_bytes: u64,
     /// How much of the source the target has lost to trims.
@@ -65,7 +65,7 @@ impl Transfer {
             name,
             state: State::New,
             checkpoint: None,
-            reached: 0,
+            furthest_position: 0,
             is_weir: false,
             copied_bytes: 0,
             trimmed_bytes: 0,
@@ -90,16 +90,17 @@ impl Transfer {
         if state == State::Gone && self.state != State::Gone {
             context.note(&format!("{}: the source is gone; the target stays as it is", self.name));
         }
-        if std::mem::replace(&mut self.state, state) == State::New {
+        if self.state == State::New {
             context.streams_done.update(|count| count + 1);
         }
+        self.state = state;
         Ok(())
     }
 
     async fn retry(&mut self, context: &Context<'_>, pass: Pass) -> Result<State, CopyError> {
         let mut retries = Retries::new(context.args.retry_for);
         loop {
-            let reached = self.reached;
+            let furthest_position = self.furthest_position;
             let outcome = match pass {
                 Pass::Poll | Pass::Full => self.attempt(context, pass).await,
                 Pass::Proof => self.prove(context).await,
@@ -108,7 +109,7 @@ impl Transfer {
                 Err(error) if error.is_transient() && !matches!(error, CopyError::Retried(_)) => error,
                 outcome => return outcome,
             };
-            if self.reached > reached {
+            if self.furthest_position > furthest_position {
                 retries = Retries::new(context.args.retry_for);
             }
             let Some(delay) = retries.next_delay(error.retry_after()) else {
@@ -119,7 +120,7 @@ impl Transfer {
         }
     }
 
-    /// Whether the source is gone as far as a 404 can tell, which a proxy without a route sends too.
+    /// Whether the source counts as gone only because of a 404, which a proxy without a route also sends.
     pub(super) fn may_be_unrouted(&self) -> bool {
         self.state == State::Gone && !self.is_weir
     }
@@ -168,11 +169,8 @@ impl Transfer {
                 None => Ok(State::Gone),
             };
         };
-        let target = match context
-            .target
-            .send(context.target.stream(Method::HEAD, &self.name))
-            .await
-        {
+        let request = context.target.stream(Method::HEAD, &self.name);
+        let target = match context.target.send(request).await {
             // A copy expires with its source.
             Err(error) if error.exit() == Exit::NotFound && source.is_none() => {
                 self.checkpoint = None;
@@ -219,7 +217,8 @@ impl Transfer {
         Ok(self.state)
     }
 
-    /// Another server's HEAD may have what is left of a TTL, where the target needs the whole window. A read renews it.
+    /// Renews the source's TTL with a read, and repeats the HEAD. Another server may report the remaining time, but the
+    /// target needs the full TTL.
     async fn renew(&self, context: &Context<'_>, head: FullResponse) -> Result<FullResponse, CopyError> {
         if !ttl_may_count_down(&head) {
             return Ok(head);
@@ -246,8 +245,11 @@ impl Transfer {
         let state = if head.closed() { State::Closed } else { State::Open };
         // A source that was re-created is compared from its beginning. Offsets sort as text on every server.
         let incarnation = head.incarnation();
-        self.checkpoint
-            .take_if(|at| at.source_incarnation.as_deref() != incarnation || at.source > tail);
+        if let Some(checkpoint) = &self.checkpoint
+            && (checkpoint.source_incarnation.as_deref() != incarnation || checkpoint.source > tail)
+        {
+            self.checkpoint = None;
+        }
         let is_unchanged = state == self.state && self.checkpoint.as_ref().is_some_and(|at| at.source == tail);
         // A target with a TTL is renewed for as long as its source lives.
         if pass == Pass::Poll && is_unchanged && head.header(headers::STREAM_TTL).is_none() {
@@ -255,19 +257,22 @@ impl Transfer {
         }
         let name = self.name.clone();
         let mut target = Target::open(context, &name, &head).await?;
-        // Behind a proxy, the path may not tell the source's name.
+        // Behind a proxy, the path may not contain the source's name.
         let may_have_name =
             !self.url.path().contains(STREAM_ROOT) || name_in(self.url.path()).is_ok_and(|source| source == name);
         if incarnation == Some(&target.incarnation) && may_have_name {
             return Err(CopyError::Same);
         }
-        self.checkpoint
-            .take_if(|at| at.target_incarnation != target.incarnation || at.target > target.tail);
+        if let Some(checkpoint) = &self.checkpoint
+            && (checkpoint.target_incarnation != target.incarnation || checkpoint.target > target.tail)
+        {
+            self.checkpoint = None;
+        }
         if is_unchanged && self.checkpoint.as_ref().is_some_and(|at| at.target == target.tail) {
             return Ok(state);
         }
         let copied = self.copy(context, &head, &tail, &mut target).await;
-        self.reached = self.reached.max(target.position);
+        self.furthest_position = self.furthest_position.max(target.position);
         self.copied_bytes += target.copied_bytes;
         copied?;
         if state == State::Closed {
@@ -300,7 +305,8 @@ impl Transfer {
                 .await
                 .map_err(CopyError::Source)?;
             page.begin_with(unfinished);
-            if !std::mem::replace(&mut is_aligned, true) {
+            if !is_aligned {
+                is_aligned = true;
                 // Not the HEAD's offset: retention may have moved it since.
                 let origin = page.head.header(headers::STREAM_EARLIEST_OFFSET);
                 source_start = earliest(&page.head);
@@ -329,7 +335,7 @@ impl Transfer {
                 }
             }
             if !has_advanced {
-                return Err(if target.is_ahead() {
+                let error = if target.is_ahead() {
                     CopyError::Differs(format!("by having data after byte {}", target.position))
                 } else if !unfinished.is_empty() {
                     CopyError::Source(ClientError::BadInput(format!(
@@ -339,23 +345,31 @@ impl Transfer {
                     CopyError::Source(ClientError::BadInput(format!(
                         "reads end at {offset}, before the tail {tail}"
                     )))
-                });
+                };
+                return Err(error);
             }
         }
     }
 
-    /// Prints the result of a stream that was copied. JSON also has those that failed, or that `abort` left unproven.
+    /// Prints the result of a stream that was copied. JSON output also covers streams that failed, or that `abort`
+    /// left unverified.
     pub(super) fn report(&self, json: bool, abort: Option<&str>) -> Result<(), ClientError> {
         let name = self.name.as_str();
         let bytes = self.copied_bytes;
         let closed = self.state == State::Closed;
         if let Some(error) = self.error.as_deref().or(abort) {
             let value = json!({ "stream": name, "copied_bytes": bytes, "error": error });
-            return if json { output::report(true, &value, "") } else { Ok(()) };
+            if json {
+                output::report(true, &value, "")?;
+            }
+            return Ok(());
         }
         let Some(Checkpoint { source, target, .. }) = &self.checkpoint else {
             let value = json!({ "stream": name, "copied_bytes": bytes, "gone": true });
-            return if json { output::report(true, &value, "") } else { Ok(()) };
+            if json {
+                output::report(true, &value, "")?;
+            }
+            return Ok(());
         };
         let value = json!({
             "stream": name, "copied_bytes": bytes, "source_offset": source, "next_offset": target.to_string(),
