@@ -1,4 +1,4 @@
-//! Parses the command line as it was written, by hand or in a script of another system.
+//! Parses the command line. Accepts `tail -5`, and the line endings of scripts written on Windows.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Write as _};
@@ -19,15 +19,18 @@ use crate::help;
 /// # Errors
 /// clap's error, which may also be a help text.
 pub(crate) fn parse(written: Vec<OsString>) -> Result<Cli, clap::Error> {
-    let meant = without_line_ends(&written);
-    parse_exactly(&meant).or_else(|error| with_lines_flag(&meant).ok_or_else(|| with_other_groups(error)))
+    let arguments = without_line_ends(&written);
+    match parse_exactly(&arguments) {
+        Ok(cli) => Ok(cli),
+        Err(error) => with_lines_flag(&arguments).ok_or_else(|| with_other_groups(error)),
+    }
 }
 
 fn parse_exactly(arguments: &[OsString]) -> Result<Cli, clap::Error> {
     Cli::from_arg_matches(&help::command().try_get_matches_from(arguments)?)
 }
 
-/// Prints the error, or the help text that it is. Returns the exit code.
+/// Prints clap's error, which may be a help text. Returns the exit code.
 pub(crate) fn report(error: &clap::Error) -> ExitCode {
     let text = error.render().to_string();
     let shown = text::shown_lines(&without_secrets(error, &text));
@@ -61,46 +64,52 @@ fn without_secrets(error: &clap::Error, text: &str) -> String {
     redact(&text.replace(argument, &shown)).into_owned()
 }
 
-/// Points from an unknown command to those of that name in other groups, as from `weir backup` to `weir cluster backup`.
+/// For an unknown command, suggests the commands with that name in other groups: `weir cluster backup` for `weir backup`.
 fn with_other_groups(mut error: clap::Error) -> clap::Error {
     let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand) else {
         return error;
     };
-    let found = commands_named(name, &help::command(), "weir");
-    if error.kind() == ErrorKind::InvalidSubcommand && !found.is_empty() {
-        let tips = found.iter().map(|command| format!("did you mean '{command}'?").into());
+    let commands = commands_named(name, &help::command(), "weir");
+    if error.kind() == ErrorKind::InvalidSubcommand && !commands.is_empty() {
+        let tips = commands
+            .iter()
+            .map(|command| format!("did you mean '{command}'?").into());
         error.remove(ContextKind::SuggestedSubcommand);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips.collect()));
     }
     error
 }
 
-/// The whole command lines of all commands with this name below `group`, whose own is `path`.
+/// The full command lines of all commands with this name below `group`. `path` is the command line of `group`.
 fn commands_named(name: &str, group: &Command, path: &str) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut commands = Vec::new();
     for command in group.get_subcommands() {
         let path = format!("{path} {}", command.get_name());
         if command.get_name() == name {
-            found.push(path.clone());
+            commands.push(path.clone());
         }
-        found.extend(commands_named(name, command, &path));
+        commands.extend(commands_named(name, command, &path));
     }
-    found
+    commands
 }
 
 /// Removes trailing carriage returns. A script with Windows line endings leaves one after each line's last argument,
 /// and so do variables read from such a file. Only data to append may keep it.
 fn without_line_ends(written: &[OsString]) -> Vec<OsString> {
     let trimmed: Vec<OsString> = written.iter().map(|argument| trim(argument)).collect();
-    let meant = |(at, argument): (usize, &OsString)| {
-        let mut others = trimmed.clone();
-        others[at].clone_from(argument);
-        let is_meant = *argument == trimmed[at] || is_data(&others);
-        let meant = if is_meant { argument } else { &trimmed[at] };
-        // Blanks before such a line end make it an argument of its own.
-        (is_meant || !meant.is_empty()).then(|| meant.clone())
-    };
-    written.iter().enumerate().filter_map(meant).collect()
+    let mut arguments = Vec::new();
+    for (at, argument) in written.iter().enumerate() {
+        // The command line in which only this argument keeps its line end.
+        let mut candidate = trimmed.clone();
+        candidate[at].clone_from(argument);
+        if *argument == trimmed[at] || is_data(&candidate) {
+            arguments.push(argument.clone());
+        } else if !trimmed[at].is_empty() {
+            // A line end after blanks is a separate argument, which is dropped.
+            arguments.push(trimmed[at].clone());
+        }
+    }
+    arguments
 }
 
 fn trim(argument: &OsStr) -> OsString {
@@ -115,8 +124,8 @@ fn is_data(arguments: &[OsString]) -> bool {
         return false;
     };
     let mut operation = &matches;
-    while let Some((_, below)) = operation.subcommand() {
-        operation = below;
+    while let Some((_, subcommand)) = operation.subcommand() {
+        operation = subcommand;
     }
     let data = operation.try_get_raw("data").ok().flatten();
     data.into_iter().flatten().any(|data| trim(data) != *data)
@@ -124,15 +133,15 @@ fn is_data(arguments: &[OsString]) -> bool {
 
 /// `tail -5` means `tail -n 5`.
 fn with_lines_flag(arguments: &[OsString]) -> Option<Cli> {
-    let count = |argument: &OsString| {
+    let to_flag = |argument: &OsString| {
         let count = argument.to_str()?.strip_prefix('-')?;
         count.parse::<usize>().is_ok().then(|| format!("-n{count}"))
     };
     let tail = arguments.iter().position(|argument| argument == "tail")?;
-    let (at, flag) = (tail + 1..arguments.len()).find_map(|at| Some((at, count(&arguments[at])?)))?;
-    let mut meant = arguments.to_vec();
-    meant[at] = flag.into();
-    parse_exactly(&meant).ok()
+    let (at, flag) = (tail + 1..arguments.len()).find_map(|at| Some((at, to_flag(&arguments[at])?)))?;
+    let mut rewritten = arguments.to_vec();
+    rewritten[at] = flag.into();
+    parse_exactly(&rewritten).ok()
 }
 
 #[cfg(test)]
@@ -145,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn line_ends_belong_to_data_only() {
+    fn line_ends_are_kept_only_in_data() {
         for (written, expected) in [
             (
                 &["stream", "create", "x", "--closed\r"][..],
@@ -178,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_command_points_to_its_group() {
+    fn unknown_command_suggests_group() {
         for (word, tip) in [
             ("backup", "'weir cluster backup'"),
             ("restore", "'weir cluster restore'"),
@@ -193,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn only_tail_takes_a_number_for_a_flag() {
+    fn numeric_flag_only_for_tail() {
         let parse =
             |arguments: &[&str]| parse(["weir", "stream"].iter().chain(arguments).map(OsString::from).collect());
         for arguments in [

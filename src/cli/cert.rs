@@ -17,8 +17,8 @@ use weir_tls::Purpose;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const CA_DAYS: u32 = 3650;
 
-/// A node's certificate has these as well: by default the admin port is reached on this machine only.
-const THIS_MACHINE: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+/// Names added to every node certificate, because by default the admin port is reachable only on loopback.
+const LOOPBACK_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Why a certificate was not created.
 #[derive(Debug, Error)]
@@ -103,7 +103,7 @@ impl CertArgs {
                 (name.as_str(), params.signed_by(&key, &self.authority()?)?)
             }
         };
-        // A name may have characters that no file name has.
+        // The name may contain characters that are not valid in a file name.
         let name = name.replace(['/', '\\', ':', '*'], "_");
         self.check_purpose(&name)?;
         fs::create_dir_all(&self.dir).map_err(|cause| CertError::File {
@@ -125,14 +125,14 @@ impl CertArgs {
 
     /// Refuses to replace a certificate of another kind, such as the CA's. One of the same kind is renewed.
     fn check_purpose(&self, name: &str) -> Result<(), CertError> {
-        let (kind, own) = match self.kind {
+        let (kind, expected) = match self.kind {
             Kind::Ca => return Ok(()),
             Kind::Node { .. } => ("node", Purpose::Server),
             Kind::Client { .. } => ("client", Purpose::Client),
         };
         let path = self.dir.join(format!("{name}.crt"));
         match fs::read(&path).ok().and_then(|pem| weir_tls::purpose(&pem)) {
-            Some(purpose) if purpose != own => {
+            Some(purpose) if purpose != expected => {
                 let text =
                     format!("a certificate with this name exists, and is not a {kind}'s; use another name or --dir");
                 let cause = io::Error::new(io::ErrorKind::AlreadyExists, text);
@@ -152,7 +152,7 @@ impl CertArgs {
     }
 }
 
-/// A name or an address as clients verify it.
+/// Parses a DNS name or an IP address, in the form that clients verify.
 fn host(text: &str) -> Result<String, String> {
     let name = text.strip_prefix("*.").unwrap_or(text);
     if text.parse::<IpAddr>().is_ok() || weir_tls::is_dns_name(name) {
@@ -162,11 +162,11 @@ fn host(text: &str) -> Result<String, String> {
     }
 }
 
-/// Each name once.
+/// The names in a node's certificate: the hosts, plus the loopback names and the peer name unless they are among the hosts.
 fn node_names(hosts: &[String], peer_name: &str) -> Vec<String> {
     let mut names = hosts.to_vec();
-    for name in THIS_MACHINE.into_iter().chain([peer_name]) {
-        if !names.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+    for name in LOOPBACK_NAMES.into_iter().chain([peer_name]) {
+        if !names.iter().any(|existing| existing.eq_ignore_ascii_case(name)) {
             names.push(name.to_owned());
         }
     }
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_has_no_scheme_and_no_port() {
+    fn host_rejects_scheme_and_port() {
         for text in [
             "node-1.example",
             "localhost",

@@ -79,7 +79,7 @@ struct PrintArgs {
 }
 
 /// How long the runtime may take to stop after a command; a call into the storage may still be running.
-const RUNTIME_END_TIMEOUT: Duration = Duration::from_millis(500);
+const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Cli {
     /// Runs the command.
@@ -90,14 +90,14 @@ impl Cli {
         match self.command {
             Command::Dev(args) => {
                 let (config, _) = args.config.load()?;
-                on(Builder::new_multi_thread(), args.run(&config))?;
+                block_on(Builder::new_multi_thread(), args.run(&config))?;
             }
             Command::Serve(args) => {
                 let (config, _) = args.config.load()?;
-                on(Builder::new_multi_thread(), args.run(&config))?;
+                block_on(Builder::new_multi_thread(), args.run(&config))?;
             }
-            Command::Cluster(args) => on(Builder::new_current_thread(), args.run())?,
-            Command::Token(args) => on(Builder::new_current_thread(), args.run())?,
+            Command::Cluster(args) => block_on(Builder::new_current_thread(), args.run())?,
+            Command::Token(args) => block_on(Builder::new_current_thread(), args.run())?,
             Command::Config(args) => {
                 let (_, settings) = args.config.load()?;
                 let text = if args.json {
@@ -107,10 +107,10 @@ impl Cli {
                 };
                 io::stdout().write_all(text.as_bytes()).map_err(ClientError::Output)?;
             }
-            Command::Stream(args) => on(Builder::new_current_thread(), args.run())?,
-            Command::Subscription(args) => on(Builder::new_current_thread(), args.run())?,
-            Command::Policy(args) => on(Builder::new_current_thread(), args.run())?,
-            Command::Usage(args) => on(Builder::new_current_thread(), args.run())?,
+            Command::Stream(args) => block_on(Builder::new_current_thread(), args.run())?,
+            Command::Subscription(args) => block_on(Builder::new_current_thread(), args.run())?,
+            Command::Policy(args) => block_on(Builder::new_current_thread(), args.run())?,
+            Command::Usage(args) => block_on(Builder::new_current_thread(), args.run())?,
             Command::Completions { shell } => help::print_completions(shell)?,
             Command::Man { dir } => help::write_man_pages(&dir)?,
             Command::Bench(args) => args.run()?,
@@ -120,13 +120,14 @@ impl Cli {
     }
 }
 
-fn on<T, E: Into<Failure>>(mut builder: Builder, work: impl Future<Output = Result<T, E>>) -> Result<T, Failure> {
+/// Runs a command on a new runtime.
+fn block_on<T, E: Into<Failure>>(mut builder: Builder, work: impl Future<Output = Result<T, E>>) -> Result<T, Failure> {
     let runtime = builder.enable_all().build().map_err(|cause| Failure {
         text: format!("the runtime cannot be started: {cause}"),
         code: Exit::Failed as u8,
     })?;
     let outcome = runtime.block_on(work);
-    runtime.shutdown_timeout(RUNTIME_END_TIMEOUT);
+    runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
     outcome.map_err(Into::into)
 }
 

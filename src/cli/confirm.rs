@@ -7,7 +7,7 @@ use crate::client::ClientError;
 /// Returns once the user has agreed.
 ///
 /// # Errors
-/// On any answer but yes, and without a terminal: a script's input is no consent.
+/// On any answer but yes, and without a terminal: input from a script does not count as confirmation.
 pub(crate) fn confirm(question: &str) -> Result<(), ClientError> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         let reason = "nothing was changed: there is no terminal to confirm on; add --yes to proceed";

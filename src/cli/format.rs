@@ -55,21 +55,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_as_wide_as_they_must_be() {
+    fn table_columns_fit_longest_cell() {
         let rows = [["1", "", "long enough"], ["200", "b", ""]].map(|row| row.map(str::to_owned));
         let expected = "ID   B  THE LAST\n1       long enough\n200  b";
         assert_eq!(table(["ID", "B", "THE LAST"], &rows), expected);
     }
 
     #[test]
-    fn later_pages_keep_the_columns_and_have_no_heading() {
+    fn table_later_pages_keep_widths_without_heading() {
         let mut table = Table::new(["A", "B"]);
         assert_eq!(table.lines(&[["long".into(), "1".into()]]), ["A     B", "long  1"]);
         assert_eq!(table.lines(&[["x".into(), "2".into()]]), ["x     2"]);
     }
 
     #[test]
-    fn sizes_are_decimal_and_one_is_singular() {
+    fn size_is_decimal_and_count_pluralizes() {
         assert_eq!([999, 1_500_000].map(size), ["999 B", "1.5 MB"]);
         assert_eq!([0, 1].map(|number| count(number, "node")), ["0 nodes", "1 node"]);
     }

@@ -22,7 +22,7 @@ pub(crate) fn command() -> Command {
 
 fn with_examples(command: Command, parents: &str, depth: usize) -> Command {
     let path = format!("{parents}{} ", command.get_name());
-    let needed = if command.has_subcommands() {
+    let required_stars = if command.has_subcommands() {
         2_usize.saturating_sub(depth)
     } else {
         0
@@ -31,13 +31,15 @@ fn with_examples(command: Command, parents: &str, depth: usize) -> Command {
     let mut text = format!("{style}Examples:{style:#}");
     for line in EXAMPLES.lines() {
         let example = line.trim_start_matches('*');
-        if line.len() - example.len() >= needed && (example.starts_with(&path) || example == path.trim_end()) {
+        let stars = line.len() - example.len();
+        let is_for_command = example.starts_with(&path) || example == path.trim_end();
+        if stars >= required_stars && is_for_command {
             text.extend(["\n  ", example]);
         }
     }
     command
         .after_help(text)
-        .mut_subcommands(|below| with_examples(below, &path, depth + 1))
+        .mut_subcommands(|subcommand| with_examples(subcommand, &path, depth + 1))
 }
 
 /// `weir completions`.
@@ -65,7 +67,9 @@ fn write_pages(command: &Command, dir: &Path) -> io::Result<()> {
     man.render(&mut page)?;
     let page = String::from_utf8_lossy(&page).replace(".SH EXTRA\nExamples:", ".SH EXAMPLES\n.nf");
     fs::write(dir.join(man.get_filename()), page)?;
-    command.get_subcommands().try_for_each(|below| write_pages(below, dir))
+    command
+        .get_subcommands()
+        .try_for_each(|subcommand| write_pages(subcommand, dir))
 }
 
 #[cfg(test)]
@@ -81,14 +85,14 @@ mod tests {
             }
             command
                 .get_subcommands_mut()
-                .filter(|below| below.get_name() != "help")
+                .filter(|subcommand| subcommand.get_name() != "help")
                 .for_each(check);
         }
         check(&mut command());
     }
 
     #[test]
-    fn every_example_is_a_valid_command_line() {
+    fn every_example_parses() {
         let mut command = command();
         for line in EXAMPLES.lines().filter(|line| !line.is_empty()) {
             let words = line.trim_start_matches('*').split_whitespace();

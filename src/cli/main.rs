@@ -5,7 +5,7 @@
 //! | `cli` | the command line |
 //! | `arguments` | cleaning up the arguments before they are parsed, and the messages about them |
 //! | `help`, `examples.txt` | help pages, `weir completions` and `weir man` |
-//! | `confirm` | the question before data is dropped |
+//! | `confirm` | the confirmation prompt before data is dropped |
 //! | `format` | sizes, counts and tables |
 //! | `progress` | progress of long commands |
 //! | `dev/` | `weir dev`: one node, or several as child processes |
@@ -15,7 +15,7 @@
 //! | `token/` | `weir token` |
 //! | `policy/`, `usage` | `weir policy` and `weir usage` |
 //! | `client/` | `weir stream`, one file per operation |
-//! | `subscription/` | `weir subscription`, the same |
+//! | `subscription/` | `weir subscription`, one file per operation |
 //! | `bench/` | `weir bench`, a load generator with one file per workload |
 //! | `cert` | `weir cert`: a CA, and certificates that it signs |
 //! | `tests/cli/` | tests that run the binary |

@@ -7,7 +7,7 @@ use weir_server::config::{Config, ConfigArgs, Mode};
 use weir_server::run::{self, RunError};
 use weir_server::signals::Parent;
 
-/// The configuration, and who started it.
+/// The configuration, and whether the node stops with its parent process.
 #[derive(Debug, Args)]
 pub(crate) struct ServeArgs {
     #[command(flatten)]
@@ -21,7 +21,7 @@ pub(crate) struct ServeArgs {
 pub(crate) const END_WITH_STDIN: &str = "--end-with-stdin";
 
 impl ServeArgs {
-    /// Serves until it is asked to end or the storage fails.
+    /// Serves until shutdown is requested or the storage fails.
     pub(crate) async fn run(&self, config: &Config) -> Result<(), RunError> {
         let parent = if self.end_with_stdin {
             Parent::HoldsStdin

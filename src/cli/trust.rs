@@ -50,7 +50,7 @@ pub(crate) struct TrustArgs {
 }
 
 impl TrustArgs {
-    /// The files for a second server, which has flags of its own.
+    /// The files for a second server, which has separate flags.
     pub(crate) fn new(ca: Option<String>, cert: Option<String>, key: Option<String>) -> Self {
         Self { ca, cert, key }
     }
@@ -75,7 +75,7 @@ impl TrustArgs {
         };
         let authorities = file(&self.ca);
         // On a server's machine, commands use addresses such as localhost, which a public certificate cannot have.
-        let own = Config::of_local_server().and_then(|config| config.tls_cert);
-        ClientFiles { authorities, identity }.config_pinning(protocols, own.as_deref())
+        let local_cert = Config::of_local_server().and_then(|config| config.tls_cert);
+        ClientFiles { authorities, identity }.config_pinning(protocols, local_cert.as_deref())
     }
 }

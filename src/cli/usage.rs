@@ -28,7 +28,7 @@ struct Usage {
     #[serde(flatten)]
     total: Total,
     prefixes: Vec<Total>,
-    /// Only an administrator gets these two, and `quota`. Others get its limits beside the totals.
+    /// Only an administrator gets `largest`, `busiest` and `quota`. Other users get the quota's limits next to the totals.
     #[serde(default)]
     largest: Vec<Stream>,
     #[serde(default)]

@@ -15,14 +15,14 @@ use super::plan::NodePlan;
 #[derive(Debug)]
 pub(super) enum Event {
     /// The node is ready at these URLs.
-    Ready(usize, Announced),
+    Ready(usize, NodeUrls),
     /// The process ended with this status.
     Ended(usize, io::Result<ExitStatus>),
 }
 
 /// The URLs that a node printed.
 #[derive(Debug, Clone)]
-pub(super) struct Announced {
+pub(super) struct NodeUrls {
     pub(super) client: String,
     pub(super) admin: String,
 }
@@ -52,23 +52,23 @@ impl Node {
             .spawn()?;
         let stdin = child.stdin.take();
         let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
-        tokio::spawn(follow(number, child, events));
+        tokio::spawn(supervise(number, child, events));
         Ok(Self { stdin, pid })
     }
 
     /// Begins the node's graceful shutdown.
-    pub(super) fn end(&mut self) {
+    pub(super) fn shut_down(&mut self) {
         self.stdin = None;
     }
 
     /// Records that the process ended. The system may reuse its process id.
-    pub(super) fn ended(&mut self) {
-        self.end();
+    pub(super) fn mark_exited(&mut self) {
+        self.shut_down();
         self.pid = None;
     }
 
-    /// Whether the node still runs, as far as its events tell.
-    pub(super) fn runs(&self) -> bool {
+    /// Whether the node is running, according to the events received so far.
+    pub(super) fn is_running(&self) -> bool {
         self.pid.is_some()
     }
 
@@ -81,7 +81,7 @@ impl Node {
     }
 }
 
-async fn follow(number: usize, mut child: Child, events: UnboundedSender<Event>) {
+async fn supervise(number: usize, mut child: Child, events: UnboundedSender<Event>) {
     let stdout = child.stdout.take();
     let stderr = child.stderr.take();
     let log = async {
@@ -92,24 +92,25 @@ async fn follow(number: usize, mut child: Child, events: UnboundedSender<Event>)
     let ready = async {
         let Some(stdout) = stdout else { return };
         let mut stdout = BufReader::new(stdout);
-        let client = announced(number, &mut stdout, "weir: listening on ").await;
-        let admin = announced(number, &mut stdout, "weir: admin on ").await;
+        let client = read_url(number, &mut stdout, "weir: listening on ").await;
+        let admin = read_url(number, &mut stdout, "weir: admin on ").await;
         if let (Some(client), Some(admin)) = (client, admin) {
             // The receiver is gone if this process is ending.
-            let _ = events.send(Event::Ready(number, Announced { client, admin }));
+            let _ = events.send(Event::Ready(number, NodeUrls { client, admin }));
         }
         forward(number, stdout).await;
     };
     // Forwards the node's last lines before it reports the end.
     tokio::join!(log, ready);
-    let ended = child.wait().await;
-    let _ = events.send(Event::Ended(number, ended));
+    let status = child.wait().await;
+    let _ = events.send(Event::Ended(number, status));
 }
 
-async fn announced(number: usize, from: &mut (impl AsyncBufRead + Unpin), what: &str) -> Option<String> {
+/// Reads a line, and returns the URL after `prefix`. Any other line is forwarded to the log.
+async fn read_url(number: usize, from: &mut (impl AsyncBufRead + Unpin), prefix: &str) -> Option<String> {
     let mut line = String::new();
     from.read_line(&mut line).await.ok()?;
-    let url = line.trim_end().strip_prefix(what);
+    let url = line.trim_end().strip_prefix(prefix);
     if url.is_none() && !line.is_empty() {
         print(number, line.trim_end());
     }
@@ -125,6 +126,6 @@ async fn forward(number: usize, mut from: BufReader<impl AsyncRead + Unpin>) {
 }
 
 fn print(number: usize, line: impl Display) {
-    // The nodes run on even if stderr is closed.
+    // The nodes keep running even if stderr is closed.
     let _ = writeln!(io::stderr(), "node-{number} | {line}");
 }

@@ -1,15 +1,15 @@
 //! Commands to try on a new server. The root `README.md` shows the same lines, and a test compares the two.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use weir_server::config::{Config, Switch};
 
-use super::plan::word;
+use super::plan::shell_quote;
 
 /// The token and the CA that commands need for a server with authentication or TLS.
 #[derive(Debug, Default)]
 pub(super) struct Access {
-    /// The file with the operator's token. Words in capitals stand for a file that the configuration does not name.
+    /// The file with the operator's token. A placeholder in capitals if the configuration names no file.
     token_file: Option<String>,
     /// The file with the CA of the server's certificate.
     ca: Option<String>,
@@ -17,36 +17,56 @@ pub(super) struct Access {
 
 impl Access {
     pub(super) fn new(config: &Config) -> Self {
-        let file = |path: &Path| {
-            // The other terminal may be in another directory.
-            let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-            word(&path.to_string_lossy())
+        let token_file = if config.auth == Switch::On {
+            match &config.auth_token_file {
+                Some(path) => Some(path_argument(path)),
+                None => Some("FILE_WITH_A_TOKEN".to_owned()),
+            }
+        } else {
+            None
         };
-        let named = |path: Option<PathBuf>, unnamed: &str| path.map_or_else(|| unnamed.to_owned(), |path| file(&path));
-        // `weir cert` puts them side by side.
-        let beside = |cert: &PathBuf| Some(cert.with_file_name("ca.crt")).filter(|ca| ca.exists());
-        Self {
-            token_file: (config.auth == Switch::On).then(|| named(config.auth_token_file.clone(), "FILE_WITH_A_TOKEN")),
-            ca: config
-                .tls_cert
-                .as_ref()
-                .map(|cert| named(beside(cert), "FILE_WITH_THE_CA")),
-        }
+        let ca = config.tls_cert.as_deref().map(ca_argument);
+        Self { token_file, ca }
     }
 
     /// `curl` with its options.
     pub(super) fn curl(&self) -> String {
-        let ca = self.ca.iter().map(|file| format!(" --cacert {file}"));
-        let token = self.token_file.iter();
-        let token = token.map(|file| format!(" -H \"Authorization: Bearer $(cat {file})\""));
-        std::iter::once("curl".to_owned()).chain(ca).chain(token).collect()
+        let mut command = "curl".to_owned();
+        if let Some(file) = &self.ca {
+            command += &format!(" --cacert {file}");
+        }
+        if let Some(file) = &self.token_file {
+            command += &format!(" -H \"Authorization: Bearer $(cat {file})\"");
+        }
+        command
     }
 
     /// The options of `weir`.
     pub(super) fn options(&self) -> String {
-        let ca = self.ca.iter().map(|file| format!(" --ca {file}"));
-        let token = self.token_file.iter().map(|file| format!(" --token-file {file}"));
-        ca.chain(token).collect()
+        let mut options = String::new();
+        if let Some(file) = &self.ca {
+            options += &format!(" --ca {file}");
+        }
+        if let Some(file) = &self.token_file {
+            options += &format!(" --token-file {file}");
+        }
+        options
+    }
+}
+
+/// A path as a shell argument. It is absolute, because the other terminal may be in another directory.
+fn path_argument(path: &Path) -> String {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    shell_quote(&path.to_string_lossy())
+}
+
+/// The CA file next to a certificate, where `weir cert` puts it, or else a placeholder.
+fn ca_argument(cert: &Path) -> String {
+    let ca = cert.with_file_name("ca.crt");
+    if ca.exists() {
+        path_argument(&ca)
+    } else {
+        "FILE_WITH_THE_CA".to_owned()
     }
 }
 
@@ -70,7 +90,7 @@ mod tests {
     use weir_server::config::ConfigArgs;
 
     #[test]
-    fn the_readme_has_the_same_lines() {
+    fn commands_match_readme() {
         let readme = include_str!("../../../README.md").lines().map(|line| {
             let command = line.split(" #").next().unwrap_or_default();
             command.split_whitespace().collect::<Vec<_>>().join(" ")
@@ -85,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn with_logins_and_tls_the_lines_name_the_files() {
+    fn commands_name_token_and_ca_files() {
         let home = tempfile::tempdir().unwrap();
         let home = home.path().to_str().unwrap();
         let access = |flags: &[(&'static str, &str)]| {

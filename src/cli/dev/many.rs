@@ -14,20 +14,20 @@ use weir_server::signals::{Parent, Signals};
 
 use crate::client::print_stderr;
 
-use super::child::{Announced, Event, Node};
+use super::child::{Event, Node, NodeUrls};
 use super::first_steps::{self, Access};
 use super::plan::{NodePlan, plan};
 use super::scheduling::use_batch_scheduling;
 
-/// How long the nodes may take to end beyond their `drain_timeout`: their own time limit and a margin.
-const END_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long the nodes may take to exit after their `drain_timeout`: a node's own shutdown limit plus a margin.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Why several nodes did not run until they were asked to end.
 #[derive(Debug, Error)]
 pub(crate) enum ManyError {
     /// This flag would give all nodes the same address.
     #[error("--{0} cannot be used with --nodes: every node has its own addresses; use --base-port to change them")]
-    OwnFlag(String),
+    PerNodeFlag(String),
     /// The nodes would refuse this configuration.
     #[error(transparent)]
     Config(#[from] Box<ConfigError>),
@@ -75,7 +75,7 @@ impl ManyError {
     /// The code to exit with.
     pub(crate) fn exit(&self) -> u8 {
         let exit = match self {
-            Self::OwnFlag(_) | Self::Config(_) => Exit::Usage,
+            Self::PerNodeFlag(_) | Self::Config(_) => Exit::Usage,
             Self::DataDir(_) => Exit::DataDir,
             Self::Setup(_) | Self::Start { .. } | Self::NoneLeft => Exit::Failed,
             Self::NotReady { exit, .. } => *exit,
@@ -100,8 +100,11 @@ pub(super) async fn run(config: &Config, given: &ConfigArgs, count: u16, base_po
             Ok(())
         }
     };
-    let ended = supervisor.end(config.drain_timeout + END_TIMEOUT, &mut signals).await;
-    outcome.and(ended)
+    let shutdown_result = supervisor
+        .shut_down(config.drain_timeout + SHUTDOWN_TIMEOUT, &mut signals)
+        .await;
+    outcome?;
+    shutdown_result
 }
 
 /// All nodes and their events.
@@ -123,20 +126,20 @@ impl Supervisor {
 
     /// Announces when all nodes are ready, and reports each one that ends on its own.
     async fn watch(&mut self, config: &Config) -> Result<(), ManyError> {
-        let mut ready: Vec<Option<Announced>> = vec![None; self.nodes.len()];
+        let mut ready: Vec<Option<NodeUrls>> = vec![None; self.nodes.len()];
         let mut all_ready = false;
         while let Some(event) = self.events.recv().await {
             match event {
-                Event::Ready(number, announced) => {
-                    ready[number - 1] = Some(announced);
+                Event::Ready(number, urls) => {
+                    ready[number - 1] = Some(urls);
                     if let Some(all) = ready.iter().cloned().collect::<Option<Vec<_>>>() {
                         all_ready = true;
-                        // The nodes run on even if stdout is closed.
+                        // The nodes keep running even if stdout is closed.
                         let _ = announce(&mut io::stdout().lock(), config, &all);
                     }
                 }
                 Event::Ended(number, status) => {
-                    self.nodes[number - 1].ended();
+                    self.nodes[number - 1].mark_exited();
                     let how = describe(&status);
                     if !all_ready {
                         let code = status.ok().and_then(|status| status.code());
@@ -147,7 +150,7 @@ impl Supervisor {
                     print_stderr(format_args!(
                         "weir: node {number} ended ({how}); to start it again:\n  {command}"
                     ));
-                    if !self.nodes.iter().any(Node::runs) {
+                    if !self.nodes.iter().any(Node::is_running) {
                         return Err(ManyError::NoneLeft);
                     }
                 }
@@ -156,12 +159,12 @@ impl Supervisor {
         Err(ManyError::NoneLeft)
     }
 
-    /// Ends all running nodes gracefully. Kills them after the time limit or on another signal.
-    async fn end(&mut self, bound: Duration, signals: &mut Signals) -> Result<(), ManyError> {
+    /// Shuts all running nodes down gracefully. Kills them after the time limit or on another signal.
+    async fn shut_down(&mut self, bound: Duration, signals: &mut Signals) -> Result<(), ManyError> {
         let deadline = Instant::now() + bound;
-        self.nodes.iter_mut().for_each(Node::end);
+        self.nodes.iter_mut().for_each(Node::shut_down);
         let mut failures = Vec::new();
-        while self.nodes.iter().any(Node::runs) {
+        while self.nodes.iter().any(Node::is_running) {
             let event = tokio::select! {
                 event = timeout_at(deadline, self.events.recv()) => event,
                 (name, number) = signals.next() => {
@@ -171,7 +174,7 @@ impl Supervisor {
             };
             match event {
                 Ok(Some(Event::Ended(number, status))) => {
-                    self.nodes[number - 1].ended();
+                    self.nodes[number - 1].mark_exited();
                     if !matches!(&status, Ok(status) if status.success()) {
                         failures.push(format!("node {number} ended with {}", describe(&status)));
                     }
@@ -201,7 +204,7 @@ fn describe(status: &io::Result<ExitStatus>) -> String {
 }
 
 /// Programs parse the two lines of each node; the rest is for people.
-fn announce(out: &mut impl Write, config: &Config, nodes: &[Announced]) -> io::Result<()> {
+fn announce(out: &mut impl Write, config: &Config, nodes: &[NodeUrls]) -> io::Result<()> {
     for node in nodes {
         writeln!(out, "weir: listening on {}", node.client)?;
         writeln!(out, "weir: admin on {}", node.admin)?;

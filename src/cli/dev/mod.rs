@@ -55,7 +55,7 @@ fn shorten(flag: Arg) -> Arg {
 
 impl Args for DevArgs {
     fn augment_args(command: Command) -> Command {
-        // Here `--nodes` is a count. The addresses in the key of the same name follow from it.
+        // Here `--nodes` is a count. The addresses for the configuration key `nodes` are derived from it.
         ConfigArgs::augment(command, |key| key != "nodes")
             .arg(
                 Arg::new(NODES)

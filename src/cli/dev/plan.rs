@@ -19,7 +19,7 @@ const PORT_STEP: u16 = 10;
 pub(super) const MAX_BASE_PORT: i64 = 65_535 - 2 - (MAX_NODES - 1) * PORT_STEP as i64;
 
 /// Keys whose value differs between the nodes.
-const OWN_KEYS: [&str; 7] = [
+const PER_NODE_KEYS: [&str; 7] = [
     "listen",
     "admin_listen",
     "peer_listen",
@@ -43,13 +43,13 @@ impl NodePlan {
 
     /// A shell command that starts the node by itself, once any secrets are put back.
     pub(super) fn command(&self) -> String {
-        let args: Vec<String> = self.args.iter().map(|arg| word(&redact(arg))).collect();
+        let args: Vec<String> = self.args.iter().map(|arg| shell_quote(&redact(arg))).collect();
         format!("weir {}", args.join(" "))
     }
 }
 
-/// The text as one word of a shell.
-pub(super) fn word(text: &str) -> String {
+/// Quotes the text, if necessary, so that a shell takes it as one argument.
+pub(super) fn shell_quote(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_=.,:/[]".contains(&byte);
     if text.bytes().all(plain) {
         text.to_owned()
@@ -68,8 +68,8 @@ pub(super) fn plan(
     count: u16,
     base_port: u16,
 ) -> Result<Vec<NodePlan>, ManyError> {
-    if let Some((key, _)) = given.flags.iter().find(|(key, _)| OWN_KEYS.contains(key)) {
-        return Err(ManyError::OwnFlag(key.replace('_', "-")));
+    if let Some((key, _)) = given.flags.iter().find(|(key, _)| PER_NODE_KEYS.contains(key)) {
+        return Err(ManyError::PerNodeFlag(key.replace('_', "-")));
     }
     let client = |index: u16| base_port + index * PORT_STEP;
     let peer = |index: u16| format!("127.0.0.1:{}", client(index) - 1);
@@ -80,11 +80,12 @@ pub(super) fn plan(
         Networks::Loopback => "loopback",
         Networks::Private => "private",
     };
-    let node = |index: u16| {
+    let mut plans = Vec::new();
+    for index in 0..count {
         let listen = format!("127.0.0.1:{}", client(index));
         let admin = format!("127.0.0.1:{}", client(index) + 2);
         let data_dir = data_dir::node_dir(&config.data_dir, index + 1);
-        let own = [
+        let per_node = [
             ("listen", listen.clone()),
             ("admin_listen", admin.clone()),
             ("peer_listen", peer(index)),
@@ -96,18 +97,18 @@ pub(super) fn plan(
             ("data_dir", data_dir.to_string_lossy().into_owned()),
             ("webhook_networks", networks.to_owned()),
         ];
-        let is_shared = |key: &&str| own.iter().all(|(own, _)| own != key);
+        let is_shared = |key: &&str| per_node.iter().all(|(node_key, _)| node_key != key);
         let shared = given.flags.iter().filter(|(key, _)| is_shared(key)).cloned();
         let all = ConfigArgs {
             file: given.file.clone(),
-            flags: shared.chain(own.clone()).collect(),
+            flags: shared.chain(per_node.clone()).collect(),
         };
         all.load().map_err(Box::new)?;
-        Ok(NodePlan {
+        plans.push(NodePlan {
             args: command_line(&all),
-        })
-    };
-    (0..count).map(node).collect()
+        });
+    }
+    Ok(plans)
 }
 
 fn command_line(config: &ConfigArgs) -> Vec<String> {

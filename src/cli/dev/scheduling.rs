@@ -44,7 +44,7 @@ mod linux {
 /// other. Without preemption, each handles all requests that have arrived before the next one runs. Three nodes on two
 /// processors do a sixth more writes, with less than a tenth of the preemptions.
 ///
-/// If the system does not support or allow this, the nodes start all the same, and are slower.
+/// If the system does not support or allow this, the nodes still start, but are slower.
 pub(super) fn use_batch_scheduling() {
     #[cfg(target_os = "linux")]
     if let Err(cause) = linux::use_batch_scheduling() {

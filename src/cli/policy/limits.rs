@@ -64,17 +64,25 @@ impl Limits {
     }
 
     /// The flags that stop applying when `new` replaces this policy. `above` is the nearest shorter prefix with a retention:
-    /// its protection goes when `new` begins to override it. Overriding its limits is what a longer prefix is for.
+    /// its `--retain-all` counts as removed when `new` begins to override it. Its other limits do not count, because
+    /// overriding them is the purpose of a longer prefix.
     pub(super) fn removed_by(&self, new: &Self, above: Option<&Self>) -> Vec<&'static str> {
         let is_protected_above = above.is_some_and(|above| above.retain_all);
-        let overrides = is_protected_above && !self.has_retention() && new.has_retention() && !new.retain_all;
-        let pairs = self.flags().into_iter().zip(new.flags());
-        let removed = pairs.filter_map(|((flag, old), (_, new))| (old.is_some() && new.is_none()).then_some(flag));
-        overrides.then_some("--retain-all").into_iter().chain(removed).collect()
+        let begins_to_override = !self.has_retention() && new.has_retention();
+        let mut removed = Vec::new();
+        if is_protected_above && begins_to_override && !new.retain_all {
+            removed.push("--retain-all");
+        }
+        for ((flag, old_effect), (_, new_effect)) in self.flags().into_iter().zip(new.flags()) {
+            if old_effect.is_some() && new_effect.is_none() {
+                removed.push(flag);
+            }
+        }
+        removed
     }
 }
 
-/// Whole days stay days: `humantime` would show 90 of them as months of 30.44 days and a remainder.
+/// Formats an age. Whole days are shown as days: `humantime` would show 90 days as months of 30.44 days and a remainder.
 pub(super) fn age(seconds: u64) -> String {
     const DAY: u64 = 24 * 3600;
     if seconds.is_multiple_of(DAY) {

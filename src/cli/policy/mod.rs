@@ -95,7 +95,7 @@ struct Policy {
 /// The response to a dry run.
 #[derive(Deserialize)]
 struct Preview {
-    /// As the server has parsed it.
+    /// The prefix as the server has parsed it.
     prefix: String,
     #[serde(flatten)]
     used: Amount,
@@ -137,7 +137,7 @@ impl PolicyArgs {
         }
     }
 
-    /// Sets a policy, or with `None` deletes it. Shows the effect first, which a dry run finds.
+    /// Sets a policy, or with `None` deletes it. Makes a dry run first, to show the effect.
     async fn change(&self, client: &Client, args: &ChangeArgs, new: Option<Limits>) -> Result<(), ClientError> {
         let (path, mut body, done) = match &new {
             Some(limits) => ("/v1/policies", json!(limits), "set"),
@@ -154,17 +154,20 @@ impl PolicyArgs {
         let effect = format!("{prefix}: {}\n{}", preview.describe(&new), current.describe(&new));
         if !args.dry_run {
             print_stderr(&effect);
-            let deleted_as_soon = current
-                .own
+            let already_deletes_as_early = current
+                .policy
                 .as_ref()
                 .is_some_and(|old| old.delete_when_empty && old.retain_seconds <= new.retain_seconds);
-            let may_delete = new.delete_when_empty && !deleted_as_soon && preview.used.streams > 0;
-            if !args.yes && (preview.drops.bytes > 0 || may_delete || !removed.is_empty()) {
-                confirm(if preview.drops.bytes > 0 {
+            let may_delete = new.delete_when_empty && !already_deletes_as_early && preview.used.streams > 0;
+            let drops_messages = preview.drops.bytes > 0;
+            let needs_confirmation = drops_messages || may_delete || !removed.is_empty();
+            if needs_confirmation && !args.yes {
+                let question = if drops_messages {
                     "Drop these messages permanently?"
                 } else {
                     "Change the policy?"
-                })?;
+                };
+                confirm(question)?;
                 // The user confirmed only what was shown.
                 if Current::read(client, prefix).await? != current {
                     return Err(ClientError::Incomplete {
@@ -177,7 +180,7 @@ impl PolicyArgs {
             value = api::post(client, path, &body).await?;
         }
         if let Some(fields) = value.as_object_mut() {
-            fields.insert("previous".to_owned(), json!(current.own));
+            fields.insert("previous".to_owned(), json!(current.policy));
             fields.insert("removes".to_owned(), json!(removed));
         }
         let text = if args.dry_run {
@@ -192,52 +195,27 @@ impl PolicyArgs {
 /// The policies that a change of one prefix affects.
 #[derive(PartialEq, Eq)]
 struct Current {
-    own: Option<Limits>,
-    /// The longest shorter prefix with a retention. It applies unless the prefix has its own.
+    /// The policy of the prefix itself.
+    policy: Option<Limits>,
+    /// The longest shorter prefix with a retention. It applies unless the prefix has its own retention.
     above: Option<(String, Limits)>,
-    /// The quota for all siblings, with their pattern. It applies unless the prefix has its own.
+    /// The quota for all siblings, with their pattern. It applies unless the prefix has its own quota.
     shared: Option<(String, Limits)>,
 }
 
 impl Current {
     async fn read(client: &Client, prefix: &str) -> Result<Self, ClientError> {
         let (_, Policies { policies }) = api::get(client, "/v1/policies").await?;
-        let limits = |prefix: &str| Some(policies.iter().find(|policy| policy.prefix == prefix)?.limits.clone());
-        let parents = prefix.rmatch_indices('/').map(|(at, _)| &prefix[..at]).chain(["/"]);
-        // A path's own policy precedes that of all its siblings.
-        let pattern = |path: &str| weir_cluster::pattern_of(path).filter(|pattern| path != "/" && pattern != path);
-        let shorter = parents.flat_map(|parent| [Some(parent.to_owned()), pattern(parent)]);
-        let above = [pattern(prefix)].into_iter().chain(shorter).flatten();
-        let above = above.filter(|_| prefix != "/").find_map(|parent| {
-            let limits = limits(&parent).filter(Limits::has_retention)?;
-            Some((
-                parent,
-                Limits {
-                    max_bytes: None,
-                    max_streams: None,
-                    ..limits
-                },
-            ))
-        });
-        let shared = pattern(prefix).and_then(|pattern| {
-            let limits = limits(&pattern).filter(Limits::has_quota)?;
-            let quota = Limits {
-                max_bytes: limits.max_bytes,
-                max_streams: limits.max_streams,
-                ..Limits::default()
-            };
-            Some((pattern, quota))
-        });
         Ok(Self {
-            own: limits(prefix),
-            above,
-            shared,
+            policy: limits_of(&policies, prefix),
+            above: inherited_retention(&policies, prefix),
+            shared: shared_quota(&policies, prefix),
         })
     }
 
     fn removed_by(&self, new: &Limits) -> Vec<&'static str> {
         let above = self.above.as_ref().map(|(_, limits)| limits);
-        let mut old = self.own.clone().unwrap_or_default();
+        let mut old = self.policy.clone().unwrap_or_default();
         if let Some((_, shared)) = &self.shared
             && new.has_quota()
             && !old.has_quota()
@@ -248,31 +226,35 @@ impl Current {
         old.removed_by(new, above)
     }
 
-    /// All that applies to the prefix if `own` is its policy.
-    fn in_force(&self, own: &Limits) -> String {
+    /// Describes all limits that apply to the prefix if `policy` is its policy.
+    fn describe_effective(&self, policy: &Limits) -> String {
         let mut parts = Vec::new();
-        if *own != Limits::default() {
-            parts.push(own.describe());
+        if *policy != Limits::default() {
+            parts.push(policy.describe());
         }
         if let Some((prefix, above)) = &self.above
-            && !own.has_retention()
+            && !policy.has_retention()
         {
             parts.push(format!("{} (from {prefix})", above.describe()));
         }
         if let Some((pattern, shared)) = &self.shared
-            && !own.has_quota()
+            && !policy.has_quota()
         {
             parts.push(format!("{} (from {pattern})", shared.describe()));
         }
         if parts.is_empty() {
-            return own.describe();
+            return policy.describe();
         }
         parts.join("; ")
     }
 
     fn describe(&self, new: &Limits) -> String {
-        let old = self.own.clone().unwrap_or_default();
-        let text = format!("  old: {}\n  new: {}", self.in_force(&old), self.in_force(new));
+        let old = self.policy.clone().unwrap_or_default();
+        let text = format!(
+            "  old: {}\n  new: {}",
+            self.describe_effective(&old),
+            self.describe_effective(new)
+        );
         match self.removed_by(new).join(", ") {
             flags if flags.is_empty() => text,
             flags if *new == Limits::default() => format!("{text}\nThis ends {flags}."),
@@ -281,12 +263,62 @@ impl Current {
     }
 }
 
+/// The limits of the policy with exactly this prefix.
+fn limits_of(policies: &[Policy], prefix: &str) -> Option<Limits> {
+    let policy = policies.iter().find(|policy| policy.prefix == prefix)?;
+    Some(policy.limits.clone())
+}
+
+/// The pattern that covers a path and its siblings, unless the path is the root or that pattern itself.
+fn sibling_pattern(path: &str) -> Option<String> {
+    if path == "/" {
+        return None;
+    }
+    weir_cluster::pattern_of(path).filter(|pattern| pattern != path)
+}
+
+/// The retention that a prefix inherits, with the prefix or pattern that sets it.
+fn inherited_retention(policies: &[Policy], prefix: &str) -> Option<(String, Limits)> {
+    if prefix == "/" {
+        return None;
+    }
+    let parents = prefix.rmatch_indices('/').map(|(at, _)| &prefix[..at]).chain(["/"]);
+    // The policy of a path takes precedence over the policy of its sibling pattern.
+    let shorter = parents.flat_map(|parent| [Some(parent.to_owned()), sibling_pattern(parent)]);
+    let candidates = [sibling_pattern(prefix)].into_iter().chain(shorter).flatten();
+    for candidate in candidates {
+        if let Some(limits) = limits_of(policies, &candidate)
+            && limits.has_retention()
+        {
+            let retention = Limits {
+                max_bytes: None,
+                max_streams: None,
+                ..limits
+            };
+            return Some((candidate, retention));
+        }
+    }
+    None
+}
+
+/// The quota that the sibling pattern of a prefix sets, with that pattern.
+fn shared_quota(policies: &[Policy], prefix: &str) -> Option<(String, Limits)> {
+    let pattern = sibling_pattern(prefix)?;
+    let limits = limits_of(policies, &pattern).filter(Limits::has_quota)?;
+    let quota = Limits {
+        max_bytes: limits.max_bytes,
+        max_streams: limits.max_streams,
+        ..Limits::default()
+    };
+    Some((pattern, quota))
+}
+
 impl Preview {
     fn describe(&self, policy: &Limits) -> String {
         let Self { used, drops, .. } = self;
         let dropped = match drops.bytes {
             0 => "nothing".to_owned(),
-            // The server does not look for message boundaries, and whole messages stay.
+            // An upper bound: the preview ignores message boundaries, but a trim never splits a message.
             bytes => format!("up to {} from {}", size(bytes), count(drops.streams, "stream")),
         };
         let reaches = |limit: Option<u64>, amount: u64| limit.is_some_and(|limit| amount >= limit);
