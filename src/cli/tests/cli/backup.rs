@@ -1,4 +1,4 @@
-//! A copy of what a running cluster holds becomes a new cluster; what is no such copy is refused.
+//! Backups of a running cluster restore into a new cluster. Incomplete and damaged backups are refused.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -35,18 +35,18 @@ fn client() -> Client {
     Client::builder().no_proxy().build().unwrap()
 }
 
-/// Sends a request until it has an answer that counts, and says whether it was a success.
+/// Sends a request until it gets a response other than 503. Returns whether it succeeded.
 fn insist(request: impl Fn() -> reqwest::blocking::RequestBuilder) -> bool {
     loop {
         match request().send() {
             Ok(response) if response.status().as_u16() != 503 => return response.status().is_success(),
-            // A machine with much else to do may have had an election.
+            // On a busy machine there may have been an election.
             _ => thread::sleep(Duration::from_millis(50)),
         }
     }
 }
 
-/// Appends messages to a stream until it is told to stop.
+/// Appends messages to a stream until `stop` is set.
 fn append(url: &str, number: usize, acknowledged: &AtomicU64, stop: &AtomicBool) {
     let client = client();
     while !stop.load(Ordering::SeqCst) {
@@ -64,7 +64,7 @@ fn append(url: &str, number: usize, acknowledged: &AtomicU64, stop: &AtomicBool)
     }
 }
 
-/// Forks streams into other groups, and deletes the forks but every third, until it is told to stop.
+/// Forks streams into other groups, and deletes all but every third fork, until `stop` is set.
 fn fork(url: &str, stop: &AtomicBool) {
     let client = client();
     for number in 0_usize.. {
@@ -89,7 +89,7 @@ fn text(path: &Path) -> &str {
 }
 
 #[test]
-fn a_new_cluster_has_all_that_was_acknowledged_before_the_backup_began() {
+fn restore_has_writes_acknowledged_before_backup() {
     let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
     let dir = |name: &str| home.path().join(name);
     let nodes = three(&ports, &dir("old"), &["--groups", "4"]);
@@ -134,7 +134,7 @@ fn a_new_cluster_has_all_that_was_acknowledged_before_the_backup_began() {
         let count = read.lines().count() as u64;
         assert!(count >= *before, "stream {number} has {count} of {before} messages");
         assert_eq!(read, lines(count), "stream {number}");
-        // Its producer goes on where the copy ends.
+        // The producer resumes where the backup ends.
         let (url, stop) = (&first.url, AtomicBool::new(false));
         let next = AtomicU64::new(count);
         thread::scope(|scope| {
@@ -167,7 +167,7 @@ fn a_new_cluster_has_all_that_was_acknowledged_before_the_backup_began() {
 }
 
 #[test]
-fn what_is_no_whole_backup_is_refused_and_leaves_nothing() {
+fn restore_refuses_damaged_backup_and_cleans_up() {
     let home = tempfile::tempdir().unwrap();
     let dir = |name: &str| home.path().join(name);
     let server = Server::start_with(&dir("old"), &["--groups", "2"]);
@@ -224,17 +224,17 @@ fn what_is_no_whole_backup_is_refused_and_leaves_nothing() {
     refused("cut short", "is not a complete backup");
     fs::rename(dir("away"), backup.join("backup.json")).unwrap();
 
-    // Nothing is left of all that.
+    // The failed restores have left nothing in the directory.
     restore(&backup, &dir("new")).ok();
     let complaint = restore(&backup, &dir("new")).refused(11);
     assert!(complaint.contains("is not empty"), "{complaint}");
-    // Beside the old one: it is another cluster.
+    // The restored cluster is a separate one, so it can run next to the original.
     let new = Server::start_with(&dir("new"), &[]);
     assert_eq!(new.stream(&["read", "a"]).ok(), "one");
 }
 
 #[test]
-fn a_new_cluster_knows_the_tokens_of_the_old_one() {
+fn restore_keeps_tokens() {
     const OPERATOR: &str = "the operator of a cluster with a backup";
     let home = tempfile::tempdir().unwrap();
     let dir = |name: &str| home.path().join(name);
@@ -276,7 +276,7 @@ fn a_new_cluster_knows_the_tokens_of_the_old_one() {
 }
 
 #[test]
-fn backups_lists_those_in_folders() {
+fn backups_lists_subdirectories() {
     let home = tempfile::tempdir().unwrap();
     let server = Server::start_with(&home.path().join("data"), &[]);
     let all = home.path().join("backups");
@@ -307,7 +307,7 @@ fn backups_lists_those_in_folders() {
 }
 
 #[test]
-fn a_series_is_listed_and_its_latest_backup_is_named_with_its_age() {
+fn series_lists_backups_and_reports_latest_with_age() {
     let home = tempfile::tempdir().unwrap();
     let (server, series) = (
         Server::start_with(&home.path().join("old"), &[]),
@@ -327,7 +327,7 @@ fn a_series_is_listed_and_its_latest_backup_is_named_with_its_age() {
             .contains("has no backup")
     );
     server.cluster(&["backup", text(&series)]).ok();
-    // As a clock that is far ahead names it.
+    // Rename the backup as if a clock had been far ahead.
     let first = back_up();
     let name = first.file_name().unwrap().to_str().unwrap();
     let ahead = series.join(format!("2999{}", &name[4..]));
@@ -375,7 +375,7 @@ fn a_series_is_listed_and_its_latest_backup_is_named_with_its_age() {
         text(&series)
     );
 
-    // Nobody reads its output, as after `| head -0`.
+    // The command's stdout is closed, as after `| head -0`.
     let mut unread = weir(&[
         "cluster",
         "--admin-url",
@@ -397,7 +397,7 @@ fn a_series_is_listed_and_its_latest_backup_is_named_with_its_age() {
 }
 
 #[test]
-fn a_series_with_backups_of_two_clusters_gets_a_warning() {
+fn verify_warns_of_series_from_two_clusters() {
     let (home, series) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let warns = ["original", "copy"].map(|name| {
         let server = Server::start_with(&home.path().join(name), &[]);
@@ -410,10 +410,10 @@ fn a_series_with_backups_of_two_clusters_gets_a_warning() {
 }
 
 #[test]
-fn a_backup_is_not_served_and_stays_as_it_is() {
+fn start_refuses_backup_directory_without_changes() {
     let home = tempfile::tempdir().unwrap();
     let backup = home.path().join("backup");
-    // As a new file system has it.
+    // A new file system has this directory.
     fs::create_dir_all(backup.join("lost+found")).unwrap();
     Server::start_with(&home.path().join("old"), &[])
         .cluster(&["backup", text(&backup)])
@@ -429,7 +429,7 @@ fn a_backup_is_not_served_and_stays_as_it_is() {
 }
 
 #[test]
-fn only_redb_can_be_copied_while_the_node_runs() {
+fn backup_requires_redb() {
     let server = Server::start();
     let home = tempfile::tempdir().unwrap();
     let complaint = server
@@ -439,7 +439,7 @@ fn only_redb_can_be_copied_while_the_node_runs() {
 }
 
 #[test]
-fn a_store_that_was_copied_while_it_changed_is_refused_in_one_line() {
+fn start_refuses_torn_store_copy_without_panic() {
     let home = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(home.path(), &[]);
     server
@@ -451,7 +451,7 @@ fn a_store_that_was_copied_while_it_changed_is_refused_in_one_line() {
     for group in groups {
         let path = group.unwrap().path().join("streams.redb");
         let mut file = fs::read(&path).unwrap();
-        // Its head is as it was, and the pages that it names are others by now.
+        // The header is unchanged, but the pages that it points to have been overwritten.
         file[4096..].fill(53);
         fs::write(&path, file).unwrap();
     }

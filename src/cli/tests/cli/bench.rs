@@ -23,7 +23,7 @@ fn report(done: Done) -> Value {
     serde_json::from_str(&done.ok()).unwrap()
 }
 
-/// A second of measurement shows that the workload runs, unless the machine stands still for that long.
+/// A second of measurement shows that the workload runs, unless the machine stalls for that long.
 const SECONDS: [u32; 3] = [1, 5, 25];
 
 const NOTHING_DONE: &str = "error: no operation succeeded\n";
@@ -63,7 +63,7 @@ fn briefly(work: &str, server: &Server, args: &[&str]) -> Value {
 }
 
 #[test]
-fn appends_are_measured_and_are_really_there() {
+fn append_is_measured_and_stored() {
     let server = Server::start();
     let closed = briefly(
         "append",
@@ -104,7 +104,7 @@ fn appends_are_measured_and_are_really_there() {
 }
 
 #[test]
-fn a_rate_is_kept() {
+fn append_keeps_fixed_rate() {
     let server = Server::start();
     let open = briefly("append", &server, &["--connections", "3", "--rate", "50"]);
     assert_eq!(open["loop"], "open");
@@ -112,7 +112,7 @@ fn a_rate_is_kept() {
 }
 
 #[test]
-fn whole_streams_are_read() {
+fn catch_up_reads_entire_streams() {
     let server = Server::start();
     let streams = [
         "--connections",
@@ -131,7 +131,7 @@ fn whole_streams_are_read() {
 }
 
 #[test]
-fn every_message_is_delivered_to_every_reader() {
+fn fan_out_delivers_every_message_to_every_reader() {
     let server = Server::start();
     for work in ["sse", "long-poll"] {
         let readers = ["--connections", "6", "--streams", "2", "--rate", "40", "--size", "100"];
@@ -143,7 +143,7 @@ fn every_message_is_delivered_to_every_reader() {
 }
 
 #[test]
-fn every_token_is_delivered_once() {
+fn tokens_are_delivered_once() {
     let server = Server::start();
     let report = briefly("tokens", &server, &["--streams", "5", "--prefix", "tokens"]);
     assert_eq!(
@@ -160,7 +160,7 @@ fn every_token_is_delivered_once() {
 }
 
 #[test]
-fn tokens_are_read_at_another_node_and_their_loss_is_an_error() {
+fn tokens_are_read_at_next_node_and_loss_is_counted() {
     let silent = |request: &str, _| match request.split(' ').next() {
         Some("PUT") => CREATED.to_owned(),
         Some("POST") => APPENDED.to_owned(),
@@ -179,7 +179,7 @@ fn tokens_are_read_at_another_node_and_their_loss_is_an_error() {
 }
 
 #[test]
-fn a_reader_takes_its_streams_in_turn() {
+fn catch_up_reads_streams_round_robin() {
     let fake =
         Fake::start(|_, _| "HTTP/1.1 200 OK\r\nStream-Up-To-Date: true\r\nContent-Length: 1\r\n\r\nx".to_owned());
     let args = [
@@ -197,7 +197,7 @@ fn a_reader_takes_its_streams_in_turn() {
 }
 
 #[test]
-fn streams_are_created() {
+fn create_workload_creates_streams() {
     let server = Server::start();
     briefly("create", &server, &["--connections", "4"]);
     let counted = ["--count", "20", "--size", "5", "--prefix", "made"];
@@ -267,7 +267,7 @@ const APPENDED: &str = "HTTP/1.1 204 No Content\r\n\r\n";
 const BUSY: &str = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 4\r\n\r\nbusy";
 
 #[test]
-fn errors_are_counted_by_what_they_are() {
+fn errors_are_counted_by_kind() {
     let fake = Fake::start(|request, before| match before % 3 {
         _ if request.starts_with("PUT") => CREATED.to_owned(),
         0 => BUSY.to_owned(),
@@ -290,7 +290,7 @@ fn errors_are_counted_by_what_they_are() {
 }
 
 #[test]
-fn a_server_that_stalls_cannot_hide_it_at_a_rate() {
+fn fixed_rate_latency_includes_server_stall() {
     let stall = |request: &str, before: usize| {
         if before == 10 {
             thread::sleep(Duration::from_millis(600));
@@ -309,7 +309,7 @@ fn a_server_that_stalls_cannot_hide_it_at_a_rate() {
 }
 
 #[test]
-fn what_a_rate_leaves_undone_is_an_error() {
+fn fixed_rate_counts_unsent_operations_as_errors() {
     let slow = |request: &str, _: usize| {
         if request.starts_with("PUT") {
             return CREATED.to_owned();
@@ -336,7 +336,7 @@ fn what_a_rate_leaves_undone_is_an_error() {
 }
 
 #[test]
-fn a_stream_of_ursula_is_appended_to_at_its_leader() {
+fn append_to_ursula_goes_to_leader() {
     let leader = Fake::start(|request, _| if request.starts_with("PUT") { CREATED } else { APPENDED }.to_owned());
     let elsewhere = leader.url.clone();
     let follower = Fake::start(move |request, _| {
@@ -359,7 +359,7 @@ fn a_stream_of_ursula_is_appended_to_at_its_leader() {
 }
 
 #[test]
-fn what_cannot_be_measured_is_told() {
+fn invalid_options_and_server_errors_are_reported() {
     let cases: [(&[&str], i32, &str); 8] = [
         (
             &["append", "--url", "ftp://127.0.0.1"],

@@ -34,7 +34,7 @@ fn listed(url: &str, query: &str, headers: &[(&str, &str)]) -> Vec<String> {
 }
 
 #[test]
-fn lists_span_groups_on_other_nodes_and_show_only_what_a_login_may_read() {
+fn list_spans_remote_groups_and_respects_grants() {
     let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
     let file = token_file(home.path());
     let args = [
@@ -112,7 +112,7 @@ fn lists_span_groups_on_other_nodes_and_show_only_what_a_login_may_read() {
 }
 
 #[test]
-fn a_subscription_shows_its_lag_and_next_attempt_also_without_a_quorum() {
+fn subscription_shows_lag_and_retry_without_quorum() {
     let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
     let _nodes = three(&ports, home.path(), &[]);
     let url = |path| format!("{}/v1/{path}", ports.admin(1));
@@ -145,7 +145,7 @@ fn a_subscription_shows_its_lag_and_next_attempt_also_without_a_quorum() {
 }
 
 #[test]
-fn reads_page_backwards_and_within_a_size() {
+fn read_pages_backwards_and_within_max_bytes() {
     let server = Server::start();
     let append = |method, body| header(&server.send(method, "s", &[], body), "stream-next-offset");
     let (two, four, tail) = (append("PUT", "[1,2]"), append("POST", "[3,4]"), append("POST", "[5]"));

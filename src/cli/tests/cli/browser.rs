@@ -9,7 +9,7 @@ use crate::support::Server;
 type Headers<'a> = &'a [(&'a str, &'a str)];
 
 #[test]
-fn the_console_is_served_under_a_strict_policy_and_revalidated() {
+fn console_has_strict_csp_and_revalidates() {
     let server = Server::start();
     for path in ["/", "/console/console.js", "/console/console.css", "/console/icon.svg"] {
         let get = |tag: &str| send("GET", &format!("{}{path}", server.admin), &[("if-none-match", tag)], "");
@@ -36,7 +36,7 @@ fn the_console_is_served_under_a_strict_policy_and_revalidated() {
 }
 
 #[test]
-fn other_sites_are_refused_and_programs_are_not() {
+fn admin_port_refuses_other_sites_but_not_programs() {
     let home = tempfile::tempdir().unwrap();
     let server = Server::start_with(home.path(), &["--storage", "memory", "--admin-hosts", "Ops.example"]);
     let (foreign, language) = (("host", "other.example:4439"), ("accept-language", "en"));
@@ -97,7 +97,7 @@ fn other_sites_are_refused_and_programs_are_not() {
 }
 
 #[test]
-fn streams_cannot_run_in_the_origin_of_the_console() {
+fn stream_content_cannot_run_in_console_origin() {
     let server = Server::start();
     let types = [
         "text/html",
@@ -123,7 +123,7 @@ fn streams_cannot_run_in_the_origin_of_the_console() {
 }
 
 #[test]
-fn nobody_gains_a_right_on_the_admin_port() {
+fn admin_port_grants_no_extra_permissions() {
     let home = tempfile::tempdir().unwrap();
     let file = token_file(home.path());
     let args = [

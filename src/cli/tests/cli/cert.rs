@@ -9,7 +9,7 @@ fn cert(dir: &Path, args: &[&str]) -> Done {
 }
 
 #[test]
-fn a_certificate_is_replaced_by_one_of_its_kind_only() {
+fn cert_replaces_only_same_kind() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path();
     let files =
@@ -31,7 +31,7 @@ fn a_certificate_is_replaced_by_one_of_its_kind_only() {
 }
 
 #[test]
-fn a_certificate_for_what_is_no_host_is_refused() {
+fn cert_refuses_invalid_host() {
     let home = tempfile::tempdir().unwrap();
     cert(home.path(), &["ca"]).ok();
     let error = cert(home.path(), &["node", "node-1.example:4437"]).refused(2);

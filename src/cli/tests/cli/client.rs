@@ -12,7 +12,7 @@ fn json(text: &str) -> Value {
 }
 
 #[test]
-fn a_text_stream_goes_its_whole_way() {
+fn text_stream_lifecycle() {
     let server = Server::start();
     let created = server
         .stream(&["create", "a/b c", "--content-type", "text/plain", "--json"])
@@ -65,7 +65,7 @@ fn a_text_stream_goes_its_whole_way() {
 }
 
 #[test]
-fn json_goes_in_as_values_and_comes_out_as_lines() {
+fn json_appends_values_and_reads_lines() {
     let server = Server::start();
     server
         .stream(&["create", "events", "--content-type", "application/json"])
@@ -93,7 +93,7 @@ fn json_goes_in_as_values_and_comes_out_as_lines() {
 }
 
 #[test]
-fn a_large_file_goes_in_bounded_appends_and_comes_back_the_same() {
+fn large_file_round_trips_in_bounded_appends() {
     let server = Server::start();
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("large");
@@ -116,7 +116,7 @@ fn a_large_file_goes_in_bounded_appends_and_comes_back_the_same() {
 }
 
 #[test]
-fn problems_are_told_in_words_and_in_exit_codes() {
+fn errors_have_messages_and_exit_codes() {
     let server = Server::start();
     server
         .stream(&["create", "closed", "--closed", "--content-type", "text/plain"])
@@ -183,7 +183,7 @@ fn problems_are_told_in_words_and_in_exit_codes() {
 }
 
 #[test]
-fn the_help_explains_a_command_and_keeps_the_flags_for_the_server_apart() {
+fn help_explains_command_and_groups_server_flags() {
     for (command, explained) in [
         (
             ["stream", "append"],
@@ -201,7 +201,7 @@ fn the_help_explains_a_command_and_keeps_the_flags_for_the_server_apart() {
 }
 
 #[test]
-fn a_reader_that_has_seen_enough_is_no_failure() {
+fn read_into_closed_pipe_succeeds() {
     let server = Server::start();
     server.stream(&["create", "long", "--content-type", "text/plain"]).ok();
     server.stream_with(&vec![b'x'; 3_000_000], &["append", "long"]).ok();
@@ -213,7 +213,7 @@ fn a_reader_that_has_seen_enough_is_no_failure() {
 }
 
 #[test]
-fn info_describes_a_stream() {
+fn info_describes_stream() {
     let server = Server::start();
     server
         .stream(&["create", "a", "--data", "four", "--ttl", "1h", "--closed"])

@@ -30,7 +30,7 @@ fn post(server: &Server, path: &str, headers: &str, body: &str) -> (u16, String,
 const JSON: &str = "Content-Type: application/json\r\n";
 
 #[test]
-fn orders_that_are_none_are_refused_and_change_nothing() {
+fn invalid_admin_requests_change_nothing() {
     let server = Server::start();
     let node = "/v1/cluster/nodes/1/decommission";
     let from_a_page = format!("{JSON}Origin: http://evil.example\r\n");
@@ -103,7 +103,7 @@ fn orders_that_are_none_are_refused_and_change_nothing() {
 }
 
 #[test]
-fn one_node_is_a_cluster() {
+fn cluster_commands_work_on_single_node() {
     // Only redb has more than one group.
     let home = tempfile::tempdir().unwrap();
     let server = Server::start_with(home.path(), &["--storage", "redb", "--groups", "2"]);
@@ -164,7 +164,7 @@ fn one_node_is_a_cluster() {
 }
 
 #[test]
-fn a_node_alone_cannot_go_and_can_stay_after_all() {
+fn only_node_cannot_be_removed_and_reactivates() {
     let server = Server::start();
     assert_eq!(
         server.cluster(&["decommission", "7"]).refused(4),
@@ -185,7 +185,7 @@ fn a_node_alone_cannot_go_and_can_stay_after_all() {
 }
 
 #[test]
-fn nodes_that_do_not_answer_are_named() {
+fn unreachable_or_wrong_admin_url_is_reported() {
     let complaint = cluster("http://127.0.0.1:1", &["nodes"]).refused(3);
     assert!(
         complaint.starts_with("error: no response from http://127.0.0.1:1: "),

@@ -32,7 +32,7 @@ fn config_shows_every_layer() {
 }
 
 #[test]
-fn an_empty_variable_counts_as_absent() {
+fn empty_variable_counts_as_absent() {
     let mut command = weir(&["config"]);
     command.env("WEIR_CONFIG", "").env("WEIR_STORAGE", "");
     let printed = Done::of(command.output().unwrap()).ok();
@@ -40,7 +40,7 @@ fn an_empty_variable_counts_as_absent() {
 }
 
 #[test]
-fn a_variable_that_is_no_text_is_refused() {
+fn non_utf8_variable_is_refused() {
     let mut command = weir(&["config"]);
     command.env("WEIR_DATA_DIR", OsStr::from_bytes(b"/data/\xff"));
     let complaint = Done::of(command.output().unwrap()).refused(2);
@@ -51,7 +51,7 @@ fn a_variable_that_is_no_text_is_refused() {
 }
 
 #[test]
-fn mistakes_end_with_2_and_name_the_key_the_place_and_what_is_allowed() {
+fn invalid_setting_names_key_source_and_allowed_values() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("weir.toml");
     std::fs::write(&file, "lisen = \"127.0.0.1:1\"\n").unwrap();

@@ -24,7 +24,7 @@ fn content(server: &Server, name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn messages_and_metadata_arrive_with_separate_logins() {
+fn copy_keeps_data_and_metadata_with_separate_logins() {
     let home = tempfile::tempdir().unwrap();
     let token = token_file(home.path());
     let token = token.to_str().unwrap();
@@ -107,7 +107,7 @@ fn killed_and_concurrent_copies_store_every_message_once() {
 }
 
 #[test]
-fn a_target_that_differs_stays_as_it_is_and_other_streams_are_copied() {
+fn copy_leaves_differing_target_and_continues() {
     let home = tempfile::tempdir().unwrap();
     let (source, target) = (
         Server::start(),
@@ -150,7 +150,7 @@ fn a_target_that_differs_stays_as_it_is_and_other_streams_are_copied() {
 }
 
 #[test]
-fn a_trimmed_target_resumes_and_a_gap_in_the_source_is_refused() {
+fn copy_resumes_trimmed_target_but_refuses_source_gap() {
     let server = Server::start();
     for (name, content_type) in [("json", "application/json"), ("bytes", "application/octet-stream")] {
         let to = format!("{name}-copy");
@@ -177,7 +177,7 @@ fn a_trimmed_target_resumes_and_a_gap_in_the_source_is_refused() {
 }
 
 #[test]
-fn a_copy_that_cannot_be_proven_fails() {
+fn unverifiable_copy_fails() {
     let home = tempfile::tempdir().unwrap();
     let server = Server::start_with(home.path(), &["--storage=memory", "--max-body-bytes=100"]);
     let copy = |name: &str| server.stream(&["copy", &url(&server, name), &format!("{name}-copy"), "--json"]);
@@ -256,7 +256,7 @@ fn a_copy_that_cannot_be_proven_fails() {
 }
 
 #[test]
-fn a_cut_over_looks_at_the_targets_of_quiet_streams() {
+fn cut_over_checks_targets_of_idle_streams() {
     let server = Server::start();
     for name in ["deleted", "purged", "replaced", "written"] {
         server.send("PUT", &format!("a/{name}"), &[], "[1,2]");
@@ -279,7 +279,7 @@ fn a_cut_over_looks_at_the_targets_of_quiet_streams() {
 }
 
 #[test]
-fn a_cut_over_fails_while_the_source_is_written_to() {
+fn cut_over_fails_while_source_grows() {
     let target = Server::start();
     // Each pass reads one message, and the next HEAD shows another one.
     let pass = |number| [(format!("{number:04}"), ""), (format!("{number:04}"), "[1]")];
@@ -292,7 +292,7 @@ fn a_cut_over_fails_while_the_source_is_written_to() {
 }
 
 #[test]
-fn following_survives_a_restart_and_ends_with_a_last_pass() {
+fn follow_survives_restart_and_makes_final_pass() {
     let home = tempfile::tempdir().unwrap();
     let (source, mut target) = (Server::start(), Server::start_with(home.path(), &[]));
     source.send("PUT", "a", &[], "1");
@@ -314,7 +314,7 @@ fn following_survives_a_restart_and_ends_with_a_last_pass() {
 }
 
 #[test]
-fn a_proxy_that_loses_its_route_is_not_taken_for_a_deleted_source() {
+fn proxy_404_does_not_count_as_deleted_source() {
     for (incarnation, cause) in [("Stream-Incarnation: 1.1\r\n", "check the proxy"), ("", "or the route")] {
         let (target, listener) = (Server::start(), TcpListener::bind(ANY).unwrap());
         let source = format!("http://{}/a", listener.local_addr().unwrap());
@@ -346,7 +346,7 @@ fn scripted<O: Display>(responses: impl IntoIterator<Item = (O, &'static str)>) 
     })))
 }
 
-/// The same with a status and headers in place of each offset.
+/// A server that sends these response heads and bodies in turn, and reports the requests' heads.
 fn scripted_heads(responses: Vec<(String, &'static str)>) -> (String, Receiver<String>) {
     let listener = TcpListener::bind(ANY).unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -367,7 +367,7 @@ fn scripted_heads(responses: Vec<(String, &'static str)>) -> (String, Receiver<S
 }
 
 #[test]
-fn another_server_may_break_off_and_page_differently() {
+fn copy_handles_truncated_and_repaged_responses() {
     let target = Server::start();
     let (source, requests) = scripted([
         ("z", ""),
@@ -417,7 +417,7 @@ fn another_server_may_break_off_and_page_differently() {
 }
 
 #[test]
-fn copy_resumes_a_ttl_that_counts_down() {
+fn copy_resumes_with_decreasing_ttl() {
     let target = Server::start();
     let head = |offset: u8, ttl: u32| {
         format!("200 OK\r\nContent-Type: application/json\r\nStream-Next-Offset: {offset}\r\nStream-TTL: {ttl}")
@@ -432,13 +432,13 @@ fn copy_resumes_a_ttl_that_counts_down() {
         assert_eq!(header(&target.send("HEAD", "a", &[], ""), "stream-ttl"), "3600");
     }
 
-    // Weir reports the whole window, so another one is a conflict.
+    // Weir reports the full TTL, so a different one is a conflict.
     target.send("PUT", "b", &[("stream-ttl", "60")], "[1,2]");
     target.stream(&["copy", &url(&target, "b"), "a"]).refused(5);
 }
 
 #[test]
-fn copy_reads_json_that_is_served_as_lines() {
+fn copy_reads_ndjson_source() {
     let target = Server::start();
     let head =
         |kind: &str, offset: u8| format!("200 OK\r\nContent-Type: application/{kind}\r\nStream-Next-Offset: {offset}");

@@ -3,7 +3,7 @@
 use crate::support::{Server, on_terminal};
 
 #[test]
-fn a_prefix_is_deleted_only_with_consent() {
+fn delete_prefix_requires_confirmation() {
     let server = Server::start();
     for name in ["chat/1", "chat/ü 2", "chatter"] {
         server.stream(&["create", name, "--data", "kept"]).ok();

@@ -29,7 +29,7 @@ fn start_refused(dir: &Path, listen: &str, admin_listen: &str, code: i32) -> Str
 }
 
 #[test]
-fn the_admin_port_tells_health_and_metrics() {
+fn admin_port_serves_health_and_metrics() {
     let server = Server::start();
     server.stream(&["create", "a-name-that-no-label-may-have"]).ok();
     server.stream(&["append", "a-name-that-no-label-may-have", "data"]).ok();
@@ -51,12 +51,12 @@ fn the_admin_port_tells_health_and_metrics() {
         assert!(metrics.contains(expected), "{metrics}\nlacks {expected}");
     }
     assert!(!metrics.contains("a-name-that-no-label-may-have"));
-    // The clients' port does not have them.
+    // The client port does not serve metrics.
     assert_eq!(get(&server.url, "/metrics").unwrap().0, 404);
 }
 
 #[test]
-fn a_data_directory_has_one_process() {
+fn start_refuses_locked_data_directory() {
     let home = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(home.path(), &[]);
     let complaint = start_refused(home.path(), "127.0.0.1:0", "127.0.0.1:0", 11);
@@ -70,7 +70,7 @@ fn a_data_directory_has_one_process() {
 }
 
 #[test]
-fn a_data_directory_keeps_its_storage() {
+fn start_refuses_changed_storage_kind() {
     let home = tempfile::tempdir().unwrap();
     Server::start_with(home.path(), &["--storage", "redb"]).kill();
     let complaint = run(&[
@@ -104,7 +104,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_damaged_store_is_refused() {
+fn start_refuses_damaged_store() {
     for part in ["identity.json", "journal/", "groups/"] {
         let home = tempfile::tempdir().unwrap();
         Server::start_with(home.path(), &[]).kill();
@@ -124,7 +124,7 @@ fn a_damaged_store_is_refused() {
 }
 
 #[test]
-fn a_storage_that_fails_ends_it_and_loses_nothing() {
+fn storage_failure_exits_without_data_loss() {
     let home = tempfile::tempdir().unwrap();
     declare(Injected::Fault);
     // A journal segment has 64 MiB. The limit is a little higher, so that a write beyond it fails, with an error instead of
@@ -132,7 +132,7 @@ fn a_storage_that_fails_ends_it_and_loses_nothing() {
     let mut server = Server::start_limited(home.path(), "trap '' XFSZ; ulimit -f 140000");
     server.stream(&["create", "log", "--content-type", "text/plain"]).ok();
     let input = vec![b'x'; 150_000_000];
-    // Short, as nobody answers after the failure. A busy machine may still refuse a request before it.
+    // Short, as the server does not respond after the failure. A busy machine may still refuse a request before it.
     let append = ["append", "log", "--retry-for", "3s"];
     let complaint = server.stream_with(&input, &append).err;
     let (status, log) = server.wait(LONG);
@@ -155,7 +155,7 @@ fn a_storage_that_fails_ends_it_and_loses_nothing() {
 }
 
 #[test]
-fn the_limit_of_open_files_is_raised() {
+fn start_raises_open_file_limit() {
     let home = tempfile::tempdir().unwrap();
     let server = Server::start_limited(home.path(), "ulimit -Sn 64");
     let (_, metrics) = server.admin("/metrics");
@@ -167,7 +167,7 @@ fn the_limit_of_open_files_is_raised() {
 }
 
 #[test]
-fn it_goes_on_when_nobody_reads_its_log() {
+fn server_survives_closed_stderr() {
     let home = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(home.path(), &["--storage", "memory", "--log-filter", "debug"]);
     server.stop_reading();
@@ -180,7 +180,7 @@ fn it_goes_on_when_nobody_reads_its_log() {
 }
 
 #[test]
-fn a_port_in_use_is_told() {
+fn start_reports_port_in_use() {
     let home = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
@@ -196,7 +196,7 @@ fn a_port_in_use_is_told() {
 }
 
 #[test]
-fn a_data_directory_that_cannot_be_made_is_told() {
+fn start_reports_unusable_data_directory() {
     let complaint = start_refused(Path::new("/dev/null/weir"), "127.0.0.1:0", "127.0.0.1:0", 11);
     assert!(
         complaint.starts_with("error: the data directory /dev/null/weir cannot be used: "),
@@ -205,7 +205,7 @@ fn a_data_directory_that_cannot_be_made_is_told() {
 }
 
 #[test]
-fn a_signal_ends_it_with_0_and_loses_nothing() {
+fn signal_exits_cleanly_without_data_loss() {
     for (signal, storage) in [
         (Signal::TERM, "redb"),
         (Signal::INT, "redb"),
@@ -247,7 +247,7 @@ fn a_signal_ends_it_with_0_and_loses_nothing() {
 }
 
 #[test]
-fn a_closed_terminal_ends_it_gracefully_unless_nohup_was_asked_for() {
+fn sighup_shuts_down_gracefully_unless_ignored() {
     let home = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(home.path(), &[]);
     server
@@ -270,7 +270,7 @@ fn a_closed_terminal_ends_it_gracefully_unless_nohup_was_asked_for() {
 }
 
 #[test]
-fn a_start_that_failed_does_not_decide_what_the_directory_is_for() {
+fn failed_start_does_not_pin_storage_kind() {
     let home = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     start_refused(home.path(), &taken.local_addr().unwrap().to_string(), ANY, 10);
@@ -278,7 +278,7 @@ fn a_start_that_failed_does_not_decide_what_the_directory_is_for() {
 }
 
 #[test]
-fn what_is_logged_of_one_module_brings_no_others() {
+fn log_filter_for_one_module_enables_no_others() {
     let home = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(home.path(), &["--log-filter", "info,weir_http=debug"]);
     server.signal(Signal::TERM);
@@ -322,7 +322,7 @@ fn until_refusing(server: &Server) {
 }
 
 #[test]
-fn a_request_in_flight_gets_its_time() {
+fn shutdown_waits_for_request_in_flight() {
     let home = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(home.path(), &["--drain-timeout", "1h", "--storage", "memory"]);
     let mut finishing = stuck_request(&server);
@@ -338,7 +338,7 @@ fn a_request_in_flight_gets_its_time() {
 }
 
 #[test]
-fn a_request_that_does_not_finish_gets_no_more_than_its_time() {
+fn shutdown_aborts_stuck_request_at_drain_timeout() {
     let home = tempfile::tempdir().unwrap();
     let args = [
         "--drain-timeout",
@@ -361,7 +361,7 @@ fn a_request_that_does_not_finish_gets_no_more_than_its_time() {
 }
 
 #[test]
-fn a_second_signal_ends_it_at_once() {
+fn second_signal_exits_immediately() {
     let home = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(home.path(), &["--drain-timeout", "1h", "--storage", "memory"]);
     let _stuck = stuck_request(&server);
@@ -377,7 +377,7 @@ fn a_second_signal_ends_it_at_once() {
 }
 
 #[test]
-fn logs_are_lines_of_json_when_asked_for() {
+fn log_format_json_writes_json_lines() {
     let home = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(home.path(), &["--storage", "memory", "--log-format", "json"]);
     server.signal(Signal::TERM);

@@ -13,7 +13,7 @@ fn blocks() -> Vec<&'static str> {
 }
 
 #[test]
-fn its_commands_do_what_it_says() {
+fn tls_page_commands_work() {
     require(&["curl"]);
     let home = tempfile::tempdir().unwrap();
     let bin = home.path().join("bin");
@@ -63,7 +63,7 @@ fn its_commands_do_what_it_says() {
     read.env("LINK", format!("https://localhost:{link}"));
     assert_eq!(Done::of(read.output().unwrap()).ok(), "hello");
 
-    // What goes wrong most easily is explained.
+    // The most likely mistakes get an explanation.
     for mistake in [
         "weir token list --token-file operator.token --admin-url http://127.0.0.1:4439",
         "weir stream tail chat/lobby --url http://127.0.0.1:4437",

@@ -43,7 +43,7 @@ fn peer_address(server: &Server, node: u64) -> String {
 }
 
 #[test]
-fn one_node_grows_to_three_without_losing_a_stream() {
+fn growth_to_three_nodes_keeps_all_streams() {
     let home = tempfile::tempdir().unwrap();
     let dir = |name: &str| home.path().join(name);
     let mut first = Server::start_with(&dir("1"), &[]);
@@ -88,7 +88,7 @@ fn one_node_grows_to_three_without_losing_a_stream() {
 }
 
 #[test]
-fn what_cannot_be_replicated_does_not_join() {
+fn join_refuses_memory_storage() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("1");
     let args = [

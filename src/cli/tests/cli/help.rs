@@ -3,7 +3,7 @@
 use crate::support::{Done, command, run};
 
 #[test]
-fn the_short_help_of_dev_fits_a_screen_and_the_long_one_has_every_key() {
+fn dev_short_help_fits_screen_and_long_has_all_keys() {
     let short = run(&["dev", "-h"]).ok();
     assert!(
         short.lines().count() < 24 && short.lines().all(|line| line.len() <= 80),

@@ -45,7 +45,7 @@ pub(crate) fn send(method: &str, url: &str, headers: &[(&str, &str)], body: &str
     request.body(body.to_owned()).send().unwrap()
 }
 
-/// As [`send`], again while there is no leader. The request must succeed.
+/// Sends a request, and retries while there is no leader. The request must succeed.
 pub(crate) fn succeed(method: &str, url: &str, headers: &[(&str, &str)], body: &str) -> Response {
     let mut response = None;
     eventually("there is a leader", || {

@@ -1,4 +1,4 @@
-//! Commands that begin while the server cannot answer.
+//! Commands that begin while the server cannot respond.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -15,8 +15,8 @@ fn head_of(connection: &mut TcpStream) {
     }
 }
 
-/// An address that closes the first connection without an answer, answers the second one with 503, and passes all others on
-/// to the server.
+/// An address that closes the first connection without a response, responds to the second with 503, and forwards all
+/// others to the server.
 fn in_front_of(server: &Server) -> String {
     let listener = TcpListener::bind(ANY).unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -47,7 +47,7 @@ fn in_front_of(server: &Server) -> String {
 }
 
 #[test]
-fn an_append_waits_for_a_server_that_comes_up_late() {
+fn append_retries_until_server_is_up() {
     let server = Server::start();
     server.stream(&["create", "log", "--content-type", "text/plain"]).ok();
     let url = in_front_of(&server);
@@ -59,7 +59,7 @@ fn an_append_waits_for_a_server_that_comes_up_late() {
 }
 
 #[test]
-fn a_read_waits_for_a_server_that_answers_and_for_no_other() {
+fn read_retries_503_but_not_unreachable_server() {
     let server = Server::start();
     server
         .stream(&["create", "log", "--content-type", "text/plain", "--data", "line\n"])

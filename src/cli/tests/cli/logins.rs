@@ -60,7 +60,7 @@ pub(crate) fn get(url: &str, token: &str) -> StatusCode {
 }
 
 #[test]
-fn a_node_of_every_storage_has_tokens_and_keeps_them() {
+fn tokens_work_and_persist_on_every_storage() {
     for storage in ["memory", "file", "redb"] {
         let home = tempfile::tempdir().unwrap();
         let file = token_file(home.path());
@@ -176,7 +176,7 @@ pub(crate) fn with_parameters(path: &str, value: &str) -> String {
 }
 
 #[test]
-fn every_route_of_the_admin_port_needs_its_right() {
+fn every_admin_route_requires_permission() {
     let home = tempfile::tempdir().unwrap();
     let file = token_file(home.path());
     let auth = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
@@ -195,7 +195,7 @@ fn every_route_of_the_admin_port_needs_its_right() {
                 } else {
                     request.bearer_auth(token)
                 };
-                // No order has this field, so none is carried out.
+                // No admin request has this field, so none takes effect.
                 let request = request
                     .header("content-type", "application/json")
                     .body(r#"{"none": 1}"#);
@@ -217,7 +217,7 @@ fn every_route_of_the_admin_port_needs_its_right() {
 }
 
 #[test]
-fn three_nodes_know_of_a_token_and_its_end_within_a_second() {
+fn create_and_revoke_reach_all_nodes_within_one_second() {
     let home = tempfile::tempdir().unwrap();
     let ports = Ports::choose();
     let file = token_file(home.path());
@@ -250,7 +250,7 @@ fn three_nodes_know_of_a_token_and_its_end_within_a_second() {
 }
 
 #[test]
-fn a_node_without_a_majority_stops_honouring_tokens() {
+fn node_without_quorum_stops_accepting_tokens() {
     let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
     let (file, data) = (token_file(home.path()), home.path().join("data"));
     let _nodes = three(
@@ -298,7 +298,7 @@ pub(crate) fn sign(secret: &[u8], claims: &str) -> String {
 }
 
 #[test]
-fn the_secrets_are_replaced_while_the_server_runs() {
+fn secrets_reload_without_restart() {
     let home = tempfile::tempdir().unwrap();
     let (token, secret) = (token_file(home.path()), home.path().join("secret"));
     let [old, new] = [
@@ -337,7 +337,7 @@ fn the_secrets_are_replaced_while_the_server_runs() {
 }
 
 #[test]
-fn logins_that_nobody_has_are_refused() {
+fn start_refuses_missing_or_invalid_credentials() {
     let home = tempfile::tempdir().unwrap();
     let short = home.path().join("short");
     std::fs::write(&short, "secret").unwrap();
@@ -380,7 +380,7 @@ fn logins_that_nobody_has_are_refused() {
 }
 
 #[test]
-fn the_token_of_the_configuration_is_found_or_missed() {
+fn configured_token_file_is_relative_to_working_dir() {
     let home = tempfile::tempdir().unwrap();
     let file = token_file(home.path());
     let flags = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
@@ -410,7 +410,7 @@ fn start_with_auth(home: &Path) -> Server {
 }
 
 #[test]
-fn create_refuses_a_grant_like_a_pattern() {
+fn create_refuses_wildcard_grant() {
     let home = tempfile::tempdir().unwrap();
     let server = start_with_auth(home.path());
     let args = [
@@ -456,7 +456,7 @@ fn revoke_takes_only_the_current_value() {
 }
 
 #[test]
-fn link_is_printed_only_if_it_may_work() {
+fn link_is_printed_unless_server_refuses() {
     let home = tempfile::tempdir().unwrap();
     let server = start_with_auth(home.path());
     let token = create(&server.admin, "web", "read:chat,append:log");

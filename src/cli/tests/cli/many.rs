@@ -39,7 +39,7 @@ pub(crate) fn three(ports: &Ports, dir: &Path, args: &[&str]) -> Running {
     three_with(ports, dir, args, &[])
 }
 
-/// As [`three`], with environment variables.
+/// Starts three nodes with these environment variables, and waits until they are ready.
 pub(crate) fn three_with(ports: &Ports, dir: &Path, args: &[&str], variables: &[(&str, &str)]) -> Running {
     let base = ports.base().to_string();
     let mut command = weir(&["dev", "--nodes", "3", "--base-port", &base, "--data-dir"]);
@@ -82,7 +82,7 @@ fn stream(url: &str, args: &[&str]) -> Done {
 }
 
 #[test]
-fn three_nodes_start_with_one_command_and_outlive_one_of_them() {
+fn dev_starts_three_nodes_and_survives_losing_one() {
     let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
     let mut nodes = three(&ports, home.path(), &["--log-format", "json"]);
     // The log may come later than the lines on stdout.
@@ -133,7 +133,7 @@ fn three_nodes_start_with_one_command_and_outlive_one_of_them() {
 }
 
 #[test]
-fn the_nodes_end_with_the_process_that_started_them() {
+fn nodes_exit_with_parent_process() {
     let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
     let mut nodes = three(&ports, home.path(), &[]);
     let processes = [1, 2, 3].map(|node| process(home.path(), node));
@@ -151,7 +151,7 @@ fn the_nodes_end_with_the_process_that_started_them() {
 }
 
 #[test]
-fn a_second_signal_ends_all_at_once() {
+fn second_signal_kills_all_nodes() {
     let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
     let mut nodes = three(&ports, home.path(), &["--drain-timeout", "1h"]);
     let processes = [1, 2, 3].map(|node| process(home.path(), node));
@@ -173,7 +173,7 @@ fn a_second_signal_ends_all_at_once() {
 }
 
 #[test]
-fn what_cannot_start_ends_all_and_says_why() {
+fn failed_start_stops_all_nodes_with_reason() {
     let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
     let taken = TcpListener::bind(("127.0.0.1", ports.base() + 10)).unwrap();
     let base = ports.base().to_string();
@@ -207,7 +207,7 @@ fn what_cannot_start_ends_all_and_says_why() {
 }
 
 #[test]
-fn streams_of_one_node_are_not_passed_over_by_several() {
+fn dev_refuses_mixing_single_and_multi_node_data() {
     let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
     let dir = home.path().to_str().unwrap();
     let mut server = Server::start_with(home.path(), &[]);

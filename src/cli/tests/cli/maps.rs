@@ -1,4 +1,4 @@
-//! The pages and module headers name files that are there, and all of them.
+//! The pages and module headers name only existing files, and the tables of files are complete.
 
 use std::path::{Path, PathBuf};
 
@@ -39,7 +39,7 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
-fn pages_name_files_that_are_there() {
+fn pages_name_existing_files() {
     let files = repository();
     let pages = files
         .iter()
@@ -105,7 +105,7 @@ fn tables_of_files_are_complete() {
 
 /// `group/propose` in a page of the cluster's folders, or `tests/cluster`.
 #[test]
-fn pages_of_the_cluster_name_modules_that_are_there() {
+fn cluster_pages_name_existing_modules() {
     let files = repository();
     let pages = files.iter().filter(|path| path.ends_with("README.md"));
     let (root, mut names) = (root(), 0);

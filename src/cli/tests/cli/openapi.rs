@@ -156,7 +156,7 @@ fn client_routes() -> BTreeSet<String> {
 }
 
 #[test]
-fn the_client_port_matches_its_document() {
+fn client_port_matches_openapi() {
     let home = tempfile::tempdir().unwrap();
     let server = start(home.path());
     let api = Api::at(&server.url);
@@ -205,7 +205,7 @@ fn the_client_port_matches_its_document() {
 }
 
 #[test]
-fn the_admin_port_matches_its_document() {
+fn admin_port_matches_openapi() {
     let home = tempfile::tempdir().unwrap();
     let server = start(home.path());
     Api::at(&server.url).send("put", "/v1/stream/a/b", &json!([1]));

@@ -40,13 +40,13 @@ fn state(admin: &str, node: u64) -> String {
     known["state"].as_str().unwrap().to_owned()
 }
 
-/// Runs an order with `--wait`.
+/// Runs a `weir cluster` command with `--wait`.
 fn waiting(admin: &str, args: &[&str]) -> String {
     cluster(admin, &[args, &["--wait"]].concat()).ok()
 }
 
 #[test]
-fn leaders_and_replicas_go_where_they_are_sent() {
+fn transfer_and_move_reach_target_node() {
     let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
     // 15 replicas on four nodes: one node has one less than the others.
     let _nodes = three(&ports, &home.path().join("three"), &["--groups", "5"]);
@@ -82,7 +82,7 @@ fn leaders_and_replicas_go_where_they_are_sent() {
         .unwrap();
     let after = nodes_of(&after);
     assert!(after.contains(&to) && !after.contains(&from), "{after:?}");
-    // The replica was moved already, so the same order fails.
+    // The replica was moved already, so the same command fails.
     let complaint = cluster(&first, &move_args).refused(4);
     assert!(
         complaint.contains(&format!("group {id} has no replica on node {from}")),
@@ -91,7 +91,7 @@ fn leaders_and_replicas_go_where_they_are_sent() {
 }
 
 #[test]
-fn nodes_are_replaced_and_decommissioned_and_removed() {
+fn replace_decommission_and_remove_nodes() {
     let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
     let dir = home.path().join("three");
     let nodes = three(&ports, &dir, &[]);

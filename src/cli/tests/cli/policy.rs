@@ -8,7 +8,7 @@ fn admin(server: &Server, args: &str) -> Done {
 }
 
 #[test]
-fn readers_begin_where_a_stream_was_trimmed() {
+fn read_starts_at_trim_offset() {
     let server = Server::start();
     server.stream(&["create", "log", "--retain-age", "30"]).refused(2);
     let create = [
@@ -54,7 +54,7 @@ fn readers_begin_where_a_stream_was_trimmed() {
 }
 
 #[test]
-fn a_trim_keeps_a_binary_message_whole() {
+fn trim_keeps_binary_message_intact() {
     let server = Server::start();
     server.stream(&["create", "binary", "--data", "first"]).ok();
     for message in ["second", "third"] {
@@ -76,7 +76,7 @@ fn a_trim_keeps_a_binary_message_whole() {
 }
 
 #[test]
-fn a_policy_drops_messages_only_with_consent() {
+fn dropping_messages_requires_confirmation() {
     let server = Server::start();
     server.send("PUT", "chat/legal/1", &[], "[1,2,3,4,5]");
     let preview = admin(&server, "policy set chat --retain-bytes 2 --dry-run").ok();
@@ -108,7 +108,7 @@ fn a_policy_drops_messages_only_with_consent() {
 }
 
 #[test]
-fn a_protection_or_a_limit_ends_only_with_consent() {
+fn removing_protection_or_limit_requires_confirmation() {
     let server = Server::start();
     let policies = || admin(&server, "policy list --json").json();
     admin(&server, "policy set legal --retain-all").ok();
@@ -158,7 +158,7 @@ fn a_protection_or_a_limit_ends_only_with_consent() {
 }
 
 #[test]
-fn a_prefix_that_covers_nothing_by_mistake_is_refused() {
+fn mistyped_prefix_is_refused() {
     let server = Server::start();
     server.send("PUT", "chat/1", &[], "1");
     let url = format!("{}/v1/stream/chat", server.url);
@@ -180,7 +180,7 @@ fn a_prefix_that_covers_nothing_by_mistake_is_refused() {
     );
     assert_eq!(admin(&server, "usage /v1/stream/chat --json").json()["streams"], 1);
 
-    // Such a policy as an earlier release made of the path is deleted first.
+    // An earlier release stored the path itself as the prefix. Such a policy is deleted first.
     admin(&server, "policy set /v1/stream/v1/stream/chat --retain-all").ok();
     assert_eq!(
         admin(&server, "policy delete /v1/stream/chat --yes").ok(),
@@ -191,7 +191,7 @@ fn a_prefix_that_covers_nothing_by_mistake_is_refused() {
 }
 
 #[test]
-fn a_post_cannot_change_a_streams_limits() {
+fn post_cannot_change_retention() {
     let server = Server::start();
     server.send("PUT", "a", &[("weir-retain-bytes", "100")], "");
     let post = |headers: &[(&str, &str)], body| server.send("POST", "a", headers, body).status();
@@ -207,7 +207,7 @@ fn a_post_cannot_change_a_streams_limits() {
 }
 
 #[test]
-fn usage_and_a_reached_quota_are_shown() {
+fn usage_and_reached_quota_are_shown() {
     let server = Server::start();
     server.stream(&["create", "t/a&b/1", "--data", "12345"]).ok();
     server.stream(&["create", "t/c/1", "--data", "12"]).ok();

@@ -69,7 +69,7 @@ fn assert_accepts(server: &Server, name: &str, current: &str) {
 }
 
 #[test]
-fn a_recreated_stream_is_another_incarnation() {
+fn recreate_changes_incarnation() {
     let home = tempfile::tempdir().unwrap();
     let server = serve(home.path(), &[]);
     let old = header(&server.send("PUT", "a", &[], "10"), INCARNATION);
@@ -91,8 +91,9 @@ fn a_recreated_stream_is_another_incarnation() {
     assert_refuses(&server, "a", "never issued");
 }
 
+/// A plain restart does not change them.
 #[test]
-fn a_restore_and_a_forced_new_cluster_change_every_incarnation_and_a_restart_does_not() {
+fn restore_and_forced_cluster_change_incarnations() {
     let home = tempfile::tempdir().unwrap();
     let dir = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
     let original = serve(dir("original").as_ref(), &[]);
@@ -141,7 +142,7 @@ fn a_restore_and_a_forced_new_cluster_change_every_incarnation_and_a_restart_doe
 }
 
 #[test]
-fn one_of_the_writers_that_expect_the_same_offset_wins() {
+fn expected_offset_admits_one_concurrent_writer() {
     let server = Server::start();
     server.send("PUT", "a", &[], "");
     let responses = thread::scope(|scope| {
@@ -180,8 +181,9 @@ fn one_of_the_writers_that_expect_the_same_offset_wins() {
     assert_eq!(header(&late, "stream-closed"), "true");
 }
 
+/// A retry is a duplicate, and an offset mismatch uses no sequence number.
 #[test]
-fn a_producers_retry_is_a_duplicate_and_a_mismatch_uses_no_sequence_number() {
+fn expected_offset_keeps_producer_deduplication() {
     let server = Server::start();
     server.send("PUT", "a", &[], "");
     let produce = |seq: &str, expected: &str, closes: &str| {

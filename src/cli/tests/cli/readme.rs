@@ -14,7 +14,7 @@ fn blocks() -> Vec<&'static str> {
 }
 
 #[test]
-fn its_first_commands_do_what_it_says() {
+fn readme_first_commands_work() {
     let [start, curl, client] = blocks()[..] else {
         panic!("README.md has other blocks: {:?}", blocks())
     };

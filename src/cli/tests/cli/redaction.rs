@@ -34,7 +34,7 @@ fn check(args: &[&str], variables: &[(&str, &str)]) -> Done {
     done
 }
 
-/// The same for a command line whose arguments have no spaces.
+/// Runs a command line whose arguments have no spaces, and searches its output.
 fn check_line(line: &str, variables: &[(&str, &str)]) -> Done {
     check(&Vec::from_iter(line.split(' ')), variables)
 }

@@ -5,8 +5,9 @@ use serde_json::Value;
 use crate::logins::{OPERATOR, create, token_file, with_token};
 use crate::support::{ANY, Running, Server, cluster, own_address, weir};
 
+/// It has no stream content either.
 #[test]
-fn a_report_has_settings_and_metrics_but_no_secrets_or_payload() {
+fn report_has_settings_and_metrics_but_no_secrets() {
     let home = tempfile::tempdir().unwrap();
     let (token, file) = (token_file(home.path()), home.path().join("report.json"));
     let flags = [
@@ -68,7 +69,7 @@ fn a_report_has_settings_and_metrics_but_no_secrets_or_payload() {
 }
 
 #[test]
-fn a_report_from_a_waiting_node_says_that_the_others_are_missing() {
+fn report_from_joining_node_is_marked_incomplete() {
     let (home, admin) = (tempfile::tempdir().unwrap(), own_address());
     let mut command = weir(&["serve", "--listen", ANY, "--peer-listen", ANY, "--admin-listen", &admin]);
     command

@@ -39,7 +39,7 @@ pub(crate) fn is_refused(server: &Server, source: &str) -> bool {
 }
 
 #[test]
-fn a_secret_works_with_and_without_the_white_space_around_it() {
+fn jwt_secret_works_trimmed_and_untrimmed() {
     let binary = [b" ", &[0x81; 31][..]].concat();
     let (line, longer) = ([&binary[..], b"\n"].concat(), binary.repeat(2));
     let marked = format!("\u{feff}{OPERATOR}\r\n");
@@ -58,8 +58,9 @@ fn a_secret_works_with_and_without_the_white_space_around_it() {
     }
 }
 
+/// The response and the log give the reason for a refused JWT.
 #[test]
-fn a_provider_without_the_weir_claim_is_served_and_refusals_say_why() {
+fn jwt_without_weir_claim_gets_configured_grants() {
     let home = tempfile::tempdir().unwrap();
     let flags = [
         ["--auth-jwt-secret-file", &write(home.path(), "secret", [b's'; 32])],
@@ -98,7 +99,7 @@ fn a_provider_without_the_weir_claim_is_served_and_refusals_say_why() {
 }
 
 #[test]
-fn a_token_with_an_expiry_in_milliseconds_is_not_created() {
+fn token_create_refuses_expiry_in_milliseconds() {
     let home = tempfile::tempdir().unwrap();
     let server = start(home.path(), &[]);
     let order =
@@ -125,7 +126,7 @@ fn a_token_with_an_expiry_in_milliseconds_is_not_created() {
 }
 
 #[test]
-fn a_broken_key_set_keeps_the_keys_and_an_empty_one_withdraws_them() {
+fn invalid_jwks_keeps_keys_and_empty_jwks_drops_them() {
     declare(Injected::Fault);
     let home = tempfile::tempdir().unwrap();
     let server = start(
@@ -153,7 +154,7 @@ fn a_broken_key_set_keeps_the_keys_and_an_empty_one_withdraws_them() {
 }
 
 #[test]
-fn an_error_in_the_log_fails_a_test_that_declared_no_fault() {
+fn logged_error_fails_test_without_declared_fault() {
     let home = tempfile::tempdir().unwrap();
     let missing = home.path().join("keys");
     let server = start(home.path(), &["--auth-jwks", missing.to_str().unwrap()]);
@@ -163,7 +164,7 @@ fn an_error_in_the_log_fails_a_test_that_declared_no_fault() {
 }
 
 #[test]
-fn logins_that_are_configured_but_off_are_warned_of() {
+fn start_warns_of_credentials_with_auth_off() {
     let home = tempfile::tempdir().unwrap();
     let flags = [
         "--storage",

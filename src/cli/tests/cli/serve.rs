@@ -3,7 +3,7 @@
 use crate::support::{ANY, LONG, Running, Server, Signal, eventually, get, own_address, run, weir};
 
 #[test]
-fn a_wildcard_is_not_advertised() {
+fn advertise_refuses_wildcard_address() {
     let complaint = run(&["serve", "--listen", ANY, "--peer-advertise", "[::]:1"]).refused(2);
     assert!(
         complaint.starts_with("error: peer_advertise: invalid value '[::]:1'"),
@@ -12,7 +12,7 @@ fn a_wildcard_is_not_advertised() {
 }
 
 #[test]
-fn dev_on_every_address_is_reached_on_loopback() {
+fn dev_on_wildcard_address_advertises_loopback() {
     let home = tempfile::tempdir().unwrap();
     let server = Server::start_with(home.path(), &["--listen", "0.0.0.0:0", "--peer-listen", "0.0.0.0:0"]);
     let nodes = server.cluster(&["nodes"]).ok();
@@ -20,7 +20,7 @@ fn dev_on_every_address_is_reached_on_loopback() {
 }
 
 #[test]
-fn a_node_that_waits_for_others_is_alive_and_not_ready_and_ends_when_asked() {
+fn joining_node_is_live_not_ready_and_stoppable() {
     let home = tempfile::tempdir().unwrap();
     for waiting in [["--join", "127.0.0.1:1"], ["--nodes", "127.0.0.1:1,127.0.0.1:2"]] {
         let admin = own_address();
@@ -48,7 +48,7 @@ fn a_node_that_waits_for_others_is_alive_and_not_ready_and_ends_when_asked() {
 }
 
 #[test]
-fn a_node_that_waits_for_others_says_which_and_why() {
+fn joining_node_logs_unreachable_peers_and_cause() {
     let home = tempfile::tempdir().unwrap();
     // This port closes each connection at once.
     let listener = std::net::TcpListener::bind(ANY).unwrap();
@@ -68,7 +68,7 @@ fn a_node_that_waits_for_others_says_which_and_why() {
 }
 
 #[test]
-fn a_node_that_is_not_listed_joins_those_that_are() {
+fn unlisted_node_joins_listed_nodes() {
     let home = tempfile::tempdir().unwrap();
     let first = Server::serve(&home.path().join("1"), &[]);
     let nodes: serde_json::Value = serde_json::from_str(&first.cluster(&["nodes", "--json"]).ok()).unwrap();
@@ -84,7 +84,7 @@ fn a_node_that_is_not_listed_joins_those_that_are() {
 }
 
 #[test]
-fn a_number_of_groups_that_cannot_take_effect_is_warned_of() {
+fn start_warns_of_ignored_group_count() {
     let home = tempfile::tempdir().unwrap();
     for (groups, is_warned) in [("2", false), ("32", true)] {
         let mut server = Server::serve(home.path(), &["--groups", groups]);

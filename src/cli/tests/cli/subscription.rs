@@ -42,7 +42,7 @@ fn write(server: &Server, stream: &str, text: &str) {
 }
 
 #[test]
-fn an_operator_sees_what_a_subscription_does() {
+fn list_and_show_follow_subscription_lifecycle() {
     let server = start();
     let id = "bills/für 7%";
     let create = [
@@ -77,7 +77,7 @@ fn an_operator_sees_what_a_subscription_does() {
     assert_eq!(held["streams"][0]["path"], "a%20b");
     let complaint = run(&server, &["claim", id]).refused(5);
     assert_eq!(complaint, "error: 'me' holds the lease\n");
-    // Nobody tells a subscription of an append during its wake. Who asks must see it all the same.
+    // A subscription is not notified of appends during its wake, but `show` must still report them.
     server.stream(&["append", "a b", "three\n"]).ok();
     let shown = json(&server, &["show", id]);
     assert_eq!(
@@ -98,7 +98,7 @@ fn an_operator_sees_what_a_subscription_does() {
 }
 
 #[test]
-fn both_ports_have_the_list() {
+fn list_is_served_on_both_ports() {
     let server = start();
     for id in ["a", "b"] {
         run(&server, &["create", id, "--stream", "x", "--wake-stream", "wakes"]).ok();
@@ -118,7 +118,7 @@ fn both_ports_have_the_list() {
 }
 
 #[test]
-fn what_is_there_can_be_skipped() {
+fn claim_with_ack_skips_pending_data() {
     let server = start();
     run(
         &server,
@@ -136,7 +136,7 @@ fn what_is_there_can_be_skipped() {
 }
 
 #[test]
-fn tail_works_from_wake_to_wake_and_leaves_no_lease() {
+fn tail_processes_wakes_and_releases_lease() {
     let server = start();
     let create = [
         "create",
@@ -187,7 +187,7 @@ fn refusing_receiver() -> String {
 }
 
 #[test]
-fn what_a_webhook_answered_is_seen_and_counted() {
+fn webhook_response_is_shown_and_counted() {
     let server = start();
     let url = refusing_receiver();
     run(&server, &["create", "hook", "--stream", "x", "--webhook", &url]).ok();
@@ -264,7 +264,7 @@ fn read_webhook(connection: &mut impl Read) -> String {
 }
 
 #[test]
-fn a_webhook_moves_to_a_receiver_with_a_private_ca_and_a_secret() {
+fn update_moves_webhook_to_private_ca_with_secret() {
     let dir = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
         std::fs::write(dir.path().join(name), text).unwrap();
@@ -316,7 +316,7 @@ fn a_webhook_moves_to_a_receiver_with_a_private_ca_and_a_secret() {
 }
 
 #[test]
-fn the_key_that_signs_webhooks_can_be_replaced() {
+fn rotate_key_publishes_next_signing_key() {
     let server = start();
     let rotate = ["rotate-key", "--admin-url", &server.admin, "--json"];
     let ordered: Value = serde_json::from_str(&run(&server, &rotate).ok()).unwrap();
@@ -325,7 +325,7 @@ fn the_key_that_signs_webhooks_can_be_replaced() {
         (300..=360).contains(&ordered["signs_in_seconds"].as_u64().unwrap()),
         "{ordered}"
     );
-    // Again, for people: there is no other key.
+    // Again, with text output: the next key stays the same.
     let said = run(&server, &rotate[..3]).ok();
     assert!(
         said.starts_with(&format!("{next} is published, and signs in 5m")) || said.ends_with("in 6m\n"),
@@ -340,7 +340,7 @@ fn the_key_that_signs_webhooks_can_be_replaced() {
 }
 
 #[test]
-fn mistakes_are_told_in_words_and_in_exit_codes() {
+fn errors_have_messages_and_exit_codes() {
     let server = start();
     let cases: &[(&[&str], i32, &str)] = &[
         (&["show", "nothing"], 4, "error: there is no subscription 'nothing'\n"),

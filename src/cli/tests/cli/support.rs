@@ -96,7 +96,7 @@ pub(crate) fn cluster(admin: &str, args: &[&str]) -> Done {
     Done::of(command.args(args).output().unwrap())
 }
 
-/// The same with `--json`.
+/// Runs `weir cluster` and parses its output. `args` must include `--json`.
 pub(crate) fn cluster_json(admin: &str, args: &[&str]) -> serde_json::Value {
     let printed = cluster(admin, args).ok();
     serde_json::from_str(&printed).unwrap()
@@ -156,7 +156,7 @@ impl Server {
         Self::spawn_command(command, dir).when_ready()
     }
 
-    /// Waits until every request gets its answer. On a busy machine, a node accepts clients before it has a leader.
+    /// Waits until the server is ready. On a busy machine, a node accepts clients before it has a leader.
     fn when_ready(self) -> Self {
         eventually("the server is ready", || {
             get(&self.admin, "/readyz").is_some_and(|(status, _)| status == 200)

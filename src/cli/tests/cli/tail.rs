@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::support::{Done, LONG, Running, Server, Signal, eventually};
 
 #[test]
-fn tail_shows_the_last_lines() {
+fn tail_shows_last_lines() {
     let server = Server::start();
     server.stream(&["create", "log", "--content-type", "text/plain"]).ok();
     let text: String = (0..40_000).map(|number| format!("line {number}\n")).collect();
@@ -23,7 +23,7 @@ fn tail_shows_the_last_lines() {
 }
 
 #[test]
-fn following_ends_with_the_stream() {
+fn follow_ends_when_stream_closes() {
     let server = Server::start();
     server
         .stream(&["create", "log", "--content-type", "text/plain", "--data", "old\n"])
@@ -39,7 +39,7 @@ fn following_ends_with_the_stream() {
 }
 
 #[test]
-fn a_stream_that_is_created_again_is_not_joined_to_the_old_one() {
+fn read_and_follow_fail_when_stream_is_recreated() {
     let home = tempfile::tempdir().unwrap();
     let server = Server::start_with(home.path(), &["--storage=memory", "--max-read-bytes=100"]);
     // More than a pipe holds, so that a command waits for its reader after the first page.
@@ -67,7 +67,7 @@ fn a_stream_that_is_created_again_is_not_joined_to_the_old_one() {
 }
 
 #[test]
-fn following_survives_restarts_and_shows_every_line_once() {
+fn follow_survives_restarts_without_duplicates() {
     for storage in ["redb", "file"] {
         let home = tempfile::tempdir().unwrap();
         let args = ["--storage", storage, "--long-poll-timeout", "500ms"];
@@ -105,7 +105,7 @@ fn following_survives_restarts_and_shows_every_line_once() {
 }
 
 #[test]
-fn an_append_waits_for_the_server_to_come_back() {
+fn append_from_pipe_waits_for_server_restart() {
     let home = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(home.path(), &[]);
     server.stream(&["create", "log", "--content-type", "text/plain"]).ok();
@@ -129,7 +129,7 @@ fn an_append_waits_for_the_server_to_come_back() {
 }
 
 #[test]
-fn an_append_goes_on_when_the_server_comes_back() {
+fn append_from_file_resumes_after_server_restart() {
     let home = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(home.path(), &[]);
     server.stream(&["create", "log", "--content-type", "text/plain"]).ok();

@@ -8,7 +8,7 @@ use crate::logins::{OPERATOR, client, create, token_file, with_token};
 use crate::support::{Server, Signal};
 
 #[test]
-fn a_user_sees_only_their_own_and_every_administrative_change_is_logged() {
+fn tenants_are_isolated_and_admin_changes_are_audited() {
     let home = tempfile::tempdir().unwrap();
     let file = token_file(home.path());
     let flags = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
@@ -54,7 +54,7 @@ fn a_user_sees_only_their_own_and_every_administrative_change_is_logged() {
         )
         .ok();
     }
-    // As from a node without the root. The subscription of the same path must outlive it.
+    // A stream that a node without the root could create. Deleting it must not delete the subscription at the same path.
     let namesake = "users/ann/__ds/subscriptions/s";
     on_client(&ann, &["stream", "create", namesake]).ok();
     on_client(&ann, &["stream", "delete", namesake]).ok();

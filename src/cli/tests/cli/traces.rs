@@ -30,7 +30,7 @@ fn log_of(mut server: Server) -> String {
 }
 
 #[test]
-fn every_response_has_an_id() {
+fn every_response_has_request_id() {
     let (server, client) = (Server::start(), client());
     let mut ids = BTreeSet::new();
     for url in [&server.url, &server.admin] {
@@ -51,7 +51,7 @@ fn every_response_has_an_id() {
 }
 
 #[test]
-fn the_access_log_names_logins_and_has_no_secrets() {
+fn access_log_names_logins_without_secrets() {
     let home = tempfile::tempdir().unwrap();
     let file = token_file(home.path());
     let args = [
@@ -100,7 +100,7 @@ fn the_access_log_names_logins_and_has_no_secrets() {
 }
 
 #[test]
-fn a_silent_collector_or_wrong_variables_stop_nothing() {
+fn server_survives_hung_collector_or_invalid_variables() {
     for (variable, value, logged) in [
         ("OTEL_EXPORTER_OTLP_TIMEOUT", "600000", "exporting traces"),
         ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc", "must be http/protobuf"),
@@ -137,7 +137,7 @@ fn a_silent_collector_or_wrong_variables_stop_nothing() {
 }
 
 #[test]
-fn variables_and_headers_are_read_as_specified() {
+fn otel_variables_and_headers_follow_specification() {
     let (home, runtime, (sender, exports)) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap(), channel());
     let receive = move |headers: HeaderMap, body: Bytes| async move {
         let _ = sender.send((headers, ExportTraceServiceRequest::decode(body).unwrap()));
@@ -231,7 +231,7 @@ fn path_to<'a>(spans: &'a [(String, Span)], span: &'a (String, Span)) -> Option<
 }
 
 #[test]
-fn one_trace_follows_an_append_to_the_leader() {
+fn trace_follows_append_to_leader() {
     let (home, ports, runtime) = (tempfile::tempdir().unwrap(), Ports::choose(), Runtime::new().unwrap());
     let (endpoint, received) = collector(&runtime);
     let variables = [

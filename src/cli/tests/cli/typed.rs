@@ -12,7 +12,7 @@ fn create(server: &Server, name: &str, content_type: [&str; 2]) {
 }
 
 #[test]
-fn what_is_read_is_appended_again_message_by_message() {
+fn read_output_appends_as_same_messages() {
     let server = Server::start();
     for name in ["a", "b", "lines", "elements"] {
         create(&server, name, JSON);
@@ -47,7 +47,7 @@ fn what_is_read_is_appended_again_message_by_message() {
 }
 
 #[test]
-fn input_with_a_mistake_changes_nothing_and_is_told_by_its_line() {
+fn invalid_json_appends_nothing_and_reports_line() {
     let server = Server::start();
     create(&server, "json", JSON);
     let dir = tempfile::tempdir().unwrap();
@@ -84,7 +84,7 @@ fn input_with_a_mistake_changes_nothing_and_is_told_by_its_line() {
 }
 
 #[test]
-fn text_keeps_its_bytes_and_odd_ones_are_told() {
+fn append_keeps_text_bytes_and_warns_of_encoding() {
     let server = Server::start();
     create(&server, "plain", TEXT);
     create(&server, "latin", ["--content-type", "text/plain; charset=iso-8859-1"]);
@@ -111,7 +111,7 @@ fn text_keeps_its_bytes_and_odd_ones_are_told() {
 }
 
 #[test]
-fn a_hyphen_is_standard_input_and_a_plus_counts_from_the_beginning() {
+fn hyphen_means_stdin_and_plus_counts_from_start() {
     let server = Server::start();
     create(&server, "log", TEXT);
     server.stream_with(b"l1\nl2\n", &["append", "log", "-"]).ok();
@@ -136,7 +136,7 @@ fn a_hyphen_is_standard_input_and_a_plus_counts_from_the_beginning() {
 }
 
 #[test]
-fn a_stream_without_a_type_shows_its_text_and_says_when_it_has_none() {
+fn tail_of_untyped_stream_prints_text_or_warns() {
     let server = Server::start();
     server.stream(&["create", "x"]).ok();
     server.stream(&["append", "x", "hi"]).ok();
@@ -151,7 +151,7 @@ fn a_stream_without_a_type_shows_its_text_and_says_when_it_has_none() {
 }
 
 #[test]
-fn streams_and_servers_may_be_given_as_they_are_passed_on() {
+fn pasted_stream_and_server_urls_are_accepted() {
     let server = Server::start();
     create(&server, "orders", TEXT);
     server.stream(&["append", "/v1/stream/orders", "paid"]).ok();
@@ -189,7 +189,7 @@ fn streams_and_servers_may_be_given_as_they_are_passed_on() {
 }
 
 #[test]
-fn creating_a_stream_again_says_that_its_data_is_not_stored() {
+fn repeated_create_warns_data_is_not_stored() {
     let server = Server::start();
     let create = || server.stream(&["create", "x", "--data", "one"]);
     assert_eq!(create().err, "");
@@ -200,7 +200,7 @@ fn creating_a_stream_again_says_that_its_data_is_not_stored() {
 }
 
 #[test]
-fn a_script_may_have_windows_line_ends() {
+fn arguments_accept_windows_line_ends() {
     let server = Server::start();
     server.stream(&["create", "log", "--content-type", "text/plain\r"]).ok();
     let appended = server.stream(&["append", "log", "one\r\n"]);
@@ -218,14 +218,14 @@ fn a_script_may_have_windows_line_ends() {
 }
 
 #[test]
-fn a_server_without_logins_says_so_when_it_is_asked_for_tokens() {
+fn token_list_explains_disabled_auth() {
     let server = Server::start();
     let complaint = Done::of(weir(&["token", "--admin-url", &server.admin, "list"]).output().unwrap()).refused(4);
     assert!(complaint.contains("it runs without --auth on"), "{complaint}");
 }
 
 #[test]
-fn a_missing_stream_is_named_once() {
+fn missing_stream_is_named_once() {
     let server = Server::start();
     for args in [
         &["append", "nosuch", "x"][..],
@@ -243,7 +243,7 @@ fn a_missing_stream_is_named_once() {
 }
 
 #[test]
-fn a_proxy_for_other_machines_does_not_hide_this_one() {
+fn proxy_variables_do_not_apply_to_loopback() {
     let server = Server::start();
     let with_proxy = |mut command: Command| {
         for name in ["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"] {
@@ -260,7 +260,7 @@ fn a_proxy_for_other_machines_does_not_hide_this_one() {
 }
 
 #[test]
-fn prefixes_and_offsets_may_be_given_as_they_are_shown() {
+fn prefixes_and_offsets_accept_displayed_forms() {
     let server = Server::start();
     server.send("PUT", "chat/1", &[], "[1,2,3]");
     server.send("PUT", "odd/*", &[], "");

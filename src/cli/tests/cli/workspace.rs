@@ -8,7 +8,7 @@ const COMMANDS: [(&str, &str); 2] = [
 ];
 
 #[test]
-fn the_commands_for_more_tests_are_the_documented_ones() {
+fn test_hint_matches_contributing_guide() {
     let guide = include_str!("../../../../.github/CONTRIBUTING.md");
     let mut hint = "\nThese are the tests of the package `weir`. For more:\n".to_owned();
     for (command, what) in COMMANDS {
