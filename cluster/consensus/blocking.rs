@@ -72,10 +72,11 @@ pub fn blocking<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> 
     }
     let task = spawn_erased(Box::new(move || Box::new(run())));
     Either::Right(async move {
-        let output = task.await.map_err(io::Error::other)?.downcast();
-        output
-            .map(|output| *output)
-            .map_err(|_| io::ErrorKind::InvalidData.into())
+        let output = task.await.map_err(io::Error::other)?;
+        match output.downcast::<T>() {
+            Ok(output) => Ok(*output),
+            Err(_) => Err(io::Error::from(io::ErrorKind::InvalidData)),
+        }
     })
 }
 
@@ -97,7 +98,9 @@ pub fn on_its_own_thread<T: Send + 'static>(
     }
     let (done, wait) = oneshot::channel();
     let thread = std::thread::Builder::new().name(name.to_owned());
-    thread.spawn(move || drop(done.send(run())))?;
+    thread.spawn(move || {
+        let _ = done.send(run());
+    })?;
     Ok(Either::Right(async move {
         wait.await.map_err(|_| io::Error::other("the thread panicked"))
     }))
@@ -114,7 +117,7 @@ mod tests {
 
     /// The only thread for blocking calls is busy, so large work must wait.
     #[test]
-    fn what_is_large_is_copied_on_another_thread() {
+    fn large_message_is_encoded_on_another_thread() {
         let runtime = Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
         runtime.block_on(async {
             let (release, released) = mpsc::channel::<()>();

@@ -9,7 +9,7 @@ pub const CAUGHT_UP_ENTRIES: u64 = 500;
 /// Largest message between nodes, in bytes. A log entry fits into one message.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 128 * 1024 * 1024;
 
-/// A message with this many bytes takes no further frame.
+/// No further frame is added to a message that has this many bytes.
 pub(crate) const MAX_FRAMES_BYTES: usize = 1024 * 1024;
 
 /// Bytes of all requests that are queued on one link or wait for their response.
@@ -17,17 +17,17 @@ pub const MAX_WAITING_FRAME_BYTES: usize = 128 * 1024 * 1024;
 
 /// Most requests of one stream that may be queued by the sender, and most that may be in flight on the receiver. Further
 /// ones are refused.
-pub(crate) const MAX_FRAMES_UNDER_WAY: usize = 4096;
+pub(crate) const MAX_FRAMES_IN_FLIGHT: usize = 4096;
 
 /// Reads of one group that may be in flight to other nodes, of all kinds together. Reads of a group without a leader wait
 /// for one, and must leave room for other groups.
 pub const MAX_GROUP_REMOTE_READS: usize = 512;
 
-/// Like [`MAX_FRAMES_UNDER_WAY`], for reads. Enough for sixteen groups, which is the default number.
-pub(crate) const MAX_READS_UNDER_WAY: usize = 16 * MAX_GROUP_REMOTE_READS;
+/// Like [`MAX_FRAMES_IN_FLIGHT`], for reads. Enough for sixteen groups, which is the default number.
+pub(crate) const MAX_READS_IN_FLIGHT: usize = 16 * MAX_GROUP_REMOTE_READS;
 
-/// Like [`MAX_FRAMES_UNDER_WAY`], for watches. They mostly wait, and take hardly any memory meanwhile.
-pub(crate) const MAX_WATCHES_UNDER_WAY: usize = 65_536;
+/// Like [`MAX_FRAMES_IN_FLIGHT`], for watches. They mostly wait, and take hardly any memory meanwhile.
+pub(crate) const MAX_WATCHES_IN_FLIGHT: usize = 65_536;
 
 /// Refusals of one stream that may be queued.
 pub(crate) const MAX_WAITING_REFUSALS: usize = 256;
@@ -50,9 +50,9 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause before a broken link reconnects.
 pub const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Interval of keep-alive probes on an idle connection between nodes, and the timeout for their response.
+/// Interval of keep-alive probes on an idle connection between nodes.
 pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// See [`KEEP_ALIVE_INTERVAL`].
+/// Timeout for the response to a keep-alive probe.
 pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How often a caller that waits for a leader's response checks whether another replica leads meanwhile.
@@ -66,4 +66,4 @@ pub(crate) const FULL_RETRY_PAUSE: Duration = Duration::from_secs(4);
 
 /// A node that has not responded for this long counts as gone. Requests to a group fail at once when a majority of its
 /// nodes is gone. When only the leader is gone, they wait for the next one.
-pub(crate) const SILENCE_TIME: Duration = Duration::from_millis(2200);
+pub(crate) const SILENCE_TIMEOUT: Duration = Duration::from_millis(2200);

@@ -50,15 +50,15 @@ impl fmt::Display for Versions {
     }
 }
 
-/// What a node says about versions when it connects to another one.
+/// The versions that a node reports when it connects to another one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Introduced {
+pub(crate) struct PeerVersions {
     pub(crate) known: Versions,
     /// The cluster's version, as far as the node knows. 0 if it belongs to no cluster yet.
     pub(crate) running: u32,
 }
 
-impl Introduced {
+impl PeerVersions {
     /// Parses the headers of a link. Programs that support version 1 only send no range.
     pub(crate) fn parse(running: &str, known: &str, is_member: bool) -> Option<Self> {
         let running: u32 = running.parse().ok()?;
@@ -106,13 +106,13 @@ impl Compatibility {
         self.running.load(Ordering::Relaxed)
     }
 
-    /// Records the cluster's version, which never falls.
+    /// Records the cluster's version, which never decreases.
     pub fn note_running(&self, version: u32) {
         self.running.fetch_max(version, Ordering::Relaxed);
     }
 
-    pub(crate) fn introduce(&self) -> Introduced {
-        Introduced {
+    pub(crate) fn introduce(&self) -> PeerVersions {
+        PeerVersions {
             known: self.known,
             running: self.running(),
         }
@@ -122,7 +122,7 @@ impl Compatibility {
     ///
     /// # Errors
     /// What is wrong, and how to fix it.
-    pub(crate) fn admit(&self, node: u64, theirs: Introduced) -> Result<(), String> {
+    pub(crate) fn admit(&self, node: u64, theirs: PeerVersions) -> Result<(), String> {
         let ours = self.introduce();
         let cluster = ours.running.max(theirs.running);
         if cluster == 0 {
@@ -161,14 +161,14 @@ impl Compatibility {
     /// Records that another node refused this one. Returns whether the reason is new.
     pub(crate) fn note_refusal(&self, reason: &str) -> bool {
         let mut refusal = self.refusal.lock();
-        let is_news = refusal.as_deref() != Some(reason);
+        let is_new = refusal.as_deref() != Some(reason);
         *refusal = Some(reason.to_owned());
-        is_news
+        is_new
     }
 
     /// Records that another node accepted this one.
     pub(crate) fn note_admission(&self) {
-        self.refusal.lock().take();
+        *self.refusal.lock() = None;
     }
 
     /// Whether the last node that this one called refused it for its version.
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_talk_until_the_version_rises() {
+    fn adjacent_releases_connect_until_version_rises() {
         let talk = |one: &Compatibility, other: &Compatibility| {
             let there = one.admit(2, other.introduce());
             let back = other.admit(1, one.introduce());
@@ -203,7 +203,7 @@ mod tests {
         };
         let old = node(1, 1, 1);
         assert_eq!(talk(&old, &node(1, 2, 1)), Ok(()));
-        // The new version is in force, but one of the nodes has not heard of it yet.
+        // The new version is in force, but one of the nodes does not know that yet.
         assert_eq!(talk(&node(1, 2, 1), &node(1, 2, 2)), Ok(()));
         let refused = talk(&node(1, 2, 2), &old).unwrap_err();
         assert!(refused.contains("node 2 has a Weir that is too old"), "{refused}");
@@ -215,12 +215,12 @@ mod tests {
     }
 
     #[test]
-    fn who_says_no_range_knows_one_version() {
-        let first = Introduced::parse("1", "", true).unwrap();
+    fn missing_range_means_single_version() {
+        let first = PeerVersions::parse("1", "", true).unwrap();
         assert_eq!((first.known.to_string().as_str(), first.running), ("1-1", 1));
-        let stranger = Introduced::parse("1", "1-2", false).unwrap();
+        let stranger = PeerVersions::parse("1", "1-2", false).unwrap();
         assert_eq!((stranger.known.to_string().as_str(), stranger.running), ("1-2", 0));
-        assert_eq!(Introduced::parse("", "", true), None);
-        assert_eq!(Introduced::parse("1", "2-1", true), None);
+        assert_eq!(PeerVersions::parse("", "", true), None);
+        assert_eq!(PeerVersions::parse("1", "2-1", true), None);
     }
 }

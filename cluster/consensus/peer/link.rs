@@ -17,7 +17,7 @@ use weir_proto::peer::{Frame, Frames};
 use super::custom_connection::Connector;
 use super::method::{CallError, Status, TrafficClass};
 use crate::limits::{
-    CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_FRAMES_UNDER_WAY,
+    CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_FRAMES_IN_FLIGHT,
     MAX_MESSAGE_BYTES, RECONNECT_PAUSE,
 };
 use crate::peer::Network;
@@ -32,7 +32,7 @@ pub(super) const TRAFFIC_CLASS_HEADER: &str = "weir-lane";
 pub(super) const RUNNING_HEADER: &str = "weir-rules";
 pub(super) const VERSIONS_HEADER: &str = "weir-versions";
 
-/// What a node tells about itself when it connects.
+/// The identity that a node sends when it connects, and the means to connect.
 #[derive(Clone)]
 pub(super) struct Introduction {
     /// The cluster's id. Empty before the node belongs to one.
@@ -77,14 +77,14 @@ impl Link {
         let bytes = u32::try_from(frame.body.len().clamp(1, self.max_bytes)).unwrap_or(u32::MAX);
         let permit = Arc::clone(&self.permit).try_acquire_many_owned(bytes);
         let permit = permit.map_err(|_| CallError::Overloaded)?;
-        let (response, answered) = oneshot::channel();
+        let (response, receiver) = oneshot::channel();
         let outgoing = Outgoing {
             frame,
             response,
             permit,
         };
         self.queue.try_send(outgoing).map_err(|_| CallError::Overloaded)?;
-        Ok(answered)
+        Ok(receiver)
     }
 }
 
@@ -115,14 +115,12 @@ fn refuse(outgoing: Outgoing, error: CallError) {
 
 /// Why there is no connection. If only the process has ended, its machine refuses the connection. If the machine is down or
 /// cut off, there is no response at all.
-fn unconnected(error: &(dyn Error + 'static)) -> CallError {
-    let is_refusal = |cause: &(dyn Error + 'static)| {
-        let cause = cause.downcast_ref::<io::Error>();
-        cause.is_some_and(|cause| cause.kind() == io::ErrorKind::ConnectionRefused)
-    };
+fn connect_error(error: &(dyn Error + 'static)) -> CallError {
     let mut cause = Some(error);
     while let Some(error) = cause {
-        if is_refusal(error) {
+        if let Some(io_error) = error.downcast_ref::<io::Error>()
+            && io_error.kind() == io::ErrorKind::ConnectionRefused
+        {
             return CallError::Absent(error.to_string());
         }
         cause = error.source();
@@ -140,15 +138,15 @@ async fn exchange(
 ) -> Result<(), CallError> {
     let (frames, sent) = mpsc::channel::<Frames>(4);
     let opened = tokio::time::timeout(CONNECT_TIMEOUT, open(uri, class, introduction, sent)).await;
-    let late = |_| Err(CallError::Unreachable("connecting timed out".to_owned()));
-    let responses = match opened.unwrap_or_else(late) {
+    let opened = opened.unwrap_or_else(|_| Err(CallError::Unreachable("connecting timed out".to_owned())));
+    let responses = match opened {
         Ok(responses) => responses,
         Err(error) => {
             refuse(first, error.clone());
             return Err(error);
         }
     };
-    let ended = converse(frames, responses, first, outgoing).await;
+    let ended = exchange_frames(frames, responses, first, outgoing).await;
     if ended.is_err() {
         introduction.broken.notify_one();
     }
@@ -156,13 +154,13 @@ async fn exchange(
 }
 
 /// Exchanges frames on an open stream.
-async fn converse(
+async fn exchange_frames(
     frames: mpsc::Sender<Frames>,
     mut responses: Responses,
     first: Outgoing,
     outgoing: &mut mpsc::Receiver<Outgoing>,
 ) -> Result<(), String> {
-    let mut waiting = Waiting::default();
+    let mut waiting = PendingCalls::default();
     let mut next = Some(first);
     let mut was_shared = false;
     loop {
@@ -177,7 +175,7 @@ async fn converse(
                 sent = frames.send(packed) => sent.map_err(|_| "the stream ended".to_owned())?,
                 // Receive responses even while sending is blocked. If both sides only waited to send, neither would
                 // ever continue.
-                answered = waiting.receive_while_blocked(&mut responses) => answered?,
+                received = waiting.receive_while_blocked(&mut responses) => received?,
             }
             continue;
         }
@@ -186,7 +184,7 @@ async fn converse(
                 Some(queued) => next = Some(queued),
                 None => return Ok(()),
             },
-            response = responses.message() => waiting.take(response)?,
+            response = responses.message() => waiting.complete_calls(response)?,
         }
     }
 }
@@ -199,7 +197,7 @@ async fn open(
     introduction: &Introduction,
     sent: mpsc::Receiver<Frames>,
 ) -> Result<Responses, CallError> {
-    let endpoint = Endpoint::from_shared(uri.to_owned()).map_err(|error| unconnected(&error))?;
+    let endpoint = Endpoint::from_shared(uri.to_owned()).map_err(|error| connect_error(&error))?;
     let endpoint = endpoint
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
@@ -212,7 +210,7 @@ async fn open(
         Network::Tcp => endpoint.connect().await,
         Network::Other(network) => endpoint.connect_with_connector(Connector(Arc::clone(network))).await,
     };
-    let channel = channel.map_err(|error| unconnected(&error))?;
+    let channel = channel.map_err(|error| connect_error(&error))?;
     let mut client = PeerClient::new(channel)
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
@@ -244,14 +242,14 @@ async fn open(
 
 /// Requests that were sent and have no response yet. Dropping this fails all of them as broken.
 #[derive(Default)]
-struct Waiting {
+struct PendingCalls {
     calls: HashMap<u64, (oneshot::Sender<Result<Bytes, CallError>>, OwnedSemaphorePermit)>,
     last_id: u64,
     /// Number of calls that still had a waiting caller at the last cleanup.
-    wanted: usize,
+    live_calls: usize,
 }
 
-impl Waiting {
+impl PendingCalls {
     /// Packs `first` and the requests queued behind it into one message.
     fn pack(&mut self, first: Outgoing, outgoing: &mut mpsc::Receiver<Outgoing>) -> Frames {
         let mut frames = Vec::new();
@@ -264,9 +262,9 @@ impl Waiting {
         }
         // Calls that timed out leave their entry here. The cleanup runs when the number of entries has doubled since
         // the last one, so its cost per entry is constant.
-        if self.calls.len() > MAX_FRAMES_UNDER_WAY.max(2 * self.wanted) {
+        if self.calls.len() > MAX_FRAMES_IN_FLIGHT.max(2 * self.live_calls) {
             self.calls.retain(|_, (response, _)| !response.is_closed());
-            self.wanted = self.calls.len();
+            self.live_calls = self.calls.len();
         }
         Frames { frames }
     }
@@ -289,11 +287,12 @@ impl Waiting {
         bytes
     }
 
-    fn take(&mut self, message: Result<Option<Frames>, tonic::Status>) -> Result<(), String> {
+    /// Passes each response in a message to its caller.
+    fn complete_calls(&mut self, message: Result<Option<Frames>, tonic::Status>) -> Result<(), String> {
         let message = message.map_err(|status| status.message().to_owned())?;
         let message = message.ok_or_else(|| "the other side ended the stream".to_owned())?;
         for frame in message.frames {
-            let Some((response, _room)) = self.calls.remove(&frame.id) else {
+            let Some((response, _permit)) = self.calls.remove(&frame.id) else {
                 continue;
             };
             let result = match Status::from_number(frame.status) {
@@ -307,14 +306,12 @@ impl Waiting {
         }
         Ok(())
     }
-}
 
-impl Waiting {
     /// Receives responses until the stream breaks. Never returns successfully.
     async fn receive_while_blocked(&mut self, responses: &mut Responses) -> Result<(), String> {
         loop {
             let message = responses.message().await;
-            self.take(message)?;
+            self.complete_calls(message)?;
         }
     }
 }

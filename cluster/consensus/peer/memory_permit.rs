@@ -18,7 +18,7 @@ use crate::limits::{PERMIT_TIMEOUT, RESPONSE_OVERHEAD_BYTES};
 /// - `tiered` is for reads and fetches that wait for the bucket, which may be slow.
 /// - `reads` is for all other reads, which must not wait for a group that does not respond.
 pub(super) struct Budgets {
-    /// The size of each.
+    /// The size of each budget.
     bytes: u32,
     reads: Arc<Semaphore>,
     forks: Arc<Semaphore>,
@@ -61,7 +61,7 @@ pub struct MemoryPermit {
     budget_bytes: u32,
     /// The budget to switch to if the read turns out to need data from another group.
     forks: Option<Arc<Semaphore>>,
-    /// The same if it needs the cold tier.
+    /// The budget to switch to if the read turns out to need the cold tier.
     tiered: Option<Arc<Semaphore>>,
     permits: Option<OwnedSemaphorePermit>,
     is_refused: bool,
@@ -69,7 +69,7 @@ pub struct MemoryPermit {
 
 impl MemoryPermit {
     /// Permits for this many bytes. More than the whole budget counts as the whole budget.
-    fn counted(&self, bytes: u64) -> u32 {
+    fn permits_for(&self, bytes: u64) -> u32 {
         u32::try_from(bytes).unwrap_or(u32::MAX).min(self.budget_bytes).max(1)
     }
 
@@ -105,7 +105,7 @@ impl MemoryPermit {
         let Some(budget) = self.budget.clone() else {
             return Ok(());
         };
-        let bytes = self.counted(payload_bytes.saturating_add(payload_bytes / 8 + RESPONSE_OVERHEAD_BYTES));
+        let bytes = self.permits_for(payload_bytes.saturating_add(payload_bytes / 8 + RESPONSE_OVERHEAD_BYTES));
         if self.bytes() >= bytes {
             return Ok(());
         }
@@ -129,16 +129,16 @@ impl MemoryPermit {
         let Some(budget) = &self.budget else {
             return true;
         };
-        let bytes = self.counted(bytes);
-        let has = self.bytes();
+        let bytes = self.permits_for(bytes);
+        let held = self.bytes();
         match &mut self.permits {
-            Some(permits) if bytes <= has => {
-                drop(permits.split((has - bytes) as usize));
+            Some(permits) if bytes <= held => {
+                drop(permits.split((held - bytes) as usize));
                 true
             }
             // Responses this small are bounded by the number of requests in flight.
             None if u64::from(bytes) <= RESPONSE_OVERHEAD_BYTES => true,
-            permits => match Arc::clone(budget).try_acquire_many_owned(bytes - has) {
+            permits => match Arc::clone(budget).try_acquire_many_owned(bytes - held) {
                 Ok(more) => {
                     match permits {
                         Some(permits) => permits.merge(more),

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::limits::{MAX_FRAMES_UNDER_WAY, MAX_READS_UNDER_WAY, MAX_WATCHES_UNDER_WAY};
+use crate::limits::{MAX_FRAMES_IN_FLIGHT, MAX_READS_IN_FLIGHT, MAX_WATCHES_IN_FLIGHT};
 
 /// The method of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub enum Method {
     StartTransfer = 17,
     /// Read what a fork in another group inherited from a stream of this group.
     Fetch = 18,
-    /// Read a subscription. Asked of nodes that know cluster version 3 only.
+    /// Read a subscription. Sent only to nodes that support cluster version 3.
     Subscription = 19,
     /// Read a replica's store, to repair another one. Releases up to cluster version 4 refuse this and the next method.
     Copy = 20,
@@ -73,7 +73,7 @@ pub enum Method {
     Recent = 42,
     /// Ask whether the bucket has all objects of a group. Needs cluster version 6.
     ConfirmIntact = 43,
-    /// Get what a group has yet to do about streams that are gone. Needs cluster version 7.
+    /// Get a group's pending cleanup of streams that are gone. Needs cluster version 7.
     PendingDrops = 44,
     /// List one level of a group's streams. This and the next method need cluster version 5.
     ListLevel = 26,
@@ -200,9 +200,9 @@ impl TrafficClass {
     /// Most requests of one stream that may be queued by the sender, and most that may be in flight on the receiver.
     pub(super) fn slots(self) -> usize {
         match self {
-            Self::Read => MAX_READS_UNDER_WAY,
-            Self::Watch => MAX_WATCHES_UNDER_WAY,
-            Self::Control | Self::Bulk | Self::Client | Self::Snapshot => MAX_FRAMES_UNDER_WAY,
+            Self::Read => MAX_READS_IN_FLIGHT,
+            Self::Watch => MAX_WATCHES_IN_FLIGHT,
+            Self::Control | Self::Bulk | Self::Client | Self::Snapshot => MAX_FRAMES_IN_FLIGHT,
         }
     }
 }
@@ -222,13 +222,13 @@ pub enum Status {
     Unavailable = 4,
     /// The request failed. The body is an error message.
     Failed = 5,
-    /// It may or may not have been done.
+    /// The request may or may not have been carried out.
     Unknown = 6,
     /// Nothing was done: the disk is full.
     StorageFull = 7,
     /// The replica's copy of the data is damaged. The body is the encoded fault.
     Damaged = 8,
-    /// Nothing was done: a split has taken what the request is about.
+    /// Nothing was done: a split has moved the request's target to another group.
     WrongGroup = 9,
 }
 
@@ -255,10 +255,10 @@ pub enum CallError {
     /// The request was not sent: the node's address is not known, or nothing responds there.
     #[error("the node cannot be reached: {0}")]
     Unreachable(String),
-    /// It was not sent: no process listens at the node's address.
+    /// The request was not sent: no process listens at the node's address.
     #[error("no process listens at the node's address: {0}")]
     Absent(String),
-    /// It was not sent: too much waits to be sent already.
+    /// The request was not sent: the send queue is full.
     #[error("the send queue for the node is full")]
     Overloaded,
     /// The request may have been sent, and then the stream broke.

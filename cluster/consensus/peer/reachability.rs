@@ -8,9 +8,9 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::limits::{FULL_FOR, SILENCE_TIME};
+use crate::limits::{FULL_FOR, SILENCE_TIMEOUT};
 
-/// What a call says about a node.
+/// A node's health, as the result of a call shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Health {
     /// It responded.
@@ -67,7 +67,8 @@ impl Reachability {
     /// Records the process that responded for a node. Returns whether it has replaced another one, which must have ended.
     pub fn is_restarted(&self, node: u64, process: u64) -> bool {
         let mut processes = self.processes.lock();
-        processes.insert(node, process).is_some_and(|before| before != process)
+        let previous = processes.insert(node, process);
+        previous.is_some_and(|previous| previous != process)
     }
 
     /// Whether the last call showed that the node's process has ended.
@@ -99,7 +100,7 @@ impl Reachability {
 
     /// Whether the node has been silent for too long to be merely slow.
     pub fn is_silent(&self, node: u64) -> bool {
-        self.is_silent_for(node, SILENCE_TIME)
+        self.is_silent_for(node, SILENCE_TIMEOUT)
     }
 
     /// Records that a node refused replication for lack of disk space.
@@ -107,7 +108,7 @@ impl Reachability {
         self.full.lock().insert(node, Instant::now());
     }
 
-    /// Whether the nodes that have not done so lately are no majority of `nodes`.
+    /// Whether so many of `nodes` have lately refused entries for lack of space that the rest are no majority.
     pub fn is_majority_full(&self, nodes: impl IntoIterator<Item = u64>) -> bool {
         lacks_majority(nodes, |node| self.is_full(node))
     }
@@ -131,11 +132,13 @@ impl Reachability {
 }
 
 fn lacks_majority(nodes: impl IntoIterator<Item = u64>, is_missing: impl Fn(u64) -> bool) -> bool {
-    let mut missing = 0;
+    let mut missing = 0_usize;
     let mut all = 0;
     for node in nodes {
         all += 1;
-        missing += usize::from(is_missing(node));
+        if is_missing(node) {
+            missing += 1;
+        }
     }
     missing > 0 && (all - missing) * 2 <= all
 }
@@ -145,14 +148,14 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_majority_is_gone_when_its_nodes_have_been_silent_for_a_while() {
+    async fn majority_is_silent_after_timeout() {
         let reachability = Reachability::default();
         let begin = Instant::now();
         assert!(reachability.responds(2) && !reachability.is_majority_silent([1]));
         reachability.note(2, begin, Health::Unknown);
         reachability.note(3, begin, Health::Unknown);
         assert!(!reachability.responds(2) && !reachability.is_silent(2));
-        tokio::time::advance(SILENCE_TIME).await;
+        tokio::time::advance(SILENCE_TIMEOUT).await;
         reachability.note(3, Instant::now(), Health::Unknown);
         assert!(reachability.is_majority_silent([1, 2, 3]) && reachability.is_majority_silent([1, 2]));
         assert!(!reachability.is_majority_silent([1, 2, 4]) && !reachability.is_majority_silent([1, 2, 3, 4, 5]));
@@ -161,7 +164,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_that_ends_waits_for_no_process_that_has_ended() {
+    async fn shutdown_does_not_wait_for_ended_processes() {
         let reachability = Reachability::default();
         let begin = Instant::now();
         reachability.note(2, begin, Health::Down);
@@ -174,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_took_another_ones_place_is_noticed_once() {
+    fn restart_is_reported_once() {
         let reachability = Reachability::default();
         let seen = [7, 7, 8, 8].map(|process| reachability.is_restarted(2, process));
         assert_eq!(seen, [false, false, true, false]);

@@ -24,7 +24,7 @@ use crate::limits::{
     MAX_WAITING_REFUSALS,
 };
 use crate::peer::PeerListener;
-use crate::version::{Compatibility, Introduced};
+use crate::version::{Compatibility, PeerVersions};
 
 /// Handles the requests of all streams.
 pub trait Dispatch: Send + Sync + 'static {
@@ -55,7 +55,8 @@ struct QueuedReply {
 /// holds resources until it gets one.
 pub struct Reply {
     id: u64,
-    way: Option<(mpsc::Sender<QueuedReply>, OwnedSemaphorePermit)>,
+    /// The response queue, and the slot of this request. `None` once the response is sent.
+    queue: Option<(mpsc::Sender<QueuedReply>, OwnedSemaphorePermit)>,
     permit: MemoryPermit,
 }
 
@@ -77,7 +78,7 @@ impl Reply {
     }
 
     fn respond(&mut self, status: Status, body: Bytes) {
-        let Some((responses, slot)) = self.way.take() else {
+        let Some((responses, slot)) = self.queue.take() else {
             return;
         };
         let frame = Frame {
@@ -174,11 +175,15 @@ impl<D: Dispatch> Peer for Service<D> {
                 "this node belongs to cluster {ours}, not to {theirs}"
             )));
         }
-        let said = |name| header(request.metadata(), name);
-        let introduced = Introduced::parse(said(RUNNING_HEADER), said(VERSIONS_HEADER), !theirs.is_empty());
-        let admitted = introduced.ok_or_else(|| format!("node {node} does not report its supported versions"));
-        if let Err(reason) = admitted.and_then(|introduced| self.versions.admit(node, introduced)) {
-            if !self.refused.swap(true, Ordering::Relaxed) {
+        let running = header(request.metadata(), RUNNING_HEADER);
+        let supported = header(request.metadata(), VERSIONS_HEADER);
+        let admitted = match PeerVersions::parse(running, supported, !theirs.is_empty()) {
+            Some(versions) => self.versions.admit(node, versions),
+            None => Err(format!("node {node} does not report its supported versions")),
+        };
+        if let Err(reason) = admitted {
+            let was_logged = self.refused.swap(true, Ordering::Relaxed);
+            if !was_logged {
                 tracing::error!(reason, "rejected a node because of its version of Weir");
             }
             return Err(tonic::Status::failed_precondition(reason));
@@ -187,7 +192,7 @@ impl<D: Dispatch> Peer for Service<D> {
         // A later version may have more traffic classes.
         let class = TrafficClass::from_name(class).unwrap_or(TrafficClass::Bulk);
         let incoming = self.dispatch.accept(node, class);
-        let (admission, ready) = Admission::of(class.slots(), self.dispatch.response_bytes());
+        let (admission, ready) = Admission::new(class.slots(), self.dispatch.response_bytes());
         let caller = Caller {
             cluster: theirs,
             ours: Arc::clone(&self.cluster),
@@ -201,8 +206,11 @@ impl<D: Dispatch> Peer for Service<D> {
             }
         });
         // The transport takes messages here, one at a time, as fast as it can send them.
-        let out = stream::unfold(ready, |mut ready| async { Some((Ok(pack(&mut ready).await?), ready)) }).fuse();
-        Ok(Response::new(Box::pin(out)))
+        let messages = stream::unfold(ready, |mut ready| async {
+            let message = pack(&mut ready).await?;
+            Some((Ok(message), ready))
+        });
+        Ok(Response::new(Box::pin(messages.fuse())))
     }
 }
 
@@ -233,7 +241,7 @@ struct Admission {
 }
 
 impl Admission {
-    fn of(slots: usize, response_bytes: u32) -> (Self, mpsc::Receiver<QueuedReply>) {
+    fn new(slots: usize, response_bytes: u32) -> (Self, mpsc::Receiver<QueuedReply>) {
         let (responses, ready) = mpsc::channel(slots + MAX_WAITING_REFUSALS);
         let admission = Self {
             responses,
@@ -250,15 +258,13 @@ impl Admission {
     async fn admit(&self, frame: &Frame) -> Option<Reply> {
         let reply = |slot, permit| Reply {
             id: frame.id,
-            way: Some((self.responses.clone(), slot)),
+            queue: Some((self.responses.clone(), slot)),
             permit,
         };
         if let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() {
             let method = Method::from_number(frame.method);
-            return Some(reply(
-                slot,
-                method.map(|method| self.budgets.permit(method)).unwrap_or_default(),
-            ));
+            let permit = method.map(|method| self.budgets.permit(method)).unwrap_or_default();
+            return Some(reply(slot, permit));
         }
         let slot = Arc::clone(&self.refusals).acquire_owned().await.ok()?;
         reply(slot, MemoryPermit::default())

@@ -1,4 +1,4 @@
-//! Lets a commit index ride on the entries that are about to follow it.
+//! Piggybacks a commit index on the entries that are about to follow it.
 //!
 //! openraft sends each new commit index at once, in a request without entries if it has none. That doubles the messages of
 //! a busy group. While commands wait for the next round, openraft is therefore not asked for such a request.
@@ -39,7 +39,9 @@ impl Backlog {
     pub(super) fn resume(&self) {
         let mut state = self.0.lock();
         state.expects_entries = false;
-        state.deferred.drain(..).for_each(Waker::wake);
+        for waker in state.deferred.drain(..) {
+            waker.wake();
+        }
     }
 
     /// Pauses `requests` while all entries are sent and more are expected. Heartbeats have streams of their own, which never
@@ -49,7 +51,7 @@ impl Backlog {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
     {
         let backlog = Arc::clone(self);
-        let mut sent = None;
+        let mut sent: Option<u64> = None;
         stream::poll_fn(move |cx| {
             let mut state = backlog.0.lock();
             if state.expects_entries && sent.is_some() && sent == state.appended {
@@ -60,8 +62,10 @@ impl Backlog {
             }
             drop(state);
             let polled = requests.poll_next_unpin(cx);
-            if let Poll::Ready(Some(request)) = &polled {
-                sent = request.entries.last().map(|entry| entry.log_id.index).or(sent);
+            if let Poll::Ready(Some(request)) = &polled
+                && let Some(last) = request.entries.last()
+            {
+                sent = Some(last.log_id.index);
             }
             polled
         })

@@ -44,14 +44,15 @@ impl Replica {
         let gate = self.gate.clone();
         // A task of its own, as openraft logs an error if the caller is gone before the response, for example at
         // shutdown.
-        let begun = tokio::spawn(async move {
+        let task = tokio::spawn(async move {
             let begin =
                 raft.with_state_machine(move |state| Box::pin(async move { state.begin_checkpoint(min_bytes).await }));
             gate.pass(begin).await.flatten()
         });
-        let begun = begun.await.map_err(|error| stopped(error.to_string()))?;
-        let begun = begun.map_err(|fatal| stopped(fatal.to_string()))?;
-        if let Some((checkpoint, pending)) = begun.map_err(|error: io::Error| stopped(error.to_string()))? {
+        let response = task.await.map_err(|error| stopped(error.to_string()))?;
+        let result = response.map_err(|fatal| stopped(fatal.to_string()))?;
+        let begun = result.map_err(|error: io::Error| stopped(error.to_string()))?;
+        if let Some((checkpoint, pending)) = begun {
             // More entries are applied meanwhile.
             let done = blocking(pending).await;
             done.flatten().map_err(|error| stopped(error.to_string()))?;
@@ -72,35 +73,40 @@ impl Replica {
         self.retained.checkpoints.lock()
     }
 
-    /// The index up to which the log may be purged, if it was not yet. Enough of it stays for followers that lag, unless
+    /// The index up to which the log may be purged, unless it already is. Enough of it stays for followers that lag, unless
     /// the disk or the journal's budget has no space for that: they get a snapshot then.
     fn purgeable(&self) -> Option<u64> {
         let mut checkpoints = self.checkpoints();
-        let is_new = |index: &u64| *index > self.log().bounds().0;
-        if self.log().is_short() {
-            return checkpoints.last().map(|checkpoint| checkpoint.index).filter(is_new);
+        let is_unpurged = |index: &u64| *index > self.log().bounds().0;
+        if self.log().is_short_of_space() {
+            return checkpoints
+                .last()
+                .map(|checkpoint| checkpoint.index)
+                .filter(is_unpurged);
         }
-        if Arc::strong_count(&self.log_hold) > 1 {
+        let is_held = Arc::strong_count(&self.log_hold) > 1;
+        if is_held {
             return None;
         }
-        let mut behind = 0_u64;
+        let mut kept_bytes = 0_u64;
         let mut keep_from = 0;
         for (position, checkpoint) in checkpoints.iter().enumerate().rev() {
-            behind = behind.saturating_add(checkpoint.bytes);
-            if behind > self.retained.bytes {
+            kept_bytes = kept_bytes.saturating_add(checkpoint.bytes);
+            if kept_bytes > self.retained.bytes {
                 keep_from = position;
                 break;
             }
         }
-        let before = keep_from.checked_sub(1).map(|position| checkpoints[position].index);
+        let outside_retention = keep_from.checked_sub(1).map(|position| checkpoints[position].index);
         let budget_bytes = self.retained.bytes.saturating_mul(LOGS_PER_JOURNAL);
         let durable = checkpoints.last().map(|checkpoint| checkpoint.index);
-        let erased = Some(self.retained.erased.load(Ordering::Relaxed)).filter(is_new);
+        let erased = self.retained.erased.load(Ordering::Relaxed);
+        let erased = is_unpurged(&erased).then_some(erased);
         let excess = self.log().over_budget(budget_bytes, self.replicated()).max(erased);
-        let upto = before.max(excess.min(durable));
+        let upto = outside_retention.max(excess.min(durable));
         let passed = checkpoints.partition_point(|checkpoint| Some(checkpoint.index) < upto);
         checkpoints.drain(..keep_from.max(passed));
-        upto.filter(is_new)
+        upto.filter(is_unpurged)
     }
 
     /// The last index that all members have. A follower does not know it, and assumes that members keep up as long as

@@ -1,6 +1,6 @@
 //! Cuts a replica's Raft off from its callers and from the network before it is shut down.
 //!
-//! openraft logs an error for every request and every response that meets its stopped core, also after an orderly
+//! openraft logs an error for every request and every response that reaches its stopped core, also after an orderly
 //! shutdown. So whatever may send to the core checks the gate first, and [`Gate::close`] waits for the polls that have
 //! already passed it. These include the polls of openraft's own tasks, which inherit the gate of the code that spawns them.
 
@@ -21,7 +21,7 @@ thread_local! {
     static CURRENT: RefCell<Option<Gate>> = const { RefCell::new(None) };
 }
 
-/// See the module. Clones share it.
+/// Guards access to a replica's Raft core: see the module. Clones share one gate.
 #[derive(Clone, Default)]
 pub(super) struct Gate(Arc<Shared>);
 
@@ -50,7 +50,7 @@ impl Gate {
         self.0.is_closed.store(true, Ordering::SeqCst);
     }
 
-    /// After this, no poll runs that has found the gate open.
+    /// Closes the gate, and waits for the polls that began while it was open.
     pub(super) async fn close(&self) {
         self.begin_close();
         // Does not block the thread: a poll may be waiting for the disk.
@@ -59,9 +59,13 @@ impl Gate {
         }
     }
 
-    fn during<T>(&self, poll: impl FnOnce() -> T) -> T {
+    fn track_poll<T>(&self, poll: impl FnOnce() -> T) -> T {
         // Polls that begin after the gate was closed need not be waited for.
-        let _polling = (!self.is_closed()).then(|| self.0.polls.read());
+        let _polling = if self.is_closed() {
+            None
+        } else {
+            Some(self.0.polls.read())
+        };
         let _restore = Restore(CURRENT.replace(Some(self.clone())));
         poll()
     }
@@ -70,7 +74,7 @@ impl Gate {
     pub(super) async fn pass<T>(&self, call: impl Future<Output = T>) -> Result<T, Fatal<TypeConfig>> {
         let mut call = pin!(call);
         poll_fn(|context| {
-            self.during(|| {
+            self.track_poll(|| {
                 if self.is_closed() {
                     Poll::Ready(Err(Fatal::Stopped))
                 } else {
@@ -85,7 +89,7 @@ impl Gate {
     pub(super) fn inherit<F: Future>(task: F) -> impl Future<Output = F::Output> {
         let gate = CURRENT.with_borrow(Clone::clone).unwrap_or_default();
         let mut task = Box::pin(task);
-        poll_fn(move |context| gate.during(|| task.as_mut().poll(context)))
+        poll_fn(move |context| gate.track_poll(|| task.as_mut().poll(context)))
     }
 }
 
@@ -97,7 +101,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn closing_waits_for_the_polls_of_spawned_tasks_and_refuses_later_calls() {
+    async fn close_waits_for_spawned_polls_and_refuses_calls() {
         let gate = Gate::default();
         let (began, has_begun) = mpsc::channel();
         let (end, may_end) = mpsc::channel::<()>();

@@ -24,17 +24,20 @@ pub(super) struct LogDamage {
 }
 
 impl LogDamage {
-    /// Notes that the entry at `index` is not sent.
+    /// Records that the entry at `index` is not sent.
     pub(super) async fn skip(&self, index: u64) {
         tokio::time::sleep(SKIP_PAUSE).await;
         self.skipped.lock().push(index);
     }
 
-    /// Whether a request without entries stands for one that would have begun at `index`. True once for each skip.
+    /// Whether a request without entries replaces one that would have begun at `index`. True once for each skip.
     pub(super) fn take_skipped(&self, index: u64) -> bool {
         let mut skipped = self.skipped.lock();
-        let position = skipped.iter().position(|known| *known == index);
-        position.map(|position| skipped.swap_remove(position)).is_some()
+        let Some(position) = skipped.iter().position(|skipped| *skipped == index) else {
+            return false;
+        };
+        skipped.swap_remove(position);
+        true
     }
 
     /// Records why the replica is about to stop.

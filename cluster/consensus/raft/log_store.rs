@@ -23,7 +23,7 @@ use weir_proto::raft as pb;
 use super::backlog::Backlog;
 use super::encode;
 use super::log_damage::LogDamage;
-use super::read_index::Standing;
+use super::read_index::VoteAndCommit;
 use super::replicated_state::ReplicatedState;
 use super::types::{Entry, LeaderId, LogId, Member, Membership, TypeConfig, Vote};
 use crate::blocking::blocking;
@@ -32,10 +32,10 @@ use crate::blocking::blocking;
 pub(super) const MAX_READ_BYTES: u64 = 4 * 1024 * 1024;
 
 /// Pause before a refused append is retried on a full disk.
-const SPACE_PAUSE: Duration = Duration::from_millis(100);
+const DISK_FULL_PAUSE: Duration = Duration::from_millis(100);
 
 /// Pause before entries are submitted again to a journal whose queue is full. The disk is then busy with 32 MiB.
-const ROOM_PAUSE: Duration = Duration::from_millis(2);
+const QUEUE_FULL_PAUSE: Duration = Duration::from_millis(2);
 
 /// One replica's log in the journal.
 #[derive(Clone)]
@@ -46,7 +46,7 @@ pub(super) struct LogStore {
     omits_commands: Arc<AtomicBool>,
     /// Set once its replica is closed.
     pub(super) is_closed: Arc<AtomicBool>,
-    standing: Arc<Standing>,
+    vote_and_commit: Arc<VoteAndCommit>,
     backlog: Arc<Backlog>,
     damage: Arc<LogDamage>,
 }
@@ -58,14 +58,14 @@ impl LogStore {
             key,
             omits_commands: Arc::default(),
             is_closed: Arc::default(),
-            standing: Arc::default(),
+            vote_and_commit: Arc::default(),
             backlog: Arc::default(),
             damage: Arc::default(),
         }
     }
 
-    pub(super) fn standing(&self) -> &Standing {
-        &self.standing
+    pub(super) fn vote_and_commit(&self) -> &VoteAndCommit {
+        &self.vote_and_commit
     }
 
     pub(super) fn backlog(&self) -> &Arc<Backlog> {
@@ -89,8 +89,12 @@ impl LogStore {
                 return Ok(None);
             }
             let entries = log.read(range.clone(), MAX_READ_BYTES).await?;
-            let rest = entries.last().map(|last| last.log_id.index + 1..range.end);
-            io::Result::Ok(rest.map(|rest| (stream::iter(entries.into_iter().map(Ok)), (log, rest))))
+            let Some(last) = entries.last() else {
+                return Ok(None);
+            };
+            let rest = last.log_id.index + 1..range.end;
+            let batch = stream::iter(entries.into_iter().map(Ok));
+            io::Result::Ok(Some((batch, (log, rest))))
         });
         batches.try_flatten()
     }
@@ -99,8 +103,8 @@ impl LogStore {
     /// snapshot (Raft, section 7), the log stays if it has that entry. Otherwise none of its later entries is committed.
     pub(super) async fn fit_to_copied_state(&self, applied: LogId) -> Result<(), io::Error> {
         let mut store = self.clone();
-        let voted = store.read_vote().await?.map_or(0, |vote| vote.leader_id.term());
-        if voted < applied.leader_id.term() {
+        let voted_term = store.read_vote().await?.map_or(0, |vote| vote.leader_id.term());
+        if voted_term < applied.leader_id.term() {
             // A leader of an earlier term must not append to this state.
             let leader_id = applied.leader_id;
             let committed = false;
@@ -113,7 +117,7 @@ impl LogStore {
         if self.journal.leader_at(self.key, applied.index) != Some(journal_id(&applied).leader) {
             let truncated = self
                 .journal
-                .truncate_after(self.key, Some(applied.index - 1), ignored());
+                .truncate_after(self.key, Some(applied.index - 1), ignore_result());
             truncated.map_err(submit_error)?;
             store.purge(applied).await?;
             self.barrier().await?;
@@ -132,7 +136,7 @@ impl LogStore {
     }
 
     /// Whether the journal lacks disk space.
-    pub(super) fn is_short(&self) -> bool {
+    pub(super) fn is_short_of_space(&self) -> bool {
         self.journal.space() != SpaceStatus::Ok
     }
 
@@ -145,7 +149,7 @@ impl LogStore {
         LogId::new(LeaderId::new(id.leader.term, id.leader.node), id.index)
     }
 
-    /// Reads entries without which the replica cannot go on.
+    /// Reads entries that the replica needs to keep running. Records the damage if that fails.
     pub(super) async fn read(&self, range: Range<u64>, max_bytes: u64) -> Result<Vec<Entry>, io::Error> {
         let stored = self.read_stored(range, max_bytes).await?;
         self.decode(stored.map_err(|error| self.damage.record(error))?)
@@ -186,9 +190,12 @@ impl LogStore {
 
     /// Writes the first entry to an empty log: the group's first members. Each of them writes the same entry to its own
     /// log. So none depends on another one to learn whom to ask for votes.
-    pub(super) async fn begin(&self, members: &BTreeMap<u64, u64>) -> Result<(), io::Error> {
+    pub(super) async fn write_first_entry(&self, members: &BTreeMap<u64, u64>) -> Result<(), io::Error> {
         let is_empty = self.journal.state(self.key).last.is_none();
-        let Some(first) = members.keys().next().filter(|_| is_empty) else {
+        if !is_empty {
+            return Ok(());
+        }
+        let Some(first) = members.keys().next() else {
             return Ok(());
         };
         let nodes: BTreeMap<u64, Member> = members.iter().map(|(id, node)| (*id, Member { node: *node })).collect();
@@ -215,15 +222,17 @@ impl LogStore {
             && let Some(applied) = &applied
         {
             // openraft does the same when it opens such a replica.
-            let purged = self.journal.purge(self.key, journal_id(applied), ignored());
+            let purged = self.journal.purge(self.key, journal_id(applied), ignore_result());
             purged.map_err(submit_error)?;
         }
         let Some(last) = last.max(applied) else {
-            return self.begin(&BTreeMap::from([(self.key.replica, node)])).await;
+            return self
+                .write_first_entry(&BTreeMap::from([(self.key.replica, node)]))
+                .await;
         };
         let mut store = self.clone();
-        let voted = store.read_vote().await?.map_or(0, |vote| vote.leader_id.term());
-        let term = voted.max(last.leader_id.term()) + 1;
+        let voted_term = store.read_vote().await?.map_or(0, |vote| vote.leader_id.term());
+        let term = voted_term.max(last.leader_id.term()) + 1;
         let vote = Vote {
             leader_id: LeaderId::new(term, self.key.replica),
             committed: false,
@@ -287,7 +296,7 @@ fn callback() -> (Callback, impl Future<Output = Result<(), io::Error>>) {
 }
 
 /// A callback for a submission whose result is not awaited. A later submission will report the failure.
-fn ignored() -> Callback {
+fn ignore_result() -> Callback {
     Box::new(|_| {})
 }
 
@@ -353,7 +362,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         };
         let vote = pb::Vote::decode(bytes).map_err(encode::Malformed::from)?;
         let vote = encode::vote_from_pb(Some(&vote))?;
-        self.standing.note_vote(vote.leader_id);
+        self.vote_and_commit.note_vote(vote.leader_id);
         Ok(Some(vote))
     }
 }
@@ -374,7 +383,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        self.standing.note_vote(vote.leader_id);
+        self.vote_and_commit.note_vote(vote.leader_id);
         let bytes = encode::vote_to_pb(vote).encode_to_vec();
         let (done, durable) = callback();
         self.journal
@@ -384,7 +393,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        self.standing.note_committed(committed);
+        self.vote_and_commit.note_committed(committed);
         let committed = committed.as_ref().map(journal_id);
         self.journal.save_committed(self.key, committed).map_err(submit_error)
     }
@@ -404,19 +413,18 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             id: journal_id(&entry.log_id),
             payload: encode::payload_to_bytes(entry.payload),
         };
-        let mut left: Vec<weir_journal::Entry> = entries.into_iter().map(entry).collect();
-        if let Some(last) = left
-            .last_mut()
-            .filter(|_| weir_mutant::take(Mutant::DropLastOnTruncate, self.key.group))
+        let mut remaining: Vec<weir_journal::Entry> = entries.into_iter().map(entry).collect();
+        if let Some(last) = remaining.last_mut()
+            && weir_mutant::take(Mutant::DropLastOnTruncate, self.key.group)
         {
             last.payload = encode::payload_to_bytes(EntryPayload::Blank);
         }
-        let last = left.last().map(|entry| entry.id.index);
-        while let Some(rest) = self.split(&mut left) {
-            self.submit(left, &Flushed::default()).await?;
-            left = rest;
+        let last = remaining.last().map(|entry| entry.id.index);
+        while let Some(rest) = self.split_off_excess(&mut remaining) {
+            self.submit(remaining, &Flushed::default()).await?;
+            remaining = rest;
         }
-        self.submit(left, &Arc::new(Mutex::new(Some(done)))).await?;
+        self.submit(remaining, &Arc::new(Mutex::new(Some(done)))).await?;
         self.backlog.note_appended(last);
         Ok(())
     }
@@ -425,13 +433,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let keep = last_log_id.map(|log_id| log_id.index);
         weir_mutant::mark(Mutant::DropLastOnTruncate, self.key.group);
         self.journal
-            .truncate_after(self.key, keep, ignored())
+            .truncate_after(self.key, keep, ignore_result())
             .map_err(submit_error)
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         self.journal
-            .purge(self.key, journal_id(&log_id), ignored())
+            .purge(self.key, journal_id(&log_id), ignore_result())
             .map_err(submit_error)
     }
 }
@@ -441,14 +449,18 @@ type Flushed = Arc<Mutex<Option<IOFlushed<TypeConfig>>>>;
 
 impl LogStore {
     /// Splits off the entries that do not fit into one submission. Returns them, if there are any.
-    fn split(&self, entries: &mut Vec<weir_journal::Entry>) -> Option<Vec<weir_journal::Entry>> {
+    fn split_off_excess(&self, entries: &mut Vec<weir_journal::Entry>) -> Option<Vec<weir_journal::Entry>> {
         let max = self.journal.max_append_bytes();
         let mut count = 0;
         let sizes: Vec<usize> = entries.iter().map(|entry| entry.payload.len()).collect();
         while count < sizes.len() && weir_journal::append_bytes(sizes[..=count].iter().copied()) <= max {
             count += 1;
         }
-        (count < entries.len() && count > 0).then(|| entries.split_off(count))
+        if count < entries.len() && count > 0 {
+            Some(entries.split_off(count))
+        } else {
+            None
+        }
     }
 
     /// Submits entries. Retries while the disk or the queue is full.
@@ -462,8 +474,8 @@ impl LogStore {
                 }
             });
             match self.journal.append(self.key, entries.clone(), done) {
-                Err(SubmitError::StorageFull) => tokio::time::sleep(SPACE_PAUSE).await,
-                Err(SubmitError::Busy) => tokio::time::sleep(ROOM_PAUSE).await,
+                Err(SubmitError::StorageFull) => tokio::time::sleep(DISK_FULL_PAUSE).await,
+                Err(SubmitError::Busy) => tokio::time::sleep(QUEUE_FULL_PAUSE).await,
                 result => return result.map_err(submit_error),
             }
         }

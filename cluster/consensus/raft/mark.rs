@@ -1,4 +1,4 @@
-//! A marker file that tells that the state beside it came from a snapshot.
+//! A marker file which records that the state beside it came from a snapshot.
 //!
 //! Such a state is ahead of its own log until the log catches up. In any other case, a state ahead of its log means
 //! that the log was lost. The marker is set before the snapshot replaces the state, and cleared by the next checkpoint.
@@ -7,16 +7,22 @@ use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
 
-use crate::blocking::has_threads;
 use parking_lot::{Mutex, MutexGuard};
+
+use crate::blocking::has_threads;
 
 /// The marker, an empty file.
 #[derive(Debug)]
 pub struct SnapshotMark {
     /// `None` where the marker is not used.
     path: Option<PathBuf>,
-    /// Whether the marker is set, and how often it was set.
-    state: Mutex<(bool, u64)>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    is_set: bool,
+    times_set: u64,
 }
 
 impl SnapshotMark {
@@ -27,25 +33,28 @@ impl SnapshotMark {
     /// When the directory cannot be read.
     pub fn at(path: PathBuf) -> io::Result<Self> {
         let path = has_threads().then_some(path);
-        let is_set = path.as_ref().map_or(Ok(true), |path| path.try_exists())?;
+        let is_set = match &path {
+            Some(path) => path.try_exists()?,
+            None => true,
+        };
         Ok(Self {
             path,
-            state: Mutex::new((is_set, 0)),
+            state: Mutex::new(State { is_set, times_set: 0 }),
         })
     }
 
-    fn state(&self) -> MutexGuard<'_, (bool, u64)> {
+    fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
 
     /// Whether the file exists.
     pub fn is_set(&self) -> bool {
-        self.state().0
+        self.state().is_set
     }
 
     /// How often the marker was set. Pass it to [`SnapshotMark::clear`], so that a newer marker stays.
     pub fn times_set(&self) -> u64 {
-        self.state().1
+        self.state().times_set
     }
 
     /// Sets the marker, durably.
@@ -60,7 +69,8 @@ impl SnapshotMark {
                 File::open(dir)?.sync_all()?;
             }
         }
-        *state = (true, state.1 + 1);
+        state.is_set = true;
+        state.times_set += 1;
         Ok(())
     }
 
@@ -70,10 +80,13 @@ impl SnapshotMark {
     /// When the file cannot be removed.
     pub fn clear(&self, times_set: u64) -> io::Result<()> {
         let mut state = self.state();
-        if let (Some(path), true) = (&self.path, *state == (true, times_set)) {
+        if let Some(path) = &self.path
+            && state.is_set
+            && state.times_set == times_set
+        {
             match fs::remove_file(path) {
                 Err(error) if !weir_journal::is_lost_name(&error) => return Err(error),
-                _ => state.0 = false,
+                _ => state.is_set = false,
             }
         }
         Ok(())

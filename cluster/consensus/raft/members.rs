@@ -11,7 +11,7 @@ use super::replica::{LeaderHint, Replica, WriteError, raft_write_error};
 use super::types::Member;
 
 /// The membership that a change was decided on, as the index of its entry. The change is refused if the membership is a
-/// different one by then: a delayed order must not undo a later change.
+/// different one by then: a delayed request must not undo a later change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ExpectedMembership(pub u64);
 
@@ -28,12 +28,13 @@ impl Replica {
     /// A change in progress can only be completed, not replaced. From one joint configuration, two leaders could
     /// otherwise leave towards different sets of voters, which need not have a voter in common.
     pub async fn set_voters(&self, voters: BTreeSet<u64>, expected: ExpectedMembership) -> Result<(), WriteError> {
-        self.only_forwards(&voters)?;
+        self.check_completes_joint_config(&voters)?;
         self.change(ChangeMembers::ReplaceAllVoters(voters), false, expected)
             .await
     }
 
-    fn only_forwards(&self, voters: &BTreeSet<u64>) -> Result<(), WriteError> {
+    /// Fails if the group is in a joint configuration whose target is not `voters`.
+    fn check_completes_joint_config(&self, voters: &BTreeSet<u64>) -> Result<(), WriteError> {
         let sets = self.status().voters;
         if sets.len() > 1 && sets.last() != Some(voters) {
             return Err(WriteError::Refused(
@@ -49,7 +50,7 @@ impl Replica {
         voters: BTreeSet<u64>,
         expected: ExpectedMembership,
     ) -> Result<(), WriteError> {
-        self.only_forwards(&voters)?;
+        self.check_completes_joint_config(&voters)?;
         self.change(ChangeMembers::ReplaceAllVoters(voters), true, expected)
             .await
     }
@@ -89,8 +90,8 @@ impl Replica {
         let condition = Some(Precondition::LastMembershipLogId {
             last_membership_log_id: members,
         });
-        let changed = self.raft().change_membership_if(change, keeps_learners, condition);
-        let changed = self.gate.pass(changed).await.map_err(RaftError::Fatal).flatten();
+        let call = self.raft().change_membership_if(change, keeps_learners, condition);
+        let changed = self.gate.pass(call).await.map_err(RaftError::Fatal).flatten();
         changed.map(drop).map_err(raft_write_error)
     }
 }
@@ -110,7 +111,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_joint_configuration_is_left_only_forwards() {
+    async fn joint_configuration_can_only_be_completed() {
         let old = BTreeSet::from([4, 5, 6]);
         let new = BTreeSet::from([5, 7, 8]);
         let nodes: BTreeMap<u64, Member> = (4..=8).map(|id| (id, Member { node: id })).collect();
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_change_that_was_decided_on_an_earlier_membership_is_refused() {
+    async fn change_based_on_stale_membership_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let replica = open_alone(&dir, Counter::default()).await;
         let decided_on = replica.status().membership;

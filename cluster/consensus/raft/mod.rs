@@ -5,7 +5,7 @@
 //! | `replica` | one replica: open, propose, leadership transfer, close |
 //! | `checkpoint` | making its state durable, and purging its log |
 //! | `rounds` | group commit: gathering the commands of busy leaders |
-//! | `backlog` | commit indexes that ride on the next entries |
+//! | `backlog` | piggybacking commit indexes on the next entries |
 //! | `read_index` | confirming that a leader still leads, for linearizable reads |
 //! | `members` | membership changes |
 //! | `replicated_state` | the trait for what a replica replicates |
@@ -17,7 +17,7 @@
 //! | `serve` | messages from other replicas |
 //! | `snapshot` | sending and receiving snapshots in chunks |
 //! | `gate` | cuts a replica off from callers and from the network before its shutdown |
-//! | `mark` | a marker file that tells that the state came from a snapshot |
+//! | `mark` | a marker file for a state that came from a snapshot |
 //! | `encode` | encoding of messages and records |
 //! | `types` | openraft's types with Weir's parameters |
 //! | `runtime` | openraft's runtime: tokio, with aligned ticks |

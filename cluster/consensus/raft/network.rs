@@ -36,7 +36,7 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pause before a snapshot's chunk is sent again, and the time after which sending fails.
 const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_millis(500);
-const SNAPSHOT_GIVE_UP: Duration = Duration::from_secs(60);
+const SNAPSHOT_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Creates connections from one replica to the others of its group.
@@ -135,7 +135,7 @@ impl Connection {
     ) -> impl Future<Output = Rpc<StreamAppendResult<TypeConfig>>> + use<> {
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-        let presumed = weir_mutant::is(Mutant::AnswerBeforeQuorum) && !request.entries.is_empty();
+        let assumes_success = weir_mutant::is(Mutant::AnswerBeforeQuorum) && !request.entries.is_empty();
         let body = Bytes::from(self.append_to_pb(request).encode_to_vec());
         let response = self
             .peers
@@ -143,7 +143,7 @@ impl Connection {
         let peers = Arc::clone(&self.peers);
         let node = self.address.node;
         async move {
-            if presumed {
+            if assumes_success {
                 tokio::spawn(response);
                 return Ok(Ok(last));
             }
@@ -155,14 +155,14 @@ impl Connection {
     }
 
     /// Whether a request has no entries because the next one cannot be read.
-    fn stands_for_damage(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+    fn replaces_damaged_entry(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let next = request.prev_log_id.map_or(0, |prev| prev.index + 1);
         self.class == TrafficClass::Bulk && request.entries.is_empty() && self.log.damage().take_skipped(next)
     }
 
     fn append_to_pb(&self, request: AppendEntriesRequest<TypeConfig>) -> pb::AppendRequest {
-        // The follower may serve these entries before openraft tells the leader's own log that they are committed.
-        self.log.standing().note_committed(request.leader_commit);
+        // The follower may serve these entries before openraft records in the leader's own log that they are committed.
+        self.log.vote_and_commit().note_committed(request.leader_commit);
         pb::AppendRequest {
             vote: Some(encode::vote_to_pb(&request.vote)),
             prev_log_id: request.prev_log_id.as_ref().map(encode::log_id_to_pb),
@@ -241,7 +241,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let connection = &*self;
         let requests = self.log.backlog().defer_commits(input).map(move |request| Sent {
             has_entries: !request.entries.is_empty(),
-            response: if connection.stands_for_damage(&request) {
+            response: if connection.replaces_damaged_entry(&request) {
                 let error = std::io::Error::other("the next entry is damaged; a snapshot follows");
                 Either::Left(std::future::ready(Err(unreachable(&error))))
             } else {
@@ -279,16 +279,16 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             let error = std::io::Error::other("a received snapshot cannot be sent on");
             return Err(StreamingError::Unreachable(Unreachable::new(&error)));
         };
-        let mut sending = snapshot::SnapshotSender::new(&vote, &snapshot.meta, source);
+        let mut sender = snapshot::SnapshotSender::new(&vote, &snapshot.meta, source);
         let send = async {
             loop {
-                let chunk = sending.chunk().await.map_err(|error| unreachable(&error))?;
+                let chunk = sender.chunk().await.map_err(|error| unreachable(&error))?;
                 let reply: pb::SnapshotReply = self.send_chunk(&chunk).await?;
                 let their_vote = encode::vote_from_pb(reply.vote.as_ref()).map_err(|error| unreachable(&error))?;
                 if reply.installed || their_vote > vote {
                     return Ok(SnapshotResponse::new(their_vote));
                 }
-                sending.acknowledge(&reply).map_err(|error| unreachable(&error))?;
+                sender.acknowledge(&reply).map_err(|error| unreachable(&error))?;
             }
         };
         let send = std::pin::pin!(send);
@@ -354,7 +354,7 @@ impl Connection {
                     tokio::time::sleep(FULL_RETRY_PAUSE).await;
                     return Err(error);
                 }
-                Err(RPCError::Unreachable(_) | RPCError::Network(_)) if began.elapsed() < SNAPSHOT_GIVE_UP => {
+                Err(RPCError::Unreachable(_) | RPCError::Network(_)) if began.elapsed() < SNAPSHOT_RETRY_TIMEOUT => {
                     tokio::time::sleep(SNAPSHOT_RETRY_PAUSE).await;
                 }
                 result => return result,

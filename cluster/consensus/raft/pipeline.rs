@@ -15,7 +15,7 @@ use std::task::{Context, Poll, ready};
 use futures_util::{Stream, StreamExt as _};
 
 /// Most append requests in flight to one replica.
-const PIPELINE: usize = 32;
+const MAX_IN_FLIGHT: usize = 32;
 
 /// A request that was sent.
 pub(super) struct Sent<F> {
@@ -32,8 +32,8 @@ pub(super) struct Responses<I, F: Future> {
     requests: I,
     is_all_sent: bool,
     /// Only the first is polled. (`FuturesOrdered` wakes its own task, which makes the runtime wake another thread.)
-    under_way: VecDeque<Sent<Pin<Box<F>>>>,
-    /// A withheld response. It waits for those to requests without entries.
+    in_flight: VecDeque<Sent<Pin<Box<F>>>>,
+    /// A response that is withheld until the requests without entries behind it have their responses.
     held: Option<F::Output>,
     has_ended: bool,
 }
@@ -43,7 +43,7 @@ impl<I, F: Future> Responses<I, F> {
         Self {
             requests,
             is_all_sent: false,
-            under_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
             held: None,
             has_ended: false,
         }
@@ -66,9 +66,9 @@ where
             return Poll::Ready(None);
         }
         loop {
-            while !this.is_all_sent && this.under_way.len() < PIPELINE {
+            while !this.is_all_sent && this.in_flight.len() < MAX_IN_FLIGHT {
                 match this.requests.poll_next_unpin(cx) {
-                    Poll::Ready(Some(sent)) => this.under_way.push_back(Sent {
+                    Poll::Ready(Some(sent)) => this.in_flight.push_back(Sent {
                         has_entries: sent.has_entries,
                         response: Box::pin(sent.response),
                     }),
@@ -76,11 +76,11 @@ where
                     Poll::Pending => break,
                 }
             }
-            let is_covered = this.under_way.front().is_none_or(|sent| sent.has_entries);
-            if is_covered && let Some(response) = this.held.take() {
+            let may_release = this.in_flight.front().is_none_or(|sent| sent.has_entries);
+            if may_release && let Some(response) = this.held.take() {
                 return Poll::Ready(Some(response));
             }
-            let Some(first) = this.under_way.front_mut() else {
+            let Some(first) = this.in_flight.front_mut() else {
                 return if this.is_all_sent {
                     Poll::Ready(None)
                 } else {
@@ -88,7 +88,7 @@ where
                 };
             };
             let response = ready!(first.response.as_mut().poll(cx));
-            this.under_way.pop_front();
+            this.in_flight.pop_front();
             if !matches!(response, Ok(Ok(_))) {
                 this.has_ended = true;
                 return Poll::Ready(Some(response));
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_are_told_in_order_and_at_once() {
+    async fn responses_arrive_in_order_without_delay() {
         let mut other = Other::new();
         let first = other.send(true);
         let second = other.send(true);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_is_not_told_before_those_to_the_requests_without_entries_behind_it() {
+    async fn response_waits_for_later_empty_requests() {
         let mut other = Other::new();
         let sent: Vec<_> = [true, false, false, true, false]
             .map(|has_entries| other.send(has_entries))
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_that_is_sent_when_an_answer_is_there_already_counts_as_well() {
+    async fn ready_response_waits_for_new_empty_request() {
         let mut other = Other::new();
         let entries = other.send(true);
         assert_eq!(other.told(), None);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_whose_follower_failed_is_not_told() {
+    async fn response_is_dropped_if_later_empty_request_fails() {
         let mut other = Other::new();
         let entries = other.send(true);
         let commit = other.send(false);
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_ends_after_the_last_answer() {
+    async fn stream_ends_after_last_response() {
         let sent = [1, 2].map(|position| Sent {
             has_entries: true,
             response: ready::<Answer>(Ok(Ok(position))),
@@ -200,13 +200,14 @@ mod tests {
         let responses = Responses::new(futures_util::stream::iter(sent));
         assert_eq!(responses.collect::<Vec<_>>().await, [Ok(Ok(1)), Ok(Ok(2))]);
     }
+
     #[tokio::test]
-    async fn requests_end_with_their_answers() {
+    async fn dropping_responses_closes_requests() {
         let mut other = Other::new();
         let _answer = other.send(true);
         assert_eq!(other.told(), None);
         drop(other.responses);
-        // openraft reads them from what the next stream goes on with.
+        // openraft takes the requests of the next stream from the same source.
         assert!(other.requests.is_closed());
     }
 }

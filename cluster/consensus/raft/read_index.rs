@@ -28,12 +28,12 @@ use crate::peer::{Address, CallError, Method, Status, TrafficClass};
 /// A replica's vote and commit index, recorded before any client or other replica can learn of them. openraft's metrics
 /// are published afterwards, which is too late for reads.
 #[derive(Default)]
-pub(super) struct Standing {
+pub(super) struct VoteAndCommit {
     voted_for: Mutex<Option<LeaderId>>,
     committed: Mutex<Option<LogId>>,
 }
 
-impl Standing {
+impl VoteAndCommit {
     pub(super) fn note_vote(&self, leader: LeaderId) {
         let mut voted_for = self.voted_for.lock();
         *voted_for = voted_for.max(Some(leader));
@@ -78,7 +78,7 @@ impl Replica {
             replica: self.id(),
             leader: self
                 .log()
-                .standing()
+                .vote_and_commit()
                 .voted_for
                 .lock()
                 .as_ref()
@@ -104,7 +104,7 @@ impl Replica {
     /// Starts a tally with this replica's own vote, if it leads and has committed an entry of its own. Until then, its
     /// commit index may be below that of its predecessor.
     fn tally(&self) -> Option<Tally> {
-        let committed = (*self.log().standing().committed.lock())?;
+        let committed = (*self.log().vote_and_commit().committed.lock())?;
         let metrics = self.server_metrics.borrow_watched();
         if !metrics.state.is_leader() || metrics.vote.leader_id != committed.leader_id {
             return None;
@@ -120,32 +120,33 @@ impl Replica {
 
     async fn read_index_by_votes(&self, asker: Option<pb::CurrentVote>) -> Option<u64> {
         let mut tally = self.tally()?;
-        asker.inspect(|vote| tally.count(vote));
+        if let Some(vote) = &asker {
+            tally.count(vote);
+        }
         if let Some(index) = tally.read_index() {
             return Some(index);
         }
-        let ask = |to: u64| {
+        let ask_for_current_vote = |to: u64| {
             let address = Address {
                 node: tally.members.get_node(&to)?.node,
                 group: self.group(),
                 from: self.id(),
                 to,
             };
-            let class = TrafficClass::Control;
-            let method = Method::CurrentVote;
-            Some(Box::pin(self.peers.start(
+            let call = self.peers.start(
                 address,
-                class,
-                method,
+                TrafficClass::Control,
+                Method::CurrentVote,
                 Bytes::new(),
                 LEADER_CHECK_INTERVAL,
-            )))
+            );
+            Some(Box::pin(call))
         };
         let others = tally
             .members
             .voter_ids()
             .filter(|id| *id != self.id() && !tally.followers.contains(id));
-        let mut calls: Vec<_> = others.filter_map(ask).collect();
+        let mut calls: Vec<_> = others.filter_map(ask_for_current_vote).collect();
         while tally.read_index().is_none() && !calls.is_empty() {
             let (response, _, rest) = select_all(calls).await;
             calls = rest;

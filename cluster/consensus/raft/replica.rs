@@ -38,7 +38,7 @@ use crate::peer::Peers;
 const TRANSFER_ATTEMPTS: u32 = 10;
 const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
 
-/// Tells an operator what to do about files that do not fit together.
+/// Advice for an operator whose state and log do not fit together.
 pub const ADVICE: &str = "If this directory was copied while its node was running, it cannot be used: use `weir cluster \
                           backup` instead. Otherwise restore a backup, or empty the directory and let this node join as a new one";
 
@@ -134,14 +134,14 @@ pub struct ReplicaStatus {
     pub matched: BTreeMap<u64, u64>,
 }
 
-/// One replica on a node, as Raft has it.
+/// Raft's view of one replica on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaView {
     /// The group; 0 is the meta group.
     pub group: u64,
     /// The replica.
     pub replica: u64,
-    /// For whom it voted last, durably, and whether that one leads.
+    /// The candidate of its last durable vote, and whether that candidate was elected.
     pub vote: (weir_journal::Leader, bool),
     /// Whether it leads.
     pub leads: bool,
@@ -156,7 +156,7 @@ pub struct Replica {
     raft: WeirRaft,
     /// Every call of `raft` that sends to its core goes through this.
     pub(super) gate: Gate,
-    /// Held during a membership change, which a leadership transfer would break off. Has the term of the last transfer.
+    /// Held during a membership change, which a leadership transfer would interrupt. Contains the term of the last transfer.
     pub(super) transferred_in: tokio::sync::Mutex<Option<u64>>,
     pub(super) server_metrics: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     data_metrics: WatchReceiverOf<TypeConfig, RaftDataMetrics<TypeConfig>>,
@@ -167,7 +167,7 @@ pub struct Replica {
     pub(super) retained: RetainedLog,
     settings: RaftSettings,
     /// Whether it had anything in its log when it was opened.
-    has_begun: bool,
+    was_initialized: bool,
     /// The log is not purged while there are other references to this.
     pub(super) log_hold: Arc<()>,
 }
@@ -195,7 +195,7 @@ impl Replica {
         let mut state =
             StateMachine::open(Arc::clone(&machine), log.clone()).map_err(|error| failed(error.to_string()))?;
         let (begin, end) = log.bounds();
-        compare(&*machine, state.index(), begin, end).map_err(|reason| OpenReplicaError {
+        check_state_fits_log(&*machine, state.index(), begin, end).map_err(|reason| OpenReplicaError {
             is_state_lost: state.index() < begin,
             ..failed(reason)
         })?;
@@ -206,12 +206,13 @@ impl Replica {
             bytes: 0,
         };
         if let Some(initial_members) = &options.initial_members {
-            log.begin(initial_members)
+            log.write_first_entry(initial_members)
                 .await
                 .map_err(|error| failed(error.to_string()))?;
         }
         state.catch_up().await.map_err(|error| failed(error.to_string()))?;
-        let has_begun = log.bounds().1 > 0 || state.index() > 0 || options.initial_members.is_some();
+        let (_, log_end) = log.bounds();
+        let was_initialized = log_end > 0 || state.index() > 0 || options.initial_members.is_some();
         let gate = Gate::default();
         let network = Network {
             gate: gate.clone(),
@@ -225,14 +226,13 @@ impl Replica {
             .config()
             .validate()
             .map_err(|error| failed(error.to_string()))?;
-        runtime::set_pace(options.settings.heartbeat);
+        runtime::set_tick_interval(options.settings.heartbeat);
         let opening = state.opening();
         log.omit_commands(true);
-        let raft = gate
+        let created = gate
             .pass(Raft::new(replica, Arc::new(config), network, log.clone(), state))
-            .await
-            .flatten();
-        let raft = raft.map_err(|error| failed(error.to_string()))?;
+            .await;
+        let raft = created.flatten().map_err(|error| failed(error.to_string()))?;
         log.omit_commands(false);
         opening.end();
         let is_alone = raft.voter_ids().eq([replica]);
@@ -257,7 +257,7 @@ impl Replica {
             receiving: Arc::default(),
             retained: RetainedLog::new(options.keep_log_bytes, opened_at),
             settings: options.settings,
-            has_begun,
+            was_initialized,
             log_hold: Arc::default(),
         }))
     }
@@ -288,35 +288,27 @@ impl Replica {
         Arc::clone(&self.receiving)
     }
 
-    /// Starts an election at once. The others refuse if they still hear from a leader.
+    /// Starts an election at once. The other replicas refuse if they are still in contact with a leader.
     pub async fn elect(&self) -> Result<(), WriteError> {
-        let asked = self.raft.trigger().elect(true).await;
-        asked.map_err(|fatal| WriteError::Stopped(fatal.to_string()))
+        let triggered = self.raft.trigger().elect(true).await;
+        triggered.map_err(|fatal| WriteError::Stopped(fatal.to_string()))
     }
 
-    /// Starts an election to replace a leader whose process has ended. The others vote although they heard from that leader
-    /// a moment ago. Returns false, and does nothing, if this replica heard from it too, or knows no leader.
+    /// Starts an election to replace a leader whose process has ended. The other replicas vote even if they had contact with
+    /// that leader a moment ago. Returns false, and does nothing, if this replica had recent contact too, or knows no leader.
     pub async fn succeed(&self) -> Result<bool, WriteError> {
         let stopped = |fatal: Fatal<TypeConfig>| WriteError::Stopped(fatal.to_string());
-        let heard = |state: &RaftState<TypeConfig>| (*state.vote_ref(), state.vote_last_modified());
-        let (vote, heard_at) = self
-            .gate
-            .pass(self.raft.with_raft_state(heard))
-            .await
-            .flatten()
-            .map_err(stopped)?;
-        let is_silent = heard_at.is_none_or(|at| at.elapsed() > self.settings.heartbeat * 3 / 2);
+        let read_vote = |state: &RaftState<TypeConfig>| (*state.vote_ref(), state.vote_last_modified());
+        let response = self.gate.pass(self.raft.with_raft_state(read_vote)).await;
+        let (vote, last_contact) = response.flatten().map_err(stopped)?;
+        let is_silent = last_contact.is_none_or(|at| at.elapsed() > self.settings.heartbeat * 3 / 2);
         if !vote.committed || !is_silent {
             return Ok(false);
         }
-        let order = TransferLeaderRequest::new(vote, self.id, None);
-        let taken = self
-            .gate
-            .pass(self.raft.handle_transfer_leader(order))
-            .await
-            .flatten()
-            .map_err(stopped)?;
-        Ok(taken.is_ok())
+        let request = TransferLeaderRequest::new(vote, self.id, None);
+        let response = self.gate.pass(self.raft.handle_transfer_leader(request)).await;
+        let transferred = response.flatten().map_err(stopped)?;
+        Ok(transferred.is_ok())
     }
 
     /// Whether this replica leads, as far as it knows.
@@ -358,7 +350,7 @@ impl Replica {
     }
 
     /// Whether a majority has acknowledged this leader within an election timeout. A leader that is cut off from the
-    /// others goes on believing that it leads, although it commits nothing.
+    /// others keeps the role of leader, although it commits nothing.
     pub fn is_acknowledged(&self) -> bool {
         if self.is_alone() {
             return true;
@@ -379,7 +371,7 @@ impl Replica {
     pub fn is_voter(&self) -> bool {
         let metrics = self.server_metrics.borrow_watched();
         let members = &metrics.membership_config;
-        if members.log_id().is_none() && self.has_begun {
+        if members.log_id().is_none() && self.was_initialized {
             return true;
         }
         let mut sets = members.membership().get_joint_config().iter();
@@ -484,15 +476,15 @@ impl Replica {
         }
         // From the transfer on, the leader takes no proposals until the successor leads, or until others notice that
         // there is no leader. So it waits until the successor is ready.
-        let mut patience = TRANSFER_ATTEMPTS;
+        let mut attempts_left = TRANSFER_ATTEMPTS;
         let mut transferred_in = loop {
             if let Ok(transferred_in) = self.transferred_in.try_lock()
                 && self.can_take_over(to)
             {
                 break transferred_in;
             }
-            patience -= 1;
-            if patience == 0 {
+            attempts_left -= 1;
+            if attempts_left == 0 {
                 return Err(WriteError::Refused(format!(
                     "replica {to} could not take over the leadership"
                 )));
@@ -500,8 +492,8 @@ impl Replica {
             tokio::time::sleep(TRANSFER_PAUSE).await;
         };
         *transferred_in = self.leads_in();
-        let asked = self.raft.trigger().transfer_leader(to).await;
-        asked.map_err(|fatal| WriteError::Stopped(fatal.to_string()))
+        let triggered = self.raft.trigger().transfer_leader(to).await;
+        triggered.map_err(|fatal| WriteError::Stopped(fatal.to_string()))
     }
 
     /// Whether another voter responds to this leader and has nearly all of its log.
@@ -509,16 +501,16 @@ impl Replica {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let mut sets = metrics.membership_config.membership().get_joint_config().iter();
-        let (Some(heard), Some(matched)) = (&metrics.heartbeat, &metrics.replication) else {
+        let (Some(heartbeats), Some(replication)) = (&metrics.heartbeat, &metrics.replication) else {
             return false;
         };
-        let responses = heard.get(&to).copied().flatten();
-        let has = matched.get(&to).and_then(Option::as_ref).map(|log_id| log_id.index);
-        to != self.id
-            && sets.any(|voters| voters.contains(&to))
-            && responses.is_some_and(|at| at.elapsed() < self.settings.election_timeout)
-            && has
-                .is_some_and(|has| metrics.last_log_index.unwrap_or_default().saturating_sub(has) <= CAUGHT_UP_ENTRIES)
+        let responded_at = heartbeats.get(&to).copied().flatten();
+        let matched = replication.get(&to).and_then(Option::as_ref).map(|log_id| log_id.index);
+        let last_index = metrics.last_log_index.unwrap_or_default();
+        let is_other_voter = to != self.id && sets.any(|voters| voters.contains(&to));
+        let responds = responded_at.is_some_and(|at| at.elapsed() < self.settings.election_timeout);
+        let is_caught_up = matched.is_some_and(|matched| last_index.saturating_sub(matched) <= CAUGHT_UP_ENTRIES);
+        is_other_voter && responds && is_caught_up
     }
 
     /// The current status.
@@ -565,7 +557,7 @@ impl Replica {
         let metrics = self.raft.metrics();
         let state = &metrics.borrow_watched().running_state;
         let failure = state.as_ref().err().map(ToString::to_string);
-        failure.filter(|_| !self.is_closed())
+        if self.is_closed() { None } else { failure }
     }
 
     /// The damage in its log that stops this replica, if there is any.
@@ -587,7 +579,7 @@ impl Replica {
         // that belongs to it. The log must be durable before a checkpoint.
         let stopped = |error: io::Error| WriteError::Stopped(error.to_string());
         self.log.barrier().await.map_err(stopped)?;
-        // A snapshot may still be replacing the state. In that case, the log is not told about it any more.
+        // A snapshot may still be replacing the state. In that case, the log is no longer updated for it.
         let machine = Arc::clone(&self.machine);
         let (_, log_end) = self.log.bounds();
         let done = blocking(move || machine.begin_checkpoint(log_end)?()).await;
@@ -607,8 +599,8 @@ impl Drop for Replica {
 }
 
 /// Checks that the stored state and log fit together. One of them may have been lost, or replaced by an older copy. The
-/// state has come to entry `applied`; the log has the entries after `begin`, up to `end`.
-fn compare(machine: &dyn ReplicatedState, applied: u64, begin: u64, end: u64) -> Result<(), String> {
+/// state is at entry `applied`; the log has the entries after `begin`, up to `end`.
+fn check_state_fits_log(machine: &dyn ReplicatedState, applied: u64, begin: u64, end: u64) -> Result<(), String> {
     if applied < begin {
         return Err(format!(
             "its state is at entry {applied}, but its log begins after entry {begin}: the state was lost or is \
@@ -623,6 +615,7 @@ fn compare(machine: &dyn ReplicatedState, applied: u64, begin: u64, end: u64) ->
     }
     Ok(())
 }
+
 /// The result of a write.
 pub type WriteOutcome = Result<ApplyResult, WriteError>;
 

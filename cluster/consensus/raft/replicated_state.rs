@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use weir_proto::raft as pb;
 
-/// How far the state has come in the log. It is stored with the state, and recovered after a restart.
+/// The state's position in the log. It is stored with the state, and recovered after a restart.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Position {
     /// The last entry applied.

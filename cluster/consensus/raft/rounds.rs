@@ -2,11 +2,11 @@
 //!
 //! Replicating entries costs about the same for one as for many, and several times as much as the rest of a small write.
 //! So a busy node proposes in rounds: commands wait for the previous round, and then share its successor's append requests,
-//! packets and syncs. The writers that a round has answered come back a moment later, so its successor also waits for them.
-//! Otherwise they would split into two rounds of half the size.
+//! packets and syncs. The writers that got their responses in a round send again a moment later, so the next round also waits
+//! for them. Otherwise they would split into two rounds of half the size.
 //!
-//! Waiting only pays while CPU time is short. It is therefore limited in proportion to how long a ready task waits for its
-//! turn. A node with CPU time to spare does not wait, however slow its disk or network is.
+//! Waiting only helps while CPU time is short. It is therefore limited in proportion to the scheduling delay: how long a ready
+//! task waits to be run. A node with CPU time to spare does not wait, however slow its disk or network is.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,7 +35,7 @@ const SIMULATED_WAIT: Duration = Duration::from_millis(1);
 const MAX_LINGER: Duration = Duration::from_millis(3);
 
 /// The part of the usual size that suffices. Writers move between groups, and so between leaders.
-const FILLED: f64 = 0.8;
+const MIN_FILL_RATIO: f64 = 0.8;
 
 /// The longest that a slow group, or one without a quorum, delays the next round.
 const MAX_WAIT: Duration = Duration::from_millis(20);
@@ -102,7 +102,7 @@ impl Rounds {
     }
 
     /// Proposes a command with the next round, or at once if it is alone. If the replica has stopped, its responder is
-    /// dropped, which tells the caller.
+    /// dropped, which the caller sees as an error.
     pub(super) async fn propose(&self, replica: &Replica, proposal: Proposal) -> Ticket {
         let is_alone = Arc::strong_count(&self.in_flight) == 1 && !self.is_dense.load(Ordering::Relaxed);
         let _in_flight = Arc::clone(&self.in_flight);
@@ -144,17 +144,21 @@ async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBoo
         round.extend(std::iter::from_fn(|| queue.try_recv().ok()));
         usual_commands = (usual_commands * 7.0 + (last_commands + round.len()) as f64) / 8.0;
         if let Some(linger) = linger {
-            fill(&mut round, &mut queue, (usual_commands * FILLED) as usize, linger).await;
+            let wanted = (usual_commands * MIN_FILL_RATIO) as usize;
+            fill(&mut round, &mut queue, wanted, linger).await;
         }
         last_commands = round.len();
         is_dense.store(round.len() > 1, Ordering::Relaxed);
         let is_large = round
             .iter()
             .any(|queued| queued.proposal.command.0.len() >= LARGE_COMMAND_BYTES);
-        let limit = wait_limit(scheduling_delay).filter(|_| !is_large);
+        let limit = if is_large { None } else { wait_limit(scheduling_delay) };
         // Without followers, a round costs less than the wait for a fuller one.
-        let pays = round.len() > 1 && round.iter().any(|queued| queued.has_followers);
-        linger = limit.filter(|_| pays).map(|limit| limit.min(MAX_LINGER));
+        let should_linger = round.len() > 1 && round.iter().any(|queued| queued.has_followers);
+        linger = match limit {
+            Some(limit) if should_linger => Some(limit.min(MAX_LINGER)),
+            _ => None,
+        };
         // openraft merges the commands that it finds in its queue together. The sort is stable.
         round.sort_by_key(|queued| queued.group);
         let mut in_flight = Vec::with_capacity(round.len());
@@ -175,7 +179,14 @@ async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBoo
 
 /// Adds commands until the round has as many as `wanted`, for `limit` at most.
 async fn fill<T>(round: &mut Vec<T>, queue: &mut mpsc::UnboundedReceiver<T>, wanted: usize, limit: Duration) {
-    let filled = async { while round.len() < wanted && queue.recv_many(round, usize::MAX).await > 0 {} };
+    let filled = async {
+        while round.len() < wanted {
+            let received = queue.recv_many(round, usize::MAX).await;
+            if received == 0 {
+                break;
+            }
+        }
+    };
     let _ = timeout(limit, filled).await;
 }
 
@@ -193,13 +204,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_busy_node_waits_and_not_for_long() {
+    fn wait_is_bounded_and_only_on_busy_node() {
         assert_eq!(wait_limit(Duration::from_micros(5)), None);
         assert_eq!(wait_limit(Duration::from_millis(10)), Some(MAX_WAIT));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_round_waits_until_it_is_full_or_the_time_is_up() {
+    async fn fill_waits_until_full_or_timeout() {
         let (sender, mut queue) = mpsc::unbounded_channel();
         let mut round = vec![1];
         let began = Instant::now();

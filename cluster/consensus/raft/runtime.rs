@@ -21,7 +21,7 @@ use super::gate::Gate;
 use crate::blocking::has_threads;
 
 /// Interval of the node's ticks, in milliseconds; 0 until it is set. All replicas of a process have the same settings.
-static PACE_MS: AtomicU64 = AtomicU64::new(0);
+static TICK_INTERVAL_MS: AtomicU64 = AtomicU64::new(0);
 
 /// Start of the tick intervals.
 static BEGIN: OnceLock<TokioInstant> = OnceLock::new();
@@ -33,41 +33,42 @@ const SHORTEST_WAIT: Duration = Duration::from_micros(2);
 
 /// Sets the interval of ticks to half of the heartbeat interval. openraft's default is a fifth, but each tick wakes
 /// every replica.
-pub(super) fn set_pace(heartbeat: Duration) {
-    let pace_ms = u64::try_from(heartbeat.as_millis() / 2).unwrap_or_default();
-    PACE_MS.store(pace_ms, Ordering::Relaxed);
+pub(super) fn set_tick_interval(heartbeat: Duration) {
+    let interval_ms = u64::try_from(heartbeat.as_millis() / 2).unwrap_or_default();
+    TICK_INTERVAL_MS.store(interval_ms, Ordering::Relaxed);
 }
 
 /// Extends a wait so that it ends at a tick.
-fn paced(wait: Duration, since_begin: Duration, pace: Duration) -> Duration {
+fn align_to_tick(wait: Duration, since_begin: Duration, tick_interval: Duration) -> Duration {
     let until = since_begin + wait;
-    let Some(beyond) = until.as_nanos().checked_rem(pace.as_nanos()) else {
+    let Some(past_tick) = until.as_nanos().checked_rem(tick_interval.as_nanos()) else {
         return wait;
     };
-    match u64::try_from(beyond) {
+    match u64::try_from(past_tick) {
         Ok(0) | Err(_) => wait,
-        Ok(beyond) => wait + pace - Duration::from_nanos(beyond),
+        Ok(past_tick) => wait + tick_interval - Duration::from_nanos(past_tick),
     }
 }
 
-fn pace() -> Duration {
-    Duration::from_millis(PACE_MS.load(Ordering::Relaxed))
+fn tick_interval() -> Duration {
+    Duration::from_millis(TICK_INTERVAL_MS.load(Ordering::Relaxed))
 }
 
 /// The first tick that is at least `wait` away.
 fn tick_after(wait: Duration) -> TokioInstant {
     let now = TokioInstant::now();
-    now + paced(wait, now.saturating_duration_since(*BEGIN.get_or_init(|| now)), pace())
+    let begin = *BEGIN.get_or_init(|| now);
+    now + align_to_tick(wait, now.saturating_duration_since(begin), tick_interval())
 }
 
 /// When periodic work should run next: at the tick that is nearest to the end of `interval`, unless ticks are rarer than that.
 /// Waking costs an idle node more than the work does, and so it wakes once for all of it.
 #[must_use]
 pub fn next_round(interval: Duration) -> TokioInstant {
-    if interval < pace() {
+    if interval < tick_interval() {
         TokioInstant::now() + interval
     } else {
-        tick_after(interval - pace() / 2)
+        tick_after(interval - tick_interval() / 2)
     }
 }
 
@@ -76,7 +77,7 @@ pub fn rest(interval: Duration) -> tokio::time::Sleep {
     tokio::time::sleep_until(next_round(interval))
 }
 
-/// See the module.
+/// tokio's runtime with aligned ticks and short waits: see the module.
 #[derive(Debug)]
 pub(super) struct Runtime(TokioRuntime);
 
@@ -153,17 +154,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_end_at_whole_paces() {
+    fn waits_are_aligned_to_ticks() {
         let ms = Duration::from_millis;
-        assert_eq!(paced(ms(30), ms(100), ms(50)), ms(50));
-        assert_eq!(paced(ms(50), ms(100), ms(50)), ms(50));
-        assert_eq!(paced(ms(61), ms(149), ms(50)), ms(101));
-        assert_eq!(paced(ms(61), ms(149), ms(0)), ms(61));
+        assert_eq!(align_to_tick(ms(30), ms(100), ms(50)), ms(50));
+        assert_eq!(align_to_tick(ms(50), ms(100), ms(50)), ms(50));
+        assert_eq!(align_to_tick(ms(61), ms(149), ms(50)), ms(101));
+        assert_eq!(align_to_tick(ms(61), ms(149), ms(0)), ms(61));
     }
 
-    /// The clock is paused, as other tests of this process set a pace of many seconds.
+    /// The clock is paused, as other tests of this process set a tick interval of many seconds.
     #[tokio::test(start_paused = true)]
-    async fn a_tick_that_is_due_soon_does_not_come_before_its_time() {
+    async fn imminent_tick_does_not_fire_early() {
         for wait_us in [20, 300, 600] {
             type Instant = <Runtime as AsyncRuntime>::Instant;
             let due = <Instant as openraft::Instant>::now() + Duration::from_micros(wait_us);

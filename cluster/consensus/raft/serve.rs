@@ -71,8 +71,8 @@ impl Appends {
         }
     }
 
-    /// Queues an append request for `replica`. If the queue is full, the request is dropped, and its sender retries. So it
-    /// does if `has_space` refuses the request.
+    /// Queues an append request for `replica`. If the queue is full, the request is dropped, and its sender retries. The
+    /// sender also retries if `has_space` refuses the request.
     pub fn take(
         &mut self,
         replica: &Arc<Replica>,
@@ -93,25 +93,24 @@ impl Appends {
             return;
         }
         let key = (replica.group(), frame.from);
-        if self.queues.get(&key).is_some_and(|(taker, _)| *taker != replica.id()) {
+        if let Some((receiver, _)) = self.queues.get(&key)
+            && *receiver != replica.id()
+        {
             self.queues.remove(&key);
         }
         let mut waiting = (request, reply);
         for _ in 0..2 {
             // The task holds Raft's handle, not the replica: that would keep its files open for as long as the stream
             // lasts.
-            let begin = || {
-                (
-                    replica.id(),
-                    start(replica.raft().clone(), replica.gate.clone(), self.bounds),
-                )
-            };
-            let (_, queue) = self.queues.entry(key).or_insert_with(begin);
+            let (_, queue) = self.queues.entry(key).or_insert_with(|| {
+                let queue = start(replica.raft().clone(), replica.gate.clone(), self.bounds);
+                (replica.id(), queue)
+            });
             match queue.try_send(waiting) {
                 Ok(()) | Err(mpsc::error::TrySendError::Full(_)) => return,
                 // The task ended after a conflict, as it should. Later requests need a new one.
-                Err(mpsc::error::TrySendError::Closed(back)) => {
-                    waiting = back;
+                Err(mpsc::error::TrySendError::Closed(unsent)) => {
+                    waiting = unsent;
                     self.queues.remove(&key);
                 }
             }
@@ -123,29 +122,30 @@ impl Appends {
 fn start(raft: WeirRaft, gate: Gate, bounds: Bounds) -> Queue {
     let (queue, waiting) = mpsc::channel(bounds.waiting);
     tokio::spawn(async move {
-        let (told, mut held_back) = mpsc::unbounded_channel();
+        let (to_responder, mut pending_replies) = mpsc::unbounded_channel();
         let intake = Intake {
             waiting,
-            told,
+            to_responder,
             held_back: VecDeque::new(),
-            most: bounds.held_back,
+            max_held_back: bounds.held_back,
         };
         let requests = stream::unfold(intake, |mut intake| async move {
             let request = intake.next().await?;
             Some((request, intake))
         });
-        let feeding = gate.clone();
-        let requests = requests.take_while(move |_| std::future::ready(!feeding.is_closed()));
+        let request_gate = gate.clone();
+        let requests = requests.take_while(move |_| std::future::ready(!request_gate.is_closed()));
         let Ok(responses) = gate.pass(async { raft.stream_append(requests) }).await else {
             return;
         };
         let mut responses = std::pin::pin!(responses);
-        while let Some(response) = gate
-            .pass(responses.next())
-            .await
-            .unwrap_or_else(|fatal| Some(Err(fatal)))
-        {
-            let Some(pending) = held_back.recv().await else {
+        loop {
+            let response = match gate.pass(responses.next()).await {
+                Ok(Some(response)) => response,
+                Ok(None) => return,
+                Err(fatal) => Err(fatal),
+            };
+            let Some(pending) = pending_replies.recv().await else {
                 return;
             };
             let is_fatal = response.is_err();
@@ -168,7 +168,7 @@ fn start(raft: WeirRaft, gate: Gate, bounds: Bounds) -> Queue {
 struct PendingReply(Arc<Mutex<Option<Reply>>>);
 
 impl PendingReply {
-    fn of(reply: Reply) -> Self {
+    fn new(reply: Reply) -> Self {
         Self(Arc::new(Mutex::new(Some(reply))))
     }
 
@@ -181,27 +181,28 @@ impl PendingReply {
 struct Intake {
     waiting: mpsc::Receiver<(pb::AppendRequest, Reply)>,
     /// To the task that sends the responses.
-    told: mpsc::UnboundedSender<PendingReply>,
-    /// The latest pending replies, at most `most`. Some may be settled already.
+    to_responder: mpsc::UnboundedSender<PendingReply>,
+    /// The latest pending replies, at most `max_held_back`. Some may be settled already.
     held_back: VecDeque<PendingReply>,
-    most: usize,
+    max_held_back: usize,
 }
 
 impl Intake {
-    /// The next request. Returns `None` once the responses are no longer taken: openraft goes on asking for requests
-    /// after its last response, and must not swallow those of a later stream.
+    /// The next request. Returns `None` once the responses are no longer taken: openraft keeps polling for requests
+    /// after its last response, and must not consume those of a later stream.
     async fn next(&mut self) -> Option<AppendEntriesRequest<TypeConfig>> {
         loop {
             let (request, reply) = tokio::select! {
                 biased;
-                () = self.told.closed() => return None,
+                () = self.to_responder.closed() => return None,
                 next = self.waiting.recv() => next?,
             };
             match append_request(request) {
                 Ok(request) => {
-                    let pending = PendingReply::of(reply);
+                    let pending = PendingReply::new(reply);
                     self.hold_back(pending.clone());
-                    return self.told.send(pending).ok().map(|()| request);
+                    self.to_responder.send(pending).ok()?;
+                    return Some(request);
                 }
                 Err(Malformed) => reply.send(Status::Malformed, Bytes::new()).await,
             }
@@ -211,8 +212,10 @@ impl Intake {
     /// Adds a pending reply. If there are too many, drops the oldest one: its sender gets an unknown outcome, and
     /// stopped waiting long ago.
     fn hold_back(&mut self, pending: PendingReply) {
-        if self.held_back.len() == self.most {
-            self.held_back.pop_front().and_then(|oldest| oldest.settle());
+        if self.held_back.len() == self.max_held_back
+            && let Some(oldest) = self.held_back.pop_front()
+        {
+            drop(oldest.settle());
         }
         self.held_back.push_back(pending);
     }
@@ -280,12 +283,8 @@ impl Replica {
         let from: Vote = encode::vote_from_pb(request.from_leader.as_ref())?;
         let last: Option<LogId> = encode::maybe_log_id(request.last_log_id.as_ref())?;
         let request = TransferLeaderRequest::new(from, request.to, last);
-        let reply = match self
-            .gate
-            .pass(self.raft().handle_transfer_leader(request))
-            .await
-            .flatten()
-        {
+        let response = self.gate.pass(self.raft().handle_transfer_leader(request)).await;
+        let reply = match response.flatten() {
             Ok(Ok(())) => Reply::Done(pb::Blank {}),
             Ok(Err(TransferLeaderError::VoteChanged { actual, .. })) => Reply::VoteChanged(encode::vote_to_pb(&actual)),
             Ok(Err(TransferLeaderError::LogNotFlushed { actual, .. })) => {
@@ -316,19 +315,15 @@ impl Replica {
         };
         match taken.await {
             Ok(Ok(Received::More(received))) => reply.received = received,
-            Ok(Ok(Received::Whole(staged))) => {
+            Ok(Ok(Received::Complete(staged))) => {
                 let snapshot = openraft::storage::Snapshot {
                     meta,
                     snapshot: SnapshotData::Incoming(staged),
                 };
-                match self
-                    .gate
-                    .pass(self.raft().install_full_snapshot(vote, snapshot))
-                    .await
-                    .flatten()
-                {
+                let installed = self.gate.pass(self.raft().install_full_snapshot(vote, snapshot)).await;
+                match installed.flatten() {
                     Ok(SnapshotResponse { vote }) => {
-                        // openraft answers at once when the replica has all these entries, also those that are not on its
+                        // openraft responds at once when the replica has all these entries, also those that are not on its
                         // disk yet; the leader then counts them as stored here.
                         if let Err(error) = self.log().barrier().await {
                             return Ok(failed(&error));

@@ -9,7 +9,7 @@ use openraft::{Config, SnapshotPolicy};
 pub struct RaftSettings {
     /// Interval of a leader's heartbeats.
     pub heartbeat: Duration,
-    /// How long a follower must not have heard from a leader before it grants a vote to another replica. It starts an
+    /// How long a follower must be without contact to a leader before it grants a vote to another replica. It starts an
     /// election itself after one and a half to two times as long.
     pub election_timeout: Duration,
 }

@@ -28,12 +28,9 @@ pub const BYTES_PER_SECOND: u64 = 64 * 1024 * 1024;
 impl Replica {
     /// A snapshot of the current state. Followers can take one, too.
     pub async fn snapshot(&self) -> io::Result<Arc<dyn SnapshotSource>> {
-        let snapshot = self
-            .gate
-            .pass(self.raft().get_snapshot())
-            .await
-            .map_err(io::Error::other)?;
-        let snapshot = snapshot.map_err(io::Error::other)?;
+        let passed = self.gate.pass(self.raft().get_snapshot()).await;
+        let response = passed.map_err(io::Error::other)?;
+        let snapshot = response.map_err(io::Error::other)?;
         match snapshot.map(|snapshot| snapshot.snapshot) {
             Some(SnapshotData::Outgoing(source)) => Ok(source),
             _ => Err(io::Error::other("the replica has no state yet")),
@@ -48,7 +45,7 @@ impl Replica {
     /// Deletes a partly received snapshot.
     pub async fn abort_snapshot(&self) {
         let receiving = self.receiving();
-        let _ = blocking(move || receiving.lock().under_way = None).await;
+        let _ = blocking(move || receiving.lock().partial = None).await;
     }
 }
 
@@ -105,8 +102,8 @@ impl SnapshotSender {
             return Ok(());
         };
         let end = self.offset + data.len() as u64;
-        match (reply.received == end, next) {
-            (true, Some(next)) => {
+        match next {
+            Some(next) if reply.received == end => {
                 self.cursor = next.clone();
                 self.offset = end;
                 self.current = None;
@@ -121,10 +118,10 @@ impl SnapshotSender {
 /// Receives snapshots for a replica, one at a time.
 #[derive(Default)]
 pub(super) struct SnapshotReceiver {
-    under_way: Option<UnderWay>,
+    partial: Option<PartialSnapshot>,
 }
 
-struct UnderWay {
+struct PartialSnapshot {
     last_log_id: Option<pb::LogId>,
     /// Term of the leader that sends it, and the time of its last chunk.
     term: u64,
@@ -138,18 +135,18 @@ pub(super) enum Received {
     /// The snapshot is incomplete. Has the number of bytes received.
     More(u64),
     /// The snapshot is complete.
-    Whole(Staged),
+    Complete(Staged),
 }
 
 /// A snapshot without a new chunk for this long is given up.
-const PATIENCE: Duration = Duration::from_secs(10);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl SnapshotReceiver {
     /// Whether a leader of this term may start a snapshot.
     fn is_free_for(&self, term: u64) -> bool {
-        self.under_way
+        self.partial
             .as_ref()
-            .is_none_or(|under_way| term > under_way.term || under_way.seen_at.elapsed() >= PATIENCE)
+            .is_none_or(|partial| term > partial.term || partial.seen_at.elapsed() >= RECEIVE_TIMEOUT)
     }
 
     /// Receives a chunk. Blocks.
@@ -160,11 +157,12 @@ impl SnapshotReceiver {
                 "a snapshot's chunk was damaged",
             ));
         }
-        let term = chunk.vote.as_ref().and_then(|vote| vote.leader.as_ref());
-        let term = term.map_or(0, |leader| leader.term);
+        let leader = chunk.vote.as_ref().and_then(|vote| vote.leader.as_ref());
+        let term = leader.map_or(0, |leader| leader.term);
         if chunk.offset == 0 && self.is_free_for(term) {
-            self.under_way = None;
-            self.under_way = Some(UnderWay {
+            // The old sink is dropped before the new one is created.
+            self.partial = None;
+            self.partial = Some(PartialSnapshot {
                 last_log_id: chunk.last_log_id,
                 term,
                 seen_at: Instant::now(),
@@ -172,10 +170,10 @@ impl SnapshotReceiver {
                 sink: machine.receive()?,
             });
         }
-        let Some(under_way) = self
-            .under_way
+        let Some(partial) = self
+            .partial
             .as_mut()
-            .filter(|under_way| under_way.last_log_id == chunk.last_log_id)
+            .filter(|partial| partial.last_log_id == chunk.last_log_id)
         else {
             return match chunk.offset {
                 0 => Err(io::Error::new(
@@ -185,22 +183,22 @@ impl SnapshotReceiver {
                 _ => Ok(Received::More(0)),
             };
         };
-        if under_way.received != chunk.offset {
-            return Ok(Received::More(under_way.received));
+        if partial.received != chunk.offset {
+            return Ok(Received::More(partial.received));
         }
-        under_way.received += chunk.data.len() as u64;
-        under_way.seen_at = Instant::now();
-        let received = under_way.received;
+        partial.received += chunk.data.len() as u64;
+        partial.seen_at = Instant::now();
+        let received = partial.received;
         let is_last = chunk.last;
-        if let Err(error) = under_way.sink.put(chunk.data) {
-            self.under_way = None;
+        if let Err(error) = partial.sink.put(chunk.data) {
+            self.partial = None;
             return Err(error);
         }
         if !is_last {
             return Ok(Received::More(received));
         }
-        match self.under_way.take() {
-            Some(whole) => whole.sink.finish().map(Received::Whole),
+        match self.partial.take() {
+            Some(complete) => complete.sink.finish().map(Received::Complete),
             None => Ok(Received::More(0)),
         }
     }

@@ -27,7 +27,7 @@ const MAX_CHUNK_BYTES: usize = 16 * 1024 * 1024;
 const MAX_CHUNK_ENTRIES: usize = 4096;
 
 /// Pause before checking for disk space again.
-const SPACE_PAUSE: Duration = Duration::from_millis(100);
+const DISK_FULL_PAUSE: Duration = Duration::from_millis(100);
 
 /// Chunks of up to this payload size are applied on the calling thread, unless the state says that this may block.
 /// Applying them changes memory and reads a few pages at most. Handing them to another thread and back takes a third of
@@ -61,13 +61,13 @@ pub(super) struct StateMachine {
 #[derive(Clone)]
 pub(super) struct Opening {
     stored: Position,
-    is_over: Arc<AtomicBool>,
+    has_ended: Arc<AtomicBool>,
 }
 
 impl Opening {
     /// Ends the phase. From now on, requests for a snapshot get a real one.
     pub(super) fn end(&self) {
-        self.is_over.store(true, Ordering::Release);
+        self.has_ended.store(true, Ordering::Release);
     }
 }
 
@@ -100,7 +100,7 @@ struct Chunk {
 }
 
 /// Converts an entry for the state, and advances `position` past it.
-fn add(position: &mut Position, entry: Entry) -> LogEntry {
+fn to_log_entry(position: &mut Position, entry: Entry) -> LogEntry {
     position.log_id = Some(encode::log_id_to_pb(&entry.log_id));
     let command = match entry.payload {
         EntryPayload::Blank => None,
@@ -117,7 +117,7 @@ fn add(position: &mut Position, entry: Entry) -> LogEntry {
     }
 }
 
-/// Like [`add`], but for an entry from the journal.
+/// Converts an entry from the journal for the state, and advances `position` past it.
 ///
 /// # Errors
 /// When the entry is malformed.
@@ -126,7 +126,7 @@ pub fn advance(position: &mut Position, id: weir_journal::LogId, payload: bytes:
         log_id: LogId::new(LeaderId::new(id.leader.term, id.leader.node), id.index),
         payload: encode::payload_from_bytes(payload)?,
     };
-    Ok(add(position, entry))
+    Ok(to_log_entry(position, entry))
 }
 
 impl StateMachine {
@@ -139,7 +139,7 @@ impl StateMachine {
             durable: Arc::new(Mutex::new(position.clone())),
             opening: Opening {
                 stored: position.clone(),
-                is_over: Arc::default(),
+                has_ended: Arc::default(),
             },
             position,
             bytes_since_checkpoint: 0,
@@ -174,7 +174,7 @@ impl StateMachine {
             }
             let mut chunk = Chunk::default();
             for entry in entries {
-                self.add(&mut chunk, (entry, None));
+                self.add(&mut chunk, entry, None);
             }
             self.apply_chunk(chunk).await?;
         }
@@ -191,8 +191,8 @@ impl StateMachine {
     }
 
     /// Adds an entry to a chunk, and advances `self.position` past it.
-    fn add(&mut self, chunk: &mut Chunk, (entry, responder): EntryResponder<TypeConfig>) {
-        let entry = add(&mut self.position, entry);
+    fn add(&mut self, chunk: &mut Chunk, entry: Entry, responder: Option<Responder>) {
+        let entry = to_log_entry(&mut self.position, entry);
         chunk.bytes += entry.command.as_ref().map_or(0, bytes::Bytes::len);
         chunk.entries.push(entry);
         chunk.responders.push(responder);
@@ -219,10 +219,10 @@ impl StateMachine {
             let applied = if is_quick { apply() } else { blocking(apply).await? };
             match applied? {
                 Ok(responses) => break responses,
-                Err(waiting) => entries = waiting,
+                Err(unapplied) => entries = unapplied,
             }
-            tokio::time::sleep(SPACE_PAUSE).await;
-            // openraft lets this task go on. It would keep the files of a removed replica open, and so the disk full.
+            tokio::time::sleep(DISK_FULL_PAUSE).await;
+            // openraft does not stop this task. It would keep the files of a removed replica open, and so the disk full.
             if self.log.is_closed.load(Ordering::Acquire) {
                 return Err(io::Error::other(
                     "the replica was closed while it waited for disk space",
@@ -338,8 +338,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         let mut chunk = Chunk::default();
-        while let Some(entry) = entries.next().await {
-            self.add(&mut chunk, entry?);
+        while let Some(item) = entries.next().await {
+            let (entry, responder) = item?;
+            self.add(&mut chunk, entry, responder);
             if chunk.bytes >= MAX_CHUNK_BYTES || chunk.entries.len() >= MAX_CHUNK_ENTRIES {
                 self.apply_chunk(std::mem::take(&mut chunk)).await?;
             }
@@ -381,8 +382,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             membership: encode::stored_to_pb(&meta.last_membership),
         };
         let machine = Arc::clone(&self.machine);
-        let wanted = position.clone();
-        let installed = blocking(move || machine.install(staged, wanted)).await;
+        let new_position = position.clone();
+        let installed = blocking(move || machine.install(staged, new_position)).await;
         installed??;
         self.checkpoint_index = position.index();
         *self.durable.lock() = position.clone();
@@ -394,7 +395,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if self.position.log_id.is_none() {
             return Ok(None);
         }
-        if !self.opening.is_over.load(Ordering::Acquire) {
+        if !self.opening.has_ended.load(Ordering::Acquire) {
             let stored = &self.opening.stored;
             return match stored.log_id {
                 None => Ok(None),

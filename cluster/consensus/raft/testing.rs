@@ -39,13 +39,13 @@ where
 }
 
 /// Runs a journal's writer until the journal is dropped, except while `is_stalled` is set. It writes under the lock, so no
-/// write is under way once a test has set it.
+/// write is in progress once a test has set it.
 pub fn write_unless(is_stalled: &Arc<Mutex<bool>>, journal: Journal, mut stepper: Stepper) -> Arc<Journal> {
     let stalled = Arc::clone(is_stalled);
     let journal = Arc::new(journal);
-    let end = Arc::downgrade(&journal);
+    let weak_journal = Arc::downgrade(&journal);
     std::thread::spawn(move || {
-        while end.upgrade().is_some() {
+        while weak_journal.upgrade().is_some() {
             let is_stalled = stalled.lock();
             if !*is_stalled {
                 stepper.write();

@@ -10,7 +10,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 use weir_proto::peer::Frame;
 
-use crate::limits::{MAX_FRAMES_UNDER_WAY, MAX_READS_UNDER_WAY};
+use crate::limits::{MAX_FRAMES_IN_FLIGHT, MAX_READS_IN_FLIGHT};
 use crate::peer::Network;
 use crate::peer::link::{Introduction, Link};
 use crate::peer::method::{CallError, Method, Status, TrafficClass};
@@ -115,10 +115,10 @@ fn is_status(response: &Result<Bytes, CallError>, wanted: Status) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_on_which_nothing_ends_refuses_what_comes_then() {
+async fn stream_without_free_slots_refuses_requests() {
     for (class, slots) in [
-        (TrafficClass::Client, MAX_FRAMES_UNDER_WAY),
-        (TrafficClass::Read, MAX_READS_UNDER_WAY),
+        (TrafficClass::Client, MAX_FRAMES_IN_FLIGHT),
+        (TrafficClass::Read, MAX_READS_IN_FLIGHT),
     ] {
         let world = World::on(class).await;
         let mut asked = world.park(Method::Read, slots).await;
@@ -140,7 +140,7 @@ async fn a_stream_on_which_nothing_ends_refuses_what_comes_then() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_watches_are_under_way_at_a_time() {
+async fn watch_stream_holds_many_requests_in_flight() {
     let world = World::on(TrafficClass::Watch).await;
     let given_up = world.park(Method::Wait, 30_000).await;
     drop(given_up);

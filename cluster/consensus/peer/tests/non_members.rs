@@ -30,7 +30,7 @@ impl Incoming for Open {
 }
 
 #[tokio::test]
-async fn only_nodes_of_this_cluster_and_of_this_version_are_answered() {
+async fn server_refuses_other_clusters_and_versions() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let location = listener.local_addr().unwrap().to_string();
     let (_stop, stopped) = watch::channel(false);

@@ -51,7 +51,7 @@ impl Incoming for Generous {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_that_are_not_taken_are_not_made_without_end() {
+async fn unread_responses_are_bounded() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let location = listener.local_addr().unwrap();
     let (_stop, stopped) = watch::channel(false);
@@ -113,7 +113,7 @@ async fn is_waiting<T>(future: impl Future<Output = T>) -> bool {
 }
 
 #[tokio::test]
-async fn room_is_waited_for_and_given_back() {
+async fn permit_waits_for_memory_and_releases_on_drop() {
     let budgets = Budgets::new(MAX_RESPONSE_BYTES);
     let most = u64::from(MAX_RESPONSE_BYTES);
     let (mut first, mut second) = (budgets.permit(Method::Read), budgets.permit(Method::Read));
@@ -136,7 +136,7 @@ async fn room_is_waited_for_and_given_back() {
 }
 
 #[tokio::test]
-async fn reads_that_wait_for_the_bucket_leave_the_memory_of_other_reads() {
+async fn tiered_reads_use_separate_budget() {
     let most = u64::from(MAX_RESPONSE_BYTES);
     for method in [Method::Read, Method::Fetch] {
         let budgets = Budgets::new(MAX_RESPONSE_BYTES);

@@ -16,7 +16,7 @@ use super::trio::{Trio, soon};
 use crate::raft::{RaftSettings, Replica, ReplicaOptions};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_resting_journal_has_the_log_purged_up_to_the_checkpoint() {
+async fn idle_journal_purges_log_up_to_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let (journal, machine) = (open_journal(&dir), Arc::new(Counter::default()));
     let opened = Replica::open(ReplicaOptions {
@@ -55,8 +55,9 @@ async fn a_resting_journal_has_the_log_purged_up_to_the_checkpoint() {
     replica.close().await.unwrap();
 }
 
+/// An idle replica that has sent a snapshot purges its entire log on request.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_idle_replica_that_has_sent_a_snapshot_purges_its_whole_log_on_request() {
+async fn purge_until_on_idle_replica_after_snapshot() {
     let trio = Trio::start().await;
     let leader = &trio.replicas[0];
     let sent = (leader.raft()).with_state_machine(|state| Box::pin(async { drop(state.get_snapshot_builder().await) }));

@@ -192,7 +192,7 @@ pub(super) async fn open_calm_as(replica: u64, journal: Arc<Journal>, addresses:
 /// The situation after a pause: the leader's sockets have responses from before it, the others may follow a new leader,
 /// and a read arrives.
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_to_what_was_sent_before_a_read_do_not_confirm_it() {
+async fn read_is_not_confirmed_by_earlier_requests() {
     let dir = tempfile::tempdir().unwrap();
     let is_holding = Arc::new(AtomicBool::new(false));
     let (second, mut on_second) = start(&is_holding).await;

@@ -1,4 +1,4 @@
-//! A replica whose disk has no space for a checkpoint goes on applying entries, and purges the log as far as its state
+//! A replica whose disk has no space for a checkpoint keeps applying entries, and purges the log as far as its state
 //! is durable.
 
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ use crate::raft::{
     SnapshotSink, SnapshotSource, Staged, StateHash,
 };
 
-/// A state that only knows how far it has come.
+/// A state that stores only its position.
 #[derive(Default)]
 pub(crate) struct Counter {
     position: Mutex<Position>,
@@ -30,7 +30,7 @@ pub(crate) struct Counter {
 }
 
 impl Counter {
-    /// A state that has come to entry `index`.
+    /// A state at entry `index`.
     pub(super) fn at(index: u64) -> Self {
         let leader = Some(pb::LeaderId { term: 1, replica: 1 });
         let counter = Self::default();
@@ -124,7 +124,7 @@ pub(super) async fn write(replica: &Replica) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn entries_are_applied_while_a_full_disk_takes_no_checkpoint() {
+async fn apply_continues_when_full_disk_blocks_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let machine = Counter::default();
     let is_full = Arc::clone(&machine.is_full);

@@ -58,9 +58,9 @@ pub(crate) async fn told(replica: &Replica) -> ReplicaStatus {
     replica.status()
 }
 
-/// The situation when the only member that had started was lost before it told the others.
+/// The situation when the only member that had started was lost before it replicated anything.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_founder_that_has_voted_for_another_one_begins_all_the_same() {
+async fn initial_member_writes_first_entry_despite_earlier_vote() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open_journal(&dir);
     let leader = Some(pb::LeaderId { term: 1, replica: 4 });
@@ -83,7 +83,7 @@ async fn a_founder_that_has_voted_for_another_one_begins_all_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_else_begins_a_group() {
+async fn later_member_writes_no_first_entry() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open_journal(&dir);
     let replica = open(&journal, false).await;
@@ -94,13 +94,16 @@ async fn nobody_else_begins_a_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_was_purged_has_begun() {
+async fn purged_log_gets_no_first_entry() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open_journal(&dir);
     let purged = LogId::new(1, 4, 3);
     journal.purge(KEY, purged, Box::new(|_| {})).unwrap();
     let store = crate::raft::log_store::LogStore::new(Arc::clone(&journal), KEY);
-    store.begin(&BTreeMap::from([(4, 1), (5, 2)])).await.unwrap();
+    store
+        .write_first_entry(&BTreeMap::from([(4, 1), (5, 2)]))
+        .await
+        .unwrap();
     let state = journal.state(KEY);
     assert_eq!((state.last_purged, state.last), (Some(purged), Some(purged)));
 }

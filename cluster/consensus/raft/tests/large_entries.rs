@@ -11,7 +11,7 @@ use crate::raft::encode;
 use crate::raft::log_store::LogStore;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn opening_keeps_no_commands_and_applying_reads_them_as_it_goes() {
+async fn open_omits_commands_and_apply_reads_lazily() {
     let (dir, key) = (tempfile::tempdir().unwrap(), ReplicaKey { group: 1, replica: 1 });
     let options = Options::new(Identity {
         cluster: [1; 16],

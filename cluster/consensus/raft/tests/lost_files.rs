@@ -15,7 +15,7 @@ fn id(index: u64) -> LogId {
     LogId::new(1, 1, index)
 }
 
-/// Opens a replica whose state has come to entry 5, after `change` is made to its log.
+/// Opens a replica whose state is at entry 5, after `change` is made to its log.
 async fn open(dir: &TempDir, came_by_snapshot: bool, change: impl FnOnce(&Journal)) -> Result<Arc<Replica>, String> {
     let mut options = Options::new(Identity {
         cluster: [1; 16],
@@ -50,7 +50,7 @@ fn append(journal: &Journal, last: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_ahead_of_its_log_is_refused_unless_it_came_by_snapshot() {
+async fn open_refuses_state_ahead_of_log_unless_from_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let refused = open(&dir, false, |journal| append(journal, 4)).await;
     assert!(refused.is_err_and(|error| error.contains("its log ends with entry 4")));
@@ -59,7 +59,7 @@ async fn a_state_ahead_of_its_log_is_refused_unless_it_came_by_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_behind_its_log_is_refused() {
+async fn open_refuses_state_behind_log() {
     let dir = tempfile::tempdir().unwrap();
     let refused = open(&dir, false, |journal| {
         append(journal, 9);
@@ -73,7 +73,7 @@ async fn a_state_behind_its_log_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_within_its_log_is_taken() {
+async fn open_accepts_state_within_log() {
     let dir = tempfile::tempdir().unwrap();
     let opened = open(&dir, false, |journal| {
         append(journal, 9);
@@ -84,7 +84,7 @@ async fn a_state_within_its_log_is_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copied_state_keeps_the_log_unless_that_has_another_entry_at_its_position() {
+async fn copied_state_keeps_log_only_if_entry_matches() {
     for (term, bounds) in [(1, (0, 9)), (0, (5, 5)), (2, (5, 5))] {
         let dir = tempfile::tempdir().unwrap();
         let entry = |index| Entry {

@@ -37,7 +37,7 @@ fn membership(replica: &Replica) -> ExpectedMembership {
 }
 
 #[tokio::test]
-async fn the_leader_and_the_asker_are_a_quorum() {
+async fn leader_and_asker_form_quorum() {
     let trio = Trio::start().await;
     let [leader, follower, _] = &trio.replicas;
     write(leader).await;
@@ -63,7 +63,7 @@ async fn heartbeats_confirm_where_followers_cannot_be_asked() {
 }
 
 #[tokio::test]
-async fn a_deposed_leader_is_not_confirmed() {
+async fn deposed_leader_is_not_confirmed() {
     let trio = Trio::start().await;
     let [old, new, follower] = &trio.replicas;
     trio.filter(|method, frame| {
@@ -81,7 +81,7 @@ async fn a_deposed_leader_is_not_confirmed() {
 }
 
 #[tokio::test]
-async fn a_new_leader_does_not_use_the_commit_index_that_it_inherited() {
+async fn new_leader_ignores_inherited_commit_index() {
     let trio = Trio::start().await;
     let [_, new, follower] = &trio.replicas;
     trio.filter(|method, frame| (method == Method::Append || frame.to == 1).then_some(Status::Unavailable));
@@ -103,7 +103,7 @@ async fn learners_do_not_count() {
 }
 
 #[tokio::test]
-async fn a_joint_configuration_needs_both_majorities() {
+async fn joint_configuration_needs_both_majorities() {
     let trio = Trio::start().await;
     let [leader, second, third] = &trio.replicas;
     trio.filter(|_, frame| (frame.to == 2).then_some(Status::Unavailable));

@@ -25,7 +25,7 @@ async fn write(replica: &Replica, rounds: &Rounds, entries: usize) -> Result<(),
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn followers_apply_the_end_of_a_burst_without_a_heartbeat() {
+async fn followers_apply_end_of_burst_without_heartbeat() {
     let (trio, rounds) = (Trio::start().await, start_rounds());
     for burst in 1..=5 {
         soon(try_join_all((0..8).map(|_| write(&trio.replicas[0], &rounds, 5))))
@@ -37,7 +37,7 @@ async fn followers_apply_the_end_of_a_burst_without_a_heartbeat() {
 }
 
 #[tokio::test]
-async fn a_commit_index_waits_only_while_entries_are_expected() {
+async fn commit_index_waits_only_while_entries_are_expected() {
     let trio = Trio::start().await;
     let [leader, follower, _] = &trio.replicas;
     let backlog = Arc::clone(leader.log().backlog());
@@ -54,7 +54,7 @@ async fn a_commit_index_waits_only_while_entries_are_expected() {
 }
 
 #[tokio::test]
-async fn a_group_without_a_quorum_does_not_stop_the_others() {
+async fn group_without_quorum_does_not_block_others() {
     let (stuck, healthy, rounds) = (Trio::start().await, Trio::start().await, start_rounds());
     stuck.filter(|_, _| Some(Status::Unavailable));
     tokio::select! {

@@ -40,7 +40,7 @@ impl SnapshotSource for OneChunk {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_of_entries_that_are_not_durable_yet_is_not_acknowledged() {
+async fn skipped_snapshot_is_acknowledged_only_when_durable() {
     let dir = tempfile::tempdir().unwrap();
     let mut options = Options::new(Identity {
         cluster: [1; 16],
@@ -81,7 +81,7 @@ async fn a_snapshot_of_entries_that_are_not_durable_yet_is_not_acknowledged() {
         leader: Some(pb::LeaderId { term: 0, replica: 1 }),
         index: 0,
     };
-    // Those of Raft's own.
+    // Blank entries.
     let entry = |index| {
         let entry = pb::Entry {
             log_id: log_id(index),

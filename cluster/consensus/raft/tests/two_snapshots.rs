@@ -26,17 +26,17 @@ fn chunk(term: u64, index: u64, offset: u64, data: &'static str) -> pb::Snapshot
 }
 
 #[test]
-fn a_second_snapshot_waits_unless_a_later_leader_sends_it() {
+fn second_snapshot_waits_unless_from_later_leader() {
     let machine = Counter::default();
     let mut receiver = SnapshotReceiver::default();
     let mut take = |chunk| match receiver.take(&machine, chunk) {
         Ok(Received::More(received)) => Ok(received.to_string()),
-        Ok(Received::Whole(staged)) => Ok(String::from_utf8(*staged.0.downcast().unwrap()).unwrap()),
+        Ok(Received::Complete(staged)) => Ok(String::from_utf8(*staged.0.downcast().unwrap()).unwrap()),
         Err(error) => Err(error.kind()),
     };
     assert_eq!(take(chunk(1, 8, 0, "one ")).unwrap(), "4");
     assert_eq!(take(chunk(1, 9, 0, "other ")), Err(io::ErrorKind::ResourceBusy));
-    // The same one from the beginning goes on where the first sender is.
+    // A restart of the same snapshot resumes at the offset already received.
     assert_eq!(take(chunk(1, 8, 0, "one ")).unwrap(), "4");
     assert_eq!(take(chunk(1, 8, 4, "and two.")).unwrap(), "one and two.");
 
