@@ -71,17 +71,17 @@ impl MetaState {
                 .map_err(|error| error.unwrap_or(StateError::Group(*id)))?;
         }
         self.check_splits(cluster, &mut replicas)?;
-        let is_possible = |(name, token): (&String, &TokenInfo)| tokens::is_possible(name, token);
+        let is_valid = |(name, token): (&String, &TokenInfo)| tokens::is_valid(name, token);
         let may_have_tokens = Feature::Tokens.is_in(cluster.version) || self.tokens.is_empty();
-        if !may_have_tokens || !self.tokens.iter().all(is_possible) {
+        if !may_have_tokens || !self.tokens.iter().all(is_valid) {
             return Err(StateError::Token);
         }
         for voter in &self.meta_voters {
-            let known = self
+            let is_hosted = self
                 .nodes
                 .values()
                 .any(|node| node.meta_replica == *voter && node.state != NodeState::Removed);
-            if !known {
+            if !is_hosted {
                 return Err(StateError::MetaVoter(*voter));
             }
         }
@@ -95,13 +95,11 @@ impl MetaState {
         if cluster.hash_version != HASH_VERSION {
             return Err(StateError::Hash(cluster.hash_version));
         }
-        let possible = cluster.id.0 != 0
-            && cluster.version != 0
-            && self.version != 0
-            && (1..=MAX_REPLICATION_FACTOR).contains(&cluster.replication_factor)
-            && (1..=self.nodes.len() as u64).contains(&cluster.first_nodes)
+        let is_initialized = cluster.id.0 != 0 && cluster.version != 0 && self.version != 0;
+        let has_valid_factor = (1..=MAX_REPLICATION_FACTOR).contains(&cluster.replication_factor);
+        let has_first_nodes = (1..=self.nodes.len() as u64).contains(&cluster.first_nodes)
             && (1..=cluster.first_nodes).all(|id| self.nodes.contains_key(&NodeId(id)));
-        if !possible {
+        if !is_initialized || !has_valid_factor || !has_first_nodes {
             return Err(StateError::Cluster);
         }
         let groups = self.groups.len() as u64;
@@ -114,32 +112,35 @@ impl MetaState {
 
     fn check_splits(&self, cluster: &Cluster, replicas: &mut BTreeSet<ReplicaId>) -> Result<(), StateError> {
         let splits = &self.splits;
-        let is_valid = |split: &Split| {
-            let Some(parent) = self.group(split.parent) else {
-                return false;
-            };
-            let is_next = split.child.0 == self.groups.len() as u64 + 1 && split.child.0 <= MAX_GROUPS;
-            let node = |replica: &Replica| replica.node;
-            match &split.stage {
-                SplitStage::Planned(reserved) => {
-                    is_next && parent.change.is_none() && reserved.iter().map(node).eq(parent.replicas.iter().map(node))
-                }
-                SplitStage::Active(_) => splits.parents.get(&split.child) == Some(&split.parent),
-                SplitStage::Aborted => is_next,
-            }
-        };
-        let is_possible = (Feature::Splits.is_in(cluster.version) || *splits == Splits::default())
-            && splits
-                .parents
-                .iter()
-                .all(|(child, parent)| (1..child.0).contains(&parent.0))
-            && splits.requested.iter().all(|group| self.groups.contains_key(group))
-            && splits.current.as_ref().is_none_or(is_valid);
-        if !is_possible {
+        let fits_version = Feature::Splits.is_in(cluster.version) || *splits == Splits::default();
+        let parents_precede_children = splits
+            .parents
+            .iter()
+            .all(|(child, parent)| (1..child.0).contains(&parent.0));
+        let requested_exist = splits.requested.iter().all(|group| self.groups.contains_key(group));
+        let is_current_valid = splits.current.as_ref().is_none_or(|split| self.is_valid_split(split));
+        if !(fits_version && parents_precede_children && requested_exist && is_current_valid) {
             return Err(StateError::Slots);
         }
-        self.reserved()
-            .try_for_each(|(_, replica)| self.check_replica(replica.id, replicas))
+        for (_, replica) in self.reserved() {
+            self.check_replica(replica.id, replicas)?;
+        }
+        Ok(())
+    }
+
+    fn is_valid_split(&self, split: &Split) -> bool {
+        let Some(parent) = self.group(split.parent) else {
+            return false;
+        };
+        let is_next = split.child.0 == self.groups.len() as u64 + 1 && split.child.0 <= MAX_GROUPS;
+        let node = |replica: &Replica| replica.node;
+        match &split.stage {
+            SplitStage::Planned(reserved) => {
+                is_next && parent.change.is_none() && reserved.iter().map(node).eq(parent.replicas.iter().map(node))
+            }
+            SplitStage::Active(_) => self.splits.parents.get(&split.child) == Some(&split.parent),
+            SplitStage::Aborted => is_next,
+        }
     }
 
     fn check_nodes(&self, replicas: &mut BTreeSet<ReplicaId>) -> Result<(), StateError> {
@@ -149,13 +150,11 @@ impl MetaState {
             let successor_known = node
                 .replaced_by
                 .is_none_or(|other| other != *id && self.nodes.contains_key(&other));
-            let possible = id.0 != 0
-                && id.0 <= self.last_node_id
-                && node.uuid.0 != 0
-                && successor_known
-                && uuids.insert(node.uuid)
-                && (!node.state.in_use() || peers.insert(&node.addresses.peer));
-            if !possible {
+            let has_valid_ids = id.0 != 0 && id.0 <= self.last_node_id && node.uuid.0 != 0;
+            let has_unique_uuid = uuids.insert(node.uuid);
+            // Only a node in use holds its address.
+            let has_unique_address = !node.state.in_use() || peers.insert(&node.addresses.peer);
+            if !(has_valid_ids && successor_known && has_unique_uuid && has_unique_address) {
                 return Err(StateError::Node(*id));
             }
             self.check_replica(node.meta_replica, replicas)?;
@@ -180,15 +179,16 @@ impl MetaState {
                 return Err(None);
             }
         }
-        let move_possible = group.change.is_none_or(|change| {
+        let is_move_valid = group.change.is_none_or(|change| {
             (change.from.is_some() || change.to.is_some())
                 && change.from.is_none_or(|from| group.replica(from).is_some())
                 && (1..=self.version).contains(&change.started_version)
         });
-        let sized = (1..=cluster.replication_factor as usize).contains(&group.replicas.len())
+        let has_valid_size = (1..=cluster.replication_factor as usize).contains(&group.replicas.len())
             && (1..=cluster.replication_factor as usize).contains(&group.wanted().len());
         // The incoming replica has the highest id, so it comes last.
-        if sized && move_possible && group.replicas.is_sorted() && group.wanted().is_sorted() {
+        let is_sorted = group.replicas.is_sorted() && group.wanted().is_sorted();
+        if has_valid_size && is_move_valid && is_sorted {
             Ok(())
         } else {
             Err(None)

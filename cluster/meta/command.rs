@@ -25,9 +25,9 @@ pub enum MetaCommand {
     UpdateNode {
         /// A node in use.
         node: NodeId,
-        /// Its addresses. No other node in use may have the peer address.
+        /// The new addresses. No other node in use may have the peer address.
         addresses: Addresses,
-        /// Its zone.
+        /// The new zone.
         zone: Zone,
     },
     /// Starts a move: adds a replica to a group, removes one, or replaces one.
@@ -82,11 +82,12 @@ pub enum MetaCommand {
         /// The token.
         token: TokenInfo,
     },
-    /// Removes a token, if it exists. Needs the same version.
+    /// Removes a token, if it exists. Needs cluster version [`crate::TOKENS_VERSION`].
     RevokeToken(String),
     /// Sets the [epoch](crate::MetaState::epoch). Needs cluster version [`crate::EPOCH_VERSION`].
     SetEpoch(u64),
-    /// Sets [when the last backup was completed](crate::MetaState::backed_up_at). Needs the same version.
+    /// Sets [when the last backup was completed](crate::MetaState::backed_up_at). Needs cluster version
+    /// [`crate::EPOCH_VERSION`].
     RecordBackup(u64),
 }
 
@@ -105,14 +106,14 @@ pub struct Bootstrap {
     pub nodes: Vec<NewNode>,
 }
 
-/// What a node says about itself when it registers.
+/// The identity and addresses with which a node registers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewNode {
     /// Id of its disk, not 0.
     pub uuid: NodeUuid,
-    /// Its addresses.
+    /// The node's addresses.
     pub addresses: Addresses,
-    /// Its zone.
+    /// The node's zone.
     pub zone: Zone,
 }
 
@@ -142,9 +143,9 @@ pub enum Detail {
     Done,
     /// The ids of the registered node.
     Registered {
-        /// Its node id.
+        /// The node's id.
         node: NodeId,
-        /// Its replica of the meta group.
+        /// The node's replica of the meta group.
         meta_replica: ReplicaId,
         /// The node that was marked as lost, because it held this node's address.
         lost: Option<NodeId>,
@@ -203,7 +204,7 @@ pub enum MetaError {
     NodeState {
         /// The node.
         node: NodeId,
-        /// Its state.
+        /// The node's state.
         state: NodeState,
     },
     /// Another node in use has the peer address.
@@ -297,10 +298,10 @@ pub enum BootstrapRefusal {
 /// Why a node cannot be removed yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Error)]
 pub enum Reason {
-    /// It is not draining.
+    /// The node is not draining.
     #[error("it is not draining")]
     Active,
-    /// It has a replica.
+    /// The node has a replica.
     #[error("it hosts replica {replica} of group {group}")]
     Hosts {
         /// The group.
@@ -308,7 +309,7 @@ pub enum Reason {
         /// The replica.
         replica: ReplicaId,
     },
-    /// It has a replica that cannot be moved, as every active node already has one of the same group.
+    /// The node has a replica that cannot be moved, as every active node already has one of the same group.
     #[error("it hosts replica {replica} of group {group}, which no other node can take")]
     Stuck {
         /// The group.
@@ -316,7 +317,7 @@ pub enum Reason {
         /// The replica.
         replica: ReplicaId,
     },
-    /// A move in progress adds a replica on it.
+    /// A move in progress adds a replica on the node.
     #[error("replica {replica} of group {group} is moving to it")]
     MoveTarget {
         /// The group.
@@ -324,7 +325,7 @@ pub enum Reason {
         /// The replica.
         replica: ReplicaId,
     },
-    /// It has a vote in the meta group, is about to get one, or is about to lose it.
+    /// The node has a vote in the meta group, is about to get one, or is about to lose it.
     #[error("it votes in the meta group")]
     MetaVoter,
 }

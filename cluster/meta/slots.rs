@@ -50,12 +50,14 @@ impl SlotTable {
             && groups
                 .iter()
                 .all(|group| *group != GroupId::META && group.0 <= MAX_GROUPS);
-        valid.then(|| Self::counted(groups))
+        valid.then(|| Self::with_counts(groups))
     }
 
-    fn counted(groups: Vec<GroupId>) -> Self {
+    fn with_counts(groups: Vec<GroupId>) -> Self {
         let mut counts = BTreeMap::new();
-        groups.iter().for_each(|group| *counts.entry(*group).or_default() += 1);
+        for group in &groups {
+            *counts.entry(*group).or_default() += 1;
+        }
         Self(groups.into(), Arc::new(counts))
     }
 
@@ -72,8 +74,10 @@ impl SlotTable {
     /// This table, with `slots` given to `group`.
     pub(crate) fn with(&self, slots: &[Slot], group: GroupId) -> Self {
         let mut groups = self.0.to_vec();
-        slots.iter().for_each(|slot| groups[usize::from(slot.0)] = group);
-        Self::counted(groups)
+        for slot in slots {
+            groups[usize::from(slot.0)] = group;
+        }
+        Self::with_counts(groups)
     }
 
     /// The group of each slot, in the order of the slots.

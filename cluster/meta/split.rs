@@ -14,8 +14,8 @@ use crate::state::{MetaState, Replica};
 /// The first cluster version with splits.
 pub const SPLIT_VERSION: u32 = Feature::Splits.version();
 
-/// The control path whose group orders the changes of policies. It never leaves, so that all nodes ask the same group, however
-/// old their routing tables are.
+/// The control path whose group orders the changes of policies. No split moves its slot, so that all nodes ask the same
+/// group, however old their routing tables are.
 pub const POLICIES_PATH: &str = "policies";
 
 /// A group with fewer slots is not split.
@@ -35,7 +35,7 @@ pub struct Splits {
     pub goal: u64,
     /// Whether the cluster chose its first number of groups itself, and so splits them unless a setting forbids it.
     pub is_automatic: bool,
-    /// What the meta group's leader is set to, if that overrides [`Self::is_automatic`].
+    /// The setting of the meta group's leader, if it has one. It overrides [`Self::is_automatic`].
     pub setting: Option<bool>,
     /// Why the last split was aborted. Empty once one has succeeded.
     pub failure: String,
@@ -59,7 +59,7 @@ pub struct Split {
     pub parent: GroupId,
     /// The group that gets them.
     pub child: GroupId,
-    /// How far it has come.
+    /// The stage that the split has reached.
     pub stage: SplitStage,
 }
 
@@ -91,9 +91,9 @@ pub enum SplitCommand {
     Start(GroupId, u64),
     /// Adds the child of the split with this id, and gives it its slots.
     Activate(u64),
-    /// Aborts it for this reason, unless it is active.
+    /// Aborts the split with this id for this reason, unless it is active.
     Abort(u64, String),
-    /// Ends it, once it is active or aborted and the parent has done its part.
+    /// Ends the split with this id, once it is active or aborted and the parent has done its part.
     Finish(u64),
     /// Replaces the slot table of a restored cluster, before it serves clients.
     SetSlots(SlotTable),
@@ -103,11 +103,11 @@ pub enum SplitCommand {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ExtendedCommand {
-    /// One of versions 1 to 5.
+    /// A command of versions 1 to 5.
     Basic(MetaCommand),
     /// [`MetaCommand::Bootstrap`], with [`Splits::is_automatic`] if its version has splits.
     BootstrapAutomatic(crate::Bootstrap),
-    /// One about splits.
+    /// A command about splits.
     Split(SplitCommand),
 }
 
@@ -127,13 +127,13 @@ impl From<SplitCommand> for ExtendedCommand {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Unsplittable {
-    /// The cluster has not switched yet.
+    /// The cluster version has no splits yet.
     #[error("splits need cluster version {SPLIT_VERSION}: see `weir cluster upgrade`")]
     Version,
     /// No such group.
     #[error("there is no group {0} of streams")]
     Unknown(GroupId),
-    /// It has one slot.
+    /// The group has one slot.
     #[error("group {0} has only one slot")]
     OneSlot(GroupId),
     /// The cluster has [`MAX_GROUPS`].
@@ -166,8 +166,8 @@ impl MetaState {
     pub fn half_of(&self, group: GroupId) -> Vec<Slot> {
         let mut lower = self.slots_of(group);
         let upper = lower.split_off(lower.len().div_ceil(2));
-        let home = weir_protocol::slot::of_control_path(POLICIES_PATH);
-        if upper.iter().any(|slot| slot.number() == home) {
+        let policies_slot = weir_protocol::slot::of_control_path(POLICIES_PATH);
+        if upper.iter().any(|slot| slot.number() == policies_slot) {
             lower
         } else {
             upper
@@ -205,13 +205,15 @@ impl MetaState {
         self.groups.len().saturating_sub(self.splits.parents.len()) as u64
     }
 
-    /// What each group counts for when load is balanced: its slots, or 1 while all groups are equal.
+    /// The weight of each group when load is balanced: its slots, or 1 while all groups are equal.
     pub(crate) fn weights(&self) -> BTreeMap<GroupId, usize> {
         let mut weights = self.slot_counts();
         let least = weights.values().min();
         let most = weights.values().max();
         if least.zip(most).is_some_and(|(least, most)| most - least <= 1) {
-            weights.values_mut().for_each(|weight| *weight = 1);
+            for weight in weights.values_mut() {
+                *weight = 1;
+            }
         }
         weights
     }

@@ -59,7 +59,7 @@ pub struct Cluster {
 /// A group of streams.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupInfo {
-    /// Its replicas, ordered by id. They are on distinct nodes. There is always at least one.
+    /// The group's replicas, ordered by id. They are on distinct nodes. There is always at least one.
     pub replicas: Vec<Replica>,
     /// The move in progress.
     pub change: Option<Move>,
@@ -68,7 +68,7 @@ pub struct GroupInfo {
 /// A replica of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Replica {
-    /// Its id in Raft.
+    /// The replica's id in Raft.
     pub id: ReplicaId,
     /// The node that has it.
     pub node: NodeId,
@@ -90,13 +90,13 @@ pub struct Move {
 pub struct NodeInfo {
     /// Id of its disk.
     pub uuid: NodeUuid,
-    /// Its last known addresses. If the node is not in use, other nodes may have them now.
+    /// The node's last known addresses. If the node is not in use, other nodes may have them now.
     pub addresses: Addresses,
-    /// Its zone.
+    /// The node's zone.
     pub zone: Zone,
     /// Whether it is in use.
     pub state: NodeState,
-    /// Its replica of the meta group, a voter or a learner.
+    /// The node's replica of the meta group, a voter or a learner.
     pub meta_replica: ReplicaId,
     /// The node that should take over its replicas.
     pub replaced_by: Option<NodeId>,
@@ -105,9 +105,9 @@ pub struct NodeInfo {
 /// The state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NodeState {
-    /// It serves requests, and may get new replicas.
+    /// The node serves requests, and may get new replicas.
     Active,
-    /// It serves requests, while its replicas are moved to other nodes.
+    /// The node serves requests, while its replicas are moved to other nodes.
     Draining,
     /// A node with another disk has registered at its address. Its replicas are moved to other nodes. It is back in use as
     /// soon as it registers again.
@@ -115,7 +115,7 @@ pub enum NodeState {
         /// Whether it was draining. If so, it will be again when it is back.
         draining: bool,
     },
-    /// It was removed from the cluster for good.
+    /// The node was removed from the cluster for good.
     Removed,
 }
 

@@ -14,7 +14,7 @@ pub struct TokenInfo {
 }
 
 /// Whether the state may contain such a token.
-pub(crate) fn is_possible(name: &str, token: &TokenInfo) -> bool {
+pub(crate) fn is_valid(name: &str, token: &TokenInfo) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-.".contains(&byte);
     (1..=MAX_TOKEN_NAME_BYTES).contains(&name.len())
         && name.bytes().all(allowed)

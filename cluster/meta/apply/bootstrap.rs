@@ -61,13 +61,14 @@ impl MetaState {
 
     /// Whether this command bootstrapped the cluster. Addresses may have changed since.
     fn was_bootstrapped_by(&self, cluster: &Cluster, bootstrap: &Bootstrap) -> bool {
-        cluster.id == bootstrap.cluster
+        let has_same_settings = cluster.id == bootstrap.cluster
             && cluster.replication_factor == bootstrap.replication_factor
-            && self.first_groups() == bootstrap.groups
-            && cluster.first_nodes == bootstrap.nodes.len() as u64
+            && self.first_groups() == bootstrap.groups;
+        let has_same_nodes = cluster.first_nodes == bootstrap.nodes.len() as u64
             && bootstrap
                 .members()
-                .all(|(uuid, node, _)| self.node(node).is_some_and(|info| info.uuid == uuid))
+                .all(|(uuid, node, _)| self.node(node).is_some_and(|info| info.uuid == uuid));
+        has_same_settings && has_same_nodes
     }
 }
 

@@ -31,7 +31,9 @@ impl MetaState {
         let detail = match command {
             ExtendedCommand::Basic(command) => next.step(command)?,
             ExtendedCommand::BootstrapAutomatic(bootstrap) => {
-                next.splits.is_automatic |= next.cluster.is_none() && Feature::Splits.is_in(bootstrap.version);
+                if next.cluster.is_none() && Feature::Splits.is_in(bootstrap.version) {
+                    next.splits.is_automatic = true;
+                }
                 next.bootstrap(bootstrap)?
             }
             ExtendedCommand::Split(command) => next.split(command)?,

@@ -15,8 +15,8 @@ impl MetaState {
     ) -> Result<Detail, MetaError> {
         let info = self.groups.get(&group).ok_or(MetaError::UnknownGroup(group))?;
         if let Some(change) = info.change {
-            let same = change.from == from && change.to.map(|replica| replica.node) == to;
-            return if same {
+            let is_repetition = change.from == from && change.to.map(|replica| replica.node) == to;
+            return if is_repetition {
                 Ok(Detail::MoveStarted { group, change })
             } else {
                 Err(MetaError::MoveUnderWay(group))
@@ -31,7 +31,9 @@ impl MetaState {
         match (from, to) {
             (None, None) => return Err(MetaError::EmptyMove),
             (None, Some(_)) if info.replicas.len() >= self.replication_factor() => return Err(MetaError::Full(group)),
-            (Some(from), None) if !self.has_another(group, from) => return Err(MetaError::LastReplica(group)),
+            (Some(from), None) if !self.has_other_replica_in_use(group, from) => {
+                return Err(MetaError::LastReplica(group));
+            }
             _ => {}
         }
         let to = match to {
@@ -54,7 +56,7 @@ impl MetaState {
     }
 
     /// Whether the group has another replica on a node in use.
-    fn has_another(&self, group: GroupId, replica: ReplicaId) -> bool {
+    fn has_other_replica_in_use(&self, group: GroupId, replica: ReplicaId) -> bool {
         let replicas = self.groups.get(&group).map(|info| info.replicas.as_slice());
         replicas
             .unwrap_or_default()

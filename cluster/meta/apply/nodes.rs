@@ -16,15 +16,15 @@ impl MetaState {
         if node.uuid.0 == 0 {
             return Err(MetaError::NilUuid);
         }
-        let known = self.node_by_uuid(node.uuid).map(|(id, info)| (id, info.state));
+        let existing = self.node_by_uuid(node.uuid).map(|(id, info)| (id, info.state));
         let holder = || Some((self.node_at(&node.addresses.peer)?, NodeState::Active));
-        let known = weir_mutant::instead(Mutant::ReuseReplicaId, known, || known.or_else(holder));
-        let id = match known {
+        let existing = weir_mutant::instead(Mutant::ReuseReplicaId, existing, || existing.or_else(holder));
+        let id = match existing {
             Some((id, NodeState::Removed)) => return Err(MetaError::NodeRemoved(id)),
             Some((id, _)) => id,
             None => self.new_node(&node)?,
         };
-        let lost = self.lose_holder(&node.addresses.peer, id);
+        let lost = self.mark_holder_lost(&node.addresses.peer, id);
         let info = self.present_node(id)?;
         info.uuid = node.uuid;
         info.addresses = node.addresses;
@@ -61,7 +61,7 @@ impl MetaState {
     }
 
     /// Marks the node that holds this address as lost, unless it is `except`. An address leads to one disk only.
-    fn lose_holder(&mut self, peer: &Address, except: NodeId) -> Option<NodeId> {
+    fn mark_holder_lost(&mut self, peer: &Address, except: NodeId) -> Option<NodeId> {
         let (id, info) = self
             .nodes
             .iter_mut()

@@ -1,4 +1,4 @@
-//! Splits of groups. The meta group decides whether a child comes to exist, and its parent does the work.
+//! Splits of groups. The meta group decides whether a child is created, and its parent does the work.
 
 use weir_protocol::Feature;
 
@@ -13,11 +13,10 @@ use crate::state::{GroupInfo, MetaState, Replica};
 const MAX_FAILURE_CHARS: usize = 500;
 
 impl MetaState {
-    /// A command that comes too late, or finds its work done, changes nothing and succeeds. Callers read the state.
+    /// A command that is stale, or whose effect is already there, changes nothing and succeeds. Callers read the state.
     pub(super) fn split(&mut self, command: SplitCommand) -> Result<Detail, MetaError> {
         self.require(Feature::Splits)?;
         let current = self.splits.current.clone();
-        let of = |id| current.clone().filter(|split| split.id == id);
         match command {
             SplitCommand::Request(group, slots) => {
                 if self.check_splittable(group).is_ok() && self.slots_of(group).len() as u64 == slots {
@@ -36,13 +35,26 @@ impl MetaState {
                 self.start_split(group)?;
             }
             SplitCommand::Start(..) => {}
-            SplitCommand::Activate(id) => of(id).into_iter().for_each(|split| self.activate(split)),
-            SplitCommand::Abort(id, reason) if of(id).is_some() => self.abort_split(None, &reason),
-            SplitCommand::Abort(..) => {}
+            SplitCommand::Activate(id) => {
+                if let Some(split) = current
+                    && split.id == id
+                {
+                    self.activate(split);
+                }
+            }
+            SplitCommand::Abort(id, reason) => {
+                let is_current = current.is_some_and(|split| split.id == id);
+                if is_current {
+                    self.abort_split(None, &reason);
+                }
+            }
             SplitCommand::Finish(id) => {
-                self.splits
-                    .current
-                    .take_if(|split| split.id == id && !matches!(split.stage, SplitStage::Planned(_)));
+                if let Some(split) = current
+                    && split.id == id
+                    && !matches!(split.stage, SplitStage::Planned(_))
+                {
+                    self.splits.current = None;
+                }
             }
             SplitCommand::SetSlots(slots) => self.set_slots(slots)?,
         }
@@ -89,7 +101,7 @@ impl MetaState {
         self.splits.current = Some(Split { stage, ..split });
     }
 
-    /// Aborts the planned split, if there is one, and if it is that of `parent`.
+    /// Aborts the planned split, if there is one. With `parent`, only a split of that group is aborted.
     pub(super) fn abort_split(&mut self, parent: Option<GroupId>, reason: &str) {
         if let Some(split) = &mut self.splits.current
             && matches!(split.stage, SplitStage::Planned(_))
@@ -105,7 +117,7 @@ impl MetaState {
             return Err(MetaError::UnknownGroup(unknown));
         }
         let has_split = self.splits.current.is_some() || !self.splits.parents.is_empty();
-        if let Some(cluster) = self.cluster.as_mut().filter(|_| !has_split) {
+        if !has_split && let Some(cluster) = &mut self.cluster {
             cluster.slots = slots;
         }
         Ok(())

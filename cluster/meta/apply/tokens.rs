@@ -10,11 +10,11 @@ use crate::tokens::{self, TokenInfo};
 impl MetaState {
     pub(super) fn create_token(&mut self, name: String, token: TokenInfo) -> Result<Detail, MetaError> {
         self.require(Feature::Tokens)?;
-        if !tokens::is_possible(&name, &token) {
+        if !tokens::is_valid(&name, &token) {
             return Err(MetaError::InvalidToken);
         }
         match self.tokens.get(&name) {
-            Some(known) if *known == token => return Ok(Detail::Done),
+            Some(existing) if *existing == token => return Ok(Detail::Done),
             Some(_) => return Err(MetaError::TokenExists),
             None if self.tokens.len() >= MAX_TOKENS => return Err(MetaError::TooManyTokens),
             None => {}

@@ -4,7 +4,7 @@
 use weir_proto::meta::{self as pb, command::Kind};
 
 use super::{
-    DecodeError, addresses, addresses_and_zone, cluster_id, name_and_token, required, set, token_message, wide,
+    DecodeError, addresses, addresses_and_zone, cluster_id, name_and_token, required, set, token_message, uuid_bytes,
 };
 use crate::command::{Bootstrap, MetaCommand, NewNode};
 use crate::ids::{GroupId, NodeId, ReplicaId};
@@ -13,7 +13,7 @@ impl From<&MetaCommand> for pb::Command {
     fn from(command: &MetaCommand) -> Self {
         let kind = match command {
             MetaCommand::Bootstrap(bootstrap) => Kind::Bootstrap(pb::Bootstrap {
-                cluster: wide(bootstrap.cluster.0),
+                cluster: uuid_bytes(bootstrap.cluster.0),
                 groups: bootstrap.groups,
                 replication_factor: bootstrap.replication_factor,
                 nodes: bootstrap.nodes.iter().map(pb::NewNode::from).collect(),

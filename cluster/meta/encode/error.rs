@@ -2,7 +2,7 @@
 
 use weir_proto::meta as pb;
 
-use super::{DecodeError, cluster_id, node_state, required, state_code, wide};
+use super::{DecodeError, cluster_id, node_state, required, state_code, uuid_bytes};
 use crate::command::{BootstrapRefusal, MetaError, Reason};
 use crate::ids::{GroupId, NodeId, ReplicaId};
 
@@ -12,12 +12,12 @@ impl From<&MetaError> for pb::Error {
             code,
             ..Self::default()
         };
-        let of_node = |code, node: NodeId| Self {
+        let node_error = |code, node: NodeId| Self {
             code,
             node: Some(node.0),
             ..Self::default()
         };
-        let of_group = |code, group: GroupId| Self {
+        let group_error = |code, group: GroupId| Self {
             code,
             group: Some(group.0),
             ..Self::default()
@@ -25,7 +25,7 @@ impl From<&MetaError> for pb::Error {
         match error {
             MetaError::NotBootstrapped => code(1),
             MetaError::AlreadyBootstrapped(cluster) => Self {
-                cluster: Some(wide(cluster.0)),
+                cluster: Some(uuid_bytes(cluster.0)),
                 ..code(2)
             },
             MetaError::Bootstrap(error) => Self {
@@ -33,38 +33,38 @@ impl From<&MetaError> for pb::Error {
                 ..code(3)
             },
             MetaError::NilUuid => code(4),
-            MetaError::UnknownNode(node) => of_node(5, *node),
-            MetaError::UnknownGroup(group) => of_group(6, *group),
+            MetaError::UnknownNode(node) => node_error(5, *node),
+            MetaError::UnknownGroup(group) => group_error(6, *group),
             MetaError::UnknownReplica { group, replica } => Self {
                 replica: Some(replica.0),
-                ..of_group(7, *group)
+                ..group_error(7, *group)
             },
             MetaError::UnknownMetaReplica(replica) => Self {
                 replica: Some(replica.0),
                 ..code(8)
             },
             MetaError::NoMetaVoter => code(9),
-            MetaError::NodeRemoved(node) => of_node(10, *node),
+            MetaError::NodeRemoved(node) => node_error(10, *node),
             MetaError::NodeState { node, state } => Self {
                 state: Some(state_code(*state)),
-                ..of_node(11, *node)
+                ..node_error(11, *node)
             },
-            MetaError::AddressTaken(node) => of_node(12, *node),
+            MetaError::AddressTaken(node) => node_error(12, *node),
             MetaError::TooManyNodes => code(13),
-            MetaError::MoveUnderWay(group) => of_group(14, *group),
-            MetaError::NoMove(group) => of_group(15, *group),
-            MetaError::OtherMove(group) => of_group(16, *group),
+            MetaError::MoveUnderWay(group) => group_error(14, *group),
+            MetaError::NoMove(group) => group_error(15, *group),
+            MetaError::OtherMove(group) => group_error(16, *group),
             MetaError::EmptyMove => code(17),
             MetaError::AlreadyHosted { group, node } => Self {
                 node: Some(node.0),
-                ..of_group(18, *group)
+                ..group_error(18, *group)
             },
-            MetaError::Full(group) => of_group(19, *group),
-            MetaError::LastReplica(group) => of_group(20, *group),
+            MetaError::Full(group) => group_error(19, *group),
+            MetaError::LastReplica(group) => group_error(20, *group),
             MetaError::SameNode => code(21),
             MetaError::NotRemovable { node, reasons } => Self {
                 reasons: reasons.iter().map(pb::Reason::from).collect(),
-                ..of_node(22, *node)
+                ..node_error(22, *node)
             },
             MetaError::NoIdLeft => code(23),
             MetaError::UnknownVersion(version) => Self {

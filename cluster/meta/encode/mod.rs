@@ -90,7 +90,7 @@ fn addresses_and_zone(message: Option<pb::Addresses>) -> Result<(Addresses, Zone
 impl From<&NewNode> for pb::NewNode {
     fn from(node: &NewNode) -> Self {
         Self {
-            uuid: wide(node.uuid.0),
+            uuid: uuid_bytes(node.uuid.0),
             addresses: Some(addresses(&node.addresses, &node.zone)),
         }
     }
@@ -195,21 +195,21 @@ fn node_state(code: u32) -> Result<NodeState, DecodeError> {
 }
 
 /// An id as 16 bytes, big endian, like a UUID.
-fn wide(id: u128) -> Bytes {
+fn uuid_bytes(id: u128) -> Bytes {
     Bytes::copy_from_slice(&id.to_be_bytes())
 }
 
-fn from_wide(bytes: &[u8], what: &'static str) -> Result<u128, DecodeError> {
+fn uuid_from_bytes(bytes: &[u8], what: &'static str) -> Result<u128, DecodeError> {
     let bytes = bytes.try_into().map_err(|_| DecodeError::Impossible(what))?;
     Ok(u128::from_be_bytes(bytes))
 }
 
 fn cluster_id(bytes: &[u8]) -> Result<ClusterId, DecodeError> {
-    from_wide(bytes, "cluster id").map(ClusterId)
+    uuid_from_bytes(bytes, "cluster id").map(ClusterId)
 }
 
 fn uuid(bytes: &[u8]) -> Result<NodeUuid, DecodeError> {
-    from_wide(bytes, "node uuid").map(NodeUuid)
+    uuid_from_bytes(bytes, "node uuid").map(NodeUuid)
 }
 
 fn node_id(id: u64) -> Result<NodeId, DecodeError> {

@@ -49,22 +49,25 @@ impl TryFrom<pb::Command> for ExtendedCommand {
 
 impl From<&SplitCommand> for SplitKind {
     fn from(command: &SplitCommand) -> Self {
-        let of_group = |group: &GroupId, expected: &u64| pb::SplitGroup {
+        let group_message = |group: &GroupId, expected: &u64| pb::SplitGroup {
             group: group.0,
             expected: *expected,
         };
         match command {
-            SplitCommand::Request(group, slots) => Self::Request(of_group(group, slots)),
+            SplitCommand::Request(group, slots) => Self::Request(group_message(group, slots)),
             SplitCommand::SetGoal(goal) => Self::SetGoal(*goal),
             SplitCommand::Cancel => Self::Cancel(pb::Done {}),
-            SplitCommand::Start(group, version) => Self::Start(of_group(group, version)),
+            SplitCommand::Start(group, version) => Self::Start(group_message(group, version)),
             SplitCommand::Activate(id) => Self::Activate(*id),
             SplitCommand::Abort(id, reason) => Self::Abort(pb::AbortSplit {
                 id: *id,
                 reason: reason.clone(),
             }),
             SplitCommand::Finish(id) => Self::Finish(*id),
-            SplitCommand::Configure(setting) => setting.map_or(Self::ClearSetting(pb::Done {}), Self::SetSetting),
+            SplitCommand::Configure(setting) => match setting {
+                Some(setting) => Self::SetSetting(*setting),
+                None => Self::ClearSetting(pb::Done {}),
+            },
             SplitCommand::SetSlots(slots) => Self::SetSlots(pb::Slots {
                 groups: slots.groups().map(|group| group.0).collect(),
             }),

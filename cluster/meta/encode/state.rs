@@ -6,7 +6,7 @@ use weir_proto::meta as pb;
 
 use super::{
     DecodeError, addresses, addresses_and_zone, cluster_id, group_id, name_and_token, node_id, node_state, replica_id,
-    required, set, state_code, token_message, uuid, wide,
+    required, set, state_code, token_message, uuid, uuid_bytes,
 };
 use crate::check::StateError;
 use crate::ids::{GroupId, NodeId};
@@ -90,7 +90,7 @@ impl TryFrom<pb::State> for MetaState {
 impl From<&Cluster> for pb::Cluster {
     fn from(cluster: &Cluster) -> Self {
         Self {
-            id: wide(cluster.id.0),
+            id: uuid_bytes(cluster.id.0),
             cluster_version: cluster.version,
             hash_version: cluster.hash_version,
             replication_factor: cluster.replication_factor,
@@ -136,7 +136,7 @@ fn group(message: pb::Group) -> Result<(GroupId, GroupInfo), DecodeError> {
 fn node_message(id: NodeId, node: &NodeInfo) -> pb::Node {
     pb::Node {
         id: id.0,
-        uuid: wide(node.uuid.0),
+        uuid: uuid_bytes(node.uuid.0),
         addresses: Some(addresses(&node.addresses, &node.zone)),
         state: state_code(node.state),
         meta_replica: node.meta_replica.0,

@@ -10,9 +10,9 @@ use crate::ids::{GroupId, NodeId};
 /// A node that can get a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Candidate<'a> {
-    /// Its id.
+    /// The node's id.
     pub node: NodeId,
-    /// Its zone.
+    /// The node's zone.
     pub zone: &'a Zone,
     /// The replicas that it has or is about to get, each weighted by the size of its group.
     pub load: usize,

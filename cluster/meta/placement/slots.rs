@@ -30,16 +30,16 @@ pub fn assign_slots(count: u64) -> Option<SlotTable> {
     for slot in Slot::all() {
         let group = ring.get(&RingSlot(slot))?.group;
         table.push(group);
-        let now_holds = held.entry(group).or_default();
-        *now_holds += 1;
-        if *now_holds == share && extras == 0 {
-            leave(&mut ring, group);
-        } else if *now_holds > share {
-            leave(&mut ring, group);
+        let assigned = held.entry(group).or_default();
+        *assigned += 1;
+        if *assigned == share && extras == 0 {
+            remove_from_ring(&mut ring, group);
+        } else if *assigned > share {
+            remove_from_ring(&mut ring, group);
             extras -= 1;
             if extras == 0 {
                 for (full, _) in held.iter().filter(|(_, holds)| **holds == share) {
-                    leave(&mut ring, *full);
+                    remove_from_ring(&mut ring, *full);
                 }
             }
         }
@@ -51,7 +51,7 @@ fn points(group: GroupId) -> impl Iterator<Item = RingPoint> {
     (0..POINTS_PER_GROUP).map(move |number| RingPoint { group, number })
 }
 
-fn leave(ring: &mut HashRing<RingPoint, xxhash_rust::xxh3::Xxh3Builder>, group: GroupId) {
+fn remove_from_ring(ring: &mut HashRing<RingPoint, xxhash_rust::xxh3::Xxh3Builder>, group: GroupId) {
     for point in points(group) {
         ring.remove(&point);
     }

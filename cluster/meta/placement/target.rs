@@ -15,12 +15,12 @@ use crate::state::{MetaState, NodeState};
 pub fn choose_target(state: &MetaState, group: GroupId, leaving: Option<ReplicaId>) -> Option<NodeId> {
     let info = state.group(group)?;
     let leaving = leaving.and_then(|id| info.replica(id));
-    let takes =
+    let is_eligible =
         |node: NodeId| !info.touches(node) && state.node(node).is_some_and(|info| info.state == NodeState::Active);
     let successor = leaving
         .and_then(|replica| state.node(replica.node))
         .and_then(|node| node.replaced_by);
-    if let Some(node) = successor.filter(|node| takes(*node)) {
+    if let Some(node) = successor.filter(|node| is_eligible(*node)) {
         return Some(node);
     }
 
@@ -28,7 +28,7 @@ pub fn choose_target(state: &MetaState, group: GroupId, leaving: Option<ReplicaI
     let candidates: Vec<_> = state
         .nodes()
         .iter()
-        .filter(|(node, _)| takes(**node))
+        .filter(|(node, _)| is_eligible(**node))
         .map(|(node, info)| Candidate {
             node: *node,
             zone: &info.zone,

@@ -10,15 +10,15 @@ use crate::state::{GroupInfo, MetaState, NodeState};
 /// nodes are removed. Groups without a replica on `node` get a new one. Returns `None` when nothing is left to do. `node`
 /// must be in use.
 pub fn leave_others(state: &MetaState, node: NodeId) -> Option<MetaCommand> {
-    let own = state.node(node)?;
-    if own.state != NodeState::Active {
+    let survivor = state.node(node)?;
+    if survivor.state != NodeState::Active {
         return Some(MetaCommand::SetActive(node));
     }
     let mut groups = state.groups.iter();
-    if let Some(command) = groups.find_map(|(group, info)| leave_group(*group, info, node)) {
+    if let Some(command) = groups.find_map(|(group, info)| next_for_group(*group, info, node)) {
         return Some(command);
     }
-    let voters = BTreeSet::from([own.meta_replica]);
+    let voters = BTreeSet::from([survivor.meta_replica]);
     if state.meta_voters != voters {
         return Some(MetaCommand::RecordMetaVoters(voters));
     }
@@ -30,7 +30,8 @@ pub fn leave_others(state: &MetaState, node: NodeId) -> Option<MetaCommand> {
     })
 }
 
-fn leave_group(group: GroupId, info: &GroupInfo, node: NodeId) -> Option<MetaCommand> {
+/// The next command that brings the group closer to having its only replica on `node`.
+fn next_for_group(group: GroupId, info: &GroupInfo, node: NodeId) -> Option<MetaCommand> {
     if let Some(change) = info.change {
         let wanted = info.wanted();
         return Some(if wanted.iter().any(|replica| replica.node == node) {

@@ -21,7 +21,7 @@ pub fn assuming_lost(state: &MetaState, dead: &[NodeId]) -> MetaState {
 /// Like [`next_moves`], without the groups that have lost their majority. Their moves cannot proceed, and would hold up those
 /// of the other groups.
 pub fn feasible_moves(state: &MetaState, max_parallel: usize) -> Vec<MetaCommand> {
-    let has_majority = |info: &GroupInfo| super::moves::in_use(state, info) * 2 > info.replicas.len();
+    let has_majority = |info: &GroupInfo| super::moves::replicas_in_use(state, info) * 2 > info.replicas.len();
     let stuck = state.groups().values().filter(|info| !has_majority(info)).count();
     let moving = state
         .groups()

@@ -20,14 +20,18 @@ pub fn leader_exchange(state: &MetaState, leaders: &BTreeMap<GroupId, NodeId>) -
     if !planner.is_uneven(leaders) {
         return Vec::new();
     }
-    planner.chain(leaders).unwrap_or_else(|| {
-        let spread = planner.spread();
-        let is_better = spread.len() == leaders.len() && planner.peak(&spread) < planner.peak(leaders);
-        let transfers = leaders
-            .iter()
-            .filter_map(|(group, from)| Some((*group, *from, *spread.get(group)?)));
-        transfers.filter(|(_, from, to)| is_better && from != to).collect()
-    })
+    if let Some(chain) = planner.chain(leaders) {
+        return chain;
+    }
+    let spread = planner.spread();
+    let is_better = spread.len() == leaders.len() && planner.peak(&spread) < planner.peak(leaders);
+    if !is_better {
+        return Vec::new();
+    }
+    let transfers = leaders
+        .iter()
+        .filter_map(|(group, from)| Some((*group, *from, *spread.get(group)?)));
+    transfers.filter(|(_, from, to)| from != to).collect()
 }
 
 /// Whether [`leader_exchange`] can make the leaders even, with the replicas where they are.
@@ -75,7 +79,7 @@ impl<'a> Planner<'a> {
         is_uneven(&loads, self.state.active_nodes().count())
     }
 
-    /// Leaders that do not depend on the present ones: the largest groups choose first, and chains mend the rest.
+    /// Assigns leaders from scratch: the largest groups first, each to its least loaded node. Chains then even out the rest.
     fn spread(&self) -> Leaders {
         let mut leaders = Leaders::new();
         let mut loads = BTreeMap::new();
@@ -87,7 +91,9 @@ impl<'a> Planner<'a> {
                 leaders.insert(group, node);
             }
         }
-        while let Some(chain) = self.is_uneven(&leaders).then(|| self.chain(&leaders)).flatten() {
+        while self.is_uneven(&leaders)
+            && let Some(chain) = self.chain(&leaders)
+        {
             leaders.extend(chain.into_iter().map(|(group, _, to)| (group, to)));
         }
         leaders
@@ -110,7 +116,9 @@ impl<'a> Planner<'a> {
                 let given = self.weight(chain[0].0);
                 let (last, _, node) = chain[chain.len() - 1];
                 let reached = load(node) + self.weight(last);
-                if reached < most + if node == busiest { given } else { 0 } {
+                // A chain that returns to the busiest node has also taken the first group off it.
+                let limit = if node == busiest { most + given } else { most };
+                if reached < limit {
                     return Some(chain);
                 }
                 let is_new = |to: NodeId| to == busiest || chain.iter().all(|(_, from, _)| *from != to);

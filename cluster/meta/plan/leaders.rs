@@ -20,7 +20,7 @@ pub fn leader_balance(state: &MetaState, leaders: &BTreeMap<GroupId, NodeId>) ->
         .collect();
     let weights = state.weights();
     // Ends, as each round reduces the number of leaders on leaving nodes, or the sum of squares of the led slots per node.
-    while let Some((group, to)) = best(state, &placed, &weights) {
+    while let Some((group, to)) = best_transfer(state, &placed, &weights) {
         placed.insert(group, to);
     }
     placed
@@ -32,7 +32,7 @@ pub fn leader_balance(state: &MetaState, leaders: &BTreeMap<GroupId, NodeId>) ->
         .collect()
 }
 
-fn best(
+fn best_transfer(
     state: &MetaState,
     placed: &BTreeMap<GroupId, NodeId>,
     weights: &BTreeMap<GroupId, usize>,
@@ -44,7 +44,7 @@ fn best(
     }
     let count = |node: NodeId| counts.get(&node).copied().unwrap_or_default();
     let options = placed.iter().flat_map(|(group, from)| {
-        let must_go = !can_lead(state, *group, *from);
+        let must_move = !can_lead(state, *group, *from);
         state
             .group(*group)
             .into_iter()
@@ -52,7 +52,7 @@ fn best(
             .filter(move |to| to != from && can_lead(state, *group, *to))
             .filter_map(move |to| {
                 let gain = super::rebalance::load_gain(weight(group), count(*from), count(to));
-                (must_go || gain > 0).then_some((must_go, gain, Reverse(count(to)), Reverse(*group), to))
+                (must_move || gain > 0).then_some((must_move, gain, Reverse(count(to)), Reverse(*group), to))
             })
     });
     options.max().map(|(_, _, _, Reverse(group), to)| (group, to))

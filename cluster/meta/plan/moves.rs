@@ -35,28 +35,28 @@ pub fn next_moves(state: &MetaState, max_parallel: usize) -> Vec<MetaCommand> {
         .iter()
         .filter(|(_, info)| info.change.is_none())
         .filter_map(|(group, info)| needs(&after, info).into_iter().min().map(|need| (info, need, *group)))
-        .map(|(info, need, group)| (in_use(&after, info), need, group))
+        .map(|(info, need, group)| (replicas_in_use(&after, info), need, group))
         .collect();
     waiting.sort_unstable();
     for (_, _, group) in waiting {
         if after.moves() >= max_parallel {
             break;
         }
-        if let Some(command) = start(&after, group) {
-            issue(&mut after, &mut commands, command);
+        if let Some(command) = plan_move(&after, group) {
+            apply_and_record(&mut after, &mut commands, command);
         }
     }
     commands
 }
 
 /// Applies the command, so that later choices take its effect on the load into account.
-fn issue(after: &mut MetaState, commands: &mut Vec<MetaCommand>, command: MetaCommand) {
+fn apply_and_record(after: &mut MetaState, commands: &mut Vec<MetaCommand>, command: MetaCommand) {
     if after.apply(command.clone()).is_ok() {
         commands.push(command);
     }
 }
 
-fn start(state: &MetaState, group: GroupId) -> Option<MetaCommand> {
+fn plan_move(state: &MetaState, group: GroupId) -> Option<MetaCommand> {
     let info = state.group(group)?;
     needs(state, info).into_iter().find_map(|need| {
         let from = match need {
@@ -77,14 +77,17 @@ fn start(state: &MetaState, group: GroupId) -> Option<MetaCommand> {
 fn needs(state: &MetaState, info: &GroupInfo) -> Vec<Need> {
     let lost = replica_on(state, info, |node| matches!(node, NodeState::Lost { .. }));
     let draining = replica_on(state, info, |node| node == NodeState::Draining);
-    [
-        (Need::ReplaceLost, lost.is_some()),
-        (Need::Add, info.replicas.len() < state.wanted_replicas()),
-        (Need::ReplaceDraining, draining.is_some()),
-    ]
-    .into_iter()
-    .filter_map(|(need, applies)| applies.then_some(need))
-    .collect()
+    let mut needs = Vec::new();
+    if lost.is_some() {
+        needs.push(Need::ReplaceLost);
+    }
+    if info.replicas.len() < state.wanted_replicas() {
+        needs.push(Need::Add);
+    }
+    if draining.is_some() {
+        needs.push(Need::ReplaceDraining);
+    }
+    needs
 }
 
 fn replica_on(state: &MetaState, info: &GroupInfo, accepts: impl Fn(NodeState) -> bool) -> Option<ReplicaId> {
@@ -94,7 +97,7 @@ fn replica_on(state: &MetaState, info: &GroupInfo, accepts: impl Fn(NodeState) -
         .map(|replica| replica.id)
 }
 
-pub(super) fn in_use(state: &MetaState, info: &GroupInfo) -> usize {
+pub(super) fn replicas_in_use(state: &MetaState, info: &GroupInfo) -> usize {
     info.replicas
         .iter()
         .filter(|replica| state.node(replica.node).is_some_and(|node| node.state.in_use()))

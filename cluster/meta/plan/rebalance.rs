@@ -19,7 +19,7 @@ pub fn rebalance_moves(state: &MetaState, max_parallel: usize) -> Vec<MetaComman
     let mut after = state.clone();
     let mut commands = Vec::new();
     while after.moves() < max_parallel {
-        let Some(command) = best(&after) else { break };
+        let Some(command) = best_move(&after) else { break };
         if after.apply(command.clone()).is_err() {
             break;
         }
@@ -31,7 +31,7 @@ pub fn rebalance_moves(state: &MetaState, max_parallel: usize) -> Vec<MetaComman
 /// The gain of a move: first in zones, then in load.
 type Gain = (usize, usize);
 
-fn best(state: &MetaState) -> Option<MetaCommand> {
+fn best_move(state: &MetaState) -> Option<MetaCommand> {
     let loads = state.weighted_loads();
     let weights = state.weights();
     let mut best: Option<(Gain, Reverse<GroupId>, ReplicaId, NodeId)> = None;
@@ -43,13 +43,9 @@ fn best(state: &MetaState) -> Option<MetaCommand> {
                 let Some(from_zone) = state.node(replica.node).map(|node| &node.zone) else {
                     continue;
                 };
-                let at = |node| loads.get(&node).copied().unwrap_or_default();
-                let gain = gain(
-                    &zones,
-                    from_zone,
-                    &target.zone,
-                    load_gain(weight, at(replica.node), at(node)),
-                );
+                let load = |node| loads.get(&node).copied().unwrap_or_default();
+                let by_load = load_gain(weight, load(replica.node), load(node));
+                let gain = gain(&zones, from_zone, &target.zone, by_load);
                 let option = gain.map(|gain| (gain, Reverse(*group), replica.id, node));
                 best = best.max(option);
             }

@@ -8,10 +8,10 @@ use super::rebalance_moves;
 use crate::ids::GroupId;
 use crate::state::MetaState;
 
-/// A node may have this many hundredths of the mean load before smaller groups are needed.
+/// A node may have this percentage of the mean load before smaller groups are needed.
 const MAX_LOAD_PERCENT: usize = 125;
 
-/// Ends the splits for an even load, also where no number of groups would reach one.
+/// Limits automatic splits, even where no number of groups would make the load even.
 const MAX_GROUPS_PER_NODE: usize = 3;
 
 /// The groups that may be split next, the best first: those that were requested, and the largest while the goal is not
@@ -23,10 +23,10 @@ pub fn next_splits(state: &MetaState) -> Vec<GroupId> {
     let groups = state.groups().len();
     let nodes = state.active_nodes().count();
     // A cluster with too few nodes for its replicas is about to get more, and splits cannot be undone.
-    let is_complete = state
+    let has_enough_nodes = state
         .cluster()
         .is_some_and(|cluster| nodes >= cluster.replication_factor as usize);
-    let is_uneven = || is_complete && (has_uneven_leaders(state, nodes) || has_uneven_data(state));
+    let is_uneven = || has_enough_nodes && (has_uneven_leaders(state, nodes) || has_uneven_data(state));
     let needs_more = || groups < nodes || (groups < nodes * MAX_GROUPS_PER_NODE && is_uneven());
     if (groups as u64) < splits.goal || (splits.are_automatic() && needs_more()) {
         let mut sizes = Vec::from_iter(state.slot_counts());
@@ -48,8 +48,8 @@ pub(super) fn is_uneven(loads: &[usize], nodes: usize) -> bool {
     most * nodes * 100 > loads.iter().sum::<usize>() * MAX_LOAD_PERCENT
 }
 
-/// Whether some node would lead too many slots, even if any node could lead any group; or, once no move would change them,
-/// with the replicas that it has.
+/// Whether some node would lead too many slots: either even if any node could lead any group, or with the present replicas,
+/// once no move would improve their placement.
 fn has_uneven_leaders(state: &MetaState, nodes: usize) -> bool {
     let mut weights = Vec::from_iter(state.weights().into_values());
     let mut loads = vec![0; nodes];
@@ -59,10 +59,10 @@ fn has_uneven_leaders(state: &MetaState, nodes: usize) -> bool {
             *least += weight;
         }
     }
-    is_uneven(&loads, nodes) || (!can_spread(state) && is_placed(state))
+    is_uneven(&loads, nodes) || (!can_spread(state) && is_placement_settled(state))
 }
 
-fn is_placed(state: &MetaState) -> bool {
+fn is_placement_settled(state: &MetaState) -> bool {
     state.moves() == 0 && rebalance_moves(state, 1).is_empty()
 }
 
@@ -70,9 +70,9 @@ fn is_placed(state: &MetaState) -> bool {
 fn has_uneven_data(state: &MetaState) -> bool {
     let loads = Vec::from_iter(state.weighted_loads().into_values());
     let mut zones = BTreeMap::<_, usize>::new();
-    state
-        .active_nodes()
-        .for_each(|(_, info)| *zones.entry(&info.zone).or_default() += 1);
+    for (_, info) in state.active_nodes() {
+        *zones.entry(&info.zone).or_default() += 1;
+    }
     let mut sizes = Vec::from_iter(zones.into_values());
     sizes.sort_unstable();
     // A zone takes only its share of each group's replicas, however many nodes it has. The rest is left to the smaller zones.
@@ -80,10 +80,12 @@ fn has_uneven_data(state: &MetaState) -> bool {
     let mut load = loads.iter().sum::<usize>();
     let most_per_zone = all_groups * load.div_ceil(all_groups.max(1) * sizes.len().max(1));
     let mut nodes = sizes.iter().sum::<usize>();
-    while let Some(largest) = sizes.pop().filter(|largest| *largest * load > most_per_zone * nodes) {
-        load = load - most_per_zone;
-        nodes = nodes - largest;
+    while let Some(largest) = sizes.pop()
+        && largest * load > most_per_zone * nodes
+    {
+        load -= most_per_zone;
+        nodes -= largest;
     }
     let most = loads.into_iter().max().unwrap_or_default();
-    most * nodes * 100 > load * MAX_LOAD_PERCENT && is_placed(state)
+    most * nodes * 100 > load * MAX_LOAD_PERCENT && is_placement_settled(state)
 }

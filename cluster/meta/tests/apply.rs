@@ -31,7 +31,7 @@ fn state_of(state: &MetaState, node: u64) -> NodeState {
 }
 
 #[test]
-fn a_cluster_is_bootstrapped_once() {
+fn bootstrap_happens_once() {
     let mut state = MetaState::new();
     assert_eq!(
         refused(&mut state, MetaCommand::SetActive(NodeId(1))),
@@ -81,7 +81,7 @@ fn a_cluster_is_bootstrapped_once() {
 }
 
 #[test]
-fn bootstrap_that_cannot_be() {
+fn bootstrap_refuses_invalid_settings() {
     let good = bootstrap(16, 3, &["a", "b", "c"]);
     let (mut nil, mut twins, mut roommates) = (good.clone(), good.clone(), good.clone());
     nil.nodes[0].uuid = NodeUuid(0);
@@ -117,7 +117,7 @@ fn bootstrap_that_cannot_be() {
 }
 
 #[test]
-fn registering() {
+fn register_adds_or_updates_node() {
     let mut state = bootstrapped(2, 3, &["a"]);
     let version = state.version();
     let new = state.apply(MetaCommand::RegisterNode(node(2, "b"))).unwrap();
@@ -138,7 +138,7 @@ fn registering() {
 }
 
 #[test]
-fn an_empty_disk_at_a_known_address_is_a_new_node_and_the_old_one_is_lost() {
+fn register_at_known_address_marks_old_node_lost() {
     let mut state = bootstrapped(2, 3, &["a", "b", "c"]);
     let outcome = state.apply(MetaCommand::RegisterNode(on_host(99, 2, "b"))).unwrap();
     let Detail::Registered { node: new, lost, .. } = outcome.detail else {
@@ -154,7 +154,7 @@ fn an_empty_disk_at_a_known_address_is_a_new_node_and_the_old_one_is_lost() {
 }
 
 #[test]
-fn a_lost_node_that_was_draining_comes_back_draining() {
+fn lost_draining_node_returns_draining() {
     let mut state = bootstrapped(2, 3, &["a", "b", "c"]);
     state.apply(MetaCommand::SetDraining(NodeId(2))).unwrap();
     register(&mut state, on_host(99, 2, "b"));
@@ -164,7 +164,7 @@ fn a_lost_node_that_was_draining_comes_back_draining() {
 }
 
 #[test]
-fn removed_nodes_stay_out() {
+fn removed_node_is_refused_by_commands() {
     let mut state = bootstrapped(2, 3, &["a"]);
     let second = register(&mut state, node(2, ""));
     state.apply(MetaCommand::SetDraining(second)).unwrap();
@@ -201,7 +201,7 @@ fn removed_nodes_stay_out() {
 }
 
 #[test]
-fn updating() {
+fn update_node_changes_addresses_and_zone() {
     let mut state = bootstrapped(2, 3, &["a", "b"]);
     let update = |node, host| MetaCommand::UpdateNode {
         node: NodeId(node),
@@ -223,7 +223,7 @@ fn updating() {
 }
 
 #[test]
-fn a_move_from_start_to_finish() {
+fn move_from_start_to_finish() {
     let mut state = bootstrapped(2, 3, &["a", "b", "c"]);
     let fourth = register(&mut state, node(4, "b"));
     let group = GroupId(1);
@@ -269,7 +269,7 @@ fn a_move_from_start_to_finish() {
 }
 
 #[test]
-fn an_aborted_move_leaves_nothing_and_its_replica_id_is_used_up() {
+fn abort_move_clears_move_and_uses_up_replica_id() {
     let mut state = bootstrapped(2, 3, &["a", "b", "c"]);
     let fourth = register(&mut state, node(4, "b"));
     let group = GroupId(1);
@@ -300,7 +300,7 @@ fn an_aborted_move_leaves_nothing_and_its_replica_id_is_used_up() {
 }
 
 #[test]
-fn moves_that_cannot_be() {
+fn invalid_moves_are_refused() {
     let mut state = bootstrapped(1, 3, &["a", "b", "c"]);
     let group = GroupId(1);
     let fourth = register(&mut state, node(4, ""));
@@ -352,7 +352,7 @@ fn moves_that_cannot_be() {
 }
 
 #[test]
-fn the_last_replica_in_use_stays() {
+fn move_keeps_last_replica_in_use() {
     let mut state = bootstrapped(1, 3, &["a", "b"]);
     let group = GroupId(1);
     let on = |state: &MetaState, node| state.group(group).unwrap().replica_on(NodeId(node)).unwrap().id;
@@ -370,7 +370,7 @@ fn the_last_replica_in_use_stays() {
 }
 
 #[test]
-fn removing_needs_an_empty_node() {
+fn remove_needs_empty_node() {
     let mut state = bootstrapped(1, 3, &["a", "b", "c"]);
     let group = GroupId(1);
     let third = NodeId(3);
@@ -414,7 +414,7 @@ fn removing_needs_an_empty_node() {
 }
 
 #[test]
-fn a_move_target_is_not_removed() {
+fn remove_refuses_move_target() {
     let mut state = bootstrapped(1, 3, &["a"]);
     let second = register(&mut state, node(2, ""));
     let group = GroupId(1);
@@ -433,7 +433,7 @@ fn a_move_target_is_not_removed() {
 }
 
 #[test]
-fn replacing() {
+fn replace_drains_node_and_starts_moves() {
     let mut state = bootstrapped(4, 3, &["a", "b", "c"]);
     let fourth = register(&mut state, node(4, "c"));
     // This group already has a move in progress, so the replacement cannot start there.
@@ -483,7 +483,7 @@ fn replacing() {
 }
 
 #[test]
-fn a_removed_node_replaces_nobody() {
+fn remove_clears_replaced_by() {
     let mut state = bootstrapped(1, 1, &[""]);
     let second = register(&mut state, node(2, ""));
     let old = NodeId(1);
@@ -511,7 +511,7 @@ fn meta_voters_are_meta_replicas_of_nodes() {
 }
 
 #[test]
-fn a_cluster_has_a_limit_of_nodes() {
+fn register_refuses_new_node_at_limit() {
     let mut state = bootstrapped(1, 3, &vec![""; MAX_NODES]);
     assert_eq!(
         refused(&mut state, MetaCommand::RegisterNode(node(5000, ""))),

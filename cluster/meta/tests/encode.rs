@@ -30,7 +30,7 @@ const UNKNOWN_FIELD: [u8; 3] = [0xc0, 0x3e, 0x01];
 
 /// Every replica computes the bootstrapped state, so the state and its bytes must be the same in every build.
 #[test]
-fn a_bootstrapped_state_is_as_ever() {
+fn bootstrapped_state_matches_golden_hash() {
     assert_eq!(
         fnv(&bootstrapped(16, 3, &["a", "b", "c"]).encode()),
         0xecf1_fcc3_2717_ecff
@@ -44,7 +44,7 @@ fn a_bootstrapped_state_is_as_ever() {
 
 /// Logs, peers and disks have these bytes.
 #[test]
-fn messages_have_the_bytes_that_they_always_had() {
+fn messages_match_golden_bytes() {
     let hex = |bytes: Vec<u8>| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let (node, group, replica) = (NodeId(7), GroupId(8), ReplicaId(300));
     let new_node = NewNode {
@@ -264,7 +264,7 @@ fn every_error_round_trips() {
 }
 
 #[test]
-fn a_long_list_of_reasons_is_cut_in_the_text() {
+fn error_text_truncates_long_list_of_reasons() {
     let reasons = (1..=5)
         .map(|id| Reason::Hosts {
             group: GroupId(id),
@@ -468,7 +468,11 @@ proptest! {
 
     /// Damage is either detected, or leads to another valid state.
     #[test]
-    fn no_bytes_make_an_impossible_state(at in any::<prop::sample::Index>(), to in any::<u8>(), cut in any::<prop::sample::Index>()) {
+    fn damaged_bytes_never_decode_to_invalid_state(
+        at in any::<prop::sample::Index>(),
+        to in any::<u8>(),
+        cut in any::<prop::sample::Index>(),
+    ) {
         let mut bytes = moving().encode();
         let at = at.index(bytes.len());
         bytes[at] = to;

@@ -298,7 +298,7 @@ proptest! {
 
     /// Planning ends with any number of nodes, after every possible move.
     #[test]
-    fn planning_ends_with_too_few_nodes_as_well(bootstrap in bootstrap(), steps in vec(operation(), 0..40)) {
+    fn planning_ends_with_too_few_nodes(bootstrap in bootstrap(), steps in vec(operation(), 0..40)) {
         let (mut state, _) = run(bootstrap, &steps);
         settle(&mut state, 3, next_moves);
         for group in state.groups().values() {
@@ -311,7 +311,7 @@ proptest! {
     }
 
     #[test]
-    fn leaders_end_on_active_replicas_without_steps(
+    fn leader_balance_targets_active_replicas_in_one_pass(
         bootstrap in bootstrap(),
         steps in vec(step(), 0..40),
         picks in vec(any::<Index>(), 8),

@@ -81,7 +81,7 @@ proptest! {
     }
 
     #[test]
-    fn an_accepted_address_is_its_own_text(text in "[a-zA-Z0-9.:\\[\\]-]{0,12}") {
+    fn accepted_address_round_trips(text in "[a-zA-Z0-9.:\\[\\]-]{0,12}") {
         if let Ok(address) = text.parse::<Address>() {
             prop_assert_eq!(address.as_str().parse(), Ok(address.clone()));
             prop_assert_eq!(address.as_str(), text.to_ascii_lowercase());

@@ -26,7 +26,7 @@ fn zones(names: &[&str]) -> Vec<Zone> {
 
 /// The order of five nodes by score, computed by another implementation of XXH3, in another language.
 #[test]
-fn equal_nodes_are_chosen_as_ever() {
+fn place_matches_golden_order() {
     let zones = zones(&[""; 5]);
     let candidates = candidates(&zones, &[0; 5]);
     let golden = [(1, [1, 2, 3, 4, 5]), (2, [4, 2, 5, 1, 3]), (3, [2, 4, 1, 3, 5])];
@@ -36,7 +36,7 @@ fn equal_nodes_are_chosen_as_ever() {
 }
 
 #[test]
-fn zones_come_before_load_and_load_before_the_score() {
+fn place_prefers_zone_then_load_then_score() {
     let zones = zones(&["a", "a", "b", "c"]);
     let chosen = place(GroupId(1), &candidates(&zones, &[0, 1, 9, 5]), 3);
     assert_eq!(chosen, [NodeId(1), NodeId(4), NodeId(3)]);
@@ -44,7 +44,7 @@ fn zones_come_before_load_and_load_before_the_score() {
 }
 
 #[test]
-fn a_new_cluster_is_balanced() {
+fn new_cluster_is_balanced() {
     for (nodes, groups) in [(3, 16), (4, 16), (5, 16), (7, 64), (10, 1024), (9, 1)] {
         let state = bootstrapped(groups, 3, &vec![""; nodes]);
         let loads = state.loads();
@@ -60,7 +60,7 @@ fn a_new_cluster_is_balanced() {
 }
 
 #[test]
-fn a_target_is_active_and_free_of_the_group() {
+fn target_is_active_node_without_replica() {
     let mut state = bootstrapped(1, 3, &["a", "b", "c"]);
     let group = GroupId(1);
     let leaving = state.group(group).unwrap().replica_on(NodeId(2)).unwrap().id;
@@ -81,7 +81,7 @@ fn a_target_is_active_and_free_of_the_group() {
 /// The nodes in zones b and c are being emptied. If the replica in b counted, the one in c would have to move to zone d,
 /// which has a higher load.
 #[test]
-fn replicas_on_nodes_that_go_hold_no_zone() {
+fn target_ignores_zones_of_draining_nodes() {
     let mut state = bootstrapped(2, 3, &["a", "b", "c"]);
     let on_c = |state: &weir_meta::MetaState, group| state.group(group).unwrap().replica_on(NodeId(3)).unwrap().id;
     let d = register(&mut state, node(4, "d"));
@@ -103,7 +103,7 @@ fn replicas_on_nodes_that_go_hold_no_zone() {
 }
 
 #[test]
-fn a_replacement_has_precedence() {
+fn target_prefers_replacement_node() {
     let mut state = bootstrapped(4, 3, &["a", "b", "c"]);
     let (c2, b2) = (register(&mut state, node(4, "c")), register(&mut state, node(5, "b")));
     let replaced = state

@@ -45,7 +45,7 @@ fn one_node_grows_to_three() {
 }
 
 #[test]
-fn moves_under_way_count() {
+fn moves_in_progress_count_towards_limit() {
     let mut state = bootstrapped(16, 3, &[""]);
     register(&mut state, node(2, ""));
     let first = next_moves(&state, 3);
@@ -56,7 +56,7 @@ fn moves_under_way_count() {
 }
 
 #[test]
-fn a_draining_node_is_emptied_and_may_go() {
+fn draining_node_is_emptied_and_removable() {
     let mut state = bootstrapped(8, 3, &["a", "b", "c", "c"]);
     state.apply(MetaCommand::SetDraining(NodeId(4))).unwrap();
     settle(&mut state, 2);
@@ -66,7 +66,7 @@ fn a_draining_node_is_emptied_and_may_go() {
 }
 
 #[test]
-fn without_a_node_to_go_to_a_draining_node_keeps_its_replicas() {
+fn draining_node_keeps_replicas_without_target() {
     let mut state = bootstrapped(2, 3, &["a", "b", "c"]);
     state.apply(MetaCommand::SetDraining(NodeId(3))).unwrap();
     assert_eq!(next_moves(&state, 4), []);
@@ -118,7 +118,7 @@ fn lost_replicas_come_first() {
 }
 
 #[test]
-fn a_move_to_a_node_that_goes_is_stranded() {
+fn move_to_lost_node_is_stranded() {
     let mut state = bootstrapped(1, 3, &["", ""]);
     let third = register(&mut state, node(3, ""));
     let started = next_moves(&state, 1);
@@ -148,7 +148,7 @@ fn a_move_to_a_node_that_goes_is_stranded() {
 }
 
 #[test]
-fn a_replacement_gets_what_it_can() {
+fn replacement_gets_all_replicas_of_old_node() {
     let mut state = bootstrapped(9, 3, &["", "", "", ""]);
     let fifth = register(&mut state, node(5, ""));
     let held = state.loads()[&NodeId(1)];
@@ -191,7 +191,7 @@ fn rebalancing_uses_new_zones_and_new_nodes() {
 }
 
 #[test]
-fn rebalancing_a_balanced_cluster_does_nothing() {
+fn rebalancing_balanced_cluster_does_nothing() {
     for nodes in 1..8 {
         let state = bootstrapped(16, 3, &vec![""; nodes]);
         assert_eq!(rebalance_moves(&state, 100), []);
@@ -209,7 +209,7 @@ fn voters_are_one_three_or_five_and_in_different_zones() {
 }
 
 #[test]
-fn voters_stay_and_zones_come_before_that() {
+fn voters_stay_unless_zones_improve() {
     let mut state = bootstrapped(1, 3, &["a", "a", "b", "c"]);
     // Both nodes of zone a are equally good, so the present voter stays.
     assert_eq!(meta_voters(&state, &replicas(&[2, 3, 4])), replicas(&[2, 3, 4]));
@@ -219,7 +219,7 @@ fn voters_stay_and_zones_come_before_that() {
 }
 
 #[test]
-fn voters_that_go_stay_while_there_is_nobody_else() {
+fn draining_voters_stay_without_replacement() {
     let mut state = bootstrapped(1, 3, &["a", "b", "c"]);
     let all = replicas(&[1, 2, 3]);
     state.apply(MetaCommand::SetDraining(NodeId(3))).unwrap();
@@ -256,7 +256,7 @@ fn counts(leaders: &BTreeMap<GroupId, NodeId>) -> BTreeMap<NodeId, usize> {
 }
 
 #[test]
-fn leaders_are_spread_and_leave_nodes_that_go() {
+fn leaders_spread_and_leave_draining_nodes() {
     let mut state = bootstrapped(16, 3, &["", "", ""]);
     let mut leaders: BTreeMap<_, _> = state.groups().keys().map(|group| (*group, NodeId(1))).collect();
     for (group, from, to) in leader_balance(&state, &leaders) {
@@ -280,7 +280,7 @@ fn leaders_are_spread_and_leave_nodes_that_go() {
 }
 
 #[test]
-fn a_replica_that_is_leaving_or_coming_is_not_asked_to_lead() {
+fn leader_balance_skips_leaving_and_incoming_replicas() {
     let mut state = bootstrapped(1, 2, &["", ""]);
     let third = register(&mut state, node(3, ""));
     let group = GroupId(1);
@@ -300,7 +300,7 @@ fn a_replica_that_is_leaving_or_coming_is_not_asked_to_lead() {
 }
 
 #[test]
-fn one_node_takes_everything_over_from_lost_ones() {
+fn leave_others_reduces_cluster_to_one_node() {
     // Some groups have no replica on node 2. Some have a move to it, some from it, and some between other nodes.
     let mut state = bootstrapped(16, 3, &["", "", "", "", ""]);
     let groups: Vec<GroupId> = state.groups().keys().copied().collect();
@@ -338,8 +338,9 @@ fn one_node_takes_everything_over_from_lost_ones() {
     state.apply(MetaCommand::RegisterNode(node(1, ""))).unwrap_err();
 }
 
+/// Groups without a majority must not delay the replacement of dead nodes.
 #[test]
-fn groups_without_a_majority_do_not_hold_up_the_replacement_of_dead_nodes() {
+fn feasible_moves_skip_groups_without_majority() {
     let mut state = bootstrapped(32, 3, &[""; 6]);
     let dead: Vec<NodeId> = nodes_of(&state, GroupId(1)).into_iter().take(2).collect();
     let on_dead = |state: &MetaState| -> Vec<usize> {

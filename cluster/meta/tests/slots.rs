@@ -10,7 +10,7 @@ use weir_meta::{GroupId, HASH_VERSION, Slot, SlotTable, slot_of};
 /// These values are on disk. A build that fails here would look for streams in the wrong group. It needs a new hash
 /// version, not new values. The values come from another implementation of XXH3, in another language.
 #[test]
-fn names_hash_as_ever() {
+fn names_hash_to_golden_slots() {
     assert_eq!(HASH_VERSION, 1);
     let (long, longer, longest) = (
         format!("this-name-has-more-than-128-bytes-{}", "y".repeat(100)),
@@ -37,7 +37,7 @@ fn names_hash_as_ever() {
 
 /// Computed by a model of the ring in another language.
 #[test]
-fn tables_are_dealt_as_ever() {
+fn assign_slots_matches_golden_tables() {
     let golden = [
         (1, [1; 8], 0x1341_1b19_e515_7325),
         (3, [3, 1, 1, 3, 2, 1, 2, 3], 0x0771_3941_26c0_4b36),
@@ -76,7 +76,7 @@ fn groups_differ_by_one_slot_at_most() {
 }
 
 #[test]
-fn there_is_no_table_for_no_group_or_too_many() {
+fn invalid_slot_tables_are_refused() {
     assert!(assign_slots(0).is_none());
     assert!(assign_slots(MAX_GROUPS + 1).is_none());
     let slots = usize::from(SLOTS);

@@ -61,8 +61,9 @@ fn settle(state: &mut MetaState) {
     }
 }
 
+/// The child's replicas also do not count as initial members, which would start an empty group.
 #[test]
-fn a_child_takes_half_of_its_parents_slots_and_founds_nothing() {
+fn split_gives_child_half_of_slots() {
     let mut state = automatic(3);
     let (before, parent) = (state.clone(), GroupId(2));
     run(
@@ -85,8 +86,9 @@ fn a_child_takes_half_of_its_parents_slots_and_founds_nothing() {
     assert_eq!(next_splits(&state), [GroupId(0); 0]);
 }
 
+/// The next split gets the same group id, so that there is no gap, but new replica ids.
 #[test]
-fn an_aborted_split_is_never_activated_and_leaves_no_gap() {
+fn aborted_split_is_never_activated() {
     let mut state = automatic(3);
     let id = start(&mut state, GroupId(1));
     let reserved = Vec::from_iter(state.reserved());
@@ -108,13 +110,13 @@ fn an_aborted_split_is_never_activated_and_leaves_no_gap() {
 }
 
 #[test]
-fn an_older_cluster_refuses_splits() {
+fn older_cluster_refuses_splits() {
     let refused = bootstrapped(2, 3, &[""]).apply_extended(SplitCommand::SetGoal(3).into());
     assert_eq!(refused.unwrap_err(), MetaError::NeedsVersion(SPLIT_VERSION));
 }
 
 #[test]
-fn no_group_is_split_for_a_load_that_zones_dictate() {
+fn no_split_for_load_imposed_by_zones() {
     let mut state = MetaState::new();
     let first = Bootstrap {
         version: SPLIT_VERSION,
@@ -128,7 +130,7 @@ fn no_group_is_split_for_a_load_that_zones_dictate() {
 }
 
 #[test]
-fn a_cluster_that_grows_spreads_its_slots_with_few_groups() {
+fn growing_cluster_spreads_slots_with_few_groups() {
     for (first_nodes, steps) in [(1, &[3, 6][..]), (3, &[3, 4, 5, 9, 12]), (3, &[9]), (5, &[20])] {
         let mut state = automatic(first_nodes);
         for &nodes in steps {
