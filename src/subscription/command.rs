@@ -19,7 +19,7 @@ pub struct Command {
     /// A random number from the proposer, since the rules must be deterministic. It makes wake ids unguessable.
     #[prost(fixed64, tag = "2")]
     pub draw: u64,
-    /// See `draw`.
+    /// A second random number, like `draw`.
     #[prost(fixed64, tag = "3")]
     pub second_draw: u64,
     /// The action.
@@ -114,7 +114,7 @@ impl Action {
         match self {
             Self::Link(link) | Self::Restore(link) => link.streams.iter().collect(),
             Self::Unlink(unlink) => vec![&unlink.stream],
-            Self::Match(found) => found.found.streams.iter().collect(),
+            Self::Match(scan) => scan.found.streams.iter().collect(),
             Self::Notify(change) => vec![&change.stream],
             Self::Rewatch(rewatch) => rewatch.streams.iter().collect(),
             Self::Watching(watching) | Self::Watched(Watched { watching, .. }) => {
@@ -313,7 +313,7 @@ pub struct Acknowledge {
     /// The worker's acks. They are applied atomically.
     #[prost(message, repeated, tag = "2")]
     pub acks: Vec<Ack>,
-    /// Whether the wake is over.
+    /// Whether the worker is done, which ends the wake.
     #[prost(bool, tag = "3")]
     pub done: bool,
     /// The positions of linked streams at the time of the request.

@@ -66,8 +66,12 @@ impl Config {
     #[must_use]
     pub fn reach(&self) -> Vec<Reach> {
         // A pattern that cannot be parsed is assumed to match everything.
-        let prefix = |_| self.glob().map(|glob| glob.prefix()).unwrap_or_default();
-        let below = self.pattern.as_ref().map(prefix).map(Reach::Below);
+        let below = if self.pattern.is_some() {
+            let prefix = self.glob().map(|glob| glob.prefix()).unwrap_or_default();
+            Some(Reach::Below(prefix))
+        } else {
+            None
+        };
         let streams = self.streams.iter().cloned().map(Reach::Stream);
         let wake_stream = self.wake_stream.clone().map(Reach::WakeStream);
         [Reach::Itself]

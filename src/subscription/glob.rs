@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stars_stand_for_segments() {
+    fn stars_match_segments() {
         let cases = [
             ("events/*", "events/a", true),
             ("events/*", "events", false),
@@ -107,13 +107,13 @@ mod tests {
     }
 
     #[test]
-    fn hostile_patterns_take_no_longer_than_others() {
+    fn match_does_not_backtrack_on_many_stars() {
         let pattern = Glob::parse(&["**/a"; 32].join("/")).unwrap();
         assert!(!pattern.matches(&["a"; 500].join("/").replace("a/a/a", "a/a/b")[..900]));
     }
 
     #[test]
-    fn a_prefix_ends_before_the_first_star() {
+    fn prefix_ends_before_first_star() {
         let prefix = |text| Glob::parse(text).unwrap().prefix();
         assert_eq!(["a/b/*/c", "**", "a"].map(prefix), ["a/b", "", "a"]);
     }

@@ -53,7 +53,7 @@ impl Headers {
             "a name may have up to 100 letters, digits and symbols such as -".to_owned()
         } else if RESERVED.contains(&name.as_str()) {
             format!("{name} is reserved for the server")
-        } else if self.iter().any(|(known, _)| known == name) {
+        } else if self.iter().any(|(existing, _)| existing == name) {
             format!("{name} is given twice")
         } else if !value.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~')) {
             format!("the value of {name} must be one line of ASCII")

@@ -69,7 +69,9 @@ pub fn described_within(
         with_trimmed_bytes(fields, link)
     });
     let mut fields = Map::new();
-    let mut put = |name: &str, value: Value| drop(fields.insert(name.to_owned(), value));
+    let mut put = |name: &str, value: Value| {
+        fields.insert(name.to_owned(), value);
+    };
     put("id", json!(id));
     put("subscription_id", json!(id));
     put("type", json!(if config.is_webhook() { "webhook" } else { "pull-wake" }));
@@ -104,8 +106,8 @@ pub fn described_within(
     if more > 0 {
         put("more_streams", json!(more));
     }
-    totals(subscription, &mut put);
-    extensions(subscription, |steady| Some(time_of_day(steady?)?.to_rfc3339()), put);
+    put_totals(subscription, &mut put);
+    put_extensions(subscription, |steady| Some(time_of_day(steady?)?.to_rfc3339()), put);
     Value::Object(fields)
 }
 
@@ -120,7 +122,7 @@ fn most_pending(subscription: &Subscription, limit: usize) -> Vec<(&String, &Lin
 }
 
 /// Links that were not loaded are quiet, so the totals are complete.
-fn totals(subscription: &Subscription, mut put: impl FnMut(&str, Value)) {
+fn put_totals(subscription: &Subscription, mut put: impl FnMut(&str, Value)) {
     let pending = || subscription.links.values().filter(|link| link.is_pending());
     put("linked_streams", json!(subscription.link_count()));
     put("pending_streams", json!(pending().count()));
@@ -130,8 +132,8 @@ fn totals(subscription: &Subscription, mut put: impl FnMut(&str, Value)) {
     );
 }
 
-/// The fields of a description that the protocol does not have.
-fn extensions(
+/// Adds the fields of a description that the protocol does not have.
+fn put_extensions(
     subscription: &Subscription,
     time: impl Fn(Option<u64>) -> Option<String>,
     mut put: impl FnMut(&str, Value),
@@ -208,7 +210,9 @@ fn streams(subscription: &Subscription, mut tail: impl FnMut(&Linked) -> Option<
     let mut room = limit.saturating_sub(links.iter().filter(|link| has_pending(link)).count());
     let is_listed = |link: &(&String, &Linked, u64)| {
         let is_listed = has_pending(link) || room > 0;
-        room -= usize::from(is_listed && !has_pending(link));
+        if is_listed && !has_pending(link) {
+            room -= 1;
+        }
         is_listed
     };
     let line = |(stream, link, tail): (&String, &Linked, u64)| {
@@ -229,7 +233,7 @@ fn streams(subscription: &Subscription, mut tail: impl FnMut(&Linked) -> Option<
 pub fn webhook_body(subscription: &Subscription, wake: &Wake, token: &str) -> Value {
     let root = crate::Root::of_id(&subscription.id);
     let subscription = &*subscription.relative();
-    let id = encoded(&subscription.id);
+    let id = percent_encode(&subscription.id);
     let mut body = json!({
         "subscription_id": subscription.id,
         "wake_id": wake.id,
@@ -252,7 +256,9 @@ pub fn claimed(subscription: &Subscription, wake: &Wake, token: &str) -> Value {
     let mut room = MAX_TOLD;
     // The remaining streams go into the next wake.
     let tail = |link: &Linked| {
-        room = room.checked_sub(usize::from(link.is_pending()))?;
+        if link.is_pending() {
+            room = room.checked_sub(1)?;
+        }
         Some(if link.seen.gone {
             link.position()
         } else {
@@ -294,7 +300,7 @@ pub fn refused(refusal: &Refusal) -> Value {
 }
 
 /// A path segment, percent-encoded as JavaScript's `encodeURIComponent` does.
-fn encoded(segment: &str) -> String {
+fn percent_encode(segment: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.!~*'()".contains(&byte);
     let encode = |byte: u8| {
         if plain(byte) {

@@ -1,6 +1,6 @@
 //! Roots: paths with a `__ds` of their own, as for a tenant.
 //!
-//! A subscription below a root is stored like any other, with whole names. Its id is the root, two slashes and the id that its
+//! A subscription below a root is stored like any other, with full names. Its id is the root, two slashes and the id that its
 //! client knows. No other id has an empty segment, and a grant for the root covers it.
 
 use std::borrow::Cow;
@@ -37,7 +37,7 @@ impl Root {
         Some((Self(StreamName::new(root).ok()?), id))
     }
 
-    /// Its path.
+    /// The root's path.
     #[must_use]
     pub fn path(&self) -> &StreamName {
         &self.0
@@ -49,16 +49,16 @@ impl Root {
         format!("{}{SEPARATOR}{id}", self.0)
     }
 
-    /// The whole name of a stream.
+    /// The full name of a stream below this root.
     ///
     /// # Errors
     /// If that is too long.
     pub fn name(&self, name: &str) -> Result<StreamName, Refusal> {
-        let whole = StreamName::new(&format!("{}/{name}", self.0));
-        whole.map_err(|error| Refusal::invalid(format!("with the root {}, {error}", self.0)))
+        let full = StreamName::new(&format!("{}/{name}", self.0));
+        full.map_err(|error| Refusal::invalid(format!("with the root {}, {error}", self.0)))
     }
 
-    /// Makes the names of a request whole.
+    /// Converts the names of a request to full names.
     ///
     /// # Errors
     /// As [`Self::name`].
@@ -72,10 +72,10 @@ impl Root {
         })
     }
 
-    /// The same for a configuration.
+    /// Converts a configuration's names and pattern to full ones.
     ///
     /// # Errors
-    /// The same, also for its pattern.
+    /// If a full name or the full pattern is too long.
     pub fn resolve(&self, mut config: Config) -> Result<Config, Refusal> {
         let named = self.resolve_streams(StreamPositions {
             streams: config.streams,
@@ -100,19 +100,19 @@ impl Root {
     #[must_use]
     pub fn advise(&self, mut refusal: Refusal) -> Refusal {
         let root = self.0.to_url_path();
-        let top = format!("relative to {STREAM_ROOT}: ");
-        let own = format!("relative to {STREAM_ROOT}/{root}: ");
+        let without_root = format!("relative to {STREAM_ROOT}: ");
+        let with_root = format!("relative to {STREAM_ROOT}/{root}: ");
         refusal.message = refusal
             .message
-            .replace(&top, &own)
+            .replace(&without_root, &with_root)
             .replace(&format!("write \"{root}/"), "write \"");
         refusal
     }
 
     /// A name, a URL path or a pattern without the root's segments.
-    fn relative(&self, whole: &str) -> String {
+    fn relative(&self, full: &str) -> String {
         let segments = self.0.as_str().split('/').count();
-        whole.splitn(segments + 1, '/').last().unwrap_or_default().to_owned()
+        full.splitn(segments + 1, '/').last().unwrap_or_default().to_owned()
     }
 }
 
@@ -123,30 +123,29 @@ impl Subscription {
         let Some((root, id)) = Root::of_id(&self.id) else {
             return Cow::Borrowed(self);
         };
-        let mut own = self.clone();
-        own.id = id.to_owned();
-        own.base_url = format!("{}/{}", self.base_url, root.0.to_url_path());
-        let config = &mut own.config;
-        let wake = own.wake.as_mut().map(|wake| &mut wake.stream);
-        let spellings = own.links.values_mut().filter_map(|link| link.spelling.as_mut());
+        let mut relative = self.clone();
+        relative.id = id.to_owned();
+        relative.base_url = format!("{}/{}", self.base_url, root.0.to_url_path());
+        let config = &mut relative.config;
+        let wake = relative.wake.as_mut().map(|wake| &mut wake.stream);
+        let spellings = relative.links.values_mut().filter_map(|link| link.spelling.as_mut());
         let names = config
             .streams
             .iter_mut()
             .chain(&mut config.wake_stream)
             .chain(&mut config.pattern);
-        names
-            .chain(wake)
-            .chain(spellings)
-            .for_each(|name| *name = root.relative(name));
+        for name in names.chain(wake).chain(spellings) {
+            *name = root.relative(name);
+        }
         if config.pattern.as_deref() == Some(ALL_BELOW) {
             config.pattern = Some("**".to_owned());
         }
-        own.links = own
+        relative.links = relative
             .links
             .into_iter()
             .map(|(name, link)| (root.relative(&name), link))
             .collect();
-        Cow::Owned(own)
+        Cow::Owned(relative)
     }
 
     /// A stream's name in [`Self::relative`].

@@ -20,7 +20,7 @@ impl Rules {
     }
 
     /// Whether a subscription records its webhook's last response.
-    pub(crate) fn records_answers(self) -> bool {
+    pub(crate) fn records_responses(self) -> bool {
         self >= Self::V4
     }
 

@@ -40,7 +40,7 @@ pub struct Acknowledgement {
     pub generation: u64,
     /// The acknowledged offsets. Malformed ones are parsed as [`Offset::MAX`], which is rejected later.
     pub acks: Vec<(StreamName, Offset)>,
-    /// Whether the wake is over.
+    /// Whether the worker is done, which ends the wake.
     pub done: bool,
 }
 

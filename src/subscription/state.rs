@@ -50,7 +50,7 @@ pub struct Subscription {
     /// The webhook's last response. This and all later fields need cluster version 4.
     #[prost(message, optional, tag = "13")]
     pub last_answer: Option<Answer>,
-    /// Its creator, if authenticated.
+    /// The subscription's creator, if authenticated.
     #[prost(message, optional, tag = "14")]
     pub owner: Option<Owner>,
     /// Whether streams that match the pattern were left out, as there were [`crate::MAX_LINKS`] already.

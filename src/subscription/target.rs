@@ -15,7 +15,7 @@ pub enum Networks {
     /// The internet, by HTTPS.
     #[default]
     Public,
-    /// The same, and this machine by plain HTTP: for development.
+    /// The internet by HTTPS, and this machine by plain HTTP: for development.
     Loopback,
     /// Every address except cloud metadata services, also by plain HTTP. For trusted creators of subscriptions.
     Private,
@@ -65,7 +65,9 @@ impl Target {
             Some(Host::Ipv6(address)) => Some(IpAddr::V6(address)),
             _ => None,
         };
-        address.map_or(Ok(()), |address| target.check([address]))?;
+        if let Some(address) = address {
+            target.check([address])?;
+        }
         if target.is_local && networks == Networks::Public {
             return Err(rejected("names this machine"));
         }
@@ -101,14 +103,17 @@ impl Target {
 
 /// Whether the address may be a cloud's metadata service, which hands out the machine's credentials.
 fn is_metadata(address: IpAddr) -> bool {
-    address.to_canonical().is_unspecified()
-        || match address.to_canonical() {
-            IpAddr::V4(address) => is_metadata_v4(address),
-            IpAddr::V6(address) => {
-                let is_own = METADATA_V6.contains(&address) || address.segments()[..2] == [0xfd00, 0x0ec2];
-                is_own || address.is_unicast_link_local() || embedded(address).into_iter().any(is_metadata_v4)
-            }
+    let address = address.to_canonical();
+    if address.is_unspecified() {
+        return true;
+    }
+    match address {
+        IpAddr::V4(address) => is_metadata_v4(address),
+        IpAddr::V6(address) => {
+            let is_listed = METADATA_V6.contains(&address) || address.segments()[..2] == [0xfd00, 0x0ec2];
+            is_listed || address.is_unicast_link_local() || embedded(address).into_iter().any(is_metadata_v4)
         }
+    }
 }
 
 /// The metadata services of Alibaba, Azure and Oracle. Most others are link-local.
@@ -201,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn only_public_https_is_called_by_default() {
+    fn default_allows_only_public_https() {
         let cases = [
             ("https://example.org/in", [true; 3]),
             ("https://1.1.1.1/", [true; 3]),
@@ -233,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_checked_with_all_its_addresses() {
+    fn check_covers_all_addresses_of_host() {
         let target = Target::parse("https://example.org/", Networks::Loopback).unwrap();
         let check = |addresses: &[&str]| target.check(addresses.iter().map(|text| text.parse().unwrap())).is_ok();
         assert!(check(&["1.1.1.1", "2606:4700::1111", "64:ff9b::101:101"]));

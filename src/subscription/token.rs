@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_its_own_tokens_are_taken_and_only_whole() {
+    fn verify_refuses_foreign_and_altered_tokens() {
         let claims = Claims {
             number: 7,
             generation: 3,

@@ -101,23 +101,20 @@ impl Page {
         let ends = pages.iter().filter(|page| page.more);
         let ends = ends.filter_map(|page| page.subscriptions.last());
         let end = ends.map(|last| last.id.clone()).min();
-        let mut more = end.is_some();
         let mut subscriptions: Vec<_> = pages.into_iter().flat_map(|page| page.subscriptions).collect();
         subscriptions.sort_by(|left, right| left.id.cmp(&right.id));
-        let count = subscriptions.len();
         let mut links = 0;
-        let mut is_listed = |subscription: &crate::Subscription| {
-            let has_room = links < MAX_TOLD;
+        let mut listed = 0;
+        for subscription in subscriptions.iter().take(limit) {
+            let is_past_end = end.as_ref().is_some_and(|end| subscription.id > *end);
+            if links >= MAX_TOLD || is_past_end {
+                break;
+            }
             links += subscription.links.len();
-            has_room && end.as_ref().is_none_or(|end| subscription.id <= *end)
-        };
-        let listed = subscriptions
-            .iter()
-            .take(limit)
-            .take_while(|each| is_listed(each))
-            .count();
+            listed += 1;
+        }
+        let more = end.is_some() || listed < subscriptions.len();
         subscriptions.truncate(listed);
-        more |= listed < count;
         Self { subscriptions, more }
     }
 }

@@ -38,9 +38,13 @@ impl Subscription {
         self.last_failure.clear();
         if !self.config.is_webhook() {
             // The event's reader may have died: announce again, with backoff.
-            wake.announced += u32::from(context.rules.tracks_progress());
+            if context.rules.tracks_progress() {
+                wake.announced += 1;
+            }
             let backoff = lease.saturating_mul(1 << (wake.announcements() - 1).min(6));
-            wake.deliver_at = wake.deliver_at.map(|_| context.now + backoff);
+            if wake.deliver_at.is_some() {
+                wake.deliver_at = Some(context.now + backoff);
+            }
             if wake.holder.is_none() && self.pending().is_none() {
                 self.end_wake();
             }
@@ -56,7 +60,9 @@ impl Subscription {
             self.next_wake(context);
         } else {
             wake.deliver_at = None;
-            wake.lease_until = wake.lease_until.or(Some(context.now + lease));
+            if wake.lease_until.is_none() {
+                wake.lease_until = Some(context.now + lease);
+            }
         }
         Ok(())
     }
@@ -65,8 +71,8 @@ impl Subscription {
     /// false if it cannot get smaller.
     fn shrink_wake(&mut self, context: &Context) -> bool {
         let is_leased = self.wake.as_ref().is_some_and(|wake| wake.lease_until.is_some());
-        let named = self.links.values().filter(|link| link.is_sent_as_pending()).count();
-        let limit = if self.is_pending_only() { named / 2 } else { MAX_TOLD };
+        let pending = self.links.values().filter(|link| link.is_sent_as_pending()).count();
+        let limit = if self.is_pending_only() { pending / 2 } else { MAX_TOLD };
         if is_leased || limit == 0 || !context.rules.adapts_deliveries() {
             return false;
         }
@@ -78,7 +84,7 @@ impl Subscription {
     /// Records the webhook's response, even if its worker has already ended the wake.
     fn record_response(&mut self, deliver: &Deliver, context: &Context) {
         if let Some(status) = deliver.status
-            && context.rules.records_answers()
+            && context.rules.records_responses()
             && deliver.fence.number == self.number
         {
             self.last_answer = Some(Answer {

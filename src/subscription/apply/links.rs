@@ -12,10 +12,12 @@ impl Subscription {
     /// Links named streams. Existing ones are read from their tail, later ones from their start.
     pub(super) fn link(&mut self, mut named: StreamPositions, rules: Rules) {
         for (stream, seen) in named.streams.into_iter().zip(named.seen) {
-            let spelling = named.spellings.remove(&stream).filter(|_| rules.keeps_spellings());
+            let spelling = named.spellings.remove(&stream);
             let link = self.links.entry(stream).or_insert_with(|| begin_at_tail(seen));
             link.explicit = true;
-            link.spelling = spelling.or(link.spelling.take());
+            if rules.keeps_spellings() && spelling.is_some() {
+                link.spelling = spelling;
+            }
         }
     }
 
@@ -27,10 +29,8 @@ impl Subscription {
         if self.match_at.is_none() || self.catches_up {
             let matches = self.matcher(context);
             for (stream, seen) in link.pairs().filter(|(stream, seen)| seen.exists() && matches(stream)) {
-                self.links
-                    .entry(stream.clone())
-                    .or_insert_with(|| begin_at_base(*seen))
-                    .glob = true;
+                let linked = self.links.entry(stream.clone()).or_insert_with(|| begin_at_base(*seen));
+                linked.glob = true;
             }
         }
         self.link(link, context.rules);
@@ -39,9 +39,13 @@ impl Subscription {
 
     /// Returns a predicate for the streams that the pattern links.
     fn matcher(&self, context: &Context) -> impl Fn(&str) -> bool + use<> {
-        let glob = self.config.glob().filter(|_| context.rules.derives_glob_links());
-        let own = self.config.wake_stream.clone();
-        move |stream| own.as_deref() != Some(stream) && glob.as_ref().is_some_and(|glob| glob.matches(stream))
+        let glob = if context.rules.derives_glob_links() {
+            self.config.glob()
+        } else {
+            None
+        };
+        let wake_stream = self.config.wake_stream.clone();
+        move |stream| wake_stream.as_deref() != Some(stream) && glob.as_ref().is_some_and(|glob| glob.matches(stream))
     }
 
     /// Validates named streams. Those that are already linked are exempt.
@@ -59,15 +63,17 @@ impl Subscription {
     }
 
     /// Whether a stream that matches the pattern can be linked. If not, sets `is_full`, which operators can see.
-    fn has_room(&mut self, stream: &str, context: &Context) -> bool {
+    fn admit_match(&mut self, stream: &str, context: &Context) -> bool {
         let has_room =
             !context.rules.limits_growth() || self.link_count() < MAX_LINKS || self.links.contains_key(stream);
-        self.is_full |= !has_room;
+        if !has_room {
+            self.is_full = true;
+        }
         has_room
     }
 
     /// Schedules a scan for the streams that were left out, once there is room again.
-    pub(super) fn use_room(&mut self, context: &Context) {
+    pub(super) fn schedule_catch_up(&mut self, context: &Context) {
         if self.is_full && self.match_at.is_none() && self.link_count() < MAX_LINKS {
             self.is_full = false;
             self.catches_up = true;
@@ -81,31 +87,35 @@ impl Subscription {
         let matches = self.matcher(context);
         if let Some(link) = self.links.get_mut(stream) {
             link.explicit = false;
-            link.glob |= link.seen.exists() && matches(stream);
+            if link.seen.exists() && matches(stream) {
+                link.glob = true;
+            }
             if !link.glob || (link.seen.gone && context.rules.drops_deleted_streams()) {
                 self.links.remove(stream);
-                self.unlinks += u64::from(context.rules.fences_watches());
+                if context.rules.fences_watches() {
+                    self.unlinks += 1;
+                }
             }
         }
     }
 
     /// Links the streams that existed when the pattern was registered.
-    pub(super) fn link_matching(&mut self, found: Match, context: &Context) -> Result<(), Refusal> {
-        self.check_number(found.number)?;
+    pub(super) fn link_matching(&mut self, scan: Match, context: &Context) -> Result<(), Refusal> {
+        self.check_number(scan.number)?;
         if context.rules.ignores_late_matches() && self.match_at.is_none() {
             // Another scan has finished. Streams created since then are read from their start, and their notifications
             // may still be in flight.
             return Ok(());
         }
-        for (stream, seen) in found.found.pairs() {
-            if !self.has_room(stream, context) {
+        for (stream, seen) in scan.found.pairs() {
+            if !self.admit_match(stream, context) {
                 continue;
             }
             let begin = if self.catches_up { begin_at_base } else { begin_at_tail };
             let link = self.links.entry(stream.clone()).or_insert_with(|| begin(*seen));
             link.glob = true;
         }
-        if found.is_last {
+        if scan.is_last {
             self.match_at = None;
             self.catches_up = false;
         }
@@ -115,7 +125,7 @@ impl Subscription {
     /// Handles a change of a watched stream, or a new stream that matches the pattern.
     pub(super) fn notified(&mut self, change: Notify, context: &Context) -> Result<(), Refusal> {
         self.check_number(change.number)?;
-        if change.is_match && self.has_room(&change.stream, context) {
+        if change.is_match && self.admit_match(&change.stream, context) {
             let link = self.links.entry(change.stream.clone()).or_default();
             link.glob = true;
         }
@@ -185,8 +195,8 @@ impl Subscription {
 
     /// Resets links to the streams of a restored backup. Its groups were copied at different times, so a cursor may lie
     /// beyond a stream's tail, a watch may have fired already, and a group may lack the pattern.
-    pub(super) fn restore(&mut self, found: &StreamPositions, context: &Context) {
-        for (stream, now) in found.pairs() {
+    pub(super) fn restore(&mut self, restored: &StreamPositions, context: &Context) {
+        for (stream, now) in restored.pairs() {
             let Some(link) = self.links.get_mut(stream) else {
                 continue;
             };
@@ -225,22 +235,22 @@ impl Subscription {
         let Some(link) = self.links.get_mut(stream) else {
             return;
         };
-        let known = link.seen;
-        if seen.incarnation < known.incarnation || seen.incarnation == 0 {
+        let previous = link.seen;
+        if seen.incarnation < previous.incarnation || seen.incarnation == 0 {
             return;
         }
-        if seen.incarnation == known.incarnation {
+        if seen.incarnation == previous.incarnation {
             if context.rules.follows_trims() {
                 link.advance(&seen);
             } else {
-                link.seen.tail = known.tail.max(seen.tail);
+                link.seen.tail = previous.tail.max(seen.tail);
             }
             link.seen.gone |= seen.gone;
         } else {
             link.seen = seen;
             link.trimmed_bytes = 0;
             link.cursor = begin_at_base(seen).cursor;
-            if known.incarnation != 0 {
+            if previous.incarnation != 0 {
                 link.sent = None;
                 // Offsets restart, so a worker that read the old incarnation must not acknowledge the new one.
                 match &self.wake {

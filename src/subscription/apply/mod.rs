@@ -73,7 +73,7 @@ impl Subscription {
             (Some(subscription), action) => (subscription, action),
         };
         let result = subscription.step(action, &context);
-        subscription.use_room(&context);
+        subscription.schedule_catch_up(&context);
         subscription.park_idle_links(&context);
         (Change::Put(Box::new(subscription)), result)
     }
@@ -84,7 +84,11 @@ impl Subscription {
         create: Create,
         context: &Context,
     ) -> (Change, Result<Response, Refusal>) {
-        let owner = create.owner.filter(|_| context.rules.records_owners());
+        let owner = if context.rules.records_owners() {
+            create.owner
+        } else {
+            None
+        };
         if let Some(mut before) = before {
             if before.config != create.config {
                 let text = format!("a different subscription has the id '{id}'");
@@ -94,16 +98,19 @@ impl Subscription {
             if takes_over {
                 before.owner = owner;
                 // The backoff was caused by the previous owner.
-                let deliver_at = before.wake.as_mut().and_then(|wake| wake.deliver_at.as_mut());
-                deliver_at.into_iter().for_each(|at| *at = context.now.min(*at));
+                if let Some(wake) = &mut before.wake
+                    && let Some(deliver_at) = &mut wake.deliver_at
+                {
+                    *deliver_at = context.now.min(*deliver_at);
+                }
             }
-            let moves =
+            let changes_base_url =
                 context.rules.adapts_deliveries() && !create.base_url.is_empty() && create.base_url != before.base_url;
-            if moves {
+            if changes_base_url {
                 before.base_url = create.base_url;
                 before.base_url_is_node = create.base_url_is_node;
             }
-            let change = if takes_over || moves {
+            let change = if takes_over || changes_base_url {
                 Change::Put(Box::new(before.clone()))
             } else {
                 Change::None
@@ -120,11 +127,9 @@ impl Subscription {
                 )),
             );
         }
-        let own = create.config.wake_stream.as_ref();
-        if own.is_some_and(|own| create.config.streams.contains(own))
-            && !create.config.is_webhook()
-            && context.rules.refuses_own_wake_stream()
-        {
+        let wake_stream = create.config.wake_stream.as_ref();
+        let links_wake_stream = wake_stream.is_some_and(|stream| create.config.streams.contains(stream));
+        if links_wake_stream && !create.config.is_webhook() && context.rules.refuses_own_wake_stream() {
             return (Change::None, Err(wakes_itself()));
         }
         let mut new = Self {
@@ -156,7 +161,7 @@ impl Subscription {
             Action::Update(update) => self.update(update, context)?,
             Action::Link(link) => self.link_named(link, context)?,
             Action::Unlink(unlink) => self.unlink(&unlink.stream, context),
-            Action::Match(found) => self.link_matching(found, context)?,
+            Action::Match(scan) => self.link_matching(scan, context)?,
             Action::Notify(change) => self.notified(change, context)?,
             Action::Watching(watching) => self.watching(watching, context)?,
             Action::Watched(watched) => self.watched(watched, context)?,
@@ -166,7 +171,7 @@ impl Subscription {
             Action::Release(fence) => self.release(&fence, context)?,
             Action::Deliver(deliver) => self.delivered(deliver, context)?,
             Action::Expire(_) => self.expire(context),
-            Action::Restore(found) => self.restore(&found, context),
+            Action::Restore(restored) => self.restore(&restored, context),
             Action::Create(_)
             | Action::Delete(_)
             | Action::Watch(_)

@@ -19,7 +19,9 @@ impl Subscription {
                 ));
             }
             config.webhook_url = update.webhook_url;
-            self.owner = update.login.or(self.owner.take());
+            if update.login.is_some() {
+                self.owner = update.login;
+            }
         }
         if let Some(headers) = update.webhook_headers {
             config.webhook_headers = (!headers.is_empty()).then_some(headers);

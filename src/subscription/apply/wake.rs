@@ -47,14 +47,19 @@ impl Subscription {
         } else {
             usize::MAX
         };
-        let mut room = self.wake_limit.map_or(limit, |own| limit.min(own as usize));
+        let mut room = self
+            .wake_limit
+            .map_or(limit, |wake_limit| limit.min(wake_limit as usize));
         let start = std::mem::take(&mut self.resume_at);
         let (last, first): (Vec<_>, Vec<_>) = self.links.iter_mut().partition(|(stream, _)| **stream < start);
         for (stream, link) in first.into_iter().chain(last) {
             let is_named = !link.is_pending() || room > 0;
-            room -= usize::from(is_named && link.is_pending());
+            if is_named && link.is_pending() {
+                room -= 1;
+            }
             let is_dropped = context.rules.drops_deleted_streams() && link.seen.gone;
-            link.sent = is_named.then_some(if is_dropped { link.position() } else { link.seen.tail });
+            let tail = if is_dropped { link.position() } else { link.seen.tail };
+            link.sent = is_named.then_some(tail);
             if !is_named && self.resume_at.is_empty() && context.rules.adapts_deliveries() {
                 self.resume_at.clone_from(stream);
             }
@@ -77,11 +82,16 @@ impl Subscription {
     /// Revises an unclaimed wake after a stream was deleted. Otherwise the wake would name unreadable data, be
     /// redelivered forever, and block the other streams.
     pub(super) fn revise_wake(&mut self, context: &Context) {
-        let free = |wake: &&mut Wake| wake.lease_until.is_none() && context.rules.drops_deleted_streams();
+        if !context.rules.drops_deleted_streams() {
+            return;
+        }
         let cause = self.pending().cloned();
-        let Some(wake) = self.wake.as_mut().filter(free) else {
+        let Some(wake) = &mut self.wake else {
             return;
         };
+        if wake.lease_until.is_some() {
+            return;
+        }
         let is_recreated = |link: &Linked| link.recreated_in == Some(self.generation);
         let is_lost = |link: &Linked| is_recreated(link) || (link.seen.gone && link.is_sent_as_pending());
         let is_empty = context.rules.fences_per_stream() && !self.links.values().any(Linked::is_sent_as_pending);

@@ -22,14 +22,14 @@ impl Subscription {
             refusal.holder = Some((holder, self.generation));
             return Err(refusal);
         }
-        let nothing = || Refusal::new(Code::NoPendingWork, "nothing lies behind the cursors");
+        let no_work = || Refusal::new(Code::NoPendingWork, "nothing lies behind the cursors");
         if self.pending().is_none() {
             self.end_wake();
-            return Err(nothing());
+            return Err(no_work());
         }
         self.wake(None, context);
         let lease_until = context.now + self.config.lease_ttl_ms;
-        let wake = self.wake.as_mut().ok_or_else(nothing)?;
+        let wake = self.wake.as_mut().ok_or_else(no_work)?;
         wake.holder = Some(claim.worker);
         wake.lease_until = Some(lease_until);
         wake.deliver_at = None;
@@ -42,7 +42,9 @@ impl Subscription {
         self.observe_all(&report.seen, context);
         self.check_fence(&report.fence, context.now)?;
         self.drop_outdated_acks(&mut report.acks, context)?;
-        report.acks.iter().try_for_each(|ack| self.check_ack(ack))?;
+        for ack in &report.acks {
+            self.check_ack(ack)?;
+        }
         let mut has_progress = false;
         for ack in &report.acks {
             if let Some(link) = self.links.get_mut(&ack.stream) {
@@ -65,19 +67,24 @@ impl Subscription {
         if let Some(wake) = &mut self.wake {
             wake.lease_until = Some(lease_until);
             wake.deliver_at = None;
-            wake.has_progress |= has_progress && context.rules.tracks_progress();
+            if has_progress && context.rules.tracks_progress() {
+                wake.has_progress = true;
+            }
         }
         Ok(Response::NextWake(false))
     }
 
     /// Drops acks of re-created streams, whose offsets mean nothing any more. The other acks count, or a stream that is
-    /// re-created often would starve them. A request without others is refused.
+    /// re-created often would starve them. A request that has only outdated acks is refused.
     fn drop_outdated_acks(&mut self, acks: &mut Vec<Ack>, context: &Context) -> Result<(), Refusal> {
         let is_recreated = |link: &Linked| link.recreated_in == Some(self.generation);
         let outdated = acks.extract_if(.., |ack| self.links.get(&ack.stream).is_some_and(is_recreated));
-        let Some(ack) = outdated.last().filter(|_| acks.is_empty()) else {
+        let Some(ack) = outdated.last() else {
             return Ok(());
         };
+        if !acks.is_empty() {
+            return Ok(());
+        }
         let text = format!(
             "'{}' was re-created during the wake; the next wake has its new data",
             ack.stream
@@ -151,10 +158,11 @@ impl Subscription {
             let text = "the token was not given out for this subscription";
             return Err(Refusal::new(Code::TokenInvalid, text));
         }
-        let is_over = |until: u64| until <= now;
-        let current = self.wake.as_ref().filter(|wake| wake.id == fence.wake_id);
-        let current = current.filter(|wake| !wake.lease_until.is_some_and(is_over));
-        if current.is_some() && self.generation == fence.generation {
+        let is_current = self.wake.as_ref().is_some_and(|wake| {
+            let has_expired = wake.lease_until.is_some_and(|until| until <= now);
+            wake.id == fence.wake_id && !has_expired
+        });
+        if is_current && self.generation == fence.generation {
             Ok(())
         } else {
             Err(Refusal::new(Code::Fenced, "the wake is over, or another worker has it"))

@@ -70,14 +70,14 @@ impl Update {
             pending_only: fields.flag("pending_only")?,
             ..Self::default()
         };
-        let mut other = None;
+        let mut unknown_field = None;
         if let Some(mut webhook) = fields.object("webhook")? {
             update.webhook_url = url(&mut webhook)?;
             update.webhook_headers = headers(&mut webhook)?;
-            other = webhook.rest().next();
+            unknown_field = webhook.rest().next();
         }
         let changeable = "webhook.url, webhook.headers or pending_only";
-        if let Some((name, _)) = other.or_else(|| fields.rest().next()) {
+        if let Some((name, _)) = unknown_field.or_else(|| fields.rest().next()) {
             return Err(Refusal::invalid(format!(
                 "{name:?} cannot be changed, only {changeable}"
             )));

@@ -31,8 +31,9 @@ impl<'a> Fields<'a> {
     }
 
     pub(super) fn raw(&mut self, name: &str) -> Option<&'a str> {
-        let at = self.0.iter().position(|(known, _)| known == name)?;
-        Some(self.0.remove(at).1.get())
+        let at = self.0.iter().position(|(field, _)| field == name)?;
+        let (_, value) = self.0.remove(at);
+        Some(value.get())
     }
 
     /// A string, number or boolean, which `expected` describes.
@@ -59,11 +60,12 @@ impl<'a> Fields<'a> {
         let Some(json) = self.raw(name) else {
             return Ok(None);
         };
-        let items = json
-            .starts_with('[')
-            .then(|| serde_json::Deserializer::from_str(json).deserialize_seq(Items { limit }));
         let invalid = || Refusal::invalid(format!("{name} must be an array of at most {limit} items"));
-        items.and_then(Result::ok).map(Some).ok_or_else(invalid)
+        if !json.starts_with('[') {
+            return Err(invalid());
+        }
+        let items = serde_json::Deserializer::from_str(json).deserialize_seq(Items { limit });
+        items.map(Some).map_err(|_| invalid())
     }
 
     /// The remaining names, with their values.
@@ -94,7 +96,9 @@ impl<'a> Visitor<'a> for Fields<'a> {
             };
             // If a field is repeated, the last value wins.
             self.raw(&name);
-            self.0.extend(value.map(|value| (excerpt(&name), value)));
+            if let Some(value) = value {
+                self.0.push((excerpt(&name), value));
+            }
         }
         Err(A::Error::custom(format!(
             "an object may have at most {MAX_FIELDS} fields"

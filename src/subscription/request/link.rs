@@ -13,11 +13,9 @@ use crate::limits::MAX_STREAMS;
 /// Parses the body of `/streams`: names.
 pub fn parse_streams(body: &[u8]) -> Result<StreamPositions, Refusal> {
     let names = Fields::of_body(body)?.array("streams", MAX_STREAMS)?;
+    let names = names.ok_or_else(|| Refusal::invalid("streams is missing"))?;
     let mut lints = Lints::default();
-    let named = names_of(
-        &names.ok_or_else(|| Refusal::invalid("streams is missing"))?,
-        &mut lints,
-    )?;
+    let named = names_of(&names, &mut lints)?;
     lints.check()?;
     Ok(named)
 }

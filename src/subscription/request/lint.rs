@@ -41,7 +41,10 @@ impl Lints {
     /// # Errors
     /// [`Refusal`] with the first mistake.
     pub fn check(&self) -> Result<(), Refusal> {
-        self.mistakes.first().map(Refusal::invalid).map_or(Ok(()), Err)
+        match self.mistakes.first() {
+            Some(mistake) => Err(Refusal::invalid(mistake)),
+            None => Ok(()),
+        }
     }
 
     /// All findings, for the response to a request that was accepted.
@@ -71,9 +74,9 @@ impl Lints {
         }
     }
 
-    /// A stream's name, as the client wrote it.
+    /// Checks a stream's name, as the client wrote it.
     pub(super) fn name(&mut self, written: &str) {
-        self.relative(written);
+        self.check_relative(written);
         if written.contains('*') {
             self.warn(format!(
                 "{:?} names one stream: only pattern has wildcards",
@@ -82,9 +85,9 @@ impl Lints {
         }
     }
 
-    /// A pattern, as the client wrote it.
+    /// Checks a pattern, as the client wrote it.
     pub(super) fn pattern(&mut self, written: &str) {
-        self.relative(written);
+        self.check_relative(written);
         for segment in written.split('/').filter(|segment| !matches!(*segment, "*" | "**")) {
             let location = format!("pattern: in segment {:?}", excerpt(segment));
             if segment.contains('*') {
@@ -104,7 +107,8 @@ impl Lints {
         }
     }
 
-    fn relative(&mut self, written: &str) {
+    /// Reports a name or pattern that begins with the base path of all streams.
+    fn check_relative(&mut self, written: &str) {
         let Some(rest) = format!("/{}", written.trim_start_matches('/'))
             .strip_prefix(STREAM_ROOT)
             .and_then(|rest| rest.strip_prefix('/'))

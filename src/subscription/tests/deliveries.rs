@@ -56,7 +56,7 @@ fn cursors(world: &World) -> Vec<u64> {
 }
 
 #[test]
-fn a_recreated_stream_loses_only_its_own_acks() {
+fn recreated_stream_loses_only_its_acks() {
     for config in [pull, webhook] {
         let mut world = awake(config(&["a", "b"]), &["a", "b"]);
         let fence = world.claim("w").unwrap_or_else(|_| world.fence());
@@ -72,7 +72,7 @@ fn a_recreated_stream_loses_only_its_own_acks() {
 }
 
 #[test]
-fn a_wake_whose_only_stream_was_recreated_ends_with_its_ack() {
+fn ack_ends_wake_if_only_stream_was_recreated() {
     let mut world = awake(pull(&["a"]), &["a"]);
     let fence = world.claim("w").unwrap();
     recreate(&mut world, "a");
@@ -84,7 +84,7 @@ fn a_wake_whose_only_stream_was_recreated_ends_with_its_ack() {
 }
 
 #[test]
-fn a_receivers_done_skips_a_recreated_stream() {
+fn webhook_done_skips_recreated_stream() {
     let mut world = awake(webhook(&["a", "b"]), &["a", "b"]);
     recreate(&mut world, "a");
     world.acknowledge(&world.fence(), &[], false).unwrap();
@@ -118,7 +118,7 @@ fn done_without_progress_backs_off() {
 }
 
 #[test]
-fn an_unbroken_chain_of_wakes_hides_no_stream() {
+fn consecutive_wakes_starve_no_stream() {
     let mut world = awake(webhook(&["a", "b"]), &["a"]);
     for stream in ["b", "a", "b", "a"] {
         world.append(stream, 1);
@@ -129,7 +129,7 @@ fn an_unbroken_chain_of_wakes_hides_no_stream() {
 }
 
 #[test]
-fn a_wake_shrinks_until_its_receiver_takes_it() {
+fn wake_shrinks_until_receiver_accepts() {
     let mut world = awake(webhook(&["a", "b", "c", "d", "e"]), &["a", "b", "c", "d"]);
     assert_eq!(named(&world), "abcde");
     for expected in ["abcd", "ab", "c"] {
@@ -144,7 +144,7 @@ fn a_wake_shrinks_until_its_receiver_takes_it() {
 }
 
 #[test]
-fn an_update_keeps_cursors_and_secrets() {
+fn update_keeps_cursors_and_secrets() {
     let mut world = awake(webhook(&["a", "b"]), &["a"]);
     let update = |world: &mut World, body: &str| {
         let login = Some(Owner::default());
@@ -186,7 +186,7 @@ fn an_update_keeps_cursors_and_secrets() {
 }
 
 #[test]
-fn a_confirmation_that_a_delete_overtook_creates_nothing() {
+fn confirmation_after_delete_creates_nothing() {
     let config = pull(&["a"]);
     let mut world = awake(config.clone(), &[]);
     world.run(Action::Delete(Nothing {})).unwrap();

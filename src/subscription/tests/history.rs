@@ -1,4 +1,4 @@
-//! Random histories: workers that come late, streams that go, leases that end.
+//! Random histories: late workers, deleted streams, expired leases.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ enum Step {
     Remove(usize),
     Pass(u64),
     Claim,
-    /// By one of those who ever had a wake, of up to so many of the bytes that it may know of.
+    /// A current or former holder of a wake acknowledges this many bytes after each cursor.
     Acknowledge(prop::sample::Index, u64, bool),
     Release(prop::sample::Index),
     Deliver(prop::sample::Index, bool),
@@ -37,7 +37,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Cursors with the life of the stream that they belong to.
+/// Cursors with the incarnation of the stream that they belong to.
 fn cursors(world: &World) -> BTreeMap<String, (u64, u64)> {
     let links = world.state().links.iter();
     links
@@ -130,13 +130,13 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn claimed_wakes_keep_the_rules(steps in prop::collection::vec(step(), 1..60)) {
+    fn pull_wakes_keep_invariants(steps in prop::collection::vec(step(), 1..60)) {
         run(World::with(pull(&STREAMS)), steps.clone())?;
         run(World::with(pull(&STREAMS)).upgraded(), steps)?;
     }
 
     #[test]
-    fn posted_wakes_keep_the_rules(steps in prop::collection::vec(step(), 1..60)) {
+    fn webhook_wakes_keep_invariants(steps in prop::collection::vec(step(), 1..60)) {
         run(World::with(webhook(&STREAMS)), steps.clone())?;
         run(World::with(webhook(&STREAMS)).upgraded(), steps)?;
     }

@@ -4,11 +4,11 @@ use weir_subscription::{Secrets, Seed, SigningKey};
 
 const STEP_S: usize = 20;
 
-/// How long receivers keep the published keys, and how old the signature may be that the latest of them accepts.
+/// How long receivers keep the published keys, and the age of the oldest signature that any of them accepts.
 const CACHED: usize = 300 / STEP_S;
 const ACCEPTED: usize = 600 / STEP_S;
 
-/// A cluster's keys for an hour, in which new ones are ordered at `orders`, in minutes. Its leader takes each step `late`
+/// A cluster's keys for an hour, in which rotations are requested at `orders`, in minutes. Its leader takes each step `late`
 /// steps after it is due.
 fn hour(orders: &[usize], late: usize) -> Vec<Vec<String>> {
     let mut secrets = Secrets::new([0; 32], [100; 32]);
@@ -33,7 +33,7 @@ fn hour(orders: &[usize], late: usize) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn a_receiver_knows_the_key_of_every_signature_that_it_accepts() {
+fn rotation_publishes_key_of_every_accepted_signature() {
     for orders in [&[5][..], &[5, 12], &[5, 11, 17, 23, 29], &[5, 6, 7, 20, 35]] {
         for late in [0, 9] {
             let published = hour(orders, late);
@@ -53,7 +53,7 @@ fn a_receiver_knows_the_key_of_every_signature_that_it_accepts() {
 }
 
 #[test]
-fn a_second_order_during_the_first_draws_no_other_key() {
+fn rotate_during_rotation_keeps_pending_key() {
     let mut secrets = Secrets::new([0; 32], [1; 32]);
     let next = |secrets: &Secrets| secrets.next_key().map(|(key, at)| (key.id().to_owned(), at));
     assert_eq!(next(&secrets), None);
@@ -65,7 +65,7 @@ fn a_second_order_during_the_first_draws_no_other_key() {
 }
 
 #[test]
-fn nothing_shows_the_keys() {
+fn debug_and_jwk_omit_private_keys() {
     let secrets = Secrets::new([65; 32], [66; 32]);
     let seed = Seed::new([67; 32]);
     assert_eq!(format!("{secrets:?} {seed:?}"), "Secrets Seed");

@@ -1,4 +1,4 @@
-//! What workers, receivers and streams do, one after the other.
+//! A subscription's life cycle: scripted actions of workers, receivers and streams.
 
 use serde_json::json;
 use weir_protocol::Timestamp;
@@ -20,7 +20,7 @@ fn deliver(world: &mut World, fence: Fence, delivery: Delivery) -> Result<Respon
 }
 
 #[test]
-fn one_worker_at_a_time_gets_the_wake_and_ends_it() {
+fn claim_gives_wake_to_one_worker_at_a_time() {
     let mut world = World::with(pull(&["a"]));
     assert_eq!(world.claim("early").unwrap_err().code, Code::NoPendingWork);
     world.append("a", 10);
@@ -29,7 +29,7 @@ fn one_worker_at_a_time_gets_the_wake_and_ends_it() {
     assert_eq!(refused.holder, Some(("first".to_owned(), 1)));
     world.append("a", 5);
     assert_eq!(world.acknowledge(&fence, &[("a", 10)], true), Ok(true));
-    // It was the last word of that wake.
+    // That ack ended the wake.
     assert_eq!(world.acknowledge(&fence, &[], true).unwrap_err().code, Code::Fenced);
     let fence = world.claim("second").unwrap();
     assert_eq!(world.acknowledge(&fence, &[("a", 15)], true), Ok(false));
@@ -37,7 +37,7 @@ fn one_worker_at_a_time_gets_the_wake_and_ends_it() {
 }
 
 #[test]
-fn a_linked_stream_is_shown_as_it_was_written() {
+fn link_keeps_client_spelling() {
     let mut world = World::with(pull(&["a"]));
     // Slashes at the ends are no part of a name, however many there are.
     let body = br#"{"streams": ["chat/My \u00fc/main", "///user%3Aa///", "/b%20c/", "d%20e", "d e", "/q/%c3%a4/"]}"#;
@@ -51,7 +51,7 @@ fn a_linked_stream_is_shown_as_it_was_written() {
             .map(|stream| stream["path"].as_str().unwrap().to_owned())
             .collect()
     };
-    // What can stand in a URL as it is, and the usual encoding of the rest.
+    // Valid URL paths keep their spelling, and the rest get the canonical encoding.
     let expected = ["a", "b%20c", "chat/My%20%C3%BC/main", "d%20e", "q/%c3%a4", "user%3Aa"];
     assert_eq!(paths(&world), expected);
     world.append("chat/My \u{fc}/main", 10);
@@ -66,7 +66,7 @@ fn a_linked_stream_is_shown_as_it_was_written() {
 }
 
 #[test]
-fn acks_count_all_or_none() {
+fn acks_apply_atomically() {
     let mut world = World::with(pull(&["a", "b"]));
     world.append("a", 10);
     world.append("b", 10);
@@ -83,7 +83,7 @@ fn acks_count_all_or_none() {
 }
 
 #[test]
-fn a_lease_lasts_as_long_as_its_worker_gives_signs() {
+fn lease_lasts_while_worker_sends_heartbeats() {
     let mut world = World::with(pull(&["a"]));
     world.append("a", 10);
     let old = world.claim("slow").unwrap();
@@ -103,7 +103,7 @@ fn a_lease_lasts_as_long_as_its_worker_gives_signs() {
 }
 
 #[test]
-fn a_released_wake_comes_back_after_a_pause() {
+fn released_wake_returns_after_backoff() {
     let mut world = World::with(pull(&["a"]));
     world.append("a", 10);
     for pause in [1000, 1000] {
@@ -114,7 +114,7 @@ fn a_released_wake_comes_back_after_a_pause() {
 }
 
 #[test]
-fn only_a_release_without_progress_is_followed_by_a_pause() {
+fn release_backs_off_only_without_progress() {
     let mut world = World::with(pull(&["a"]));
     world.append("a", 10);
     let mut release = |position: u64| {
@@ -127,7 +127,7 @@ fn only_a_release_without_progress_is_followed_by_a_pause() {
 }
 
 #[test]
-fn a_wake_is_unclaimed_once_it_was_announced_twice() {
+fn wake_is_unclaimed_after_two_announcements() {
     let mut world = World::with(pull(&["a"]));
     world.append("a", 10);
     world.settle();
@@ -145,7 +145,7 @@ fn a_wake_is_unclaimed_once_it_was_announced_twice() {
 }
 
 #[test]
-fn a_webhook_acks_what_it_was_sent_and_no_more() {
+fn webhook_done_acks_only_sent_tails() {
     let mut world = World::with(webhook(&["a"]));
     world.append("a", 10);
     world.settle();
@@ -158,7 +158,7 @@ fn a_webhook_acks_what_it_was_sent_and_no_more() {
         (world.state().links["a"].cursor, world.state().generation),
         (Some(10), 2)
     );
-    // The answer to a request of before says nothing about this wake.
+    // A response to an earlier wake does not apply to this one.
     assert_eq!(
         deliver(&mut world, fence, Delivery::Done).unwrap_err().code,
         Code::Fenced
@@ -167,7 +167,7 @@ fn a_webhook_acks_what_it_was_sent_and_no_more() {
 }
 
 #[test]
-fn a_webhook_that_fails_is_posted_again_with_growing_pauses() {
+fn failed_webhook_is_retried_with_backoff() {
     let mut world = World::with(webhook(&["a"]));
     world.append("a", 10);
     world.settle();
@@ -191,7 +191,7 @@ fn a_webhook_that_fails_is_posted_again_with_growing_pauses() {
     assert_eq!(world.state().due().upkeep, Some(world.now + 1000));
 }
 
-/// Tells the subscription of what is gone, as its leader does before it delivers a wake again.
+/// Notifies the subscription of deleted streams, as its leader does before it delivers a wake again.
 fn tell_of_gone(world: &mut World) {
     let looked = world.looked();
     let gone = looked.pairs().filter(|(_, seen)| seen.gone);
@@ -204,7 +204,7 @@ fn tell_of_gone(world: &mut World) {
 }
 
 #[test]
-fn a_stream_that_goes_during_a_wake_holds_up_no_other() {
+fn stream_deleted_during_wake_blocks_no_other() {
     let mut world = World::with(webhook(&["a", "b"]));
     let told = |world: &World| {
         let wake = world.state().wake.clone().unwrap();
@@ -227,7 +227,7 @@ fn a_stream_that_goes_during_a_wake_holds_up_no_other() {
     assert_eq!(told(&world), ["b"]);
     assert!(world.state().due().webhook == due && world.fence().generation > fence.generation);
 
-    // The other one goes, too: nothing is left to fail.
+    // The other stream is deleted, too: nothing is left to fail.
     let fence = world.fence();
     deliver(&mut world, fence, Delivery::Failed).unwrap();
     world.streams.get_mut("b").unwrap().gone = true;
@@ -236,7 +236,7 @@ fn a_stream_that_goes_during_a_wake_holds_up_no_other() {
 }
 
 #[test]
-fn a_stream_that_goes_during_the_first_attempt_is_told_of_no_more() {
+fn retry_omits_stream_deleted_during_first_attempt() {
     let mut world = World::with(webhook(&["a", "b"]));
     world.append("a", 10);
     world.settle();
@@ -252,7 +252,7 @@ fn a_stream_that_goes_during_the_first_attempt_is_told_of_no_more() {
 }
 
 #[test]
-fn a_restored_subscription_takes_its_streams_as_they_are() {
+fn restore_resets_links_to_restored_streams() {
     let mut world = World::with(pull(&["a", "b", "c"]));
     for stream in ["a", "b", "c"] {
         world.append(stream, 10);
@@ -263,7 +263,7 @@ fn a_restored_subscription_takes_its_streams_as_they_are() {
         .unwrap();
     world.settle();
     assert!(world.state().links.values().all(|link| link.watched));
-    // The copy of `a` is older than that of the subscription, `b` has another life, and `c` was deleted.
+    // The copy of `a` is older than that of the subscription, `b` has another incarnation, and `c` was deleted.
     let [a, b, c] = ["a", "b", "c"].map(|stream| world.streams[stream]);
     let earlier = Seen { tail: 4, ..a };
     let another = Seen {
@@ -290,7 +290,7 @@ fn a_restored_subscription_takes_its_streams_as_they_are() {
 }
 
 #[test]
-fn a_stream_that_a_backup_lacks_may_come_again() {
+fn restore_allows_recreating_missing_stream() {
     let mut world = World::with(pull(&["c"]));
     world.append("c", 10);
     let fence = world.claim("w").unwrap();
@@ -303,7 +303,7 @@ fn a_stream_that_a_backup_lacks_may_come_again() {
 }
 
 #[test]
-fn a_restored_subscription_looks_for_its_pattern_once() {
+fn restore_scans_for_pattern_once() {
     let mut world = World::with(Config {
         pattern: Some("in/*".to_owned()),
         ..pull(&[])
@@ -323,7 +323,7 @@ fn a_restored_subscription_looks_for_its_pattern_once() {
 }
 
 #[test]
-fn an_event_is_not_announced_again_for_a_stream_that_is_gone() {
+fn event_is_not_repeated_for_deleted_stream() {
     let mut world = World::with(pull(&["a", "b"]));
     world.append("a", 10);
     world.settle();
@@ -344,7 +344,7 @@ fn an_event_is_not_announced_again_for_a_stream_that_is_gone() {
 }
 
 #[test]
-fn a_new_life_of_a_stream_is_read_from_its_beginning_and_fences_the_old_worker() {
+fn recreated_stream_resets_cursor_and_fences_worker() {
     let mut world = World::with(pull(&["a"]));
     world.append("a", 10);
     let old = world.claim("w").unwrap();
@@ -360,7 +360,7 @@ fn a_new_life_of_a_stream_is_read_from_its_beginning_and_fences_the_old_worker()
 }
 
 #[test]
-fn what_was_named_and_matches_keeps_its_cursor() {
+fn unlink_keeps_cursor_if_pattern_matches() {
     let mut world = World::with(pull(&["a"]));
     world.append("a", 10);
     let fence = world.claim("w").unwrap();
@@ -391,7 +391,7 @@ fn what_was_named_and_matches_keeps_its_cursor() {
 }
 
 #[test]
-fn a_namesake_takes_no_old_tokens() {
+fn recreated_subscription_refuses_old_tokens() {
     let mut world = World::with(pull(&["a"]));
     world.append("a", 10);
     let old = world.claim("w").unwrap();
@@ -408,7 +408,7 @@ fn a_namesake_takes_no_old_tokens() {
 }
 
 #[test]
-fn a_subscription_is_not_linked_to_its_own_wake_stream() {
+fn link_refuses_own_wake_stream() {
     let named = |name: &str| Action::Link([(name.to_owned(), Seen::default())].into_iter().collect());
     let mut world = World::with(pull(&["a"]));
     let refused = world.run(named("wakes")).unwrap_err();
@@ -432,7 +432,7 @@ fn a_subscription_is_not_linked_to_its_own_wake_stream() {
     world.run(named("wakes")).unwrap();
 }
 
-/// A stream that matches the pattern, as its group tells of it.
+/// A group's notification of a stream that matches the pattern.
 fn matched(world: &World, stream: &str) -> Action {
     Action::Notify(Notify {
         number: world.state().number,
@@ -442,7 +442,7 @@ fn matched(world: &World, stream: &str) -> Action {
     })
 }
 
-/// What somebody has found who looked for streams that match the pattern.
+/// The result of a scan for streams that match the pattern.
 fn found(world: &World, streams: &[&str]) -> Action {
     let seen = |stream: &&str| ((*stream).to_owned(), world.streams[*stream]);
     Action::Match(Match {
@@ -460,11 +460,11 @@ fn pattern() -> Config {
 }
 
 #[test]
-fn a_stream_that_comes_after_the_answer_is_read_from_its_beginning() {
+fn stream_created_after_scan_is_read_from_start() {
     let mut world = World::with(pattern());
     world.append("stream/old", 5);
     world.run(found(&world, &["stream/old"])).unwrap();
-    // The same subscription was asked for twice at once, and the second answer takes longer.
+    // The same subscription was created twice concurrently, and the second scan takes longer.
     world.append("stream/new", 5);
     world.run(found(&world, &["stream/new", "stream/old"])).unwrap();
     world.run(matched(&world, "stream/new")).unwrap();
@@ -473,7 +473,7 @@ fn a_stream_that_comes_after_the_answer_is_read_from_its_beginning() {
 }
 
 #[test]
-fn links_have_a_limit_and_what_was_left_out_is_linked_when_there_is_room() {
+fn streams_over_link_limit_are_linked_later() {
     let mut world = World::with(pattern());
     world.run(found(&world, &[])).unwrap();
     // One more than there may be: an older version had no limit.
@@ -508,7 +508,7 @@ fn links_have_a_limit_and_what_was_left_out_is_linked_when_there_is_room() {
 }
 
 #[test]
-fn a_wake_tells_of_so_many_streams_and_the_next_one_of_the_others() {
+fn wake_defers_streams_over_limit_to_next_wake() {
     let mut world = World::with(webhook(&["quiet"]));
     let seen = Seen {
         incarnation: 1,
@@ -555,7 +555,7 @@ fn a_wake_tells_of_so_many_streams_and_the_next_one_of_the_others() {
 }
 
 #[test]
-fn a_page_ends_where_a_group_may_have_more() {
+fn merged_page_ends_where_group_may_have_more() {
     let page = |ids: &[&str], more| Page {
         subscriptions: ids
             .iter()
@@ -574,7 +574,7 @@ fn a_page_ends_where_a_group_may_have_more() {
 }
 
 #[test]
-fn the_last_answer_is_kept_even_if_the_worker_was_done_before_it() {
+fn last_response_is_recorded_after_wake_ended() {
     let mut world = World::with(webhook(&["a"]));
     world.append("a", 10);
     world.settle();
@@ -602,7 +602,7 @@ fn the_last_answer_is_kept_even_if_the_worker_was_done_before_it() {
     assert_eq!(late.unwrap_err().code, Code::Fenced);
     let accepted = json!({"status": 202, "at": "1970-01-01T00:00:02.000Z"});
     assert_eq!(shown(&world), accepted);
-    // An answer to a namesake of before says nothing of this one.
+    // A response for an earlier subscription with the same id is ignored.
     let other = Fence { number: 0, ..fence };
     answer(&mut world, other, 500, "").unwrap_err();
     assert_eq!(shown(&world), accepted);

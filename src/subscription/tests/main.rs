@@ -1,4 +1,4 @@
-//! Whole subscriptions, and random histories of them.
+//! Tests of the subscription state machine: examples, and random histories.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -1,4 +1,4 @@
-//! A subscription, and a world of streams for it.
+//! A subscription, and simulated streams for it.
 
 use std::collections::BTreeMap;
 
@@ -86,7 +86,7 @@ impl World {
         self.subscription.as_ref().unwrap()
     }
 
-    /// Makes a stream longer, or anew if it is gone.
+    /// Appends to a stream, which is re-created if it is gone.
     pub(crate) fn append(&mut self, stream: &str, bytes: u64) {
         let seen = self.streams.entry(stream.to_owned()).or_default();
         if !seen.exists() {
@@ -104,7 +104,7 @@ impl World {
         known.map(look).collect()
     }
 
-    /// Tells of watched streams that have changed.
+    /// Notifies the subscription of watched streams that have changed.
     fn relay(&mut self) {
         for (stream, seen) in self.watches.clone() {
             let now = self.streams.get(&stream).copied().unwrap_or_default();
@@ -161,7 +161,7 @@ impl World {
         Ok(self.fence())
     }
 
-    /// What the current worker has.
+    /// The fence of the current wake.
     pub(crate) fn fence(&self) -> Fence {
         let state = self.state();
         Fence {
