@@ -73,7 +73,7 @@ impl Poster {
         if !response.status().is_success() {
             return Err(format!("the receiver answered {}", response.status()));
         }
-        // The status has accepted the wake. An oversized or broken body only means that the work is not reported done.
+        // A 2xx status accepts the wake. An oversized or broken body only means that the work is not reported done.
         Ok(read_body(response).await.unwrap_or_default())
     }
 }
@@ -92,10 +92,10 @@ async fn read_body(mut response: Response) -> Option<Vec<u8>> {
 
 /// Trusts `roots` and the system's CAs.
 fn tls(mut roots: RootCertStore) -> Result<ClientConfig, rustls::Error> {
-    let found = rustls_native_certs::load_native_certs();
-    roots.add_parsable_certificates(found.certs);
+    let native = rustls_native_certs::load_native_certs();
+    roots.add_parsable_certificates(native.certs);
     if roots.is_empty() {
-        tracing::warn!(errors = ?found.errors, "no system CA certificates found; HTTPS webhooks will fail");
+        tracing::warn!(errors = ?native.errors, "no system CA certificates found; HTTPS webhooks will fail");
     }
     #[expect(deprecated, reason = "the whole server uses ring")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -117,7 +117,8 @@ impl Transport for Poster {
     }
 
     async fn post(&self, webhook: Webhook) -> Result<Vec<u8>, String> {
-        self.post_for_status(webhook).await.1
+        let (_, result) = self.post_for_status(webhook).await;
+        result
     }
 
     async fn post_for_status(&self, webhook: Webhook) -> (u32, Result<Vec<u8>, String>) {
@@ -187,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_receiver_gets_body_and_signature_and_its_answer_comes_back() {
+    async fn post_sends_body_and_signature_and_returns_response() {
         let (port, request) = receiver("HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ndone").await;
         let response = poster(&["127.0.0.1"])
             .post_for_status(webhook(format!("http://localhost:{port}/in")))
@@ -199,7 +200,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn redirects_are_failures_and_so_is_silence() {
+    async fn post_fails_on_redirect_or_no_response() {
         let (port, _request) = receiver("HTTP/1.1 302 Found\r\nlocation: /other\r\ncontent-length: 0\r\n\r\n").await;
         let failure = poster(&[])
             .post(webhook(format!("http://127.0.0.1:{port}/")))
@@ -235,7 +236,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_that_leads_inwards_is_not_called() {
+    async fn host_resolving_to_internal_address_is_refused() {
         let inwards = poster(&["127.0.0.1"]);
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
@@ -248,7 +249,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_oversized_response_body_is_dropped() {
+    async fn oversized_response_body_is_dropped() {
         for (sent, kept) in [(MAX_RESPONSE_BYTES, MAX_RESPONSE_BYTES), (MAX_RESPONSE_BYTES + 1, 0)] {
             let body = "x".repeat(sent);
             let (port, _request) = receiver(&format!("HTTP/1.1 200 OK\r\ncontent-length: {sent}\r\n\r\n{body}")).await;
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_subscription_can_replace_the_default_headers() {
+    async fn custom_headers_replace_defaults() {
         let (port, request) = receiver("HTTP/1.1 204 No Content\r\n\r\n").await;
         let mut headers = Headers::default();
         headers.insert("User-Agent", "mine").unwrap();
@@ -271,7 +272,7 @@ mod tests {
 
     /// Runs itself in a child process, because a test cannot change its own environment safely.
     #[tokio::test]
-    async fn a_proxy_in_the_environment_is_ignored() {
+    async fn proxy_in_environment_is_ignored() {
         const CHILD: &str = "WEBHOOK_TEST_HAS_PROXY";
         if std::env::var_os(CHILD).is_some() {
             let (port, _request) = receiver("HTTP/1.1 200 OK\r\ncontent-length: 6\r\n\r\ndirect").await;
@@ -281,7 +282,7 @@ mod tests {
         }
         let (proxy, _request) = receiver("HTTP/1.1 502 Bad Gateway\r\ncontent-length: 0\r\n\r\n").await;
         let mut child = Command::new(std::env::current_exe().unwrap());
-        child.arg("a_proxy_in_the_environment_is_ignored").env(CHILD, "1");
+        child.arg("proxy_in_environment_is_ignored").env(CHILD, "1");
         child.envs(["HTTP_PROXY", "http_proxy"].map(|name| (name, format!("http://127.0.0.1:{proxy}"))));
         child.env_remove("NO_PROXY").env_remove("no_proxy");
         let output = tokio::task::spawn_blocking(move || child.output()).await;
