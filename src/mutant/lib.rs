@@ -51,11 +51,11 @@ pub enum Mutant {
     ForkBeforeRetain,
     /// Some replicas apply a version upgrade one entry late, so they apply the next entry by the old rules.
     SwitchLate,
-    /// A node judges everything by its own clock, whatever the others' say.
+    /// A node judges everything by its own clock, whatever the other nodes' clocks show.
     TrustOwnClock,
     /// The worker after one that lost its lease gets the same generation.
     KeepGeneration,
-    /// A leader forgets that a stream has changed before it has told the subscriptions.
+    /// A leader forgets that a stream has changed before it has notified the subscriptions.
     ForgetNoteEarly,
     /// The notification of a stream's first incarnation settles the watch of the next one.
     SettleAnyIncarnation,
@@ -71,7 +71,7 @@ pub enum Mutant {
     RejoinWithoutMajority,
     /// A group applies writes to streams that a split has taken from it.
     WriteAfterFence,
-    /// A group tells that a fork does not exist, although a split has only taken it away.
+    /// A group reports that a fork does not exist, although a split has only moved it to another group.
     ProbeOldOwner,
     /// A split leaves forks local whose source is on the other side of the cut.
     KeepLocalForks,
@@ -121,8 +121,8 @@ impl Mutant {
     /// The bug's name, as [`VARIABLE`] contains it.
     #[must_use]
     pub fn name(self) -> &'static str {
-        let known = MUTANTS.iter().find(|(mutant, _)| *mutant == self);
-        known.map_or("", |(_, name)| name)
+        let entry = MUTANTS.iter().find(|(mutant, _)| *mutant == self);
+        entry.map_or("", |(_, name)| name)
     }
 
     /// The bug with this name.
@@ -130,7 +130,7 @@ impl Mutant {
     pub fn find(name: &str) -> Option<Self> {
         MUTANTS
             .iter()
-            .find(|(_, known)| *known == name)
+            .find(|(_, listed)| *listed == name)
             .map(|(mutant, _)| *mutant)
     }
 }

@@ -21,7 +21,7 @@ fn section(manifest: &str, name: &str) -> Vec<String> {
 
 #[cfg(not(feature = "planted"))]
 #[test]
-fn none_is_active_whatever_the_variable_says() {
+fn ordinary_build_has_no_active_mutant() {
     // Constants, so the compiler removes the code that they guard.
     const IS: bool = weir_mutant::is(weir_mutant::Mutant::AnswerBeforeFsync);
     const TAKE: bool = weir_mutant::take(weir_mutant::Mutant::DropLastOnTruncate, 1);
@@ -33,7 +33,7 @@ fn none_is_active_whatever_the_variable_says() {
 }
 
 #[test]
-fn no_default_feature_plants_them() {
+fn default_features_exclude_mutants() {
     let features = section("src/server/Cargo.toml", "[features]");
     let mutants = "mutants = [\"weir-mutant/planted\", \"weir-cluster/mutants\"]";
     assert!(features.iter().any(|line| line == mutants), "{features:?}");
@@ -54,7 +54,7 @@ fn no_default_feature_plants_them() {
 }
 
 #[test]
-fn nobody_but_the_feature_turns_them_on() {
+fn only_mutants_feature_enables_mutants() {
     for folder in ["src", "cluster", "jepsen", "proto", "tests", "deploy", ".ci"] {
         for path in super::places::files(&workspace().join(folder)) {
             let text = std::fs::read_to_string(&path).unwrap_or_default();
@@ -65,7 +65,7 @@ fn nobody_but_the_feature_turns_them_on() {
                     .any(|line| line.contains("weir-mutant") && line.contains("features"));
             assert!(!turns_on, "{}", path.display());
             let is_release = path.starts_with(workspace().join("deploy")) || path.starts_with(workspace().join(".ci"));
-            // Lints make no program.
+            // Clippy builds no binary.
             let plants = |line: &str| line.contains("features mutants") || line.contains("all-features");
             let is_planted = text.lines().any(|line| plants(line) && !line.contains("cargo clippy"));
             assert!(!(is_release && is_planted), "{}", path.display());

@@ -41,7 +41,7 @@ const PLACES: [(&str, &str, usize); 33] = [
     ("FoundChild", "cluster/meta/state.rs", 1),
     ("RerouteUnknown", "cluster/group/attempt.rs", 1),
     ("ReassignSlots", "cluster/meta/apply/splits.rs", 1),
-    // What `weir` says of itself names none of them.
+    // The CLI names no mutant.
     ("", "src/cli/main.rs", 0),
 ];
 
@@ -63,7 +63,7 @@ pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn every_one_is_in_its_places_and_nowhere_else() {
+fn mutants_occur_only_in_listed_files() {
     let mut found: BTreeMap<(String, String), usize> = BTreeMap::new();
     for folder in ["src", "cluster"] {
         for path in files(&workspace().join(folder)) {
