@@ -6,9 +6,9 @@ use xxhash_rust::xxh3::xxh3_64;
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Asset {
-    /// Its media type.
+    /// The file's media type.
     pub content_type: &'static str,
-    /// Its content.
+    /// The file's content.
     pub bytes: &'static [u8],
 }
 
