@@ -51,13 +51,13 @@ pub struct ChildStore {
     path: PathBuf,
     files: Arc<dyn StoreFiles>,
     split_id: u64,
-    /// The positions that the file has, by stream id, of the streams that the last round has not reached.
+    /// The ranges already copied, by stream id. The final round removes each stream that it has processed.
     staged: HashMap<u64, Vec<Range<u64>>>,
-    /// The last stream of the current round.
+    /// The last stream that the current round has processed.
     after: Option<String>,
     round_bytes: u64,
     copied_bytes: u64,
-    /// Set in the last round.
+    /// Set in the final round.
     gathered: Option<Gathered>,
     has_all_streams: bool,
 }
@@ -90,7 +90,7 @@ impl ChildStore {
         })
     }
 
-    /// The payload that it has copied.
+    /// The bytes of payload copied so far.
     #[must_use]
     pub fn copied_bytes(&self) -> u64 {
         self.copied_bytes
@@ -111,11 +111,10 @@ impl ChildStore {
         view: &impl Rows,
         ownership: &Ownership,
     ) -> Result<Result<ChildProgress, StorageError>, StorageError> {
-        let split = ownership
-            .split
-            .as_ref()
-            .filter(|_| ownership.last_split == self.split_id);
-        let Some(split) = split.filter(|split| split.phase() <= Phase::Fenced) else {
+        if ownership.last_split != self.split_id {
+            return Ok(Ok(ChildProgress::Obsolete));
+        }
+        let Some(split) = ownership.split.as_ref().filter(|split| split.phase() <= Phase::Fenced) else {
             return Ok(Ok(ChildProgress::Obsolete));
         };
         if split.phase() == Phase::Fenced && self.gathered.is_none() {
@@ -124,7 +123,7 @@ impl ChildStore {
         }
         let mut step = Step::default();
         let progress = match &mut self.gathered {
-            // A snapshot or a repair has put an earlier store in the parent's place.
+            // A snapshot or a repair has replaced the parent's store with an earlier one.
             Some(_) if split.phase() != Phase::Fenced => return Ok(Ok(ChildProgress::Round(0))),
             Some(gathered) if self.has_all_streams => {
                 if gathered.add_entries(view, split, &mut step.mutations)? {
@@ -137,7 +136,7 @@ impl ChildStore {
             }
             _ => self.copy_streams(view, split, &mut step)?,
         };
-        // What is synced before the fence does not lengthen the pause.
+        // Syncing before the fence keeps the pause of writes short.
         let end = match self.gathered {
             None if step.rows.is_empty() => return Ok(Ok(progress)),
             None => End::Durable,
@@ -169,7 +168,8 @@ impl ChildStore {
                     let staged = self.staged.remove(&record.id).unwrap_or_default();
                     let unwanted = staged.into_iter().flat_map(|range| ranges::without(range, &wanted));
                     step.mutations.freed.extend(unwanted.map(|range| (record.id, range)));
-                    step.bytes += KEY_BYTES * gathered.add_stream(view, name, record, &mut step.mutations)? as u64;
+                    let keys = gathered.add_stream(view, name, record, &mut step.mutations)?;
+                    step.bytes += KEY_BYTES * keys as u64;
                 }
             }
             self.after = Some(text);
@@ -186,7 +186,7 @@ impl ChildStore {
         })
     }
 
-    /// Copies the rows that the file lacks. Returns `false` if the step was full before the last.
+    /// Copies the rows that the file lacks. Returns `false` if the step reached its limit before all were copied.
     fn copy_rows(&mut self, view: &impl Rows, record: &StreamRecord, step: &mut Step) -> Result<bool, StorageError> {
         let mut staged = self.staged.remove(&record.id).unwrap_or_default();
         let missing = record
@@ -194,10 +194,10 @@ impl ChildStore {
             .into_iter()
             .flat_map(|wanted| ranges::without(wanted, &staged));
         let mut rows = Vec::new();
-        let mut is_whole = step.bytes < STEP_BYTES;
+        let mut is_complete = step.bytes < STEP_BYTES;
         for Range { start, end } in Vec::from_iter(missing) {
             let mut at = start;
-            if is_whole {
+            if is_complete {
                 view.rows(record.id, start, &mut |row| {
                     let continues = row.start <= at;
                     if continues {
@@ -208,18 +208,22 @@ impl ChildStore {
                 })?;
             }
             step.bytes += at - start;
-            if is_whole && at < end && step.bytes < STEP_BYTES {
+            if is_complete && at < end && step.bytes < STEP_BYTES {
                 return Err(StorageError::Damaged(format!("a stream has no bytes at position {at}")));
             }
-            is_whole &= at == end;
+            is_complete &= at == end;
             self.round_bytes = self.round_bytes + at - start;
             self.copied_bytes = self.copied_bytes + at - start;
             staged.push(start..at);
         }
         let staged = ranges::normalized(staged);
-        self.staged.extend((!staged.is_empty()).then_some((record.id, staged)));
-        step.rows.extend((!rows.is_empty()).then_some((record.id, rows)));
-        Ok(is_whole)
+        if !staged.is_empty() {
+            self.staged.insert(record.id, staged);
+        }
+        if !rows.is_empty() {
+            step.rows.push((record.id, rows));
+        }
+        Ok(is_complete)
     }
 
     fn write(&self, step: Step, end: End) -> Result<(), StorageError> {

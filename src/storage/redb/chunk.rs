@@ -123,9 +123,9 @@ pub(crate) fn visit_exported_entries(mut chunk: Bytes, mut visit: impl FnMut(&st
 /// Verifies the chunks of an export, in order: each record, and that every stream has all its bytes.
 #[derive(Debug, Default)]
 pub struct ExportVerifier {
-    /// By stream id.
+    /// The streams with rows still to come, by id.
     incomplete: BTreeMap<u64, Incomplete>,
-    /// The same for extents.
+    /// The streams with extents still to come, by id.
     unindexed: BTreeMap<u64, Incomplete>,
     objects: BTreeMap<ObjectId, Object>,
     ownership: crate::split::Ownership,
@@ -140,7 +140,8 @@ impl ExportVerifier {
         Ok(())
     }
 
-    /// Returns what is needed of the record. Exports of earlier releases can include rows of removed streams, and trimmed bytes.
+    /// Verifies a record, and returns the part to store. Exports of earlier releases can include rows of removed streams, and
+    /// trimmed bytes.
     pub(super) fn admit(&mut self, Record { table, key, value }: &Record) -> Result<Needed, StorageError> {
         match *table {
             _ if weir_mutant::is(Mutant::SkipRowInSnapshot) => {}
@@ -149,10 +150,12 @@ impl ExportVerifier {
                 let record = decode_record(text(key)?, value)?;
                 let base = record.base.position();
                 let history = &record.history;
-                let rows = Incomplete::of(name, base..record.tail.position(), history.holes());
-                self.incomplete.extend(rows.map(|rows| (record.id, rows)));
-                let extents = Incomplete::of(name, base..history.tiered_until, history.freed());
-                self.unindexed.extend(extents.map(|extents| (record.id, extents)));
+                if let Some(rows) = Incomplete::new(name, base..record.tail.position(), history.holes()) {
+                    self.incomplete.insert(record.id, rows);
+                }
+                if let Some(extents) = Incomplete::new(name, base..history.tiered_until, history.freed()) {
+                    self.unindexed.insert(record.id, extents);
+                }
             }
             META_TABLE if key == super::tables::OWNERSHIP_KEY.as_bytes() => {
                 self.ownership = crate::entry::decode(value)?
@@ -224,7 +227,10 @@ impl ExportVerifier {
     /// Verifies that nothing is missing after the last chunk.
     pub fn finish(&self) -> Result<(), StorageError> {
         let mut incomplete = self.incomplete.values().chain(self.unindexed.values());
-        incomplete.next().map_or(Ok(()), |stream| Err(stream.error()))
+        match incomplete.next() {
+            Some(stream) => Err(stream.error()),
+            None => Ok(()),
+        }
     }
 }
 
@@ -244,7 +250,8 @@ struct Incomplete {
 }
 
 impl Incomplete {
-    fn of(name: &str, positions: Range<u64>, freed: Vec<Range<u64>>) -> Option<Self> {
+    /// `None` if no position is expected.
+    fn new(name: &str, positions: Range<u64>, freed: Vec<Range<u64>>) -> Option<Self> {
         let positions = ranges::skip(positions.start, &freed)..positions.end;
         (!positions.is_empty()).then(|| Self {
             name: name.into(),

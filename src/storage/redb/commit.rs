@@ -29,8 +29,8 @@ pub(super) fn begin(database: &Database, end: End) -> Result<WriteTransaction, S
         End::Durable | End::Checkpoint => Durability::Immediate,
     };
     transaction.set_durability(durability).map_err(fault)?;
-    // After a failed sync, the page cache shows pages that are not on the disk. With one phase, the header would name them
-    // already, and recovery would find their checksums right until they are evicted.
+    // After a failed sync, the page cache holds pages that are not on the disk. With one phase, the header would already
+    // point to them, and they would pass recovery's checksums until they are evicted.
     transaction.set_two_phase_commit(end != End::Lazy);
     transaction.set_quick_repair(end == End::Checkpoint);
     Ok(transaction)
@@ -122,9 +122,9 @@ fn page_filling<T>(sorted: impl Iterator<Item = T> + Clone) -> impl Iterator<Ite
 fn write_index(transaction: &WriteTransaction, memtable: &Memtable) -> Result<(), StorageError> {
     if !memtable.deadlines.is_empty() {
         let mut expiry = transaction.open_table(EXPIRY).map_err(fault)?;
-        for ((at, name), is_there) in &memtable.deadlines {
+        for ((at, name), is_present) in &memtable.deadlines {
             let key = (at.as_millis(), name.as_str());
-            if *is_there {
+            if *is_present {
                 expiry.insert(key, ()).map_err(fault)?;
             } else {
                 expiry.remove(key).map_err(fault)?;
@@ -192,7 +192,7 @@ mod tests {
     use super::page_filling;
 
     #[test]
-    fn everything_comes_once_and_each_round_is_sorted() {
+    fn page_filling_yields_each_item_once_in_sorted_rounds() {
         for count in 0..23 {
             let mut order: Vec<u32> = page_filling(0..count).collect();
             let descents = order.windows(2).filter(|pair| pair[0] > pair[1]).count();

@@ -10,10 +10,10 @@ const READY_ROWS: u8 = 64;
 
 /// Number of counters. A stream uses the one at its id modulo this, so memory does not grow with the number of streams.
 /// Streams that share a counter may be compacted with fewer small rows, each about as often as it is written to.
-const COUNTS: usize = 65_536;
+const COUNTERS: usize = 65_536;
 
 pub(super) struct CompactionCandidates {
-    /// Small rows since the last compaction, by stream id modulo [`COUNTS`].
+    /// Small rows since the last compaction, by stream id modulo [`COUNTERS`].
     counts: Box<[u8]>,
     /// Ids of streams to compact.
     ready: VecDeque<u64>,
@@ -22,7 +22,7 @@ pub(super) struct CompactionCandidates {
 impl Default for CompactionCandidates {
     fn default() -> Self {
         Self {
-            counts: vec![0; COUNTS].into_boxed_slice(),
+            counts: vec![0; COUNTERS].into_boxed_slice(),
             ready: VecDeque::new(),
         }
     }
@@ -35,13 +35,13 @@ impl CompactionCandidates {
             // The commit joins these rows, so only the remainder forms a small one.
             let bytes: usize = rows.values().map(|row| row.payload.len()).sum();
             if bytes % MAX_ROW_BYTES < SMALL_ROW_BYTES {
-                self.one_more(*id);
+                self.count_small_row(*id);
             }
         }
     }
 
-    fn one_more(&mut self, id: u64) {
-        let count = self.count(id);
+    fn count_small_row(&mut self, id: u64) {
+        let count = self.counter(id);
         // At the limit, a stream with this counter is in the queue already.
         if *count < READY_ROWS {
             *count += 1;
@@ -51,14 +51,14 @@ impl CompactionCandidates {
         }
     }
 
-    fn count(&mut self, id: u64) -> &mut u8 {
-        &mut self.counts[(id % COUNTS as u64) as usize]
+    fn counter(&mut self, id: u64) -> &mut u8 {
+        &mut self.counts[(id % COUNTERS as u64) as usize]
     }
 
     /// The next stream to compact. Resets its counter.
     pub(super) fn take(&mut self) -> Option<u64> {
         let id = self.ready.pop_front()?;
-        *self.count(id) = 0;
+        *self.counter(id) = 0;
         Some(id)
     }
 
@@ -72,34 +72,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_is_ready_once_for_so_many_rows() {
+    fn stream_is_queued_once_at_threshold() {
         let mut candidates = CompactionCandidates::default();
         for _ in 1..READY_ROWS {
-            candidates.one_more(7);
-            candidates.one_more(8);
+            candidates.count_small_row(7);
+            candidates.count_small_row(8);
         }
         assert!(candidates.is_empty());
         for _ in 0..200 {
-            candidates.one_more(7);
+            candidates.count_small_row(7);
         }
         assert_eq!((candidates.take(), candidates.take()), (Some(7), None));
         // Its counter was reset; the other one kept counting.
-        candidates.one_more(7);
-        candidates.one_more(8);
+        candidates.count_small_row(7);
+        candidates.count_small_row(8);
         assert_eq!((candidates.take(), candidates.take()), (Some(8), None));
     }
 
     #[test]
-    fn however_many_streams_there_are_busy_ones_are_found() {
+    fn busy_stream_is_found_with_shared_counters() {
         let mut candidates = CompactionCandidates::default();
-        let streams = 3 * COUNTS as u64;
-        let busy = 2 * COUNTS as u64 + 5;
+        let streams = 3 * COUNTERS as u64;
+        let busy = 2 * COUNTERS as u64 + 5;
         for id in 0..streams {
-            candidates.one_more(id);
+            candidates.count_small_row(id);
         }
         assert!(candidates.is_empty());
         for _ in 3..READY_ROWS {
-            candidates.one_more(busy);
+            candidates.count_small_row(busy);
         }
         assert_eq!((candidates.take(), candidates.take()), (Some(busy), None));
     }

@@ -37,7 +37,7 @@ pub(super) fn digest(transaction: &ReadTransaction) -> Result<u128, StorageError
         ENTRIES_TABLE,
     ] {
         visit(transaction, table, None, &mut |key, value| {
-            let counts = match table {
+            let is_included = match table {
                 // The first version is left out, so that stores that never had another one keep their hash.
                 META_TABLE if key == FORMAT_KEY.as_bytes() => value != encode_format(RulesVersion::FIRST),
                 META_TABLE => key == NEXT_ID_KEY.as_bytes() || key == OWNERSHIP_KEY.as_bytes(),
@@ -46,7 +46,7 @@ pub(super) fn digest(transaction: &ReadTransaction) -> Result<u128, StorageError
                 PRODUCERS_TABLE => !garbage.contains(&stream_id(key)),
                 _ => true,
             };
-            if counts {
+            if is_included {
                 put(&mut hash, table, key, value);
             }
             ControlFlow::Continue(())
@@ -94,22 +94,27 @@ fn put(hash: &mut Xxh3, table: u8, key: &[u8], value: &[u8]) {
 fn rows(transaction: &ReadTransaction, garbage: &BTreeSet<u64>, hash: &mut Xxh3) -> Result<(), StorageError> {
     let table = transaction.open_table(ROWS).map_err(fault)?;
     let freed = freed(transaction)?;
-    let mut stream: Option<Stream> = None;
+    let mut stream: Option<StreamHasher> = None;
     for entry in table.range::<&[u8; 16]>(..).map_err(fault)? {
         let (key, value) = entry.map_err(fault)?;
         let id = stream_id(key.value());
         if garbage.contains(&id) {
             continue;
         }
-        if stream.as_ref().is_none_or(|stream| stream.id != id)
-            && let Some(ended) = stream.replace(Stream::begin(id))
-        {
-            ended.end(hash);
+        if stream.as_ref().is_none_or(|stream| stream.id != id) {
+            if let Some(previous) = stream.take() {
+                previous.end(hash);
+            }
+            stream = Some(StreamHasher::begin(id));
         }
         if let Some(stream) = &mut stream {
             let row = decode_row(key.value(), value.value())?;
             match freed.get(&id).filter(|holes| row.overlaps(holes)) {
-                Some(holes) => row.without(holes).iter().for_each(|part| stream.add(&part.as_ref())),
+                Some(holes) => {
+                    for part in row.without(holes) {
+                        stream.add(&part.as_ref());
+                    }
+                }
                 None => stream.add(&row),
             }
         }
@@ -121,7 +126,7 @@ fn rows(transaction: &ReadTransaction, garbage: &BTreeSet<u64>, hash: &mut Xxh3)
 }
 
 /// Hashes one stream's bytes, and where its messages end.
-struct Stream {
+struct StreamHasher {
     id: u64,
     /// Position after the last row.
     next: Option<u64>,
@@ -129,7 +134,7 @@ struct Stream {
     marks: Xxh3,
 }
 
-impl Stream {
+impl StreamHasher {
     fn begin(id: u64) -> Self {
         Self {
             id,
@@ -152,8 +157,8 @@ impl Stream {
         self.next = Some(row.end());
     }
 
-    fn mark(&mut self, what: u8, position: u64) {
-        self.marks.update(&[what]);
+    fn mark(&mut self, kind: u8, position: u64) {
+        self.marks.update(&[kind]);
         self.marks.update(&position.to_le_bytes());
     }
 
@@ -231,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn how_rows_are_cut_and_what_waits_to_be_removed_does_not_count() {
+    fn digest_ignores_row_boundaries_and_garbage() {
         let dir = tempfile::tempdir().unwrap();
         let one = open(&dir, "one");
         let many = open(&dir, "many");
@@ -256,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_else_counts() {
+    fn digest_differs_for_different_content() {
         let dir = tempfile::tempdir().unwrap();
         let histories: [&[Op]; 7] = [
             &[],

@@ -1,8 +1,8 @@
-//! Erases what was dropped, by copying the rest into a new file. Overwriting free pages would not do: redb leaves removed
-//! values in the unused ends of pages that it keeps, and removed keys in its branches.
+//! Erases dropped data by copying the live data into a new file. Overwriting free pages is not enough: redb leaves removed
+//! values in the unused ends of live pages, and removed keys in branch pages.
 //!
-//! The copy is made in small steps, each from the file as it is then, and gets every memtable that the file gets. So writes go
-//! on, and no old view keeps pages from being reused. `maintain` pauses meanwhile, as it changes rows without a memtable.
+//! The copy is made in small steps, each with a new read transaction, and every memtable is written to both files. So writes
+//! continue, and no old view keeps pages from being reused. `maintain` pauses meanwhile, as it changes rows without a memtable.
 
 use std::ops::Bound;
 use std::path::PathBuf;
@@ -35,35 +35,36 @@ const CACHE_BYTES: usize = 4 << 20;
 pub(super) struct Mirror {
     database: Database,
     /// Dropped after the database.
-    file: Temporary,
+    file: TemporaryFile,
 }
 
-struct Temporary {
+struct TemporaryFile {
     path: PathBuf,
     files: Arc<dyn StoreFiles>,
 }
 
-impl Drop for Temporary {
+impl Drop for TemporaryFile {
     fn drop(&mut self) {
         // If this fails, the next erasure or start removes the file.
         let _ = files::remove_any(&*self.files, &self.path);
     }
 }
 
-/// A copy, and how far it has got.
+/// A copy in progress.
 pub(crate) struct Copying {
     mirror: Arc<Mirror>,
-    place: Place,
+    cursor: CopyCursor,
 }
 
 #[derive(Default)]
-struct Place {
+struct CopyCursor {
     /// How many tables are complete.
-    tables: usize,
-    /// The last key that was copied of the next one.
+    copied_tables: usize,
+    /// The last key copied from the current table.
     after: Option<Vec<u8>>,
-    /// What the current step has copied.
+    /// Bytes copied in the current step.
     bytes: u64,
+    /// Like `bytes`, but each record counts as at least [`MIN_RECORD_BYTES`].
     counted_bytes: u64,
 }
 
@@ -74,13 +75,13 @@ pub(super) fn mirror_path(options: &RedbOptions) -> PathBuf {
 }
 
 impl File {
-    /// Gives a memtable that the file has got to its copy. A failure ends only the copy.
+    /// Writes a memtable that was committed to the file to the copy as well. A failure aborts only the copy.
     pub(super) fn write_to_mirror(&mut self, memtable: &Memtable) {
-        let written = self
-            .mirror
-            .upgrade()
-            .map(|mirror| commit::commit(&mirror.database, memtable, End::Lazy));
-        if let Some(Err(error)) = written {
+        let written = match self.mirror.upgrade() {
+            Some(mirror) => commit::commit(&mirror.database, memtable, End::Lazy),
+            None => return,
+        };
+        if let Err(error) = written {
             tracing::debug!(%error, "the copy for an erasure cannot be written");
             self.mirror = Weak::new();
         }
@@ -96,8 +97,10 @@ impl RedbStorage {
                 if self.store.space.free_bytes()? < ReplicaStore::copy_bytes(self)? {
                     return Err(StorageError::Full);
                 }
-                self.store
-                    .write(|_| self.store.check_room().and_then(|()| self.store.flush()))?;
+                self.store.write(|_| {
+                    self.store.check_room()?;
+                    self.store.flush()
+                })?;
                 Phase::Collecting
             }
             Phase::Collecting => self.begin_copy()?,
@@ -107,7 +110,7 @@ impl RedbStorage {
         Ok(())
     }
 
-    /// Begins the copy at a moment when the file has no rows of what was dropped.
+    /// Begins the copy once the file has no dead rows left.
     fn begin_copy(&self) -> Result<Phase, StorageError> {
         self.maintain()?;
         let mut file = self.store.lock_file()?;
@@ -121,7 +124,7 @@ impl RedbStorage {
         if open.control.read(|| maintain::has_dead_rows(&open.database))? {
             return Ok(Phase::Collecting);
         }
-        let temporary = Temporary {
+        let temporary = TemporaryFile {
             path: mirror_path(&self.options),
             files: Arc::clone(&self.files),
         };
@@ -135,7 +138,7 @@ impl RedbStorage {
         file.mirror = Arc::downgrade(&mirror);
         Ok(Phase::Copying(Copying {
             mirror,
-            place: Place::default(),
+            cursor: CopyCursor::default(),
         }))
     }
 
@@ -151,9 +154,9 @@ impl RedbStorage {
         }
         let from = open.begin_read()?;
         let to = commit::begin(&copying.mirror.database, End::Lazy)?;
-        let is_complete = open.control.read(|| copying.place.advance(&from, &to))?;
+        let is_complete = open.control.read(|| copying.cursor.advance(&from, &to))?;
         to.commit().map_err(fault)?;
-        *rewritten_bytes += copying.place.bytes;
+        *rewritten_bytes += copying.cursor.bytes;
         // The copy becomes durable as it is, and only the owner's checkpoint may make the file's last commit durable.
         if !is_complete || file.is_dirty {
             return Ok(Phase::Copying(copying));
@@ -171,25 +174,25 @@ impl RedbStorage {
     }
 }
 
-impl Place {
+impl CopyCursor {
     /// Copies the next records. Returns whether all tables are complete.
     fn advance(&mut self, from: &ReadTransaction, to: &WriteTransaction) -> Result<bool, StorageError> {
         self.bytes = 0;
         self.counted_bytes = 0;
         while self.counted_bytes < STEP_BYTES {
-            match self.tables {
-                0 => self.copy_table(FREED, from, to),
-                1 => self.copy_table(GARBAGE, from, to),
-                2 => self.copy_table(META, from, to),
-                3 => self.copy_table(STREAMS, from, to),
-                4 => self.copy_table(ROWS, from, to),
-                5 => self.copy_table(PRODUCERS, from, to),
-                6 => self.copy_table(FORKS, from, to),
-                7 => self.copy_table(EXPIRY, from, to),
-                8 => self.copy_table(OUTBOX, from, to),
-                9 => self.copy_table(ENTRIES, from, to),
+            match self.copied_tables {
+                0 => self.copy_table(FREED, from, to)?,
+                1 => self.copy_table(GARBAGE, from, to)?,
+                2 => self.copy_table(META, from, to)?,
+                3 => self.copy_table(STREAMS, from, to)?,
+                4 => self.copy_table(ROWS, from, to)?,
+                5 => self.copy_table(PRODUCERS, from, to)?,
+                6 => self.copy_table(FORKS, from, to)?,
+                7 => self.copy_table(EXPIRY, from, to)?,
+                8 => self.copy_table(OUTBOX, from, to)?,
+                9 => self.copy_table(ENTRIES, from, to)?,
                 _ => return Ok(true),
-            }?;
+            }
         }
         Ok(false)
     }
@@ -227,7 +230,7 @@ impl Place {
                 }
             }
         }
-        self.tables += 1;
+        self.copied_tables += 1;
         Ok(())
     }
 }

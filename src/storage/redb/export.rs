@@ -1,4 +1,4 @@
-//! Exports a whole store in verified chunks, while others write. A cursor is the table and key of the last record before it.
+//! Exports a store in verified chunks, while writes continue. A cursor is the table and key of the last exported record.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
@@ -10,7 +10,10 @@ use weir_mutant::Mutant;
 use weir_protocol::StreamName;
 use weir_protocol::producer::ProducerState;
 
-use super::chunk::{self, PRODUCERS_TABLE, ROWS_TABLE, number, pair, put};
+use super::chunk::{
+    self, ENTRIES_TABLE, EXPIRY_TABLE, FORKS_TABLE, GARBAGE_TABLE, META_TABLE, PRODUCERS_TABLE, ROWS_TABLE,
+    STREAMS_TABLE, number, pair, put,
+};
 use super::fault;
 use super::freed::Freed;
 use super::internals::scrub::stream_name;
@@ -33,7 +36,7 @@ const TABLES: u8 = 9;
 /// A view is stale once the store has written a quarter of its size, but at least this much.
 const MIN_STALE_BYTES: u64 = 16 << 20;
 
-/// A view of a store. The store cannot reuse the pages it shows, so it should not live longer than necessary.
+/// A view of a store. The store cannot reuse the pages that the view references, so it should not live longer than necessary.
 pub(super) struct RedbExport {
     transaction: ReadTransaction,
     file: Arc<OpenFile>,
@@ -65,7 +68,7 @@ impl RedbExport {
         })
     }
 
-    /// Shows every stream's record.
+    /// Visits every stream's record.
     fn streams(&self, mut visit: impl FnMut(StreamName, StreamRecord)) -> Result<(), StorageError> {
         let table = self.transaction.open_table(STREAMS).map_err(fault)?;
         for entry in table.range::<&str>(..).map_err(fault)? {
@@ -80,19 +83,20 @@ impl RedbExport {
     fn chunk(&self, cursor: &Bytes, max_bytes: usize) -> Result<(Bytes, Option<Bytes>), StorageError> {
         let mut piece = BytesMut::new();
         let mut last = cursor.clone();
-        let dead = Dead::open(&self.transaction)?;
+        let dead = DeadData::open(&self.transaction)?;
         let (table, after) = match cursor.split_first() {
             Some((table, key)) => (*table, Some(key)),
-            None => (0, None),
+            None => (META_TABLE, None),
         };
         let mut after = after.map(<[u8]>::to_vec);
         for table in table..TABLES {
             let mut is_full = false;
             let mut verified = Ok(());
-            let is_skipped = table == 3 && weir_mutant::is(Mutant::ForgetProducers);
-            let mut skips = is_skipped || table == 2 && after.is_none() && weir_mutant::is(Mutant::SkipRowInSnapshot);
+            let skips_all = table == PRODUCERS_TABLE && weir_mutant::is(Mutant::ForgetProducers);
+            let mut skips_first = table == ROWS_TABLE && after.is_none() && weir_mutant::is(Mutant::SkipRowInSnapshot);
             visit(&self.transaction, table, after.take().as_deref(), &mut |key, value| {
-                if std::mem::replace(&mut skips, is_skipped) {
+                if skips_all || skips_first {
+                    skips_first = false;
                     return ControlFlow::Continue(());
                 }
                 if !piece.is_empty() && piece.len() + value.len() > max_bytes {
@@ -101,7 +105,7 @@ impl RedbExport {
                 }
                 verified = self
                     .verify(table, key, value)
-                    .and_then(|()| dead.put_live(&mut piece, (table, key, value)));
+                    .and_then(|()| dead.put_live(&mut piece, table, key, value));
                 if verified.is_err() {
                     return ControlFlow::Break(());
                 }
@@ -120,13 +124,13 @@ impl RedbExport {
     }
 }
 
-/// What was dropped, and is still in the file. A backup must not have it.
-struct Dead {
+/// Dropped data that is still in the file. A backup must not contain it.
+struct DeadData {
     freed: Freed,
     garbage: ReadOnlyTable<u64, ()>,
 }
 
-impl Dead {
+impl DeadData {
     fn open(transaction: &ReadTransaction) -> Result<Self, StorageError> {
         Ok(Self {
             freed: Freed::open(transaction)?,
@@ -134,14 +138,14 @@ impl Dead {
         })
     }
 
-    /// Adds a record to a chunk, but no producer of a removed stream, and of a row only the parts that are not freed.
-    fn put_live(&self, piece: &mut BytesMut, (table, key, value): (u8, &[u8], &[u8])) -> Result<(), StorageError> {
+    /// Adds a record to a chunk. Skips the producers of removed streams and the freed parts of rows.
+    fn put_live(&self, piece: &mut BytesMut, table: u8, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
         if table == PRODUCERS_TABLE && self.garbage.get(pair(key)?.0).map_err(fault)?.is_some() {
             return Ok(());
         }
         if let (ROWS_TABLE, Ok(key)) = (table, key.try_into()) {
             let id = row_stream(key);
-            let holes = self.freed.after(row_stream(key), row_start(key))?;
+            let holes = self.freed.after(id, row_start(key))?;
             if !holes.is_empty() {
                 for part in decode_row(key, value)?.without(&holes) {
                     let key = row_key(id, part.start);
@@ -177,18 +181,13 @@ impl Export for RedbExport {
                 names.insert(record.id, stream);
             }
         })?;
-        for entry in self
-            .transaction
-            .open_table(PRODUCERS)
-            .map_err(fault)?
-            .iter()
-            .map_err(fault)?
-        {
+        let table = self.transaction.open_table(PRODUCERS).map_err(fault)?;
+        for entry in table.iter().map_err(fault)? {
             let (key, value) = entry.map_err(fault)?;
             let (id, producer) = key.value();
             let (epoch, last_seq) = value.value();
-            if let Some(of_stream) = names.get(&id).and_then(|name| producers.get_mut(name)) {
-                of_stream.insert(producer.to_owned(), unmarked(ProducerState { epoch, last_seq }));
+            if let Some(stream_producers) = names.get(&id).and_then(|name| producers.get_mut(name)) {
+                stream_producers.insert(producer.to_owned(), unmarked(ProducerState { epoch, last_seq }));
             }
         }
         Ok(producers)
@@ -199,10 +198,12 @@ impl Export for RedbExport {
             let table = self.transaction.open_table(ENTRIES).map_err(fault)?;
             let (from, until) = Key::objects();
             let mut objects = Vec::new();
-            for found in table.range(&*from..&*until).map_err(fault)? {
-                let (key, value) = found.map_err(fault)?;
+            for stored in table.range(&*from..&*until).map_err(fault)? {
+                let (key, value) = stored.map_err(fault)?;
                 let object: Object = entry::decode(&decode_entry(key.value(), value.value())?)?;
-                objects.extend(object.dead_at.is_none().then_some(object));
+                if object.dead_at.is_none() {
+                    objects.push(object);
+                }
             }
             Ok(objects)
         })
@@ -212,13 +213,15 @@ impl Export for RedbExport {
         let mut forks = Vec::new();
         self.streams(|name, record| {
             let reference = record.reference(&name);
-            forks.extend(record.fork.map(|fork| ForkOf {
-                name,
-                id: record.id,
-                source: fork.source,
-                source_id: fork.source_id,
-                reference,
-            }));
+            if let Some(fork) = record.fork {
+                forks.push(ForkOf {
+                    name,
+                    id: record.id,
+                    source: fork.source,
+                    source_id: fork.source_id,
+                    reference,
+                });
+            }
         })?;
         Ok(forks)
     }
@@ -227,8 +230,8 @@ impl Export for RedbExport {
 /// The tables whose keys are texts.
 pub(super) fn by_text(table: u8) -> TableDefinition<'static, &'static str, &'static [u8]> {
     match table {
-        0 => META,
-        1 => STREAMS,
+        META_TABLE => META,
+        STREAMS_TABLE => STREAMS,
         _ => ENTRIES,
     }
 }
@@ -244,7 +247,7 @@ pub(super) fn visit(
 ) -> Result<(), StorageError> {
     let damaged = || StorageError::Damaged("a cursor into an export".to_owned());
     match table {
-        0 | 1 | 8 => {
+        META_TABLE | STREAMS_TABLE | ENTRIES_TABLE => {
             let table = transaction.open_table(by_text(table)).map_err(fault)?;
             let after = after.map(std::str::from_utf8).transpose().map_err(|_| damaged())?;
             let from = after.map_or(Bound::Unbounded, Bound::Excluded);
@@ -255,12 +258,11 @@ pub(super) fn visit(
                 }
             }
         }
-        2 => visit_rows(
-            transaction,
-            after.map(TryInto::try_into).transpose().map_err(|_| damaged())?,
-            visit,
-        )?,
-        3 => {
+        ROWS_TABLE => {
+            let after: Option<[u8; 16]> = after.map(TryInto::try_into).transpose().map_err(|_| damaged())?;
+            visit_rows(transaction, after, visit)?;
+        }
+        PRODUCERS_TABLE => {
             let table = transaction.open_table(PRODUCERS).map_err(fault)?;
             let after = after.map(pair).transpose()?;
             let from = after.map_or(Bound::Unbounded, Bound::Excluded);
@@ -275,24 +277,25 @@ pub(super) fn visit(
                 }
             }
         }
-        4 | 5 => {
-            let table = transaction
-                .open_table(if table == 4 { FORKS } else { EXPIRY })
-                .map_err(fault)?;
+        FORKS_TABLE | EXPIRY_TABLE => {
+            let definition = if table == FORKS_TABLE { FORKS } else { EXPIRY };
+            let table = transaction.open_table(definition).map_err(fault)?;
             let after = after.map(pair).transpose()?;
             let from = after.map_or(Bound::Unbounded, Bound::Excluded);
             for entry in table.range((from, Bound::Unbounded)).map_err(fault)? {
-                if visit(&pair_bytes(entry.map_err(fault)?.0.value()), &[]).is_break() {
+                let (key, _) = entry.map_err(fault)?;
+                if visit(&pair_bytes(key.value()), &[]).is_break() {
                     return Ok(());
                 }
             }
         }
-        6 => {
+        GARBAGE_TABLE => {
             let table = transaction.open_table(GARBAGE).map_err(fault)?;
             let after = after.map(number).transpose()?;
             let from = after.map_or(Bound::Unbounded, Bound::Excluded);
             for entry in table.range((from, Bound::Unbounded)).map_err(fault)? {
-                if visit(&entry.map_err(fault)?.0.value().to_be_bytes(), &[]).is_break() {
+                let (id, _) = entry.map_err(fault)?;
+                if visit(&id.value().to_be_bytes(), &[]).is_break() {
                     return Ok(());
                 }
             }

@@ -51,7 +51,7 @@ pub trait SparseFile: Debug + Send + Sync {
     /// The file system's, also if it has no holes.
     fn punch_hole(&self, bytes: Range<u64>) -> io::Result<()>;
 
-    /// Whether `path` still leads to this file, as far as that can be told. An open file outlives its name.
+    /// Whether `path` still refers to this file; true if unknown. A file stays open after it is deleted or replaced.
     fn is_at(&self, _path: &Path) -> bool {
         true
     }
@@ -63,9 +63,13 @@ impl SparseFile for File {
     }
 
     fn is_at(&self, path: &Path) -> bool {
-        let id = |file: fs::Metadata| (file.dev(), file.ino());
-        let is_open = |named| self.metadata().map(id).ok().is_none_or(|open| open == named);
-        fs::metadata(path).map(id).is_ok_and(is_open)
+        let Ok(at_path) = fs::metadata(path) else {
+            return false;
+        };
+        let Ok(open) = self.metadata() else {
+            return true;
+        };
+        (open.dev(), open.ino()) == (at_path.dev(), at_path.ino())
     }
 
     #[cfg(target_os = "linux")]
@@ -97,7 +101,7 @@ fn sync_dir_of(path: &Path) -> io::Result<()> {
     }
 }
 
-/// The file that `path` leads to, if it is a symbolic link. Its data must not stay behind when the link goes.
+/// The target of `path`, if that is a symbolic link. The target must be deleted with the link, or its data would remain.
 fn linked_file(path: &Path) -> Option<PathBuf> {
     if path.is_symlink() && path.is_file() {
         fs::canonicalize(path).ok()
@@ -134,7 +138,9 @@ impl StoreFiles for RealFiles {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        linked_file(path).map_or(Ok(()), fs::remove_file)?;
+        if let Some(target) = linked_file(path) {
+            fs::remove_file(target)?;
+        }
         fs::remove_file(path)
     }
 
@@ -155,9 +161,13 @@ impl StoreFiles for RealFiles {
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        // A store whose directory was deleted or replaced goes on until it is repaired.
-        let found = dir.ancestors().find_map(|dir| super::space::free_bytes(dir).ok());
-        found.map_or_else(|| super::space::free_bytes(Path::new(".")), Ok)
+        // A store whose directory was deleted or replaced keeps running until it is repaired.
+        for ancestor in dir.ancestors() {
+            if let Ok(bytes) = super::space::free_bytes(ancestor) {
+                return Ok(bytes);
+            }
+        }
+        super::space::free_bytes(Path::new("."))
     }
 }
 
@@ -326,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_transaction_is_synced_in_pieces_and_stays_atomic() {
+    fn large_transaction_syncs_in_pieces_and_stays_atomic() {
         let options = RedbOptions {
             path: PathBuf::from("/streams.redb"),
             cache_bytes: 1 << 20,
@@ -381,8 +391,8 @@ mod tests {
     }
 
     #[test]
-    fn reads_go_on_while_a_checkpoint_waits_for_space() {
-        const PATIENCE: Duration = Duration::from_secs(60);
+    fn reads_continue_while_checkpoint_waits_for_space() {
+        const TIMEOUT: Duration = Duration::from_secs(60);
         let options = RedbOptions {
             path: PathBuf::from("/streams.redb"),
             cache_bytes: 1 << 20,
@@ -396,7 +406,7 @@ mod tests {
         append_bytes(&store, 2 << 20);
         assert_eq!(store.replica().unwrap().flush(), Ok(true));
         files.0.lock().unwrap().is_full = true;
-        assert!(start(&store, |store| assert_intact(store, 2 << 20))(PATIENCE));
+        assert!(start(&store, |store| assert_intact(store, 2 << 20))(TIMEOUT));
         assert!(files.0.lock().unwrap().refused_writes > 0);
 
         // This extends the file.
@@ -404,14 +414,14 @@ mod tests {
         assert!(start(&store, |store| assert_eq!(
             store.replica().unwrap().flush(),
             Ok(true)
-        ))(PATIENCE));
+        ))(TIMEOUT));
         let checkpoint_ends = start(&store, |store| store.checkpoint().unwrap());
         assert!(!checkpoint_ends(Duration::from_millis(500)));
-        assert!(start(&store, |store| assert_intact(store, 12 << 20))(PATIENCE));
+        assert!(start(&store, |store| assert_intact(store, 12 << 20))(TIMEOUT));
         assert!(!checkpoint_ends(Duration::ZERO));
 
         files.0.lock().unwrap().is_full = false;
-        assert!(checkpoint_ends(PATIENCE));
+        assert!(checkpoint_ends(TIMEOUT));
         files.0.lock().unwrap().left = 0;
         drop(store);
         files.restart(Left::Nothing);
@@ -419,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_whose_sync_failed_is_not_taken_from_the_page_cache() {
+    fn recovery_ignores_cached_commit_after_failed_sync() {
         let options = RedbOptions {
             path: PathBuf::from("/streams.redb"),
             cache_bytes: 1 << 20,
@@ -455,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_opens_after_power_failed_while_it_was_made() {
+    fn open_succeeds_after_power_loss_during_creation() {
         let options = RedbOptions {
             path: PathBuf::from("/streams.redb"),
             cache_bytes: 1 << 20,

@@ -16,7 +16,7 @@ use super::tables::{FREED, ROWS, decode_row, row_key, row_start, row_stream};
 use crate::error::StorageError;
 use crate::retention::ranges;
 
-/// Cutting a row writes a new one before the old one's space is free. It counts as so many removals, which keeps a step
+/// Cutting a row writes a new one before the old one's space is free. It counts as this many removals, which keeps a step
 /// small enough for a nearly full disk.
 const ROWS_PER_CUT: usize = 32;
 
@@ -59,14 +59,14 @@ impl Freed {
             .range((id, start.saturating_add(1))..=(id, u64::MAX))
             .map_err(fault)?
             .next();
-        let Some((end, _)) = next
-            .transpose()
-            .map_err(fault)?
-            .filter(|(_, from)| from.value() <= start)
-        else {
+        let Some((range_key, range_start)) = next.transpose().map_err(fault)? else {
             return Ok(None);
         };
-        let last = last_start(rows, id, end.value().1)?;
+        if range_start.value() > start {
+            return Ok(None);
+        }
+        let (_, range_end) = range_key.value();
+        let last = last_start(rows, id, range_end)?;
         Ok((last > start).then(|| row_key(id, last - 1)))
     }
 }
@@ -95,27 +95,27 @@ pub(super) fn write(transaction: &WriteTransaction, memtable: &Memtable) -> Resu
     }
     let mut rows = transaction.open_table(ROWS).map_err(fault)?;
     for (id, row) in memtable.recalled.iter() {
-        // What was freed here may still be in the file, cut differently, and its range must not remove the new row.
-        let place = row.start..row.end();
-        let queued = freed.range((id, place.start + 1)..=(id, u64::MAX)).map_err(fault)?;
+        // Freed rows at these positions may still be in the file, cut differently. Their range must not remove the new row.
+        let positions = row.start..row.end();
+        let queued = freed.range((id, positions.start + 1)..=(id, u64::MAX)).map_err(fault)?;
         let queued = queued.map(|entry| entry.map(|(key, start)| start.value()..key.value().1));
         for range in queued.collect::<Result<Vec<_>, _>>().map_err(fault)? {
-            if range.start < place.end {
+            if range.start < positions.end {
                 freed.remove((id, range.end)).map_err(fault)?;
-                for part in ranges::without(range, std::slice::from_ref(&place)) {
+                for part in ranges::without(range, std::slice::from_ref(&positions)) {
                     add(&mut freed, id, part)?;
                 }
             }
         }
-        for key in keys(&rows, id, &place, usize::MAX)? {
-            cut(&mut rows, &key, place.clone())?;
+        for key in keys(&rows, id, &positions, usize::MAX)? {
+            cut(&mut rows, &key, positions.clone())?;
         }
         insert_rows(&mut rows, id, std::slice::from_ref(row))?;
     }
     Ok(())
 }
 
-/// Queues a range. One with the same end may be there, if a part of it was recalled and freed again.
+/// Queues a range. One with the same end may already be queued, if a part of it was recalled and freed again.
 fn add(freed: &mut Table<'_, (u64, u64), u64>, id: u64, range: Range<u64>) -> Result<(), StorageError> {
     let queued = freed.get((id, range.end)).map_err(fault)?.map(|start| start.value());
     let start = queued.map_or(range.start, |start| start.min(range.start));
@@ -131,16 +131,16 @@ fn keys(
 ) -> Result<Vec<[u8; 16]>, StorageError> {
     let first = row_key(id, last_start(rows, id, positions.start)?);
     let last = row_key(id, positions.end);
-    let found = rows.range::<&[u8; 16]>(&first..&last).map_err(fault)?.take(limit);
-    let keys = found.map(|entry| entry.map(|(key, _)| *key.value()));
+    let entries = rows.range::<&[u8; 16]>(&first..&last).map_err(fault)?.take(limit);
+    let keys = entries.map(|entry| entry.map(|(key, _)| *key.value()));
     keys.collect::<Result<_, _>>().map_err(fault)
 }
 
-/// Removes about `most` rows. Returns whether there is more, and how many bytes it removed.
-pub(super) fn collect(transaction: &WriteTransaction, most: usize) -> Result<(bool, u64), StorageError> {
+/// Removes about `max_rows` rows. Returns whether there is more, and how many bytes it removed.
+pub(super) fn collect(transaction: &WriteTransaction, max_rows: usize) -> Result<(bool, u64), StorageError> {
     let mut freed = transaction.open_table(FREED).map_err(fault)?;
     let mut rows = transaction.open_table(ROWS).map_err(fault)?;
-    let mut left = most;
+    let mut left = max_rows;
     let mut bytes = 0;
     while left > 0 {
         let first = freed
@@ -179,7 +179,7 @@ fn cut(rows: &mut Table<'_, &[u8; 16], &[u8]>, key: &[u8; 16], hole: Range<u64>)
     let value = rows.get(key).map_err(fault)?;
     let kept = match value.as_ref().map(|value| decode_row(key, value.value())) {
         Some(Ok(row)) if row.overlaps(holes) => row.without(holes),
-        // Trimming past damage gets rid of it. If the row reached further, the gap is reported and repaired as the row would be.
+        // A trim past a damaged row removes it. If the row ended after the range, the gap is reported and repaired instead.
         Some(Err(_)) if row_start(key) >= hole.start => Vec::new(),
         _ => return Ok(0),
     };

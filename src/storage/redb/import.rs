@@ -85,9 +85,8 @@ fn insert(transaction: &WriteTransaction, table: u8, key: &[u8], value: &[u8]) -
                 .map_err(fault)?;
         }
         chunk::FORKS_TABLE | chunk::EXPIRY_TABLE => {
-            let mut table = transaction
-                .open_table(if table == chunk::FORKS_TABLE { FORKS } else { EXPIRY })
-                .map_err(fault)?;
+            let definition = if table == chunk::FORKS_TABLE { FORKS } else { EXPIRY };
+            let mut table = transaction.open_table(definition).map_err(fault)?;
             table.insert(pair(key)?, ()).map_err(fault)?;
         }
         chunk::GARBAGE_TABLE => {

@@ -15,10 +15,10 @@ use crate::limits::SMALL_ROW_BYTES;
 use crate::row::Packer;
 
 /// How many rows or producers one step removes.
-const REMOVED_PER_PIECE: usize = 1000;
+const REMOVED_PER_STEP: usize = 1000;
 
 /// How many streams one step compacts.
-const COMPACTED_STREAMS_PER_PIECE: usize = 16;
+const COMPACTED_STREAMS_PER_STEP: usize = 16;
 
 /// How many rows of a stream are compacted at once. Small rows before them stay small.
 const COMPACTED_ROWS: usize = 4096;
@@ -29,20 +29,24 @@ pub(super) const COMPACTED_BYTES: usize = 16 << 20;
 /// Runs one step. Its commit is mostly not durable, and need not be, as nothing acknowledged depends on it.
 ///
 /// Returns whether there is more to do, and how many bytes it removed.
-pub(super) fn maintain(database: &Database, file: &mut File, room: Headroom) -> Result<(bool, u64), StorageError> {
+pub(super) fn maintain(database: &Database, file: &mut File, headroom: Headroom) -> Result<(bool, u64), StorageError> {
     if file.mirror.strong_count() > 0 {
         return Ok((false, 0));
     }
     let File {
         candidates, is_dirty, ..
     } = file;
-    let compacts = room == Headroom::Plenty && !candidates.is_empty();
+    let compacts = headroom == Headroom::Plenty && !candidates.is_empty();
     let has_freed = !Freed::open(&database.begin_read().map_err(fault)?)?.is_empty();
-    if room == Headroom::None || !(compacts || has_freed || has_garbage(database)?) {
+    if headroom == Headroom::None {
+        return Ok((false, 0));
+    }
+    let has_work = compacts || has_freed || has_garbage(database)?;
+    if !has_work {
         return Ok((false, 0));
     }
     // redb can reuse freed pages only after the next durable commit.
-    let end = if room == Headroom::Plenty {
+    let end = if headroom == Headroom::Plenty {
         End::Lazy
     } else {
         End::Durable
@@ -54,12 +58,12 @@ pub(super) fn maintain(database: &Database, file: &mut File, room: Headroom) -> 
     let transaction = commit::begin(database, end)?;
     let (mut more_garbage, mut freed_bytes) = collect(&transaction)?;
     if has_freed {
-        let (more, bytes) = freed::collect(&transaction, REMOVED_PER_PIECE)?;
+        let (more, bytes) = freed::collect(&transaction, REMOVED_PER_STEP)?;
         more_garbage |= more;
         freed_bytes += bytes;
     }
     let mut compacted_bytes = 0;
-    for _ in 0..COMPACTED_STREAMS_PER_PIECE {
+    for _ in 0..COMPACTED_STREAMS_PER_STEP {
         if !compacts || compacted_bytes >= COMPACTED_BYTES / 2 {
             break;
         }
@@ -70,9 +74,10 @@ pub(super) fn maintain(database: &Database, file: &mut File, room: Headroom) -> 
     }
     transaction.commit().map_err(fault)?;
     file.is_maintained = true;
-    // redb can reuse freed pages only after the next durable commit, which may not be up to this function. So with little
-    // room, one step must do until then.
-    let more = room == Headroom::Plenty && (more_garbage || (compacts && !candidates.is_empty()));
+    // redb can reuse freed pages only after the next durable commit, which this function may not be allowed to make. So
+    // with little headroom, only one step runs until then.
+    let has_more_work = more_garbage || (compacts && !candidates.is_empty());
+    let more = headroom == Headroom::Plenty && has_more_work;
     Ok((more, freed_bytes))
 }
 
@@ -93,7 +98,7 @@ fn collect(transaction: &WriteTransaction) -> Result<(bool, u64), StorageError> 
     let mut garbage = transaction.open_table(GARBAGE).map_err(fault)?;
     let mut rows = transaction.open_table(ROWS).map_err(fault)?;
     let mut producers = transaction.open_table(PRODUCERS).map_err(fault)?;
-    let mut left = REMOVED_PER_PIECE;
+    let mut left = REMOVED_PER_STEP;
     let mut freed_bytes = 0;
     loop {
         let first = garbage.first().map_err(fault)?.map(|(id, _)| id.value());
@@ -116,12 +121,12 @@ fn collect(transaction: &WriteTransaction) -> Result<(bool, u64), StorageError> 
     }
 }
 
-fn remove_rows(rows: &mut Table<'_, &[u8; 16], &[u8]>, id: u64, most: usize) -> Result<(usize, u64), StorageError> {
+fn remove_rows(rows: &mut Table<'_, &[u8; 16], &[u8]>, id: u64, limit: usize) -> Result<(usize, u64), StorageError> {
     let first = row_key(id, 0);
     let last = row_key(id, u64::MAX);
     let mut keys = Vec::new();
     let mut bytes = 0;
-    for entry in rows.range::<&[u8; 16]>(&first..=&last).map_err(fault)?.take(most) {
+    for entry in rows.range::<&[u8; 16]>(&first..=&last).map_err(fault)?.take(limit) {
         let (key, value) = entry.map_err(fault)?;
         keys.push(*key.value());
         bytes += value.value().len() as u64;
@@ -135,10 +140,10 @@ fn remove_rows(rows: &mut Table<'_, &[u8; 16], &[u8]>, id: u64, most: usize) -> 
 fn remove_producers(
     producers: &mut Table<'_, (u64, &str), (u64, u64)>,
     id: u64,
-    most: usize,
+    limit: usize,
 ) -> Result<usize, StorageError> {
     let mut names = Vec::new();
-    for entry in producers.range((id, "")..).map_err(fault)?.take(most) {
+    for entry in producers.range((id, "")..).map_err(fault)?.take(limit) {
         let (key, _) = entry.map_err(fault)?;
         let (owner, name) = key.value();
         if owner != id {

@@ -47,7 +47,7 @@ pub(super) struct Memtable {
     removed_forks: usize,
     /// Estimated memory, in bytes.
     bytes: u64,
-    /// Payload in it, in bytes.
+    /// Payload that was added, in bytes.
     payload_bytes: u64,
 }
 
@@ -65,7 +65,7 @@ impl Memtable {
             .map(|row| row.payload.len());
         let mut copies = BytesMut::with_capacity(sizes.filter(|bytes| *bytes < COPIED_BELOW_BYTES).sum());
         for (id, rows) in mutations.rows {
-            let of_stream = self.rows.entry(id).or_default();
+            let stream_rows = self.rows.entry(id).or_default();
             for mut row in rows {
                 if row.payload.len() < COPIED_BELOW_BYTES {
                     copies.extend_from_slice(&row.payload);
@@ -73,7 +73,7 @@ impl Memtable {
                 }
                 self.bytes += OVERHEAD_BYTES + row.payload.len() as u64;
                 self.payload_bytes += row.payload.len() as u64;
-                of_stream.insert(row.start, Arc::new(row));
+                stream_rows.insert(row.start, Arc::new(row));
             }
         }
         for ((id, producer), state) in mutations.producers {
@@ -81,20 +81,22 @@ impl Memtable {
             self.producers.entry(id).or_default().insert(producer, state);
         }
         for (id, forks) in mutations.forks {
-            let of_source = self.forks.entry(id).or_default();
+            let source_forks = self.forks.entry(id).or_default();
             for (fork, is_fork) in forks {
                 self.bytes += OVERHEAD_BYTES;
-                self.removed_forks += usize::from(!is_fork);
-                of_source.insert(fork, is_fork);
+                if !is_fork {
+                    self.removed_forks += 1;
+                }
+                source_forks.insert(fork, is_fork);
             }
         }
         for (fork_id, reference) in mutations.outbox {
             self.bytes += OVERHEAD_BYTES;
             self.outbox.insert(fork_id, reference);
         }
-        for (deadline, is_there) in mutations.deadlines {
+        for (deadline, is_present) in mutations.deadlines {
             self.bytes += OVERHEAD_BYTES;
-            self.deadlines.insert(deadline, is_there);
+            self.deadlines.insert(deadline, is_present);
         }
         for (key, value) in mutations.entries {
             self.bytes += OVERHEAD_BYTES + value.as_ref().map_or(0, |value| value.len() as u64);
@@ -113,16 +115,22 @@ impl Memtable {
             self.recalled.insert(id, Arc::clone(row));
         }
         for id in mutations.discarded {
-            // They are no longer readable, so they need not reach the file.
+            // A removed stream's rows and producers are no longer readable, so they need not reach the file.
             self.rows.remove(&id);
             self.recalled.free(id, &(0..u64::MAX));
             self.producers.remove(&id);
             self.bytes += OVERHEAD_BYTES;
             self.discarded.insert(id);
         }
-        self.next_id = mutations.next_id.or(self.next_id);
-        self.rules = mutations.rules.or(self.rules);
-        self.ownership = mutations.ownership.or(self.ownership.take());
+        if mutations.next_id.is_some() {
+            self.next_id = mutations.next_id;
+        }
+        if mutations.rules.is_some() {
+            self.rules = mutations.rules;
+        }
+        if mutations.ownership.is_some() {
+            self.ownership = mutations.ownership;
+        }
         if mutations.applied.is_some() {
             self.applied = mutations.applied;
         }

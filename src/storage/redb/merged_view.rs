@@ -73,12 +73,8 @@ impl<R: Lookup> Lookup for MergedView<R> {
 
 impl<R: Rows> Rows for MergedView<R> {
     fn producer(&self, id: u64, producer: &str) -> Result<Option<ProducerState>, StorageError> {
-        match self
-            .memtable
-            .producers
-            .get(&id)
-            .and_then(|memtable| memtable.get(producer))
-        {
+        let producers = self.memtable.producers.get(&id);
+        match producers.and_then(|producers| producers.get(producer)) {
             Some(state) => Ok(*state),
             None => self.lower.producer(id, producer),
         }
@@ -116,7 +112,7 @@ impl<R: Rows> Rows for MergedView<R> {
             .due(range, limit.saturating_add(self.memtable.deadlines.len()))?;
         due.retain(|entry| self.memtable.deadlines.get(entry) != Some(&false));
         let memtable = self.memtable.deadlines.iter().take_while(|((at, _), _)| *at <= range.1);
-        let memtable = memtable.filter(|((at, _), is_there)| **is_there && *at >= range.0);
+        let memtable = memtable.filter(|((at, _), is_present)| **is_present && *at >= range.0);
         due.extend(memtable.map(|(entry, _)| entry.clone()));
         due.sort();
         due.dedup();

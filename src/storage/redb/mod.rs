@@ -13,7 +13,7 @@
 //! | `maintain`, `compaction_candidates` | removing garbage, joining small rows |
 //! | `freed` | trimmed or tiered ranges whose rows are still in the file |
 //! | `shrink` | copying the store into a smaller file |
-//! | `erase` | copying it without what was dropped, while writes go on |
+//! | `erase` | copying it without dropped data, while writes continue |
 //! | `space` | checking the disk's free space before writes |
 //! | `export`, `import`, `chunk` | copying a whole store in chunks; their format and verification |
 //! | `child` | building the store of a split's child |
@@ -129,9 +129,9 @@ impl RedbStorage {
         if !files.exists(&options.path)? {
             create(&builder, &options.path, &*files)?;
         }
-        // A copy that a crash cut short.
-        shrink::clean(options, &*files)?;
-        let control = backend::Control::of(&*files, &options.path)?;
+        // A crash may have interrupted a copy.
+        shrink::remove_unfinished_copies(options, &*files)?;
+        let control = backend::Control::for_file(&*files, &options.path)?;
         let database = backend::open(&builder, files.open(&options.path)?, &control)?;
         control
             .cache_bytes
@@ -140,7 +140,7 @@ impl RedbStorage {
         if options.waits_for_space {
             control.wait_for_space();
         }
-        let space = Space::of(&options.path, Arc::clone(&files));
+        let space = Space::new(&options.path, Arc::clone(&files));
         let store = Store::new(database, rules, space, control);
         if let Some(ownership) = view::View::begin(&store.open())?.meta(tables::OWNERSHIP_KEY)? {
             store.set_ownership(Arc::new(crate::entry::decode(&ownership.into())?));
@@ -177,7 +177,7 @@ impl RedbStorage {
         read: impl FnOnce(&Snapshot) -> Result<T, E>,
     ) -> Result<T, E> {
         let result = self.store.snapshot().and_then(|view| contain(|| read(&view)));
-        self.require(stream)?;
+        self.require_ownership(stream)?;
         result
             .unwrap_or_else(|error| Err(Fault::from(error).into()))
             .map_err(|error| match error.as_fault() {
@@ -188,7 +188,7 @@ impl RedbStorage {
                         .record_damage(Damage::new(cause.clone()).of(stream.cloned()));
                     error
                 }
-                // redb refuses all reads after a write has met damage.
+                // redb refuses all reads after a write has hit damage.
                 Some(Fault::Storage(_)) => self
                     .damage()
                     .map_or(error, |damage| Fault::from(StorageError::Damaged(damage.cause)).into()),
@@ -203,22 +203,30 @@ impl RedbStorage {
         read: impl FnOnce(&Snapshot<CachedView>) -> Option<Result<T, E>>,
     ) -> Option<Result<T, E>> {
         let result = self.store.try_read(read)?;
-        self.require(Some(stream)).ok()?;
-        result.as_ref().err().and_then(E::as_fault).is_none().then_some(result)
+        self.require_ownership(Some(stream)).ok()?;
+        if let Err(error) = &result
+            && error.as_fault().is_some()
+        {
+            return None;
+        }
+        Some(result)
     }
 
-    /// Fails if a split has taken the stream. It follows a read: if the store still owns the stream, so did the read's view.
-    fn require(&self, stream: Option<&StreamName>) -> Result<(), Fault> {
-        stream.map_or(Ok(()), |stream| self.store.ownership().require(stream.as_str()))
+    /// Fails if a split has moved the stream away. Called after a read: if the store still owns the stream, so did the view.
+    fn require_ownership(&self, stream: Option<&StreamName>) -> Result<(), Fault> {
+        match stream {
+            Some(stream) => self.store.ownership().require(stream.as_str()),
+            None => Ok(()),
+        }
     }
 
-    /// Records it as damage if the file was deleted or replaced. It stays usable until it is closed.
+    /// Records damage if the file was deleted or replaced. The open file stays usable until it is closed.
     fn verify_name(&self) -> Result<Option<Damage>, StorageError> {
         let is_in_place = self.store.open().control.is_at(&self.options.path);
         if is_in_place && self.files.exists(&self.options.path)? {
             return Ok(None);
         }
-        // A copy takes the file's place under this lock. A checkpoint holds it for as long as the disk is full.
+        // A copy replaces the file under this lock. A checkpoint holds it for as long as the disk is full.
         let _file = self.store.lock_file()?;
         let control = &self.store.open().control;
         let is_at = control.is_at(&self.options.path);
@@ -234,7 +242,7 @@ impl RedbStorage {
         Ok(Some(damage))
     }
 
-    /// Runs optional work. If it meets damage, it is rolled back, and the store keeps serving.
+    /// Runs optional work. If it hits damage, it is rolled back, and the store keeps serving.
     fn housekeeping<T: Default>(&self, work: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
         self.store.latch(|| match work() {
             Err(error) if error.damage().is_some() => {
@@ -263,25 +271,28 @@ fn create(builder: &Builder, path: &Path, files: &dyn StoreFiles) -> Result<(), 
 /// Creates the tables of a new store, or checks the version of an existing one. Returns the version of the rules in force.
 fn prepare(database: &Database) -> Result<RulesVersion, StorageError> {
     let transaction = commit::begin(database, End::Checkpoint)?;
-    let known = {
+    let stored_format = {
         let mut meta = transaction.open_table(META).map_err(fault)?;
-        let known: Option<Vec<u8>> = meta.get(FORMAT_KEY).map_err(fault)?.map(|value| value.value().to_vec());
-        if known.is_none() {
+        let stored_format: Option<Vec<u8>> = meta.get(FORMAT_KEY).map_err(fault)?.map(|value| value.value().to_vec());
+        if stored_format.is_none() {
             let format = encode_format(RulesVersion::FIRST);
             meta.insert(FORMAT_KEY, format.as_slice()).map_err(fault)?;
         }
-        known
+        stored_format
     };
-    let rules = known.as_deref().map_or(Ok(RulesVersion::FIRST), decode_format)?;
-    if known.is_some() {
+    let rules = match &stored_format {
+        Some(format) => decode_format(format)?,
+        None => RulesVersion::FIRST,
+    };
+    if stored_format.is_some() {
         let mut tables = transaction.list_tables().map_err(fault)?;
         if tables.any(|table| table.name() == ENTRIES.name()) {
             drop(tables);
             transaction.abort().map_err(fault)?;
             return Ok(rules);
         }
-        // A new store, or one of an older layout without an outbox.
     }
+    // A new store, or one of an older layout that lacks some tables.
     tables::create_all(&transaction)?;
     transaction.commit().map_err(fault)?;
     Ok(rules)
@@ -314,8 +325,7 @@ impl Storage for RedbStorage {
             }
             let (applied, mutations) =
                 rules::run(&self.store.snapshot()?, writer.rules, &self.store.ownership(), batch)?;
-            let changes = !mutations.is_empty();
-            if changes {
+            if !mutations.is_empty() {
                 self.store.insert(writer, mutations)?;
             }
             // Even if a batch changes nothing, its outcomes may depend on earlier batches that are not durable yet.
@@ -388,9 +398,9 @@ impl Storage for RedbStorage {
     fn maintain(&self) -> Result<bool, StorageError> {
         let mut file = self.store.lock_file()?;
         self.housekeeping(|| {
-            let room = self.store.space.headroom()?;
+            let headroom = self.store.space.headroom()?;
             let (more, freed_bytes) =
-                maintain::maintain(&self.store.open().database, &mut file, room).map_err(latched)?;
+                maintain::maintain(&self.store.open().database, &mut file, headroom).map_err(latched)?;
             self.store.record_freed(freed_bytes);
             Ok(more)
         })
@@ -402,10 +412,10 @@ impl Storage for RedbStorage {
 
     fn scrub(&self, cursor: &mut ScrubCursor, max_bytes: u64) -> Result<Scrubbed, StorageError> {
         let file = self.store.open();
-        let begins = matches!(cursor.0, Phase::Start);
+        let is_first_step = matches!(cursor.0, Phase::Start);
         let mut step = scrub::scrub(&file, cursor, max_bytes)?;
-        if begins {
-            step.damage.extend(self.verify_name()?);
+        if is_first_step && let Some(damage) = self.verify_name()? {
+            step.damage.push(damage);
         }
         Ok(step)
     }

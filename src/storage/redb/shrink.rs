@@ -1,5 +1,5 @@
-//! Copies a store into a new file, which takes its place. Unlike the holes of `reclaim`, that shortens the file, packs its
-//! pages, and works on every file system.
+//! Copies a store into a new file, which replaces the old one. Unlike the holes of `reclaim`, that shortens the file,
+//! packs its pages, and works on every file system.
 //!
 //! Reads and batches continue during the copy; only writes to the file wait. The copy has the state of the last checkpoint, so
 //! recovery finds the same in either file. Measuring the store's content blocks nothing.
@@ -27,25 +27,25 @@ use crate::replica::{Export as _, Import as _};
 const MIN_GAIN_BYTES: u64 = 4 << 20;
 
 /// Free space that a copy leaves on the disk, as others write to it as well.
-const SPARED_BYTES: u64 = 4 << 20;
+const RESERVED_BYTES: u64 = 4 << 20;
 
 const PIECE_BYTES: usize = 1 << 20;
 
 /// How many rows one transaction measures. redb reuses no page that a transaction may still read.
-const ROWS_AT_ONCE: usize = 1024;
+const ROWS_PER_TRANSACTION: usize = 1024;
 
 /// The measured size of a file's contents.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Measurement {
-    /// How much had been removed from it until then.
+    /// Bytes removed from the file before the measurement.
     freed_bytes: u64,
-    /// How much had been written to it until then.
+    /// Bytes written to the file before the measurement.
     written_bytes: u64,
     /// The bytes in its rows.
     live_bytes: u64,
 }
 
-/// The size of a copy of this much: pages are not filled to the last byte.
+/// The estimated size of a copy with this many live bytes. Pages are not completely filled.
 pub(super) fn copy_bytes(live_bytes: u64) -> u64 {
     live_bytes + live_bytes / 4
 }
@@ -66,9 +66,9 @@ impl Store {
         if file.is_dirty {
             return Ok(false);
         }
-        let has_room = || Ok::<_, StorageError>(self.space.free_bytes()? >= SPARED_BYTES);
-        let copy = copy_of(options);
-        let copied = fill(&open, options, &copy, files, has_room);
+        let has_room = || Ok::<_, StorageError>(self.space.free_bytes()? >= RESERVED_BYTES);
+        let copy = copy_path(options);
+        let copied = write_copy(&open, options, &copy, files, has_room);
         if !matches!(copied, Ok(true)) {
             files::remove_any(&**files, &copy)?;
             // The copy was larger than estimated, or other writers took the space.
@@ -96,7 +96,7 @@ impl Store {
         copy: &Path,
     ) -> Result<(), StorageError> {
         let old = self.open();
-        let control = backend::Control::of(files, copy)?;
+        let control = backend::Control::for_file(files, copy)?;
         let mut builder = Database::builder();
         let cache_bytes = options.cache_bytes.min(self.cache_limit.load(Ordering::Relaxed));
         builder.set_cache_size(cache_bytes);
@@ -125,10 +125,12 @@ impl Store {
         let disk_bytes = open.control.disk_bytes()?;
         let written_bytes = open.control.written_bytes();
         drop(file);
-        let is_worth = |live_bytes| {
+        let gains_and_fits = |live_bytes| {
             let copy_bytes = copy_bytes(live_bytes);
             let gain_bytes = disk_bytes.saturating_sub(copy_bytes);
-            Ok::<_, StorageError>(gain_bytes >= MIN_GAIN_BYTES && self.space.free_bytes()? >= copy_bytes + SPARED_BYTES)
+            Ok::<_, StorageError>(
+                gain_bytes >= MIN_GAIN_BYTES && self.space.free_bytes()? >= copy_bytes + RESERVED_BYTES,
+            )
         };
         let freed_bytes = self.freed_bytes();
         // A copy can be larger than estimated, and copying it again would gain nothing.
@@ -139,7 +141,7 @@ impl Store {
             let removed_bytes = freed_bytes.saturating_sub(measurement.freed_bytes);
             let changed_bytes = removed_bytes + written_bytes.saturating_sub(measurement.written_bytes);
             // What was written since makes a copy larger, so an outdated measurement can only rule one out.
-            let is_worth = is_worth(measurement.live_bytes.saturating_sub(removed_bytes))?;
+            let is_worth = gains_and_fits(measurement.live_bytes.saturating_sub(removed_bytes))?;
             if !is_worth || changed_bytes < MIN_GAIN_BYTES {
                 return Ok(is_worth);
             }
@@ -151,19 +153,19 @@ impl Store {
             written_bytes,
             live_bytes,
         });
-        is_worth(live_bytes)
+        gains_and_fits(live_bytes)
     }
 }
 
-fn copy_of(options: &RedbOptions) -> PathBuf {
+fn copy_path(options: &RedbOptions) -> PathBuf {
     let mut copy = options.path.as_os_str().to_owned();
     copy.push(".copy");
     PathBuf::from(copy)
 }
 
 /// Removes copies that were not finished.
-pub(super) fn clean(options: &RedbOptions, files: &dyn StoreFiles) -> Result<(), StorageError> {
-    for copy in [copy_of(options), mirror_path(options)] {
+pub(super) fn remove_unfinished_copies(options: &RedbOptions, files: &dyn StoreFiles) -> Result<(), StorageError> {
+    for copy in [copy_path(options), mirror_path(options)] {
         if files.exists(&copy)? {
             files::remove_any(files, &copy)?;
         }
@@ -181,20 +183,20 @@ fn live_bytes(database: &Database) -> Result<u64, StorageError> {
         let after = last.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         let mut counted = 0;
         let range = rows.range::<&[u8; 16]>((after, Bound::Unbounded)).map_err(fault)?;
-        for entry in range.take(ROWS_AT_ONCE) {
+        for entry in range.take(ROWS_PER_TRANSACTION) {
             let (key, value) = entry.map_err(fault)?;
             live_bytes += (key.value().len() + value.value().len()) as u64;
             last = Some(*key.value());
             counted += 1;
         }
-        if counted < ROWS_AT_ONCE {
+        if counted < ROWS_PER_TRANSACTION {
             return Ok(live_bytes);
         }
     }
 }
 
-/// Makes the copy; false when the disk had no room for it.
-fn fill(
+/// Writes the copy. Returns false if the disk has no room for it.
+fn write_copy(
     open: &Arc<OpenFile>,
     options: &RedbOptions,
     copy: &Path,
@@ -227,7 +229,7 @@ mod tests {
     use crate::redb::{RedbOptions, RedbStorage};
 
     #[test]
-    fn a_store_gives_back_what_deleted_streams_held_and_keeps_the_rest() {
+    fn shrink_frees_deleted_streams_and_keeps_live_ones() {
         let dir = tempfile::tempdir().unwrap();
         let options = RedbOptions {
             path: dir.path().join("store.redb"),
@@ -278,14 +280,14 @@ mod tests {
         storage.checkpoint().unwrap();
         assert!(storage.replica().unwrap().shrink().unwrap());
         assert!(file_bytes() < full_bytes / 2, "{} of {full_bytes}", file_bytes());
-        // Reads of the old file go on.
+        // Reads of the old file continue.
         assert_eq!(export.digest().unwrap(), content);
         assert_eq!(storage.replica().unwrap().export().unwrap().digest().unwrap(), content);
         assert!(
             !storage.replica().unwrap().shrink().unwrap(),
             "there is nothing more to give"
         );
-        // It takes writes, and a crash finds them.
+        // The copy accepts writes, and they survive a crash.
         storage.delete(&name(7), now).unwrap();
         storage.checkpoint().unwrap();
         drop(storage);

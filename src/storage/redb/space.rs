@@ -23,7 +23,7 @@ const COMPACTION_BYTES: u64 = MARGIN_BYTES + super::maintain::COMPACTED_BYTES as
 /// How much housekeeping the free space allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Headroom {
-    /// All of it.
+    /// Removing garbage, and compaction.
     Plenty,
     /// Removing garbage, but no compaction.
     Little,
@@ -38,7 +38,7 @@ pub(super) struct Space {
 }
 
 impl Space {
-    pub(super) fn of(file: &Path, files: Arc<dyn StoreFiles>) -> Self {
+    pub(super) fn new(file: &Path, files: Arc<dyn StoreFiles>) -> Self {
         let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty());
         Self {
             dir: dir.unwrap_or(Path::new(".")).to_owned(),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_refuses_payload_until_there_is_space() {
+    fn full_disk_refuses_payload_until_space_returns() {
         let dir = tempfile::tempdir().unwrap();
         let options = RedbOptions {
             path: dir.path().join("store.redb"),

@@ -68,13 +68,13 @@ pub(super) struct Store {
     file: RwLock<File>,
     cached_reads: CachedReads,
     layers: Mutex<Layers>,
-    /// Replaced before the memtable shows the batch that has changed it.
+    /// Replaced before the batch that changed it becomes visible in the memtable.
     ownership: RwLock<Arc<Ownership>>,
     /// Size of both memtables, readable without the lock.
     memtable_bytes: AtomicU64,
     /// Bytes removed from the file since it was opened, less those written.
     reusable_bytes: AtomicU64,
-    /// Bytes that were ever removed from it.
+    /// Total bytes removed from the file.
     freed_bytes: AtomicU64,
     pub(super) drop_generation: DropGeneration,
     /// The largest cache for a file that replaces the open one.
@@ -121,7 +121,7 @@ struct Layers {
     /// Payload in commits that are not durable yet.
     lazy_bytes: u64,
     share: Option<BudgetShare>,
-    /// Takes the place of a missing immutable memtable in views.
+    /// Used in views when there is no immutable memtable.
     empty: Arc<Memtable>,
 }
 
@@ -216,7 +216,7 @@ impl Store {
             return Ok(self.layers().over(view));
         }
         let layers = self.layers();
-        // Begun under the lock: what is no longer frozen is in the file.
+        // The view begins under the lock, so every memtable that `layers` no longer holds is in the file.
         Ok(layers.over(View::begin(&self.open())?))
     }
 
@@ -233,10 +233,15 @@ impl Store {
         // redb holds locks that readers need while it writes pages. After a commit that is not durable, other readers
         // write pages too.
         let file = self.file.try_read().ok();
-        let view = file
-            .as_ref()
-            .filter(|file| !file.is_dirty && !file.is_maintained && self.cached_reads.admit())
-            .and_then(|file| file.view.get().cloned());
+        let view = if let Some(file) = &file
+            && !file.is_dirty
+            && !file.is_maintained
+            && self.cached_reads.admit()
+        {
+            file.view.get().cloned()
+        } else {
+            None
+        };
         let snapshot = self.layers.try_lock().ok()?.over(CachedView(view));
         self.cached_reads.attempt(|| read(&snapshot))
     }
@@ -275,12 +280,11 @@ impl Store {
             return Err(StorageError::Failed(failure.to_string()));
         }
         let result = work();
-        match &result {
-            Err(error) if *error != StorageError::Full => {
-                self.open().control.record_error(error);
-                let _ = self.failure.set(error.clone());
-            }
-            _ => {}
+        if let Err(error) = &result
+            && *error != StorageError::Full
+        {
+            self.open().control.record_error(error);
+            let _ = self.failure.set(error.clone());
         }
         result
     }
@@ -336,12 +340,12 @@ impl Store {
             let before = layers.active.payload_bytes();
             Arc::make_mut(&mut layers.active).merge(mutations);
             self.publish_size(&mut layers);
-            // Other stores can exhaust the budget at any time, so a small batch waits only if `may_block` has said so.
+            // Other stores can exhaust the budget at any time, so a small batch waits only if `may_block` returned true before.
             let may_wait = writer.is_over_budget || layers.active.payload_bytes() - before > SMALL_BATCH_PAYLOAD_BYTES;
             writer.is_over_budget = layers.share.as_ref().is_some_and(BudgetShare::is_exceeded);
-            (writer.is_over_budget && may_wait)
-                || layers.active.bytes() >= MAX_MEMTABLE_BYTES
-                || layers.active.removed_forks() >= MAX_REMOVED_FORKS
+            let is_full =
+                layers.active.bytes() >= MAX_MEMTABLE_BYTES || layers.active.removed_forks() >= MAX_REMOVED_FORKS;
+            is_full || (writer.is_over_budget && may_wait)
         };
         // A flush that waits for space would block all batches, and with them all reads.
         if must_flush && (!self.open().control.waits() || self.space.has_room(self.unsynced_bytes())?) {
@@ -375,8 +379,8 @@ impl Store {
         Ok(true)
     }
 
-    /// See [`crate::replica::ReplicaStore::reusable_bytes`]. Half of the removed bytes: pages are never quite full, and some are copied
-    /// before others are free.
+    /// See [`crate::replica::ReplicaStore::reusable_bytes`]. Half of the removed bytes: pages are never quite full, and
+    /// some are copied before others are free.
     pub(super) fn reusable_bytes(&self) -> u64 {
         self.reusable_bytes.load(Ordering::Relaxed) / 2
     }

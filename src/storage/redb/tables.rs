@@ -101,7 +101,7 @@ pub(super) fn row_head(key: &[u8; 16], row: &Row) -> Vec<u8> {
     let mut head = Vec::with_capacity(16 + row.lengths.len() * 2);
     head.put_u32_le(0);
     row.encode_head(&mut head);
-    let sum = continued(crc32c::crc32c_append(crc32c::crc32c(key), &head[4..]), &row.payload);
+    let sum = extend_checksum(crc32c::crc32c_append(crc32c::crc32c(key), &head[4..]), &row.payload);
     head[..4].copy_from_slice(&sum.to_le_bytes());
     head
 }
@@ -110,7 +110,7 @@ pub(super) fn row_head(key: &[u8; 16], row: &Row) -> Vec<u8> {
 /// [`StorageError::Damaged`] unless the value is one that was written under this key.
 pub(super) fn decode_row<'a>(key: &[u8; 16], value: &'a [u8]) -> Result<RowRef<'a>, StorageError> {
     let damaged = || StorageError::Damaged(format!("the row at position {} of a stream", row_start(key)));
-    let body = checked(key, value).ok_or_else(damaged)?;
+    let body = verified_body(key, value).ok_or_else(damaged)?;
     let head = RowHead::decode(body).ok_or_else(damaged)?;
     Ok(RowRef {
         start: row_start(key),
@@ -133,7 +133,7 @@ pub(super) fn encode_record(name: &str, record: &StreamRecord) -> Vec<u8> {
 /// # Errors
 /// [`StorageError::Damaged`] unless the value is one that was written under this name.
 pub(super) fn decode_record(name: &str, value: &[u8]) -> Result<StreamRecord, StorageError> {
-    let body = checked(name.as_bytes(), value);
+    let body = verified_body(name.as_bytes(), value);
     StreamRecord::decode(body.ok_or_else(|| StorageError::Damaged(format!("the record of stream {name:?}")))?)
 }
 
@@ -152,7 +152,7 @@ pub(super) fn encode_reference(reference: &Reference) -> Vec<u8> {
 /// # Errors
 /// [`StorageError::Damaged`] unless the value is one that was written under this fork id.
 pub(super) fn decode_reference(fork_id: u64, value: &[u8]) -> Result<Reference, StorageError> {
-    let body = checked(&fork_id.to_be_bytes(), value);
+    let body = verified_body(&fork_id.to_be_bytes(), value);
     Reference::decode(body.ok_or_else(|| StorageError::Damaged("an entry of the outbox".to_owned()))?)
 }
 
@@ -167,13 +167,13 @@ pub(super) fn encode_entry(key: &str, body: &[u8]) -> Vec<u8> {
 /// # Errors
 /// [`StorageError::Damaged`] unless the value is one that was written under this key.
 pub(super) fn decode_entry(key: &str, value: &[u8]) -> Result<Bytes, StorageError> {
-    let body = checked(key.as_bytes(), value);
+    let body = verified_body(key.as_bytes(), value);
     let body = body.ok_or_else(|| StorageError::Damaged("an entry".to_owned()))?;
     Ok(Bytes::copy_from_slice(body))
 }
 
-/// Continues a CRC-32C. Carry-less multiplication is several times faster than the CRC instruction, but slow to begin.
-fn continued(sum: u32, bytes: &[u8]) -> u32 {
+/// Continues a CRC-32C. Carry-less multiplication is several times faster than the CRC instruction, but slow to set up.
+fn extend_checksum(sum: u32, bytes: &[u8]) -> u32 {
     if bytes.len() < 1024 {
         return crc32c::crc32c_append(sum, bytes);
     }
@@ -183,9 +183,9 @@ fn continued(sum: u32, bytes: &[u8]) -> u32 {
 }
 
 /// The bytes after the checksum, if it matches.
-fn checked<'a>(key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
+fn verified_body<'a>(key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
     let (mut sum, body) = value.split_at_checked(4)?;
-    let is_intact = sum.get_u32_le() == continued(crc32c::crc32c(key), body);
+    let is_intact = sum.get_u32_le() == extend_checksum(crc32c::crc32c(key), body);
     (is_intact || weir_mutant::is(Mutant::SkipVerification)).then_some(body)
 }
 
@@ -194,11 +194,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_ways_give_the_same_checksum() {
+    fn extend_checksum_matches_crc32c() {
         let bytes = Vec::from_iter((0..70_000_u32).map(|number| (number.wrapping_mul(2_654_435_761) >> 24) as u8));
         for (sum, length) in [(0, 1024), (1, 1025), (u32::MAX, 4099), (0x1234_5678, 69_999)] {
             let bytes = &bytes[1..=length];
-            assert_eq!(continued(sum, bytes), crc32c::crc32c_append(sum, bytes));
+            assert_eq!(extend_checksum(sum, bytes), crc32c::crc32c_append(sum, bytes));
         }
     }
 }

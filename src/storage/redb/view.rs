@@ -28,7 +28,7 @@ pub(super) struct View {
     rows: OnceLock<ReadOnlyTable<&'static [u8; 16], &'static [u8]>>,
     producers: OnceLock<Producers>,
     forks: OnceLock<ReadOnlyTable<(u64, &'static str), ()>>,
-    /// After what reads it.
+    /// Declared last, so that it is dropped after the transaction and the tables.
     _file: Arc<OpenFile>,
 }
 
@@ -125,8 +125,8 @@ impl Lookup for Arc<View> {
         let first = row_key(id, 0);
         let last = row_key(id, u64::MAX);
         let at = row_key(id, from);
-        let holder = rows.range::<&[u8; 16]>(&first..=&at).map_err(fault)?.next_back();
-        let begin = match holder {
+        let containing_row = rows.range::<&[u8; 16]>(&first..=&at).map_err(fault)?.next_back();
+        let begin = match containing_row {
             Some(entry) => *entry.map_err(fault)?.0.value(),
             None => at,
         };
@@ -216,8 +216,8 @@ impl Rows for Arc<View> {
 
     fn entries(&self, from: &str, until: &str, limit: usize) -> Result<Vec<Entry>, StorageError> {
         let entries = self.transaction.open_table(ENTRIES).map_err(fault)?;
-        let found = entries.range(from..until).map_err(fault)?.take(limit);
-        let decoded = found.map(|entry| {
+        let stored = entries.range(from..until).map_err(fault)?.take(limit);
+        let decoded = stored.map(|entry| {
             let (key, value) = entry.map_err(fault)?;
             Ok((key.value().to_owned(), decode_entry(key.value(), value.value())?))
         });
@@ -234,7 +234,7 @@ impl Rows for Arc<View> {
     }
 }
 
-/// The error for a damaged row at position `from`. The rows that follow it tell where the damage ends.
+/// The error for a damaged row at position `from`. The following rows determine where the damage ends.
 fn damaged_rows(from: u64, following: ::redb::Range<'_, &'static [u8; 16], &'static [u8]>) -> StorageError {
     let mut until = None;
     let mut resume = None;
@@ -242,7 +242,9 @@ fn damaged_rows(from: u64, following: ::redb::Range<'_, &'static [u8; 16], &'sta
         let Ok(row) = decode_row(key.value(), value.value()) else {
             continue;
         };
-        until = until.or(Some(row.start));
+        if until.is_none() {
+            until = Some(row.start);
+        }
         let rest_of_message = if row.continues {
             row.lengths.first().copied()
         } else {

@@ -1,6 +1,6 @@
 //! Reads which pages of a file are free.
 //!
-//! redb's API tells that only as a total, and by reading the whole store under its write lock. But each checkpoint saves
+//! redb's API reports only a total, and only by reading the whole store under its write lock. But each checkpoint saves
 //! the state of the page allocator, 64 KiB per GiB, from which redb itself continues after a crash. A region's state is
 //!
 //! ```text
@@ -43,10 +43,13 @@ impl Allocator {
         file: &dyn StorageBackend,
         on_free: &mut dyn FnMut(Range<u64>),
     ) -> Result<Option<Self>, StorageError> {
-        let header = read_header(file)?.filter(|header| header.is_two_phase);
-        let Some((regions, catalog)) = header.and_then(|header| Some((header.regions, header.system_root?))) else {
+        let Some(header) = read_header(file)?.filter(|header| header.is_two_phase) else {
             return Ok(None);
         };
+        let Some(catalog) = header.system_root else {
+            return Ok(None);
+        };
+        let regions = header.regions;
         let mut allocator = Self::default();
         let mut state = None;
         visit(file, regions, catalog, &mut |name, definition| match name {
@@ -57,17 +60,17 @@ impl Allocator {
         let Some(state) = state else {
             return Ok(None);
         };
-        let mut is_known = true;
+        let mut is_parsed = true;
         visit(file, regions, state, &mut |key, value| {
             if let [REGION_KEY, number @ ..] = key {
                 let first_page = u32_at(number, 0).map(|number| regions.first_page(number.into()));
                 match first_page.and_then(|first_page| read_region(value, first_page, on_free)) {
                     Some(pages) => allocator.allocated_bytes += pages * PAGE_BYTES,
-                    None => is_known = false,
+                    None => is_parsed = false,
                 }
             }
         })?;
-        Ok(is_known.then_some(allocator))
+        Ok(is_parsed.then_some(allocator))
     }
 }
 
@@ -75,8 +78,8 @@ impl Allocator {
 fn read_region(state: &[u8], first_page: u64, on_free: &mut dyn FnMut(Range<u64>)) -> Option<u64> {
     let pages = u64::from(u32_at(state, 4)?);
     let mut allocated = pages;
-    for (order, tree) in (0..).zip(parts(state, 8, usize::from(*state.first()?) + 1)?) {
-        let level = parts(tree, 4, offset_at(tree, 0)?)?.pop()?;
+    for (order, tree) in (0..).zip(split_by_ends(state, 8, usize::from(*state.first()?) + 1)?) {
+        let level = split_by_ends(tree, 4, offset_at(tree, 0)?)?.pop()?;
         let runs = pages.checked_shr(order)?;
         let (words, _) = level.get(4..)?.as_chunks::<8>();
         if u64::from(u32_at(level, 0)?) != runs || (words.len() as u64) < runs.div_ceil(64) {
@@ -96,12 +99,14 @@ fn read_region(state: &[u8], first_page: u64, on_free: &mut dyn FnMut(Range<u64>
     Some(allocated)
 }
 
-/// The consecutive parts that follow a list of their `count` ends.
-fn parts(bytes: &[u8], ends_at: usize, count: usize) -> Option<Vec<&[u8]>> {
+/// Reads a list of `count` end offsets at `ends_at`, and returns the consecutive slices that follow it.
+fn split_by_ends(bytes: &[u8], ends_at: usize, count: usize) -> Option<Vec<&[u8]>> {
     let mut start = ends_at + 4 * count;
-    let part = |number| {
+    let mut slices = Vec::new();
+    for number in 0..count {
         let end = offset_at(bytes, ends_at + 4 * number)?;
-        bytes.get(std::mem::replace(&mut start, end)..end)
-    };
-    (0..count).map(part).collect()
+        slices.push(bytes.get(start..end)?);
+        start = end;
+    }
+    Some(slices)
 }

@@ -32,7 +32,7 @@ use crate::redb::fault;
 use crate::redb::files::{SparseFile, StoreFiles};
 
 /// Pause between two attempts of a write that waits for space.
-const SPACE_PAUSE: Duration = Duration::from_millis(100);
+const SPACE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The file is synced whenever this much was written to it.
 const BYTES_PER_SYNC: u64 = 2 << 20;
@@ -60,7 +60,7 @@ pub(in crate::redb) struct Control {
 
 impl Control {
     /// The state for the existing file at `path`.
-    pub(in crate::redb) fn of(files: &dyn StoreFiles, path: &Path) -> io::Result<Arc<Self>> {
+    pub(in crate::redb) fn for_file(files: &dyn StoreFiles, path: &Path) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             sparse: files.open_sparse(path)?,
             ..Self::default()
@@ -80,9 +80,10 @@ impl Control {
 
     /// The disk space that the file takes.
     pub(in crate::redb) fn disk_bytes(&self) -> io::Result<u64> {
-        self.sparse
-            .as_ref()
-            .map_or(Ok(self.file_bytes()), |file| file.disk_bytes())
+        match &self.sparse {
+            Some(file) => file.disk_bytes(),
+            None => Ok(self.file_bytes()),
+        }
     }
 
     /// See [`crate::replica::ReplicaStore::disk_usage`].
@@ -105,12 +106,12 @@ impl Control {
         self.marked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Turns `least` to `most` marked pages into a hole. Returns them, or `None` if none is left.
-    pub(super) fn punch_hole(&self, least: u64, most: u64) -> io::Result<Option<Range<u64>>> {
+    /// Turns `min_pages` to `max_pages` marked pages into a hole. Returns them, or `None` if none is left.
+    pub(super) fn punch_hole(&self, min_pages: u64, max_pages: u64) -> io::Result<Option<Range<u64>>> {
         let file = self.sparse.as_ref().ok_or(io::ErrorKind::Unsupported)?;
-        // Held until the hole is there, so that it cannot erase a concurrent write.
+        // Held until the hole is punched, so that it cannot erase a concurrent write.
         let mut marked = self.marked();
-        let pages = std::iter::from_fn(|| marked.pop_run(most)).find(|run| run.end - run.start >= least);
+        let pages = std::iter::from_fn(|| marked.pop_run(max_pages)).find(|run| run.end - run.start >= min_pages);
         if let Some(pages) = &pages {
             let bytes = pages.start * PAGE_BYTES..pages.end * PAGE_BYTES;
             self.pages.forget(&bytes);
@@ -129,7 +130,7 @@ impl Control {
         self.waits_for_space.load(Ordering::Acquire)
     }
 
-    /// How long the file is.
+    /// The length of the file.
     pub(in crate::redb) fn file_bytes(&self) -> u64 {
         self.file_bytes.load(Ordering::Relaxed)
     }
@@ -162,7 +163,7 @@ impl Control {
         }
     }
 
-    /// Runs a read of the file, and records the damage that it meets.
+    /// Runs a read of the file, and records the damage that it finds.
     pub(in crate::redb) fn read<T>(&self, read: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
         contain(read).flatten().inspect_err(|error| self.record_error(error))
     }
@@ -250,21 +251,21 @@ impl Backend {
         Ok(())
     }
 
-    fn waits_after(&self, error: &io::Error) -> bool {
+    fn should_wait(&self, error: &io::Error) -> bool {
         is_out_of_space(error) && self.control.waits()
     }
 
-    fn write_with(&self, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
+    fn retry_while_full(&self, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
         let mut has_warned = false;
         loop {
             self.check_usable()?;
             match write() {
-                Err(error) if self.waits_after(&error) => {
+                Err(error) if self.should_wait(&error) => {
                     if !has_warned {
                         tracing::warn!(%error, "a store is waiting for disk space");
                         has_warned = true;
                     }
-                    thread::sleep(SPACE_PAUSE);
+                    thread::sleep(SPACE_RETRY_INTERVAL);
                 }
                 result => return result,
             }
@@ -301,7 +302,7 @@ impl StorageBackend for Backend {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.control.pages.forget(&(len..u64::MAX));
-        self.write_with(|| self.file.set_len(len))?;
+        self.retry_while_full(|| self.file.set_len(len))?;
         self.control.file_bytes.store(len, Ordering::Relaxed);
         Ok(())
     }
@@ -309,7 +310,7 @@ impl StorageBackend for Backend {
     fn sync_data(&self) -> io::Result<()> {
         // redb also syncs when it extends the file. That is for the length alone, and no read begins meanwhile.
         if self.is_committing.swap(false, Ordering::AcqRel) {
-            self.write_with(|| self.control.deferred.drain(&*self.file))?;
+            self.retry_while_full(|| self.control.deferred.drain(&*self.file))?;
         }
         self.sync(&mut self.unsynced_bytes())
     }
@@ -321,10 +322,13 @@ impl StorageBackend for Backend {
         self.control.pages.forget(&(offset..offset + bytes));
         self.is_committing.fetch_or(offset == 0, Ordering::AcqRel);
         self.check_usable()?;
-        let earlier = self.control.deferred.drain(&*self.file);
-        match earlier.and_then(|()| self.file.write(offset, data)) {
-            Err(error) if self.waits_after(&error) => self.control.deferred.push(offset, data),
-            written => written?,
+        let mut written = self.control.deferred.drain(&*self.file);
+        if written.is_ok() {
+            written = self.file.write(offset, data);
+        }
+        match written {
+            Err(error) if self.should_wait(&error) => self.control.deferred.push(offset, data),
+            result => result?,
         }
         self.control.pages.record(offset, data);
         self.control.written_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -394,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_store_forgets_what_is_not_durable() {
+    fn drop_discards_non_durable_batches() {
         let dir = tempfile::tempdir().unwrap();
         let options = RedbOptions {
             path: dir.path().join("store.redb"),

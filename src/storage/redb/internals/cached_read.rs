@@ -15,7 +15,8 @@ use crate::record::StreamRecord;
 use crate::redb::view::View;
 use crate::rows::{Lookup, VisitRow};
 
-/// Reads that use only the memtables after a miss. Unwinding is slow, and a store much larger than its cache mostly misses.
+/// After a miss, this many reads skip redb's cache and use only the memtables. Unwinding is slow, and a store much larger
+/// than its cache mostly misses.
 pub(in crate::redb) const SKIPPED_AFTER_MISS: u8 = 8;
 
 thread_local! {
@@ -57,6 +58,7 @@ impl CachedReads {
         let skipped = self
             .to_skip
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        // The update fails when no read is left to skip.
         skipped.is_err() && cfg!(panic = "unwind")
     }
 

@@ -1,4 +1,4 @@
-//! Keeps the effect of a damaged page to the read that meets it.
+//! Limits the effect of a damaged page to the read that hits it.
 //!
 //! After its backend has returned an error, redb refuses every further operation on the file. That is right for a write
 //! transaction, but would let one read take all streams down. So inside [`contain`], the backend unwinds instead of returning.
@@ -18,7 +18,7 @@ thread_local! {
 /// Runs `read`, which must not use a write transaction.
 ///
 /// # Errors
-/// [`StorageError::Damaged`] when it meets a damaged page.
+/// [`StorageError::Damaged`] when it hits a damaged page.
 pub(in crate::redb) fn contain<T>(read: impl FnOnce() -> T) -> Result<T, StorageError> {
     let was_contained = IS_CONTAINED.replace(true);
     let result = catch_unwind(AssertUnwindSafe(read));

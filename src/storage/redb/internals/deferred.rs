@@ -45,7 +45,7 @@ impl Deferred {
         Ok(())
     }
 
-    /// Moves the writes to the file, in order. One that fails stays, with all later ones.
+    /// Moves the writes to the file, in order. A failed write stays queued, as do all later ones.
     pub(super) fn drain(&self, file: &dyn StorageBackend) -> io::Result<()> {
         while !self.writes().is_empty() {
             let mut writes = self.writes_mut();

@@ -94,12 +94,19 @@ impl Header {
             header_pages: u32_at(bytes, 16)?.into(),
             data_pages: u32_at(bytes, 20)?.into(),
         };
-        Some(Self {
+        let mut header = Self {
             regions,
-            data_root: regions.child(slot, 8, 16, CATALOG).filter(|_| slot[1] != 0),
-            system_root: regions.child(slot, 40, 48, CATALOG).filter(|_| slot[2] != 0),
+            data_root: None,
+            system_root: None,
             is_two_phase: flags & TWO_PHASE_COMMIT != 0,
-        })
+        };
+        if slot[1] != 0 {
+            header.data_root = regions.child(slot, 8, 16, CATALOG);
+        }
+        if slot[2] != 0 {
+            header.system_root = regions.child(slot, 40, 48, CATALOG);
+        }
+        Some(header)
     }
 }
 
@@ -130,7 +137,10 @@ impl Regions {
             let child = |number| self.child(page, 8 + 16 * count + 8 * number, 8 + 16 * number, tree);
             return (0..count).filter_map(child).collect();
         }
-        let definitions = tree.is_catalog.then(|| tree.values(page)).flatten().unwrap_or_default();
+        if !tree.is_catalog {
+            return Vec::new();
+        }
+        let definitions = tree.values(page).unwrap_or_default();
         let roots = definitions.into_iter().map(|value| self.table_root(&page[value]));
         roots.flatten().collect()
     }
@@ -138,7 +148,10 @@ impl Regions {
     /// The child of a verified branch under which `key` is, in a tree whose keys have its width and sort as bytes. `None`
     /// for a leaf.
     pub(super) fn child_for(self, page: &[u8], tree: Tree, key: &[u8]) -> Option<Child> {
-        let count = key_count(page).filter(|_| page.first() == Some(&BRANCH))?;
+        if page.first() != Some(&BRANCH) {
+            return None;
+        }
+        let count = key_count(page)?;
         let keys = page.get(8 + 24 * (count + 1)..)?.chunks_exact(key.len()).take(count);
         let number = keys.take_while(|last_of_child| *last_of_child < key).count();
         self.children(page, tree).get(number).copied()
@@ -147,13 +160,16 @@ impl Regions {
     /// `None` for an empty table.
     pub(super) fn table_root(self, definition: &[u8]) -> Option<Child> {
         let definition: &[u8; 52] = definition.first_chunk()?;
+        if definition[9] == 0 {
+            return None;
+        }
         let width = |at: usize| (definition[at] != 0).then_some(definition[at + 1]);
         let tree = Tree {
             key_bytes: width(42),
             value_bytes: width(47),
             is_catalog: false,
         };
-        self.child(definition, 10, 18, tree).filter(|_| definition[9] != 0)
+        self.child(definition, 10, 18, tree)
     }
 }
 
@@ -178,34 +194,44 @@ impl Tree {
         let values = self.values(page)?;
         let lists_of_ends = usize::from(self.key_bytes.is_none()) + usize::from(self.value_bytes.is_none());
         let mut start = 4 + 4 * values.len() * lists_of_ends;
-        let entry = |(number, value): (usize, Range<usize>)| {
+        let mut entries = Vec::new();
+        for (number, value) in values.into_iter().enumerate() {
             let end = match self.key_bytes {
                 Some(width) => start + usize::from(width),
                 None => offset_at(page, 4 + 4 * number)?,
             };
-            Some((page.get(std::mem::replace(&mut start, end)..end)?, &page[value]))
-        };
-        values.into_iter().enumerate().map(entry).collect()
+            let key = page.get(start..end)?;
+            entries.push((key, &page[value]));
+            start = end;
+        }
+        Some(entries)
     }
 
     /// Where a leaf has its values. The ranges are consecutive, and lie within the page.
     fn values(self, page: &[u8]) -> Option<Vec<Range<usize>>> {
-        let count = key_count(page).filter(|_| page.first() == Some(&LEAF))?;
+        if page.first() != Some(&LEAF) {
+            return None;
+        }
+        let count = key_count(page)?;
         let offsets_bytes = |width: Option<u8>| if width.is_some() { 0 } else { 4 * count };
         let value_ends_at = 4 + offsets_bytes(self.key_bytes);
         let mut start = match self.key_bytes {
             Some(width) => value_ends_at + offsets_bytes(self.value_bytes) + usize::from(width) * count,
             None => offset_at(page, value_ends_at - 4)?,
         };
-        let value = |number: usize| {
+        let mut values = Vec::new();
+        for number in 0..count {
             let end = match self.value_bytes {
                 Some(width) => start + usize::from(width),
                 None => offset_at(page, value_ends_at + 4 * number)?,
             };
-            let range = std::mem::replace(&mut start, end)..end;
-            page.get(range.clone()).map(|_| range)
-        };
-        (0..count).map(value).collect()
+            if end < start || end > page.len() {
+                return None;
+            }
+            values.push(start..end);
+            start = end;
+        }
+        Some(values)
     }
 }
 

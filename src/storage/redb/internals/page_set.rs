@@ -26,12 +26,16 @@ impl PageSet {
         }
     }
 
-    /// Removes and returns the last consecutive pages. A run crosses no multiple of `most`.
-    pub(super) fn pop_run(&mut self, most: u64) -> Option<Range<u64>> {
+    /// Removes and returns the last consecutive pages. A run crosses no multiple of `max_pages`.
+    pub(super) fn pop_run(&mut self, max_pages: u64) -> Option<Range<u64>> {
+        // Drop the empty words at the end.
         while self.0.pop_if(|word| *word == 0).is_some() {}
         let end = self.0.len() as u64 * 64 - u64::from(self.0.last()?.leading_zeros());
         let contains = |page: &u64| self.0[(page / 64) as usize] & (1 << (page % 64)) != 0;
-        let start = ((end - 1) / most * most..end).rev().take_while(contains).last()?;
+        let start = ((end - 1) / max_pages * max_pages..end)
+            .rev()
+            .take_while(contains)
+            .last()?;
         self.remove(start..end);
         Some(start..end)
     }
@@ -51,7 +55,7 @@ mod tests {
     use super::PageSet;
 
     #[test]
-    fn runs_have_exactly_the_pages_that_remain() {
+    fn pop_run_returns_exactly_the_remaining_pages() {
         let mut set = PageSet::default();
         let mut other = PageSet::default();
         set.insert(3..1000);

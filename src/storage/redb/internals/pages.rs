@@ -62,11 +62,11 @@ struct Expected {
 /// Where an expected checksum comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Source {
-    /// It is redb's, as the page was not read yet.
+    /// redb's checksum in the parent page, as the page itself was not read yet.
     Parent(Tree),
-    /// It is the [`fingerprint`] of the page as it was written or verified.
+    /// The [`fingerprint`] of the page as it was written or verified.
     Page {
-        /// The fingerprint of [`RowsLeaf::index`]. A write does not tell its table, so every page has one.
+        /// The fingerprint of [`RowsLeaf::index`]. The table of a written page is unknown, so every page has one.
         index: [u8; 4],
     },
 }
@@ -102,7 +102,7 @@ impl Expected {
         let stream_id = damaged.map(|(key, _)| row_stream(key));
         let is_covered = match self.source {
             Source::Page { .. } => self.source == Source::of(page),
-            // redb's checksum does not tell keys from values. A row's own covers its key, but searches need the order.
+            // redb's checksum covers keys and values together. A row's checksum covers its key, but searches need the order.
             Source::Parent(_) => {
                 let is_possible = |key| (1..1 << 32).contains(&row_stream(key)) && row_start(key) < 1 << 56;
                 stream_id.is_some()
@@ -153,7 +153,7 @@ impl State {
         }
     }
 
-    fn add_verified(&mut self, offset: u64, order: u8, (checksum, source): (u32, Source)) {
+    fn add_verified(&mut self, offset: u64, order: u8, checksum: u32, source: Source) {
         let page = Expected {
             checksum,
             order,
@@ -195,7 +195,7 @@ impl Pages {
         state.add_children(header.data_root.into_iter().chain(header.system_root));
     }
 
-    /// Must precede a change of these bytes, so that a concurrent scrub does not take it for damage.
+    /// Must precede a change of these bytes, so that a concurrent scrub does not report it as damage.
     pub(super) fn forget(&self, range: &Range<u64>) {
         let mut state = self.state();
         while let Some(offset) = state.last_overlapping(range) {
@@ -207,8 +207,9 @@ impl Pages {
     pub(super) fn record(&self, offset: u64, page: &[u8]) {
         let pages = page.len() as u64 / PAGE_BYTES;
         if offset > 0 && pages.is_power_of_two() {
-            let checksums = (fingerprint(page), Source::of(page));
-            self.state().add_verified(offset, pages.ilog2() as u8, checksums);
+            let checksum = fingerprint(page);
+            let source = Source::of(page);
+            self.state().add_verified(offset, pages.ilog2() as u8, checksum, source);
         }
     }
 
@@ -226,16 +227,16 @@ impl Pages {
         Ok(())
     }
 
-    /// Records that a page matches, and learns the checksums of its children.
+    /// Records that a page matches, along with the checksums of its children.
     fn accept(&self, expected: Expected, offset: u64, page: &[u8]) {
-        let checksums = match expected.source {
+        let (checksum, source) = match expected.source {
             Source::Parent(_) => (fingerprint(page), Source::of(page)),
             Source::Page { .. } => (expected.checksum, expected.source),
         };
         let mut state = self.state();
-        let now = state.expected.get(&offset);
-        if now.is_some_and(|now| (now.checksum, now.source) == (expected.checksum, expected.source)) {
-            state.add_verified(offset, expected.order, checksums);
+        let current = state.expected.get(&offset);
+        if current.is_some_and(|current| (current.checksum, current.source) == (expected.checksum, expected.source)) {
+            state.add_verified(offset, expected.order, checksum, source);
             if let Source::Parent(tree) = expected.source {
                 let children = state.regions.children(page, tree);
                 state.add_children(children);
@@ -252,7 +253,7 @@ impl Pages {
     /// Verifies about `max_bytes` of pages in the file itself, bypassing redb's cache. Needs no transaction.
     ///
     /// # Errors
-    /// Those of `read` that say nothing about the page.
+    /// Errors of `read` that do not indicate a damaged page.
     pub(super) fn scrub(
         &self,
         file: &dyn StorageBackend,
@@ -265,18 +266,22 @@ impl Pages {
             let mut state = self.state();
             let scrub = state.scrub;
             let Some((&offset, expected)) = state.expected.range_mut(cursor.offset..).next() else {
-                step.is_done = !std::mem::take(cursor).has_read;
+                step.is_done = !cursor.has_read;
+                *cursor = PageCursor::default();
                 break;
             };
             cursor.offset = offset + 1;
-            if std::mem::replace(&mut expected.scrub, scrub) == scrub {
+            if expected.scrub == scrub {
                 continue;
             }
+            expected.scrub = scrub;
             expected.is_pinned = true;
             let expected = *expected;
             drop(state);
             cursor.has_read = true;
-            step.damaged.extend(self.scrub_page(file, read, offset, expected)?);
+            if let Some(page) = self.scrub_page(file, read, offset, expected)? {
+                step.damaged.push(page);
+            }
             step.bytes += expected.bytes();
             if step.bytes >= max_bytes {
                 break;
@@ -303,9 +308,10 @@ impl Pages {
                 self.accept(expected, offset, &page);
                 Ok(None)
             }
-            Ok(()) => Ok(expected
-                .damaged_rows(file, offset, &page)
-                .or(Some(DamagedPage::at(offset)))),
+            Ok(()) => {
+                let damaged_rows = expected.damaged_rows(file, offset, &page);
+                Ok(Some(damaged_rows.unwrap_or(DamagedPage::at(offset))))
+            }
             Err(error) if is_unreadable(&error) => Ok(Some(DamagedPage::at(offset))),
             Err(error) => Err(error),
         }

@@ -26,9 +26,9 @@ pub(in crate::redb) const GRACE: Duration = Duration::from_secs(60);
 /// How often a store is measured. Longer than the time between the checkpoints of a busy one.
 pub(in crate::redb) const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A pass needs this much to gain and, unless the disk is nearly full, this part of the live bytes.
+/// A pass must gain this many bytes and, unless the disk is nearly full, the live bytes divided by [`MIN_GAIN_DIVISOR`].
 const MIN_GAIN_BYTES: u64 = 1 << 20;
-const MIN_GAIN_PART: u64 = 8;
+const MIN_GAIN_DIVISOR: u64 = 8;
 
 /// Bounds of a step. Writes to the file wait while a hole is punched.
 const PAGES_PER_HOLE: u64 = 1024;
@@ -57,11 +57,14 @@ impl Store {
     pub(in crate::redb) fn reclaim(&self, now: Instant, pressure: DiskPressure) -> Result<Reclaimed, StorageError> {
         let open = self.open();
         let mut progress = open.control.progress.lock().map_err(|_| StorageError::panicked())?;
-        let is_over = |since: Instant, wait| pressure == DiskPressure::High || now.duration_since(since) >= wait;
-        if progress.marked_at.is_some_and(|at| is_over(at, GRACE)) {
+        let has_elapsed = |since: Instant, wait| pressure == DiskPressure::High || now.duration_since(since) >= wait;
+        if progress.marked_at.is_some_and(|at| has_elapsed(at, GRACE)) {
             return self.punch_holes(&open, &mut progress, pressure);
         }
-        if !progress.measured_at.is_none_or(|at| is_over(at, MEASURE_INTERVAL)) {
+        if progress
+            .measured_at
+            .is_some_and(|at| !has_elapsed(at, MEASURE_INTERVAL))
+        {
             return Ok(Reclaimed::Done);
         }
         let mut file = self.lock_file()?;
@@ -72,18 +75,21 @@ impl Store {
         progress.measured_at = Some(now);
         // A durable commit would include a dirty one, which only the owner's checkpoint may make durable.
         let may_commit = !file.is_dirty && self.space.headroom()? != Headroom::None;
-        let is_idle = std::mem::replace(&mut progress.checkpoints, file.checkpoints) == file.checkpoints;
+        let is_idle = progress.checkpoints == file.checkpoints;
+        progress.checkpoints = file.checkpoints;
         let has_pending_frees = measure(&open)?.is_none_or(|allocator| allocator.has_pending_frees);
-        if may_commit && (is_idle || pressure == DiskPressure::High) && (file.is_maintained || has_pending_frees) {
+        let may_checkpoint = may_commit && (is_idle || pressure == DiskPressure::High);
+        let checkpoint_frees_pages = file.is_maintained || has_pending_frees;
+        if may_checkpoint && checkpoint_frees_pages {
             // One commit makes removals durable, and the next one records their pages as free.
             checkpoint(&open, &mut file)?;
             checkpoint(&open, &mut file)?;
             measure(&open)?;
         }
-        let is_new =
+        let may_begin_pass =
             progress.marked_at.is_none() && progress.last_pass != Some((open.control.written_bytes(), pressure));
         let usage = open.control.usage().unwrap_or_default();
-        if !(may_commit && is_new && is_worth_a_pass(usage, pressure)) {
+        if !(may_commit && may_begin_pass && is_worth_a_pass(usage, pressure)) {
             return Ok(Reclaimed::Done);
         }
         mark(&open, &mut file)?;
@@ -98,15 +104,15 @@ impl Store {
         progress: &mut Progress,
         pressure: DiskPressure,
     ) -> Result<Reclaimed, StorageError> {
-        let least = match pressure {
+        let min_pages = match pressure {
             DiskPressure::Low => MIN_PAGES_PER_HOLE,
             DiskPressure::High => 1,
         };
         for _ in 0..HOLES_PER_STEP {
-            match open.control.punch_hole(least, PAGES_PER_HOLE) {
+            match open.control.punch_hole(min_pages, PAGES_PER_HOLE) {
                 Ok(Some(_)) => self.forget_reusable(),
                 Ok(None) => return end_pass(open, progress),
-                // Nothing depends on a hole, and not every file system has them.
+                // Nothing depends on a hole, and not every file system supports holes.
                 Err(error) => {
                     tracing::debug!(%error, "a store cannot punch holes into its file");
                     return end_pass(open, progress);
@@ -135,7 +141,7 @@ fn end_pass(open: &OpenFile, progress: &mut Progress) -> Result<Reclaimed, Stora
 
 fn is_worth_a_pass(usage: DiskUsage, pressure: DiskPressure) -> bool {
     usage.reusable_bytes >= MIN_GAIN_BYTES
-        && (pressure == DiskPressure::High || usage.reusable_bytes >= usage.live_bytes / MIN_GAIN_PART)
+        && (pressure == DiskPressure::High || usage.reusable_bytes >= usage.live_bytes / MIN_GAIN_DIVISOR)
 }
 
 /// Updates the file's usage. Needs the file lock.

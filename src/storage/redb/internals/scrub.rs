@@ -24,10 +24,14 @@ pub(in crate::redb) fn scrub(
     max_bytes: u64,
 ) -> Result<Scrubbed, StorageError> {
     let mut step = Scrubbed::default();
-    cursor.0 = match contain(|| advance(file, cursor.0.clone(), max_bytes, &mut step)).flatten() {
+    let advanced = contain(|| advance(file, cursor.0.clone(), max_bytes, &mut step)).flatten();
+    cursor.0 = match advanced {
         Ok(next) => next,
         Err(error) => {
-            step.damage.push(Damage::new(error.damage().ok_or(error)?));
+            let Some(cause) = error.damage() else {
+                return Err(error);
+            };
+            step.damage.push(Damage::new(cause));
             // A table cannot be read past a damaged page.
             Phase::Pages(PageCursor::default())
         }
@@ -80,5 +84,5 @@ pub(in crate::redb) fn stream_name(file: &Arc<OpenFile>, id: u64) -> Option<Stre
             continue_if(found.is_none())
         })
     });
-    searched.ok().and(found)
+    if searched.is_ok() { found } else { None }
 }

@@ -32,15 +32,19 @@ pub(super) fn visit(
 ) -> Result<(), StorageError> {
     let page = read(file, root)?;
     if let Some(entries) = root.tree.entries(&page) {
-        entries.into_iter().for_each(|(key, value)| each(key, value));
+        for (key, value) in entries {
+            each(key, value);
+        }
         return Ok(());
     }
-    let mut children = regions.children(&page, root.tree).into_iter();
-    children.try_for_each(|child| visit(file, regions, child, each))
+    for child in regions.children(&page, root.tree) {
+        visit(file, regions, child, each)?;
+    }
+    Ok(())
 }
 
 /// Whether a search for `key` in the table `rows` leads to the page at `offset`, which is not read. A page does not name
-/// its table, and pages of different tables can look alike, so only its parents can tell.
+/// its table, and pages of different tables can look alike, so only its parents identify it.
 ///
 /// False for a page that is not durable yet or no longer in use, and if a page on the way is damaged.
 pub(super) fn leads_to_rows(file: &dyn StorageBackend, offset: u64, key: &[u8; 16]) -> bool {

@@ -25,7 +25,7 @@ fn tail(store: &RedbStorage) -> u64 {
 }
 
 #[test]
-fn writers_keep_the_budget_without_background_flushes() {
+fn writers_stay_in_budget_without_background_flushes() {
     let budget = MemtableBudget::new(3 * MIB, || ());
     let stores = [(); 4].map(|()| sharing(&budget));
     for (store, _) in stores.iter().cycle().take(12) {
@@ -43,7 +43,7 @@ fn writers_keep_the_budget_without_background_flushes() {
 }
 
 #[test]
-fn a_background_flush_is_requested_at_half_and_is_not_durable() {
+fn background_flush_starts_at_half_budget_and_is_not_durable() {
     let (request, requests) = channel();
     let budget = MemtableBudget::new(4 * MIB, move || request.send(()).unwrap());
     let (store, dir) = sharing(&budget);
@@ -61,8 +61,9 @@ fn a_background_flush_is_requested_at_half_and_is_not_durable() {
     assert_eq!(tail(&open(&dir)), 0);
 }
 
+/// A store that holds little of the budget never flushes for a small batch.
 #[test]
-fn a_small_batch_flushes_only_after_a_warning_and_never_in_a_quiet_store() {
+fn small_batch_flushes_only_after_may_block() {
     let budget = MemtableBudget::new(MIB, || ());
     let [(busy, _busy_dir), (quiet, _quiet_dir)] = [(); 2].map(|()| sharing(&budget));
     for _ in 0..11 {

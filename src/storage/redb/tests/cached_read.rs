@@ -25,7 +25,7 @@ fn warm_up(store: &RedbStorage) {
 }
 
 #[test]
-fn a_page_outside_the_cache_is_not_read() {
+fn cached_read_gives_up_on_cache_miss() {
     let dir = tempfile::tempdir().unwrap();
     let options = RedbOptions {
         path: dir.path().join("store.redb"),
@@ -53,7 +53,7 @@ fn a_page_outside_the_cache_is_not_read() {
 }
 
 #[test]
-fn only_memtables_are_read_while_redb_may_write() {
+fn cached_read_uses_only_memtables_while_redb_may_write() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(&dir);
     create(&store);

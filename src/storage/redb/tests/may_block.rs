@@ -74,7 +74,7 @@ fn flushes_and_compactions_may_block() {
     assert!(storage.may_block());
     drop(file);
     assert!(!storage.may_block());
-    // A frozen memtable that is not being written yet blocks nobody.
+    // A frozen memtable that is not being written yet blocks nothing.
     let pending = storage.replica().unwrap().begin_checkpoint(Bytes::new()).unwrap();
     assert!(!storage.may_block());
     pending().unwrap();
@@ -82,7 +82,7 @@ fn flushes_and_compactions_may_block() {
 }
 
 #[test]
-fn may_block_announces_the_batch_that_flushes_the_memtable() {
+fn may_block_is_true_before_memtable_flush() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(&dir);
     create(&storage);

@@ -14,10 +14,10 @@ use super::may_block::{append, create};
 use crate::contract::Storage as _;
 use crate::redb::{RealFiles, RedbOptions, RedbStorage, StoreFiles};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 thread_local! {
-    /// The thread's next read of a file tells the first one, and waits for the second.
+    /// The thread's next read of a file signals the sender, and then waits on the receiver.
     static GATE: RefCell<Option<(Sender<()>, Receiver<()>)>> = const { RefCell::new(None) };
 }
 
@@ -80,7 +80,7 @@ impl StorageBackend for GatedFile {
 }
 
 #[test]
-fn a_checkpoint_does_not_wait_while_the_store_is_measured() {
+fn checkpoint_does_not_wait_for_measurement() {
     let dir = tempfile::tempdir().unwrap();
     let options = RedbOptions {
         path: dir.path().join("store.redb"),
@@ -101,12 +101,12 @@ fn a_checkpoint_does_not_wait_while_the_store_is_measured() {
         GATE.set(Some((reached, may_go_on)));
         measured.replica().unwrap().shrink()
     });
-    has_reached.recv_timeout(PATIENCE).unwrap();
+    has_reached.recv_timeout(TIMEOUT).unwrap();
     append(&storage);
     let (done, is_done) = channel();
     let saved = Arc::clone(&storage);
     thread::spawn(move || done.send(saved.checkpoint()));
-    is_done.recv_timeout(PATIENCE).expect("the checkpoint waits").unwrap();
+    is_done.recv_timeout(TIMEOUT).expect("the checkpoint waits").unwrap();
     go_on.send(()).unwrap();
     measuring.join().unwrap().unwrap();
 }

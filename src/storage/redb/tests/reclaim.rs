@@ -133,7 +133,7 @@ impl Fixture {
         steps.take(10_000).find(|step| *step != Reclaimed::More).unwrap()
     }
 
-    /// Lets the store notice that it is idle, and begin a pass.
+    /// Advances time until the store counts as idle and begins a pass.
     fn mark(&self) {
         for _ in 0..2 {
             self.reclaim_after(MEASURE_INTERVAL, DiskPressure::Low);
@@ -151,7 +151,7 @@ impl Fixture {
 }
 
 #[test]
-fn the_allocator_is_read_as_redb_counts_it() {
+fn allocator_state_matches_redb_stats() {
     let fixture = Fixture::with_streams(6);
     fixture.delete([1, 4].into_iter());
     fixture.mark();
@@ -165,7 +165,7 @@ fn the_allocator_is_read_as_redb_counts_it() {
 }
 
 #[test]
-fn an_idle_store_returns_dead_space_and_then_writes_nothing() {
+fn idle_store_returns_free_pages_then_stops_writing() {
     let fixture = Fixture::with_streams(20);
     fixture.delete(0..18);
     let content = verified(&fixture.store);
@@ -188,8 +188,9 @@ fn an_idle_store_returns_dead_space_and_then_writes_nothing() {
     assert_eq!(fixture.store.store.open().control.written_bytes(), written_bytes);
 }
 
+/// Holes need no free space, so this works although no copy fits.
 #[test]
-fn a_nearly_full_disk_gets_its_space_at_once_though_no_copy_fits() {
+fn reclaim_is_immediate_on_nearly_full_disk() {
     let fixture = Fixture::with_streams(16);
     set_free_bytes(5 * MIB);
     fixture.delete((0..16).step_by(2));
@@ -202,7 +203,7 @@ fn a_nearly_full_disk_gets_its_space_at_once_though_no_copy_fits() {
 }
 
 #[test]
-fn a_steady_load_keeps_the_pages_that_it_reuses() {
+fn steady_load_keeps_reused_pages() {
     let fixture = Fixture::with_streams(4);
     let mut sizes = Vec::new();
     for first in (0..60).step_by(2) {
@@ -222,7 +223,7 @@ fn a_steady_load_keeps_the_pages_that_it_reuses() {
 }
 
 #[test]
-fn a_reader_keeps_its_pages_until_it_ends() {
+fn reclaim_keeps_pages_of_open_reader() {
     let fixture = Fixture::with_streams(9);
     fixture.delete(0..4);
     fixture.mark();
@@ -239,8 +240,9 @@ fn a_reader_keeps_its_pages_until_it_ends() {
     assert_eq!(fixture.disk_mib(), 1);
 }
 
+/// It does not matter which holes and writes survive the crash.
 #[test]
-fn a_crash_finds_the_last_checkpoint_whichever_holes_and_writes_survive() {
+fn crash_during_reclaim_recovers_last_checkpoint() {
     let fixture = Fixture::with_streams(10);
     fixture.delete(0..6);
     fixture.mark();
@@ -269,7 +271,7 @@ fn a_crash_finds_the_last_checkpoint_whichever_holes_and_writes_survive() {
         }
         let store = RedbStorage::open(&options(&crashed)).unwrap();
         assert_eq!(verified(&store), durable);
-        // Dead space is found without a memory of the deletes.
+        // Dead space is found without any record of the deletes.
         while store
             .replica()
             .unwrap()
