@@ -14,7 +14,7 @@ use crate::record::StreamRecord;
 use crate::row::Packer;
 
 /// How many logs one step frees.
-const FREED_PER_PIECE: usize = 64;
+const FREED_PER_STEP: usize = 64;
 
 /// How many bytes of rows are joined and written at a time.
 const COPIED_PER_WRITE: u64 = 4 << 20;
@@ -22,8 +22,8 @@ const COPIED_PER_WRITE: u64 = 4 << 20;
 impl FileStorage {
     /// See [`crate::Storage::maintain`]. One step frees some logs and copies one.
     pub(super) fn maintain_step(&self) -> Result<bool, StorageError> {
-        let _only_one = self.maintenance.lock().map_err(|_| StorageError::panicked())?;
-        let more_trash = self.files.empty_trash(FREED_PER_PIECE)?;
+        let _maintenance = self.maintenance.lock().map_err(|_| StorageError::panicked())?;
+        let more_trash = self.files.empty_trash(FREED_PER_STEP)?;
         let Some((id, name)) = write(&self.tables)?.wasteful.pop_first() else {
             return Ok(more_trash);
         };
@@ -37,10 +37,10 @@ impl FileStorage {
 
     /// See [`crate::Storage::erase`]. Copies the logs of trimmed streams, one per step.
     pub(super) fn erase_step(&self, erasure: &mut Erasure) -> Result<(), StorageError> {
-        let _only_one = self.maintenance.lock().map_err(|_| StorageError::panicked())?;
+        let _maintenance = self.maintenance.lock().map_err(|_| StorageError::panicked())?;
         match &mut erasure.phase {
             Phase::Counting => {
-                // A log has only its own stream, so the counts tell whether any must be copied.
+                // A log has only its own stream, so the counts show whether any must be copied.
                 erasure.count(&self.view(&*read(&self.tables)?), 0)?;
                 if erasure.result().is_some() {
                     self.write(|writer| writer.reset(&self.tables, &self.files))?;
@@ -62,7 +62,7 @@ impl FileStorage {
                 if let Some((id, name)) = logs.pop() {
                     self.copy_log(id, &name)?;
                     erasure.rewritten_bytes += read(&self.tables)?.logs.get(&id).map_or(0, |log| log.end);
-                } else if !self.files.empty_trash(FREED_PER_PIECE)? {
+                } else if !self.files.empty_trash(FREED_PER_STEP)? {
                     erasure.phase = Phase::Done;
                 }
             }
@@ -71,34 +71,51 @@ impl FileStorage {
         Ok(())
     }
 
-    /// Replaces a log by a copy without obsolete frames. What the log has now is copied while others write; only the
-    /// remainder blocks them.
+    /// Replaces a log by a copy without obsolete frames. Writes continue while the existing frames are copied, and wait
+    /// only for the copy of the frames appended meanwhile.
     fn copy_log(&self, id: u64, name: &StreamName) -> Result<(), StorageError> {
-        let found = {
+        let (record, until) = {
             let tables = read(&self.tables)?;
-            let record = tables.meta.streams.get(name).filter(|record| record.id == id).cloned();
-            record.zip(tables.logs.get(&id).map(Log::written))
+            let record = tables.meta.streams.get(name).filter(|record| record.id == id);
+            let (Some(record), Some(log)) = (record, tables.logs.get(&id)) else {
+                return Ok(());
+            };
+            (record.clone(), log.written())
         };
-        let Some((record, until)) = found.filter(|(_, until)| *until > 0) else {
+        if until == 0 {
             return Ok(());
-        };
+        }
         let log = self.files.log(id, false)?;
-        let mut copier = Copier::begin(self, id, name, &record)?;
-        let copied = copier.rows(&log, 0, until).and_then(|()| copier.sync());
-        let result = copied.and_then(|()| self.write(|writer| self.finish_copy(writer, copier, name, (&log, until))));
+        let copier = Copier::begin(self, id, name, &record)?;
+        let result = self.copy_and_replace(copier, name, &log, until);
         if result.is_err() {
             // If this fails as well, the next start removes the copy.
-            drop(std::fs::remove_file(self.files.copy_path(id)));
+            let _ = std::fs::remove_file(self.files.copy_path(id));
         }
         result
     }
 
+    /// Copies `log` up to the position `until` without the writer lock, and then takes the lock to finish the copy.
+    fn copy_and_replace(
+        &self,
+        mut copier: Copier,
+        name: &StreamName,
+        log: &File,
+        until: u64,
+    ) -> Result<(), StorageError> {
+        copier.rows(log, 0, until)?;
+        copier.sync()?;
+        self.write(|writer| self.finish_copy(writer, copier, name, log, until))
+    }
+
+    /// Copies what `log` has after the position `until`, and replaces it with the copy.
     fn finish_copy(
         &self,
         writer: &mut Writer,
         mut copier: Copier,
         name: &StreamName,
-        (log, until): (&File, u64),
+        log: &File,
+        until: u64,
     ) -> Result<(), StorageError> {
         let id = copier.id;
         // A replay of the redo log must never write over the copy.
@@ -133,7 +150,7 @@ struct Copier {
     file: File,
     /// The copy's state in memory.
     log: Log,
-    /// The record in its head. The copy has exactly the bytes that this has not freed.
+    /// The record in the copy's head frame. The copy has exactly the bytes that this record does not mark as freed.
     head: StreamRecord,
 }
 
@@ -164,7 +181,7 @@ impl Copier {
     fn rows(&mut self, log: &File, from: u64, until: u64) -> Result<(), StorageError> {
         let mut frames = Frames::new(log, self.id, from, until);
         let mut packer = Packer::default();
-        let mut packed = 0;
+        let mut packed_bytes = 0;
         let freed = self.head.history.freed();
         while let Some((at, frame)) = frames.next()? {
             if frame.kind != Kind::Row {
@@ -174,16 +191,16 @@ impl Copier {
             for part in row.as_ref().without(&freed) {
                 packer.add(part.start, part.continues, part.lengths, &part.payload);
             }
-            packed += frame.bytes();
-            if packed >= COPIED_PER_WRITE {
-                self.packed(std::mem::take(&mut packer))?;
-                packed = 0;
+            packed_bytes += frame.bytes();
+            if packed_bytes >= COPIED_PER_WRITE {
+                self.write_packed(std::mem::take(&mut packer))?;
+                packed_bytes = 0;
             }
         }
-        self.packed(packer)
+        self.write_packed(packer)
     }
 
-    fn packed(&mut self, mut packer: Packer) -> Result<(), StorageError> {
+    fn write_packed(&mut self, mut packer: Packer) -> Result<(), StorageError> {
         let rows = packer.finish();
         let positions = self.write(|writer| {
             let written = rows.iter().map(|row| {

@@ -18,12 +18,12 @@ pub(super) fn write(file: &File, bytes: &[u8], position: u64) -> io::Result<()> 
 /// # Errors
 /// Never [`StorageError::Full`]: after a failed sync for any reason, the disk's content is unknown.
 pub(super) fn sync(file: &File) -> Result<(), StorageError> {
-    settled(before_sync().and_then(|()| file.sync_all()))
+    sync_result(before_sync().and_then(|()| file.sync_all()))
 }
 
 /// Makes a file's content durable, but not metadata such as its times.
 pub(super) fn sync_data(file: &File) -> Result<(), StorageError> {
-    settled(before_sync().and_then(|()| file.sync_data()))
+    sync_result(before_sync().and_then(|()| file.sync_data()))
 }
 
 /// Whether [`sync_all`] reports lost writes. Up to Linux 5.7 it succeeds in spite of them.
@@ -42,7 +42,7 @@ fn syncfs_reports_errors(release: &str) -> bool {
 
 #[cfg(all(test, target_os = "linux"))]
 #[test]
-fn only_newer_kernels_report_lost_writes() {
+fn syncfs_reports_errors_from_linux_5_8() {
     let releases = [
         "4.19.0-26-amd64",
         "5.7.19",
@@ -60,10 +60,11 @@ fn only_newer_kernels_report_lost_writes() {
 /// Makes a whole file system durable.
 #[cfg(target_os = "linux")]
 pub(super) fn sync_all(any_file: &File) -> Result<(), StorageError> {
-    settled(before_sync().and_then(|()| Ok(rustix::fs::syncfs(any_file)?)))
+    sync_result(before_sync().and_then(|()| Ok(rustix::fs::syncfs(any_file)?)))
 }
 
-fn settled(result: io::Result<()>) -> Result<(), StorageError> {
+/// Maps every failure to [`StorageError::Io`], even a full disk.
+fn sync_result(result: io::Result<()>) -> Result<(), StorageError> {
     result.map_err(|error| StorageError::Io(format!("written bytes cannot be synced: {error}")))
 }
 

@@ -64,14 +64,14 @@ impl Files {
         let mut ids = Vec::new();
         for entry in std::fs::read_dir(&self.streams)? {
             let path = entry?.path();
-            let is = |extension: &str| path.extension().is_some_and(|found| found == extension);
+            let has_extension = |extension: &str| path.extension().is_some_and(|actual| actual == extension);
             let id = path
                 .file_stem()
                 .and_then(|stem| stem.to_str())
                 .and_then(|stem| stem.parse().ok());
             match id {
-                Some(id) if is("log") && path == self.path(id) => ids.push(id),
-                Some(_) if is("new") => std::fs::remove_file(&path)?,
+                Some(id) if has_extension("log") && path == self.path(id) => ids.push(id),
+                Some(_) if has_extension("new") => std::fs::remove_file(&path)?,
                 _ => {}
             }
         }
@@ -104,7 +104,9 @@ impl Files {
         })?);
         if open.files.len() >= MAX_OPEN {
             let oldest = open.files.iter().min_by_key(|(_, (_, used))| *used).map(|(id, _)| *id);
-            oldest.map(|id| open.files.remove(&id));
+            if let Some(oldest) = oldest {
+                open.files.remove(&oldest);
+            }
         }
         open.files.insert(id, (Arc::clone(&file), now));
         Ok(file)

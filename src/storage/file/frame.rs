@@ -235,8 +235,8 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// How much of a log is obsolete after a producer's frame with this state: the previous frame, and one that only says that
-/// the producer was forgotten.
+/// The bytes that a producer's frame with this state makes obsolete: the producer's previous frame if there is one, and the
+/// new frame itself if it only marks the producer as forgotten.
 pub(super) fn dead_producer_bytes(producer: &str, was_known: bool, state: Option<ProducerState>) -> u64 {
     let frames = u64::from(was_known) + u64::from(state.is_none());
     frames * (HEAD_BYTES + 16 + producer.len()) as u64

@@ -17,7 +17,7 @@ const INDEX_SPACING_BYTES: u64 = 16 * 1024;
 
 /// How many bytes are read at a time: at first, and at most.
 const FIRST_PIECE_BYTES: usize = 32 * 1024;
-const LAST_PIECE_BYTES: usize = 512 * 1024;
+const MAX_PIECE_BYTES: usize = 512 * 1024;
 
 /// One stream's log.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ pub(super) struct Log {
     /// Consecutive frames up to `end` that are not in the file yet. The redo log has them, but is perhaps not synced. The
     /// file may have some of their bytes.
     pub(super) waiting: VecDeque<Bytes>,
-    /// Their size in bytes.
+    /// Size of `waiting` in bytes.
     pub(super) waiting_bytes: u64,
     /// Size of obsolete frames, which later ones replaced, and of trimmed payload.
     pub(super) dead: u64,
@@ -70,14 +70,14 @@ impl Log {
         visit: VisitRow<'_>,
     ) -> Result<(), StorageError> {
         let entries = self.index.partition_point(|(start, _)| *start <= from);
-        let Some((_, position)) = entries.checked_sub(1).or(Some(0)).and_then(|at| self.index.get(at)) else {
+        let Some((_, position)) = self.index.get(entries.saturating_sub(1)) else {
             return Ok(());
         };
         if *position < self.written() {
             let file = open()?;
             let mut frames = Frames::new(&file, id, *position, self.written());
             while let Some((at, frame)) = frames.next()? {
-                if show(id, at, &frame, from, visit)?.is_break() {
+                if visit_frame(id, at, &frame, from, visit)?.is_break() {
                     return Ok(());
                 }
             }
@@ -93,7 +93,7 @@ impl Log {
                 let Decoded::Frame(frame) = frame::decode(id, at, &rest) else {
                     return Err(damaged(id, at));
                 };
-                if show(id, at, &frame, from, visit)?.is_break() {
+                if visit_frame(id, at, &frame, from, visit)?.is_break() {
                     return Ok(());
                 }
                 at += frame.bytes();
@@ -104,7 +104,14 @@ impl Log {
     }
 }
 
-fn show(id: u64, at: u64, frame: &Frame, from: u64, visit: VisitRow<'_>) -> Result<ControlFlow<()>, StorageError> {
+/// Visits the frame if it is a row that ends after `from`.
+fn visit_frame(
+    id: u64,
+    at: u64,
+    frame: &Frame,
+    from: u64,
+    visit: VisitRow<'_>,
+) -> Result<ControlFlow<()>, StorageError> {
     if frame.kind != Kind::Row {
         return Ok(ControlFlow::Continue(()));
     }
@@ -172,7 +179,7 @@ impl<'a> Frames<'a> {
     fn read(&mut self, needed: usize) -> Result<(), StorageError> {
         let left = usize::try_from(self.until - self.at).unwrap_or(usize::MAX);
         let wanted = needed.max(self.next_piece_bytes).min(left);
-        self.next_piece_bytes = (self.next_piece_bytes * 2).min(LAST_PIECE_BYTES);
+        self.next_piece_bytes = (self.next_piece_bytes * 2).min(MAX_PIECE_BYTES);
         let mut piece = BytesMut::zeroed(wanted);
         self.file
             .read_exact_at(&mut piece, self.at)

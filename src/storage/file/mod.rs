@@ -106,9 +106,10 @@ impl FileStorage {
             return Err(StorageError::Failed(failure.to_string()));
         }
         let result = write(&mut writer);
-        match &result {
-            Err(error) if *error != StorageError::Full => writer.failure = Some(error.clone()),
-            _ => {}
+        if let Err(error) = &result
+            && *error != StorageError::Full
+        {
+            writer.failure = Some(error.clone());
         }
         result
     }
@@ -173,7 +174,10 @@ impl Storage for FileStorage {
     }
 
     fn may_block(&self) -> bool {
-        self.writer.try_lock().map_or(true, |writer| writer.needs_room())
+        match self.writer.try_lock() {
+            Ok(writer) => writer.needs_room(),
+            Err(_) => true,
+        }
     }
 
     fn read(&self, name: &StreamName, from: ReadFrom, max_bytes: u64, now: Moment) -> Result<ReadResult, ReadError> {
@@ -254,12 +258,15 @@ impl Storage for FileStorage {
         let view = self.view(&tables);
         let next = streams.scrub(&view, max_bytes, &mut step)?;
         cursor.0 = next.map_or(Phase::Done, Phase::Streams);
-        let exists = |damage: &Damage| {
+        let stream_exists = |damage: &Damage| {
             let record = damage.stream.as_ref().and_then(|name| view.stream(name).ok()?);
             record.map(|record| record.id) == damage.rows.as_ref().map(|rows| rows.stream_id)
         };
         let mut first = self.damage.lock().map_err(|_| StorageError::panicked())?;
-        *first = first.take().filter(exists).or_else(|| step.damage.first().cloned());
+        let keeps_first = first.as_ref().is_some_and(stream_exists);
+        if !keeps_first {
+            *first = step.damage.first().cloned();
+        }
         Ok(step)
     }
 

@@ -40,7 +40,7 @@ pub(super) fn recover(dir: &Path, files: &Files) -> Result<(Tables, Redo), Stora
         read_log(files, id, redo.seq(), &mut tables)?;
     }
     check_forks(&tables)?;
-    // The redo log may be cleared only now that nothing turned out to be damaged.
+    // The redo log may be cleared only after all checks for damage have passed.
     if replay.changed {
         files.sync(replay.written.iter().copied())?;
         redo.reset(&tables.meta)?;
@@ -115,7 +115,7 @@ fn read_log(files: &Files, id: u64, last_seq: u64, tables: &mut Tables) -> Resul
         log: Log::ending_at(end),
     };
     while let Some((at, frame)) = frames.next()? {
-        reader.take(at, &frame, tables).ok_or_else(|| damaged(id, at))?;
+        reader.apply(at, &frame, tables).ok_or_else(|| damaged(id, at))?;
     }
     let (seq, record) = match reader.last_record.take() {
         None => (seq, record),
@@ -147,13 +147,14 @@ struct Reader {
 }
 
 impl Reader {
-    /// Takes the next frame; `None` if it is invalid at this place.
-    fn take(&mut self, at: u64, frame: &Frame, tables: &mut Tables) -> Option<()> {
+    /// Applies the next frame; `None` if it is invalid at this position.
+    fn apply(&mut self, at: u64, frame: &Frame, tables: &mut Tables) -> Option<()> {
         match frame.kind {
             Kind::Head => return None,
             Kind::Record => {
                 self.last_record = Some((at, frame.clone()));
-                self.log.dead += std::mem::replace(&mut self.log.record_bytes, frame.bytes());
+                self.log.dead += self.log.record_bytes;
+                self.log.record_bytes = frame.bytes();
             }
             Kind::Row => {
                 let row = frame.row()?;
@@ -197,16 +198,16 @@ impl Reader {
     }
 }
 
-/// Checks that every fork finds the source with its inherited bytes.
+/// Checks that every fork's source exists and has the inherited bytes.
 fn check_forks(tables: &Tables) -> Result<(), StorageError> {
     for (name, record) in &tables.meta.streams {
         let Some(fork) = &record.fork else {
             continue;
         };
         let source = tables.meta.streams.get(&fork.source);
-        if source
-            .is_none_or(|source| source.id != fork.source_id || source.id >= record.id || source.tail < record.base)
-        {
+        let has_source = source
+            .is_some_and(|source| source.id == fork.source_id && source.id < record.id && source.tail >= record.base);
+        if !has_source {
             return Err(StorageError::Damaged(format!(
                 "streams/{}.log: stream {name} is a fork of {}, which is not there",
                 record.id, fork.source

@@ -1,8 +1,9 @@
 //! The redo log. Every batch is first written here as one record, so that changes to many streams are atomic.
 //!
 //! ```text
-//! file    "weirredo" (8) | record | record | ... record  crc32c (4) | crc32c of body (4) | length of body (8) | sequence
-//! number (8) | durable number (8) | body body    operation | operation | ...
+//! file    "weirredo" (8) | record | record | ...
+//! record  crc32c (4) | crc32c of body (4) | length of body (8) | sequence number (8) | durable number (8) | body
+//! body    operation | operation | ...
 //! ```
 //!
 //! Integers are little-endian. The first checksum covers the record's position in the file and the rest of its head.
@@ -114,7 +115,7 @@ impl Body {
         }
     }
 
-    /// Their length, and bytes.
+    /// Appends `bytes` with a length prefix.
     fn bytes(&mut self, bytes: &[u8]) {
         self.buffer.put_u64_le(bytes.len() as u64);
         self.buffer.put_slice(bytes);
@@ -153,10 +154,10 @@ fn decode_op(body: &mut Bytes) -> Result<Option<Op>, StorageError> {
         let rules = body.try_get_u32_le().ok();
         return rules.map(|rules| RulesVersion::new(rules).map(Op::Rules)).transpose();
     }
-    Ok(known_op(kind, body))
+    Ok(decode_other_op(kind, body))
 }
 
-fn known_op(kind: u8, body: &mut Bytes) -> Option<Op> {
+fn decode_other_op(kind: u8, body: &mut Bytes) -> Option<Op> {
     Some(match kind {
         WRITE => {
             let id = body.try_get_u64_le().ok()?;
@@ -177,7 +178,10 @@ fn known_op(kind: u8, body: &mut Bytes) -> Option<Op> {
 
 fn take_bytes(body: &mut Bytes) -> Option<Bytes> {
     let length = usize::try_from(body.try_get_u64_le().ok()?).ok()?;
-    (length <= body.len()).then(|| body.split_to(length))
+    if length > body.len() {
+        return None;
+    }
+    Some(body.split_to(length))
 }
 
 fn take_text(body: &mut Bytes) -> Option<String> {
@@ -191,9 +195,9 @@ pub(super) struct Redo {
     file: File,
     /// Position of the next record.
     end: u64,
-    /// How many bytes the file had when it was begun.
-    begun_bytes: u64,
-    /// Of the last record.
+    /// Size of the file when it was created.
+    initial_bytes: u64,
+    /// Sequence number of the last record.
     seq: u64,
     /// Sequence number of the last synced record.
     durable: u64,
@@ -232,7 +236,7 @@ impl Redo {
             dir: dir.to_owned(),
             file,
             end: position + body.buffer.len() as u64,
-            begun_bytes: position + body.buffer.len() as u64,
+            initial_bytes: position + body.buffer.len() as u64,
             seq,
             durable: seq,
         })
@@ -264,9 +268,9 @@ impl Redo {
         self.seq
     }
 
-    /// Whether a new file is worth its cost: it begins with all that no stream's log has.
+    /// Whether a new file is worth its cost: it must begin with all the state that is in no stream's log.
     pub(super) fn is_long(&self) -> bool {
-        self.end - self.begun_bytes > RESET_BYTES.max(self.begun_bytes)
+        self.end - self.initial_bytes > RESET_BYTES.max(self.initial_bytes)
     }
 
     /// Whether any record is not synced.
@@ -323,17 +327,16 @@ impl Redo {
         let length = file.metadata()?.len();
         let damaged = |at: u64| StorageError::Damaged(format!("no valid record in redo.log at byte {at}"));
         let mut magic = [0; MAGIC.len()];
-        let is_ours = length >= MAGIC.len() as u64 && file.read_exact_at(&mut magic, 0).is_ok() && magic == *MAGIC;
-        if !is_ours {
+        let has_magic = length >= MAGIC.len() as u64 && file.read_exact_at(&mut magic, 0).is_ok() && magic == *MAGIC;
+        if !has_magic {
             let mut sum = [0; 4];
             let is_later = magic.starts_with(LATER_MAGIC)
                 && file.read_exact_at(&mut sum, MAGIC.len() as u64).is_ok()
                 && u32::from_le_bytes(sum) == crc32c::crc32c(&magic);
-            return Err(if is_later {
-                StorageError::Newer(u32::from(magic[LATER_MAGIC.len()]))
-            } else {
-                damaged(0)
-            });
+            if is_later {
+                return Err(StorageError::Newer(u32::from(magic[LATER_MAGIC.len()])));
+            }
+            return Err(damaged(0));
         }
         let mut at = MAGIC.len() as u64;
         let mut seq = None;
@@ -341,7 +344,8 @@ impl Redo {
             if seq.is_some_and(|seq: u64| Some(head.seq) != seq.checked_add(1)) {
                 break;
             }
-            replay(decode_ops(body)?.ok_or_else(|| damaged(at))?)?;
+            let ops = decode_ops(body)?.ok_or_else(|| damaged(at))?;
+            replay(ops)?;
             seq = Some(head.seq);
             at += HEAD_BYTES as u64 + head.body_bytes;
         }
@@ -355,7 +359,7 @@ impl Redo {
             dir: dir.to_owned(),
             file,
             end: at,
-            begun_bytes: 0,
+            initial_bytes: 0,
             seq,
             durable: seq,
         }))
@@ -383,7 +387,7 @@ impl Head {
             seq: head.get_u64_le(),
             durable: head.get_u64_le(),
         };
-        // No store counts that far, and one that did could not continue.
+        // No store reaches this sequence number, and it has no successor.
         (head.seq < u64::MAX).then_some(head)
     }
 }
@@ -416,10 +420,10 @@ fn read_record(file: &File, at: u64, length: u64) -> Result<Option<(Head, Bytes)
     };
     let begin = at + HEAD_BYTES as u64;
     // The file's size limits what a damaged length can allocate.
-    let body_bytes = usize::try_from(head.body_bytes)
-        .ok()
-        .filter(|_| head.body_bytes <= length - begin);
-    let Some(body_bytes) = body_bytes else {
+    if head.body_bytes > length - begin {
+        return Ok(None);
+    }
+    let Ok(body_bytes) = usize::try_from(head.body_bytes) else {
         return Ok(None);
     };
     let mut body = BytesMut::zeroed(body_bytes);

@@ -54,7 +54,7 @@ impl Tables {
             .filter_map(|(name, record)| Some((name, record.as_ref()?)));
         for (name, record) in changed {
             let producers = producers.get(&record.id).map_or(&[][..], Vec::as_slice);
-            writes.push(self.encode_log(&mut body, (name, record), seq, mutations, producers));
+            writes.push(self.encode_log(&mut body, name, record, seq, mutations, producers));
         }
         for id in &mutations.discarded {
             body.discard(*id);
@@ -77,7 +77,8 @@ impl Tables {
     fn encode_log(
         &self,
         body: &mut Body,
-        (name, record): (&StreamName, &StreamRecord),
+        name: &StreamName,
+        record: &StreamRecord,
         seq: u64,
         mutations: &Mutations,
         producers: &[(&str, Option<ProducerState>)],
@@ -92,8 +93,8 @@ impl Tables {
             writer.head(name, seq, record);
         }
         let mut rows = Vec::new();
-        let place = mutations.rows.binary_search_by_key(&id, |(id, _)| *id);
-        let mut added = Cow::Borrowed(place.map_or(&[][..], |place| &mutations.rows[place].1));
+        let index = mutations.rows.binary_search_by_key(&id, |(id, _)| *id);
+        let mut added = Cow::Borrowed(index.map_or(&[][..], |index| &mutations.rows[index].1));
         if log.is_none() && record.history.freed_bytes > 0 {
             // A log never has the bytes that its head's record has freed.
             let freed = record.history.freed();

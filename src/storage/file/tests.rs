@@ -108,7 +108,7 @@ fn lazy(stream: &str, bytes: usize) -> Batch {
 const FULL: Result<weir_protocol::Appended, AppendError> = Err(AppendError::Fault(Fault::StorageFull));
 
 #[test]
-fn a_full_disk_refuses_batches_until_there_is_space() {
+fn full_disk_refuses_batches_until_space_returns() {
     let store = Store::new();
     store.append("a", 10).unwrap();
     for space in [0, 1, 40, 500] {
@@ -124,7 +124,7 @@ fn a_full_disk_refuses_batches_until_there_is_space() {
 }
 
 #[test]
-fn a_full_disk_between_the_redo_log_and_the_logs_loses_nothing() {
+fn full_disk_after_redo_write_loses_nothing() {
     // The redo log's record fits, but the log's frames do not, or only in part: the batch is durable and applied.
     let mut outcomes = [0, 0];
     for space in (1100..2400).step_by(37) {
@@ -155,7 +155,7 @@ fn a_full_disk_between_the_redo_log_and_the_logs_loses_nothing() {
 }
 
 #[test]
-fn a_full_disk_keeps_what_waits_within_bounds() {
+fn full_disk_bounds_pending_frames() {
     let store = Store::new();
     // Enough space for some of the redo log, but never for the frames that follow into the stream's log.
     let mut written = 0;
@@ -175,7 +175,7 @@ fn a_full_disk_keeps_what_waits_within_bounds() {
 }
 
 #[test]
-fn housekeeping_on_a_full_disk_leaves_everything_as_it_is() {
+fn maintain_on_full_disk_changes_nothing() {
     let mut store = Store::new();
     for _ in 0..2000 {
         store.storage.apply(lazy("a", 1)).unwrap();
@@ -196,7 +196,7 @@ fn housekeeping_on_a_full_disk_leaves_everything_as_it_is() {
 }
 
 #[test]
-fn a_failed_sync_is_final() {
+fn failed_sync_stops_all_writes() {
     let store = Store::new();
     store.append("a", 10).unwrap();
     set_sync_fails(true);
@@ -217,7 +217,7 @@ fn a_failed_sync_is_final() {
 }
 
 #[test]
-fn a_failed_checkpoint_is_final() {
+fn failed_checkpoint_stops_all_writes() {
     let store = Store::new();
     store.storage.apply(lazy("a", 10)).unwrap();
     set_sync_fails(true);
@@ -227,7 +227,7 @@ fn a_failed_checkpoint_is_final() {
 }
 
 #[test]
-fn what_is_not_durable_reaches_no_log_before_the_redo_log_is_synced() {
+fn stream_log_is_written_only_after_redo_sync() {
     let store = Store::new();
     let log = store.dir.path().join("streams/1.log");
     let before = std::fs::metadata(&log).unwrap().len();
@@ -239,7 +239,7 @@ fn what_is_not_durable_reaches_no_log_before_the_redo_log_is_synced() {
 }
 
 #[test]
-fn the_redo_log_begins_anew_when_it_is_large() {
+fn large_redo_log_is_reset() {
     let mut store = Store::new();
     for _ in 0..70 {
         store.storage.apply(lazy("a", 1 << 20)).unwrap();
@@ -260,7 +260,7 @@ fn meta(next_id: u64) -> crate::meta::Meta {
 }
 
 #[test]
-fn impossible_numbers_are_refused() {
+fn exhausted_ids_and_sequence_numbers_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     drop(super::redo::Redo::begin(dir.path(), 5, &meta(u64::MAX)).unwrap());
     let store = Store {
@@ -275,7 +275,7 @@ fn impossible_numbers_are_refused() {
 }
 
 #[test]
-fn many_logs_are_written_and_synced_with_few_files_open() {
+fn many_logs_sync_with_few_open_files() {
     let store = Store::new();
     let names: Vec<String> = (0..600).map(|number| format!("s/{number}")).collect();
     for name in &names {
@@ -306,7 +306,7 @@ fn many_logs_are_written_and_synced_with_few_files_open() {
 }
 
 #[test]
-fn a_dropped_store_unlocks_even_if_a_child_process_shares_the_file() {
+fn drop_unlocks_file_shared_with_child_process() {
     let store = Store::new();
     let _inherited = store.storage._lock.0.try_clone().unwrap();
     assert!(open(&store.dir).is_err());

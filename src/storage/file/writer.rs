@@ -93,7 +93,7 @@ impl Writer {
         self.pending.extend(discards);
         write(tables)?.commit(mutations, writes, &record);
         if durable {
-            self.settle(tables, files);
+            self.write_back(tables, files);
         }
         Ok(())
     }
@@ -103,13 +103,16 @@ impl Writer {
         if self.redo.is_dirty() {
             self.redo.sync()?;
         }
-        self.settle(tables, files);
-        self.failure.clone().map_or(Ok(()), Err)
+        self.write_back(tables, files);
+        match &self.failure {
+            Some(failure) => Err(failure.clone()),
+            None => Ok(()),
+        }
     }
 
     /// Moves durable changes from the redo log to the logs. The batches stay applied whatever the result: on a full disk
     /// the changes stay queued, and any other failure stops all writes.
-    fn settle(&mut self, tables: &RwLock<Tables>, files: &Files) {
+    fn write_back(&mut self, tables: &RwLock<Tables>, files: &Files) {
         let mut result = self.flush(tables, files);
         if result.is_ok() && self.redo.is_long() {
             result = self.reset(tables, files);
