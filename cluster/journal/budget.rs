@@ -4,12 +4,12 @@ use std::sync::atomic::Ordering;
 
 use crate::{journal::Journal, limits::Options, replica_log::record_bytes, types::ReplicaKey};
 
-/// The part of the budget that is divided among the replicas for their newest entries, however old those are. Without
-/// it, a busy group would cost the followers of a quiet one a snapshot for a few entries.
-const FLOOR_PART: u64 = 64;
+/// The budget divided by this is shared among the replicas for their newest entries, however old those are. Without it, a
+/// busy group would force the followers of a quiet one to install a snapshot for a few missing entries.
+const FLOOR_DIVISOR: u64 = 64;
 
 /// The most quiet periods that it takes for segments to become small.
-const MAX_PATIENCE: u64 = 60;
+const MAX_PERIODS_TO_SHRINK: u64 = 60;
 
 /// Chooses the size of new segments by the recent load.
 pub(crate) struct Load {
@@ -19,9 +19,9 @@ pub(crate) struct Load {
     period_bytes: u64,
     /// Quiet periods since the journal was opened or last busy.
     quiet_periods: u64,
-    /// How many of them it takes for segments to become small. Doubles each time, as growing again writes three full
-    /// segments of zeros.
-    patience: u64,
+    /// The number of quiet periods after which segments become small. Doubles each time, as growing again writes three
+    /// full segments of zeros.
+    periods_to_shrink: u64,
     has_grown: bool,
     keeps_full_segments: bool,
 }
@@ -33,7 +33,7 @@ impl Load {
             full_bytes: options.segment_bytes,
             period_bytes: 0,
             quiet_periods: 0,
-            patience: 1,
+            periods_to_shrink: 1,
             has_grown: false,
             keeps_full_segments: false,
         }
@@ -57,7 +57,7 @@ impl Load {
         self.has_grown = true;
     }
 
-    /// Counts a submission. Returns whether it calls for larger segments.
+    /// Counts a submission. Returns whether it switched the journal to full segments.
     pub(crate) fn count(&mut self, bytes: u64) -> bool {
         self.period_bytes = self.period_bytes.saturating_add(bytes);
         let had_grown = self.has_grown;
@@ -69,14 +69,15 @@ impl Load {
 
     fn end_period(&mut self) {
         // Half of what makes the journal busy, so that no steady load switches back and forth.
-        if std::mem::take(&mut self.period_bytes) < self.small_bytes / 4 {
+        if self.period_bytes < self.small_bytes / 4 {
             self.quiet_periods += 1;
         }
-        if self.has_grown && self.quiet_periods >= self.patience {
+        self.period_bytes = 0;
+        if self.has_grown && self.quiet_periods >= self.periods_to_shrink {
             self.has_grown = false;
-            self.patience = MAX_PATIENCE.min(2 * self.patience);
-        } else if self.quiet_periods > 2 * MAX_PATIENCE {
-            self.patience = 1;
+            self.periods_to_shrink = MAX_PERIODS_TO_SHRINK.min(2 * self.periods_to_shrink);
+        } else if self.quiet_periods > 2 * MAX_PERIODS_TO_SHRINK {
+            self.periods_to_shrink = 1;
         }
     }
 }
@@ -102,8 +103,11 @@ impl Journal {
     pub fn over_budget(&self, key: ReplicaKey, budget_bytes: u64, replicated: Option<u64>) -> Option<u64> {
         let options = &self.context.options;
         let budget_bytes = budget_bytes.max(options.segment_bytes.saturating_mul(options.max_segments as u64 - 1));
-        let floor_bytes = budget_bytes / FLOOR_PART / self.context.logs.read().len().max(1) as u64;
-        let replicated = replicated.filter(|_| self.context.queue().load.is_resting());
+        let floor_bytes = budget_bytes / FLOOR_DIVISOR / self.context.logs.read().len().max(1) as u64;
+        let replicated = match replicated {
+            Some(index) if self.context.queue().load.is_resting() => Some(index),
+            _ => None,
+        };
         let first_kept = self.oldest_segment_within(budget_bytes)?;
         let retired = self.context.queue().retired();
         let log = self.context.log(key)?;
@@ -111,12 +115,15 @@ impl Journal {
         let bytes_from = |first: u32| log.disk.usage.range(first..).map(|(_, usage)| usage.bytes).sum::<u64>();
         let mut left_bytes = bytes_from(0);
         let recent_bytes = bytes_from(first_kept);
-        let excess = log.disk.index.iter_from(0).take_while(|(index, location, _)| {
-            let is_excess = left_bytes > floor_bytes && (left_bytes > recent_bytes || Some(*index) <= replicated);
+        let mut excess = None;
+        for (index, location, _) in log.disk.index.iter_from(0) {
+            let is_purgeable = left_bytes > recent_bytes || Some(index) <= replicated;
+            if left_bytes <= floor_bytes || !is_purgeable {
+                break;
+            }
             left_bytes -= record_bytes(location.length as usize);
-            is_excess
-        });
-        let excess = excess.last().map(|(index, ..)| index);
+            excess = Some(index);
+        }
         if log.disk.usage.range(..=retired).next().is_none() {
             return excess;
         }
@@ -128,11 +135,15 @@ impl Journal {
     fn oldest_segment_within(&self, budget_bytes: u64) -> Option<u32> {
         let mut bytes = 0;
         let segments = self.context.segments.read();
-        let within = segments.values().rev().take_while(|segment| {
+        let mut oldest = None;
+        for segment in segments.values().rev() {
             // A change of size skips whole segments, which must not push entries out.
             bytes += segment.bytes - segment.skipped_bytes.load(Ordering::Relaxed);
-            bytes <= budget_bytes
-        });
-        within.last().map(|segment| segment.number)
+            if bytes > budget_bytes {
+                break;
+            }
+            oldest = Some(segment.number);
+        }
+        oldest
     }
 }

@@ -45,7 +45,7 @@ impl Cache {
         });
     }
 
-    /// Uncounts entries that left the cache.
+    /// Subtracts entries that left the cache.
     pub(crate) fn release(&self, bytes: u64) {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }

@@ -24,11 +24,11 @@ use crate::{
 };
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 
-/// Frame overhead of a submission beyond its records. It pays for two frames, as the end of a segment may split a
+/// Frame overhead of a submission beyond its records. It covers two frames, as the end of a segment may split a
 /// submission once.
 pub(crate) const SUBMISSION_OVERHEAD: u64 = 2 * (FRAME_HEADER_BYTES as u64 + FRAME_ALIGN);
 
-/// Whether these bytes may be those of a single caller, as they are reserved in the queue.
+/// Whether a reservation of this size in the queue is small enough to come from a single caller.
 pub(crate) const fn is_small(bytes: u64) -> bool {
     bytes <= INLINE_COMMIT_BYTES + SUBMISSION_OVERHEAD
 }
@@ -73,16 +73,16 @@ pub(crate) struct Counters {
 
 impl Counters {
     /// Counts a frame that was written and synced.
-    pub(crate) fn wrote(&self, bytes: u64, took: Duration) {
+    pub(crate) fn record_frame(&self, bytes: u64, took: Duration) {
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        let location = WRITE_TIME_BOUNDS_US.partition_point(|bound| *bound < took_us);
+        let bucket = WRITE_TIME_BOUNDS_US.partition_point(|bound| *bound < took_us);
         Context::count(&self.frames, 1);
         Context::count(&self.frame_bytes, bytes);
         let recent = self.recent_frame_bytes.load(Ordering::Relaxed);
         self.recent_frame_bytes
             .store((15 * recent + bytes) / 16, Ordering::Relaxed);
         Context::count(&self.write_time_us, took_us);
-        Context::count(&self.write_times[location], 1);
+        Context::count(&self.write_times[bucket], 1);
     }
 }
 
@@ -113,7 +113,7 @@ impl Context {
 
     fn wait_for_room<'a>(&self, mut queue: MutexGuard<'a, Queue>) -> MutexGuard<'a, Queue> {
         // Lazy records take up room as well, and would otherwise stay until the next periodic wake-up.
-        queue.hurry();
+        queue.set_urgent();
         self.work.notify_one();
         queue.count_waiting(1);
         self.room.wait(&mut queue);
@@ -146,7 +146,7 @@ impl Context {
                 return Err(SubmitError::Busy);
             }
             if !self.options.waits_for_room {
-                queue.hurry();
+                queue.set_urgent();
                 self.work.notify_one();
                 return Err(SubmitError::Busy);
             }
@@ -174,13 +174,14 @@ impl Context {
         self.room.notify_all();
     }
 
-    /// Queues a submission and returns its stamp. The caller holds the replica's lock, so the queue has a replica's
-    /// submissions in the order in which they changed it.
+    /// Queues a submission and returns its stamp. The caller holds the replica's lock, so a replica's submissions
+    /// are queued in the order in which they were applied to it.
     pub(crate) fn push(
         &self,
         log: &Arc<ReplicaLog>,
         change: Change,
-        (bytes, written_by): (u64, WrittenBy),
+        bytes: u64,
+        written_by: WrittenBy,
         done: Option<Callback>,
     ) -> Result<u64, SubmitError> {
         let mut queue = self.queue();
@@ -192,12 +193,15 @@ impl Context {
             bytes,
             done,
         });
-        // If `urgent` is set already, so is a wake-up.
-        if written_by != WrittenBy::NextFrame && queue.hurry() {
-            drop(queue);
-            if written_by == WrittenBy::Writer {
-                self.work.notify_one();
-            }
+        if written_by == WrittenBy::NextFrame {
+            return Ok(stamp);
+        }
+        let was_urgent = queue.is_urgent();
+        queue.set_urgent();
+        drop(queue);
+        // If the queue was urgent already, a thread has been woken for it.
+        if !was_urgent && written_by == WrittenBy::Writer {
+            self.work.notify_one();
         }
         Ok(stamp)
     }
@@ -206,7 +210,7 @@ impl Context {
         self.queue().space(self.options.segment_bytes / 64)
     }
 
-    /// Stops the journal for good. The writer then fails what is queued; the first failure is the one reported.
+    /// Stops the journal permanently. The writer then fails what is queued; the first failure is the one reported.
     pub(crate) fn fail(&self, failure: Failure) {
         self.queue().fail(failure);
         self.wake_all();

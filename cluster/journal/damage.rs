@@ -1,4 +1,4 @@
-//! What an open journal does about a damaged segment, whether a scrub, a read or the writer has found it.
+//! Handles a damaged segment in an open journal, whether a scrub, a read or the writer has found it.
 //!
 //! The index and the replicas' states are in memory, so the journal does not need the segment to continue. It leaves the
 //! segment, asks the replicas to purge their entries in it ([`Journal::over_budget`]), and deletes it.
@@ -24,7 +24,7 @@ impl Journal {
         self.context.damage.lock().take()
     }
 
-    /// Looks for segments whose files were deleted, replaced or truncated. That is much cheaper than a scrub. Blocks.
+    /// Checks for segments whose files were deleted, replaced or truncated. That is much cheaper than a scrub. Blocks.
     pub fn verify_names(&self) {
         for segment in self.context.needed_segments() {
             if let Err(error) = segment.verify_name() {
@@ -62,8 +62,10 @@ impl Segment {
 impl Context {
     /// Retires a segment that cannot be read. Returns the damage, unless the segment was freed meanwhile.
     pub(crate) fn report(&self, segment: &Segment, error: &ReadError) -> Option<Damage> {
+        if !self.is_needed(segment.number) {
+            return None;
+        }
         let damage = match error {
-            _ if !self.is_needed(segment.number) => return None,
             ReadError::Failed(_) => return None,
             ReadError::Damaged(damage) => damage.clone(),
             ReadError::Io { source, .. } => segment.damage(0, "a file that can be read", &source.to_string()),

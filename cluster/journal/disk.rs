@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::error::is_open_files;
+use crate::error::is_too_many_open_files;
 
 /// Operations on directories. Created, renamed and removed names are durable once [`Disk::sync_dir`] returns.
 pub trait Disk: Send + Sync + 'static {
@@ -60,7 +60,7 @@ pub trait DiskFile: Send + Sync {
     /// Drops the file from the page cache, so that the next read comes from the disk. A read during a direct write may
     /// have left an old page there.
     fn forget_cached(&self) {}
-    /// Whether `path` still leads to this file, as far as that can be told. An open file outlives its name.
+    /// Whether `path` still refers to this file; true if unknown. A file stays open after it is deleted or replaced.
     fn is_at(&self, path: &Path) -> bool {
         let _ = path;
         true
@@ -134,34 +134,34 @@ struct RealFile {
     file: fs::File,
     /// The same file, opened for direct I/O. `None` if the file system refuses that. On ext4 over virtio, a frame of
     /// 519 B takes 98 us with direct I/O, and 111 us when written to the page cache and synced (medians of 12,000).
-    through: Option<fs::File>,
+    direct: Option<fs::File>,
 }
 
 impl RealFile {
     fn new(file: fs::File, path: &Path) -> io::Result<Self> {
         Ok(RealFile {
             file,
-            through: open_through(path)?,
+            direct: open_direct(path)?,
         })
     }
 }
 
 #[cfg(target_os = "linux")]
-fn open_through(path: &Path) -> io::Result<Option<fs::File>> {
+fn open_direct(path: &Path) -> io::Result<Option<fs::File>> {
     use rustix::fs::OFlags;
     use std::os::unix::fs::OpenOptionsExt;
 
     let flags = (OFlags::DIRECT | OFlags::DSYNC).bits().cast_signed();
     match fs::File::options().write(true).custom_flags(flags).open(path) {
         Ok(file) => Ok(Some(file)),
-        Err(error) if is_open_files(&error) => Err(error),
+        Err(error) if is_too_many_open_files(&error) => Err(error),
         // Any other reason does not matter: writes through the page cache work as well.
         Err(_) => Ok(None),
     }
 }
 
 #[cfg(not(target_os = "linux"))]
-fn open_through(_path: &Path) -> io::Result<Option<fs::File>> {
+fn open_direct(_path: &Path) -> io::Result<Option<fs::File>> {
     Ok(None)
 }
 
@@ -185,15 +185,15 @@ impl DiskFile for RealFile {
 
     fn is_at(&self, path: &Path) -> bool {
         match (self.file.metadata(), fs::metadata(path)) {
-            (Ok(open), Ok(named)) => (open.dev(), open.ino()) == (named.dev(), named.ino()),
+            (Ok(open), Ok(at_path)) => (open.dev(), open.ino()) == (at_path.dev(), at_path.ino()),
             (_, Err(_)) => false,
             (Err(_), _) => true,
         }
     }
 
     fn write_through(&self, pages: &[u8], offset: u64) -> io::Result<bool> {
-        let Some(through) = &self.through else { return Ok(false) };
-        match through.write_all_at(pages, offset) {
+        let Some(direct) = &self.direct else { return Ok(false) };
+        match direct.write_all_at(pages, offset) {
             Ok(()) => Ok(true),
             // The device has larger blocks, or the file system allows opening for direct I/O but not writing.
             Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => Ok(false),
@@ -203,9 +203,9 @@ impl DiskFile for RealFile {
 
     #[cfg(target_os = "linux")]
     fn allocate(&self, bytes: u64) -> io::Result<bool> {
-        match rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), 0, bytes).map_err(io::Error::from)
-        {
-            Err(error) if crate::error::is_space(&error) => Err(error),
+        let allocated = rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), 0, bytes);
+        match allocated.map_err(io::Error::from) {
+            Err(error) if crate::error::is_out_of_space(&error) => Err(error),
             // Writing zeros reports any other failure that matters.
             result => Ok(result.is_ok()),
         }

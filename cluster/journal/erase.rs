@@ -6,7 +6,7 @@ use std::io;
 
 use crate::{journal::Journal, segment::parse_name};
 
-/// An erasure that has begun. It does not outlast the journal's handle.
+/// An erasure in progress. Valid only while the journal stays open.
 #[derive(Debug, Clone, Copy)]
 pub struct Erasing {
     last_segment: u32,
@@ -20,12 +20,14 @@ impl Journal {
         Erasing { last_segment }
     }
 
-    /// Deletes the erased segments that the journal does not know, as when an old copy of its directory was put back. Call this
-    /// only if the erasure does not end by itself: it may disturb a recycling that was under way at its start. Blocks.
+    /// Deletes erased segments that the journal does not track, such as those of a restored copy of its directory. Call this only
+    /// if the erasure does not finish by itself: it may disturb a recycling that was in progress when the erasure began. Blocks.
     pub fn remove_orphans(&self, erasing: Erasing) {
         let names = self.context.disk.list(&self.context.dir).unwrap_or_default();
         for name in names {
-            if parse_name(&name).is_some_and(|number| number <= erasing.last_segment && !self.context.is_needed(number))
+            if let Some(number) = parse_name(&name)
+                && number <= erasing.last_segment
+                && !self.context.is_needed(number)
             {
                 // If this fails, the erasure does not end.
                 let _ = self.context.disk.remove(&self.context.dir.join(name));
@@ -33,7 +35,7 @@ impl Journal {
         }
     }
 
-    /// Whether no file has those entries any more. Blocks.
+    /// Whether no file contains the erased entries any more. Blocks.
     ///
     /// # Errors
     /// If the directory cannot be read or synced.
@@ -44,6 +46,7 @@ impl Journal {
         if numbers.any(|number| number <= erasing.last_segment) {
             return Ok(false);
         }
-        disk.sync_dir(dir).map(|()| true)
+        disk.sync_dir(dir)?;
+        Ok(true)
     }
 }

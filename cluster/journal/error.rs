@@ -4,7 +4,7 @@ use std::{io, path::PathBuf, sync::Arc};
 
 use rustix::io::Errno;
 
-/// Why the journal stopped for good. It writes nothing afterwards: a failed sync may have lost data that a second sync
+/// Why the journal stopped permanently. It writes nothing afterwards: a failed sync may have lost data that a second sync
 /// would report as durable.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("the journal stopped: {reason}")]
@@ -162,16 +162,16 @@ impl OpenError {
 }
 
 /// Whether the process or the system has reached its limit of open files.
-pub(crate) fn is_open_files(error: &io::Error) -> bool {
+pub(crate) fn is_too_many_open_files(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
 /// Whether the disk or a quota is full.
-pub(crate) fn is_space(error: &io::Error) -> bool {
+pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// Whether a path no longer leads to a file that this process may use: something on the way was deleted or replaced.
+/// Whether a path no longer refers to a file that this process may use: one of its components was deleted or replaced.
 pub fn is_lost_name(error: &io::Error) -> bool {
     use io::ErrorKind::{AlreadyExists, IsADirectory, NotADirectory, NotFound, PermissionDenied};
     matches!(

@@ -52,11 +52,13 @@ impl Block {
             for (location, slot) in self.locations.iter().zip(&mut self.leader) {
                 if location.segment != 0 {
                     let leader = old[usize::from(*slot)];
-                    let found = self.leaders.iter().position(|known| *known == leader);
-                    *slot = found.unwrap_or_else(|| {
+                    let existing = self.leaders.iter().position(|known| *known == leader);
+                    if let Some(existing) = existing {
+                        *slot = existing as u8;
+                    } else {
+                        *slot = self.leaders.len() as u8;
                         self.leaders.push(leader);
-                        self.leaders.len() - 1
-                    }) as u8;
+                    }
                 }
             }
             return self.leader_slot(leader);
@@ -113,8 +115,8 @@ impl Index {
         None
     }
 
-    /// Removes the entries from `from` on, and calls `gone` for each.
-    pub(crate) fn remove_from(&mut self, from: u64, mut gone: impl FnMut(RecordLocation)) {
+    /// Removes the entries from `from` on, and calls `on_removed` for each.
+    pub(crate) fn remove_from(&mut self, from: u64, mut on_removed: impl FnMut(RecordLocation)) {
         while let Some(mut last) = self.blocks.last_entry() {
             let start = *last.key() * BLOCK_ENTRIES;
             if start + (BLOCK_ENTRIES - 1) < from {
@@ -122,7 +124,7 @@ impl Index {
             }
             let block = last.get_mut();
             let at = from.saturating_sub(start) as usize;
-            self.count -= clear(block, at..BLOCK_ENTRIES as usize, &mut gone);
+            self.count -= clear(block, at..BLOCK_ENTRIES as usize, &mut on_removed);
             if block.used > 0 {
                 break;
             }
@@ -130,8 +132,8 @@ impl Index {
         }
     }
 
-    /// Removes the entries up to and including `upto`, and calls `gone` for each.
-    pub(crate) fn remove_upto(&mut self, upto: u64, mut gone: impl FnMut(RecordLocation)) {
+    /// Removes the entries up to and including `upto`, and calls `on_removed` for each.
+    pub(crate) fn remove_upto(&mut self, upto: u64, mut on_removed: impl FnMut(RecordLocation)) {
         while let Some(mut first) = self.blocks.first_entry() {
             let start = *first.key() * BLOCK_ENTRIES;
             if start > upto {
@@ -139,7 +141,7 @@ impl Index {
             }
             let block = first.get_mut();
             let end = (upto - start).saturating_add(1).min(BLOCK_ENTRIES) as usize;
-            self.count -= clear(block, 0..end, &mut gone);
+            self.count -= clear(block, 0..end, &mut on_removed);
             if block.used > 0 {
                 break;
             }
@@ -161,11 +163,11 @@ impl Index {
     }
 }
 
-fn clear(block: &mut Block, range: std::ops::Range<usize>, gone: &mut impl FnMut(RecordLocation)) -> u64 {
+fn clear(block: &mut Block, range: std::ops::Range<usize>, on_removed: &mut impl FnMut(RecordLocation)) -> u64 {
     let mut cleared = 0;
     for location in &mut block.locations[range] {
         if location.segment != 0 {
-            gone(std::mem::take(location));
+            on_removed(std::mem::take(location));
             cleared += 1;
         }
     }

@@ -29,26 +29,26 @@ use parking_lot::Mutex;
 #[derive(Default)]
 pub(crate) struct RecentFrames {
     /// Consecutive frames with a single caller each.
-    for_one: AtomicU32,
+    single_caller_frames: AtomicU32,
     /// Time to write and sync a frame, in microseconds: a moving average in which the last frame has a weight of one
     /// eighth.
-    took: AtomicU32,
+    average_us: AtomicU32,
 }
 
 impl RecentFrames {
     pub(crate) fn is_uncontended(&self) -> bool {
-        let is_quick = self.took.load(Ordering::Relaxed) <= QUICK_SYNC_US;
-        is_quick && self.for_one.load(Ordering::Relaxed) >= INLINE_COMMIT_AFTER
+        let is_quick = self.average_us.load(Ordering::Relaxed) <= QUICK_SYNC_US;
+        is_quick && self.single_caller_frames.load(Ordering::Relaxed) >= INLINE_COMMIT_AFTER
     }
 
     /// Records a frame. Only the thread that holds the writer's lock calls this.
-    pub(crate) fn note(&self, for_one: bool, took: Duration) {
-        let before = self.for_one.load(Ordering::Relaxed);
-        let now = if for_one { before.saturating_add(1) } else { 0 };
-        self.for_one.store(now, Ordering::Relaxed);
-        let before = self.took.load(Ordering::Relaxed);
+    pub(crate) fn record(&self, has_single_caller: bool, took: Duration) {
+        let before = self.single_caller_frames.load(Ordering::Relaxed);
+        let now = if has_single_caller { before.saturating_add(1) } else { 0 };
+        self.single_caller_frames.store(now, Ordering::Relaxed);
+        let before = self.average_us.load(Ordering::Relaxed);
         let took = u32::try_from(took.as_micros()).unwrap_or(u32::MAX);
-        self.took.store(before - before / 8 + took / 8, Ordering::Relaxed);
+        self.average_us.store(before - before / 8 + took / 8, Ordering::Relaxed);
     }
 }
 
@@ -56,7 +56,7 @@ impl RecentFrames {
 pub(crate) type InlineWaker = Box<dyn Fn() + Send + Sync>;
 
 impl Context {
-    /// Who should write a submission of this size.
+    /// Which thread should write a submission of this size.
     pub(crate) fn writer_for(&self, bytes: u64) -> WrittenBy {
         let is_uncontended = is_small(bytes) && self.recent_frames.is_uncontended();
         if is_uncontended && self.inline_waker.get().is_some() {
@@ -76,7 +76,13 @@ impl Context {
 
 /// Runs one step of the writer, on its own thread or another.
 pub(crate) fn step(writer: &Mutex<Writer>) -> Step {
-    Guarded(&mut writer.lock()).0.step()
+    let mut writer = writer.lock();
+    guarded_step(&mut writer)
+}
+
+fn guarded_step(writer: &mut Writer) -> Step {
+    let guard = PanicGuard(writer);
+    guard.0.step()
 }
 
 impl Journal {
@@ -92,22 +98,22 @@ impl Journal {
     /// usually fast. Does nothing on a journal without threads.
     pub fn commit_inline(&self) {
         let Some(writer) = &self.writer else { return };
-        let mut is_left_over = false;
+        let mut has_work_left = false;
         if let Some(mut writer) = writer.try_lock()
-            && writer.is_at_rest()
+            && writer.is_drained()
         {
-            Guarded(&mut writer).0.step();
-            if writer.is_at_rest() {
+            guarded_step(&mut writer);
+            if writer.is_drained() {
                 // Submissions since that step began have woken a thread themselves.
                 return;
             }
-            is_left_over = true;
+            has_work_left = true;
         }
-        // Another thread may hold the writer and be past draining the queue. `urgent` then tells whether anything was
+        // Another thread may hold the writer and be past draining the queue. `urgent` then shows whether anything was
         // queued since.
         let mut queue = self.context.queue();
-        if is_left_over {
-            queue.hurry();
+        if has_work_left {
+            queue.set_urgent();
         }
         if queue.is_urgent() {
             drop(queue);
@@ -117,9 +123,9 @@ impl Journal {
 }
 
 /// Fails the journal when the writer panics, so that no caller waits forever.
-struct Guarded<'a>(&'a mut Writer);
+struct PanicGuard<'a>(&'a mut Writer);
 
-impl Drop for Guarded<'_> {
+impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.0.fail(Failure::new("its writer ended"));

@@ -11,7 +11,7 @@ use std::{
 use crate::{
     context::Context,
     disk::Disk,
-    error::{Failure, OpenError, is_space},
+    error::{Failure, OpenError, is_out_of_space},
     inline_commit,
     limits::{IDLE_WAKE, Options},
     pages::Pages,
@@ -34,7 +34,7 @@ pub struct Journal {
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// What opening the journal found.
+/// The result of recovery.
 #[derive(Debug, Clone, Default)]
 pub struct Recovered {
     /// There was no journal, so a new one was created. If the node had one before, its disk was replaced.
@@ -124,16 +124,13 @@ impl Journal {
     /// Counters and gauges.
     pub fn stats(&self) -> Stats {
         let counters = &self.context.counters;
-        let (segments, used_bytes) = {
-            let segments = self.context.segments.read();
-            (
-                segments.len() as u64,
-                segments.values().map(|segment| segment.bytes).sum::<u64>(),
-            )
-        };
+        let segments = self.context.segments.read();
+        let segment_count = segments.len() as u64;
+        let used_bytes: u64 = segments.values().map(|segment| segment.bytes).sum();
+        drop(segments);
         let queue = self.context.queue();
         Stats {
-            segments,
+            segments: segment_count,
             spare_segments: queue.spare_segments(),
             disk_bytes: used_bytes + queue.unused_bytes(),
             queued_bytes: queue.queued_bytes(),
@@ -180,12 +177,16 @@ fn open(
     if blocking && loaded.is_none() {
         Watermark::remove(dir, context.disk.as_ref())?;
     }
-    let (loaded, fresh) = match loaded {
-        Some(loaded) => (loaded, false),
-        None => (make_new(&context)?, true),
+    let fresh = loaded.is_none();
+    let loaded = match loaded {
+        Some(loaded) => loaded,
+        None => create_first_segment(&context)?,
     };
-    let watermark = blocking.then(|| Watermark::open(dir, &context.options.identity, context.disk.as_ref()));
-    let watermark = watermark.flatten();
+    let watermark = if blocking {
+        Watermark::open(dir, &context.options.identity, context.disk.as_ref())
+    } else {
+        None
+    };
     if let Some(watermark) = &watermark {
         watermark.check(&loaded)?;
     }
@@ -200,7 +201,7 @@ fn open(
         frames: loaded.frames,
         segments: loaded.segments.len() as u64,
     };
-    let stepper = adopt(&context, loaded, watermark);
+    let stepper = resume(&context, loaded, watermark);
     Ok((
         Journal {
             context,
@@ -213,10 +214,10 @@ fn open(
 }
 
 /// Creates the first segment of a new journal.
-fn make_new(context: &Context) -> Result<Loaded, OpenError> {
+fn create_first_segment(context: &Context) -> Result<Loaded, OpenError> {
     let path = segment::path_of(&context.dir, 1);
     let made = prepare::create(context, 1, context.options.small_segment_bytes()).map_err(|source| {
-        if is_space(&source) {
+        if is_out_of_space(&source) {
             let _ = context.disk.remove(&segment::spare_path_of(&context.dir, 1));
             OpenError::StorageFull { path: path.clone() }
         } else {
@@ -231,7 +232,7 @@ fn make_new(context: &Context) -> Result<Loaded, OpenError> {
 }
 
 /// Makes the writer and the preparer continue from the recovered state.
-fn adopt(context: &Arc<Context>, loaded: Loaded, watermark: Option<Watermark>) -> Stepper {
+fn resume(context: &Arc<Context>, loaded: Loaded, watermark: Option<Watermark>) -> Stepper {
     let next_number = loaded.next_number();
     context
         .queue()
@@ -248,17 +249,17 @@ fn adopt(context: &Arc<Context>, loaded: Loaded, watermark: Option<Watermark>) -
         offset: loaded.offset,
         next_frame: loaded.next_frame,
         oldest: loaded.oldest,
-        kept: loaded.oldest,
+        oldest_unfreed: loaded.oldest,
         backlog: VecDeque::new(),
-        started: 0,
+        synced_entries: 0,
         frame: Vec::new(),
-        look: true,
+        needs_gc_check: true,
         plan: Plan::default(),
-        took: Duration::ZERO,
+        last_write_time: Duration::ZERO,
         pages: Pages::default(),
-        goes_through: true,
-        synced: 0,
-        seen_frame: 0,
+        uses_direct_io: true,
+        synced_stamp: 0,
+        frame_at_last_tidy: 0,
         watermark,
     };
     let preparer = Preparer {
@@ -327,10 +328,12 @@ fn run_preparer(mut preparer: Preparer) {
             Prepared::Shortage => Some(context.options.space_retry),
         };
         let mut queue = context.queue();
-        let nothing = |queue: &mut Queue| queue.is_prepared(pause.is_some());
+        let has_no_work = |queue: &mut Queue| queue.is_prepared(pause.is_some());
         match pause {
-            None => context.prepare.wait_while(&mut queue, nothing),
-            Some(pause) => drop(context.prepare.wait_while_for(&mut queue, nothing, pause)),
+            None => context.prepare.wait_while(&mut queue, has_no_work),
+            Some(pause) => {
+                context.prepare.wait_while_for(&mut queue, has_no_work, pause);
+            }
         }
     }
 }

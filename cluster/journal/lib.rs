@@ -14,12 +14,12 @@
 //! | `budget` | the size of new segments; which entries are over the budget |
 //! | `prepare` | creating and recycling segments ahead of need |
 //! | `recover/` | opening existing files: scan, checks, replay |
-//! | `watermark` | the number of the last synced frame, by which recovery notices a lost end |
+//! | `watermark` | the number of the last synced frame, by which recovery detects lost frames at the end |
 //! | `replica_log` | one replica in memory: as submitted, and as synced |
-//! | `index`, `cache` | where entries stand on disk; the budget of those in memory |
+//! | `index`, `cache` | the locations of entries on disk; the budget of cached entries |
 //! | `queue`, `context` | the writer's queue; state that all threads share |
 //! | `format/`, `segment` | bytes on disk, file names |
-//! | `disk`, `pages` | the file system behind a trait; frames as whole pages, for writes past its cache |
+//! | `disk`, `pages` | the file system behind a trait; frames as whole pages, for direct I/O |
 //! | `limits`, `types`, `error` | settings, values, errors |
 //! | `tests/` | crash tests on a simulated disk that loses power, and tests on a real one |
 //!
@@ -28,7 +28,7 @@
 //!   callback's frame.
 //! - Frames keep the order of submission. Recovery after a crash finds a prefix of the submissions, with every one that
 //!   was called back.
-//! - A failed sync is never retried: the journal stops for good.
+//! - A failed sync is never retried: the journal stops permanently.
 //! - Segments are freed oldest first, after a synced frame has recorded that recovery does not need them.
 //! - Recovery needs no disk space, and refuses damage that a crash cannot cause.
 //!

@@ -35,7 +35,7 @@ pub(crate) const PREWRITE_PIECE_BYTES: usize = 16 << 10;
 /// Alignment of direct I/O. Devices and file systems require 512 or 4096.
 pub(crate) const PAGE_BYTES: usize = 4096;
 /// Longer frames go through the page cache. Direct I/O would copy them into another buffer of that size.
-pub(crate) const MAX_THROUGH_BYTES: usize = 1 << 20;
+pub(crate) const MAX_DIRECT_BYTES: usize = 1 << 20;
 /// How often an idle writer wakes up to write lazy records and to check old segments.
 pub(crate) const IDLE_WAKE: Duration = Duration::from_secs(1);
 /// Inline commit begins after this many consecutive frames with a single caller each.

@@ -24,7 +24,7 @@ impl Pages {
     ///
     /// # Errors
     /// When the bytes before the frame have to be read and cannot be.
-    pub(crate) fn lay(&mut self, segment: &Segment, offset: u64, frame: &[u8]) -> io::Result<(&[u8], u64)> {
+    pub(crate) fn lay_out(&mut self, segment: &Segment, offset: u64, frame: &[u8]) -> io::Result<(&[u8], u64)> {
         let before = (offset % PAGE_BYTES as u64) as usize;
         let end = before + frame.len();
         let length = end.next_multiple_of(PAGE_BYTES);

@@ -9,7 +9,7 @@ use std::{
 use crate::{
     context::Context,
     disk::DiskFile,
-    error::{Failure, is_lost_name, is_open_files, is_space},
+    error::{Failure, is_lost_name, is_out_of_space, is_too_many_open_files},
     format::header::SegmentHeader,
     limits::{LARGE_FRAME_BYTES, PREWRITE_BYTES, PREWRITE_PIECE_BYTES, SEGMENT_HEADER_BYTES},
     pages::aligned_zeros,
@@ -23,7 +23,7 @@ pub enum Prepared {
     Worked,
     /// There is nothing to do.
     Idle,
-    /// There is no space for a segment, its directory is missing or closed to this process, or the limit of open files is reached.
+    /// There is no space for a segment, its directory is missing or not accessible, or the limit of open files is reached.
     Shortage,
     /// The journal failed or was closed.
     Stopped,
@@ -43,7 +43,7 @@ impl Preparer {
         let result = match self.leftovers.pop() {
             // Leftovers go first: the space they take may be the only space there is.
             Some(name) => self.remove(&self.context.dir.join(name)),
-            None => self.one_segment(),
+            None => self.prepare_segment(),
         };
         match result {
             Ok(prepared) => prepared,
@@ -56,31 +56,28 @@ impl Preparer {
         }
     }
 
-    fn one_segment(&mut self) -> io::Result<Prepared> {
-        let (old, wanted, bytes, takes_any, condemned) = {
-            let mut queue = self.context.queue();
-            if queue.failure().is_some() {
-                return Ok(Prepared::Stopped);
-            }
-            let wanted = queue.wants_segment();
-            if !wanted {
-                // The load may no longer call for the segment that found no space.
-                queue.set_shortage(false);
-            }
-            (
-                queue.take_free(),
-                wanted,
-                queue.load.segment_bytes(),
-                queue.takes_any_segment(),
-                queue.condemned(),
-            )
-        };
+    fn prepare_segment(&mut self) -> io::Result<Prepared> {
+        let mut queue = self.context.queue();
+        if queue.failure().is_some() {
+            return Ok(Prepared::Stopped);
+        }
+        let wanted = queue.wants_segment();
+        if !wanted {
+            // The load may no longer need the segment for which there was no space.
+            queue.set_shortage(false);
+        }
+        let old = queue.take_free();
+        let bytes = queue.load.segment_bytes();
+        let takes_any = queue.takes_any_segment();
+        let last_to_discard = queue.last_to_discard();
+        drop(queue);
+
         let fits = |old: &Segment| old.bytes == bytes || (takes_any && self.context.options.is_segment_size(old.bytes));
         let old_path = old.as_ref().map(|old| old.path.clone());
         let made = match old {
             None if !wanted => return Ok(Prepared::Idle),
-            // The file may be missing, too short, or on bad sectors, or have what must be erased.
-            Some(old) if old.number <= condemned || !old.file.is_at(&old.path) => return self.remove(&old.path),
+            // The file may be missing, too short, or on bad sectors, or contain entries that must be erased.
+            Some(old) if old.number <= last_to_discard || !old.file.is_at(&old.path) => return self.remove(&old.path),
             // A reader may still use the file, and overwriting it would make a valid entry look damaged. So it is
             // deleted.
             Some(old) if !wanted || !fits(&old) || Arc::strong_count(&old) > 1 => return self.remove(&old.path),
@@ -96,7 +93,7 @@ impl Preparer {
                 Ok(Prepared::Worked)
             }
             // All these conditions are temporary.
-            Err(error) if is_space(&error) || is_open_files(&error) || is_lost_name(&error) => {
+            Err(error) if is_out_of_space(&error) || is_too_many_open_files(&error) || is_lost_name(&error) => {
                 if is_lost_name(&error) {
                     // The directory may have been deleted. If this fails, the next attempt gets here again.
                     let _ = self.context.disk.create_dir(&self.context.dir);
@@ -104,8 +101,8 @@ impl Preparer {
                 // An incomplete file only takes space that others need. If deleting it fails, the next attempt
                 // overwrites it, or the next start deletes it.
                 let spare = segment::spare_path_of(&self.context.dir, self.next_number);
-                let named = segment::path_of(&self.context.dir, self.next_number);
-                for path in old_path.into_iter().chain([spare, named]) {
+                let renamed = segment::path_of(&self.context.dir, self.next_number);
+                for path in old_path.into_iter().chain([spare, renamed]) {
                     let _ = self.context.disk.remove(&path);
                 }
                 self.context.queue().set_shortage(true);
@@ -113,10 +110,7 @@ impl Preparer {
                 self.context.room.notify_all();
                 Ok(Prepared::Shortage)
             }
-            Err(error) if self.context.queue().failure().is_some() => {
-                drop(error);
-                Ok(Prepared::Stopped)
-            }
+            Err(_) if self.context.queue().failure().is_some() => Ok(Prepared::Stopped),
             Err(error) => Err(error),
         }
     }

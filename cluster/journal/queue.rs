@@ -38,25 +38,25 @@ pub(crate) enum Change {
     Remove,
 }
 
-/// Who writes a submission.
+/// Which thread writes a submission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WrittenBy {
     /// The writer's thread, which is woken.
     Writer,
     /// A thread that is awake already: see [`crate::Journal::on_uncontended`].
     Inline,
-    /// The next frame takes it along; nobody is woken.
+    /// No thread is woken: the submission goes into the next frame.
     NextFrame,
 }
 
-/// What came of a request for room.
+/// The result of a request for room.
 pub(crate) enum Reserved {
     Yes,
     /// There will be room once the writer has synced some more.
     NotYet,
 }
 
-/// What the writer took out of the queue.
+/// The state of the queue when the writer drained it.
 pub(crate) struct Taken {
     pub(crate) is_closing: bool,
     /// No further segment is ready.
@@ -74,15 +74,15 @@ pub(crate) struct Queue {
     last_stamp: u64,
     /// Number of the segment being written.
     current: u32,
-    /// Its size.
+    /// Size of the current segment.
     current_bytes: u64,
-    /// Bytes left in it.
+    /// Bytes left in the current segment.
     remaining: u64,
     /// Segments ready to be written, in order.
     ready: VecDeque<Arc<Segment>>,
-    /// The last segment that was found damaged, or 0. It and those before it are freed as soon as possible.
+    /// The last segment that was found damaged, or 0. Segments up to this one are freed as soon as possible.
     retired: u32,
-    /// The last segment whose file an erasure deletes, or 0. Their live entries move on.
+    /// The last segment whose file an erasure deletes, or 0. Live entries in segments up to this one are moved forward.
     erased: u32,
     /// Segments to recycle or delete.
     free: Vec<Arc<Segment>>,
@@ -90,7 +90,7 @@ pub(crate) struct Queue {
     shortage: bool,
     /// The last write found no space, on a file system that does not overwrite in place.
     write_shortage: bool,
-    /// A submission waits that must not wait for the next wake-up.
+    /// A queued submission must be written now, not at the writer's next periodic wake-up.
     urgent: bool,
     closing: bool,
     failed: Option<Failure>,
@@ -122,7 +122,7 @@ impl Queue {
     }
 }
 
-/// For those who submit.
+/// Methods for submitters.
 impl Queue {
     /// Reserves room for entries. The first submission may exceed `limit`.
     pub(crate) fn reserve_entries(&mut self, bytes: u64, limit: u64) -> Result<Reserved, SubmitError> {
@@ -135,7 +135,7 @@ impl Queue {
                 self.queued_bytes = wanted;
                 return Ok(Reserved::Yes);
             }
-        } else if self.is_short() {
+        } else if self.lacks_space() {
             return Err(SubmitError::StorageFull);
         }
         Ok(Reserved::NotYet)
@@ -158,7 +158,7 @@ impl Queue {
         self.queued_bytes -= bytes;
     }
 
-    /// Counts a caller that begins (1) or ends (-1) to wait for room.
+    /// Counts a caller that starts (1) or stops (-1) waiting for room.
     pub(crate) fn count_waiting(&mut self, change: i32) {
         self.waiting = self.waiting.saturating_add_signed(change);
     }
@@ -176,9 +176,9 @@ impl Queue {
         self.submissions.push(submission);
     }
 
-    /// Has the next step of the writer write what waits. False if that was decided already: then somebody was woken.
-    pub(crate) fn hurry(&mut self) -> bool {
-        !std::mem::replace(&mut self.urgent, true)
+    /// Makes the writer's next step write the queued submissions. Wakes no thread.
+    pub(crate) fn set_urgent(&mut self) {
+        self.urgent = true;
     }
 
     pub(crate) fn is_urgent(&self) -> bool {
@@ -186,13 +186,14 @@ impl Queue {
     }
 }
 
-/// For the writer.
+/// Methods for the writer.
 impl Queue {
-    /// Moves all submissions to the writer's `backlog`; `None` when there is nothing to do. Committed positions alone are
-    /// worth no write of their own: they go with what comes next, or at the next wake-up. Otherwise every append would be
+    /// Moves all submissions to the writer's `backlog`; `None` when there is nothing to do. Committed positions alone do
+    /// not trigger a write: they go with the next submission, or at the next wake-up. Otherwise every append would be
     /// followed by a second sync.
     pub(crate) fn take(&mut self, backlog: &mut VecDeque<Submission>, has_own_work: bool) -> Option<Taken> {
-        if !(self.urgent || self.closing || has_own_work || self.should_skip()) {
+        let has_work = self.urgent || self.closing || has_own_work || self.should_skip();
+        if !has_work {
             return None;
         }
         self.urgent = false;
@@ -208,14 +209,14 @@ impl Queue {
         backlog.extend(self.submissions.drain(..));
     }
 
-    /// Takes note of a synced frame, after which `remaining` bytes of the segment are left.
-    pub(crate) fn note_synced(&mut self, bytes: u64, remaining: u64) {
+    /// Records a synced frame, after which `remaining` bytes of the segment are left.
+    pub(crate) fn record_synced(&mut self, bytes: u64, remaining: u64) {
         self.release(bytes);
         self.remaining = remaining;
         self.write_shortage = false;
     }
 
-    pub(crate) fn note_write_shortage(&mut self) {
+    pub(crate) fn record_write_shortage(&mut self) {
         self.write_shortage = true;
     }
 
@@ -232,10 +233,14 @@ impl Queue {
         Some(next)
     }
 
-    /// Whether the writer should leave its segment early, to reach those of another size, or because it is condemned. That
-    /// never takes the reserve.
+    /// Whether the writer should leave its segment early, to reach segments of another size, or because the segment is
+    /// to be discarded. Skipping never uses up the reserve.
     fn should_skip(&self) -> bool {
-        let needed = SPARE_SEGMENTS + usize::from(self.current > self.condemned());
+        let needed = if self.current <= self.last_to_discard() {
+            SPARE_SEGMENTS
+        } else {
+            SPARE_SEGMENTS + 1
+        };
         self.ready.len() >= needed && self.queued_bytes <= self.ready[1].usable()
     }
 
@@ -245,7 +250,7 @@ impl Queue {
         sizes.fold(self.load.segment_bytes(), u64::min)
     }
 
-    /// Closes an empty queue for good. False if something was submitted meanwhile.
+    /// Closes an empty queue permanently. False if something was submitted meanwhile.
     pub(crate) fn close(&mut self) -> bool {
         let is_empty = self.submissions.is_empty();
         if is_empty {
@@ -264,15 +269,15 @@ impl Queue {
         self.ready.is_empty() && self.failed.is_none() && !self.cannot_close()
     }
 
-    /// Whether the journal is to be closed, and lacks the segment for what waits.
+    /// Whether the journal is closing, and has no space for a segment for the queued submissions.
     pub(crate) fn cannot_close(&self) -> bool {
         self.closing && self.shortage && self.ready.is_empty()
     }
 }
 
-/// For the preparer.
+/// Methods for the preparer.
 impl Queue {
-    /// Puts recovered segments to use.
+    /// Initializes the queue with the recovered segments.
     pub(crate) fn begin(
         &mut self,
         tail: &Segment,
@@ -302,15 +307,15 @@ impl Queue {
         sizes.take_while(|bytes| *bytes == self.load.segment_bytes()).count() <= SPARE_SEGMENTS
     }
 
-    /// Whether a segment of any size is welcome, as there is no space for one of the right size.
+    /// Whether a segment of any size is acceptable, as there is no space for one of the right size.
     pub(crate) fn takes_any_segment(&self) -> bool {
         self.shortage && self.ready.len() < SPARE_SEGMENTS
     }
 
     /// How many freed segments wait for recycling.
     fn kept_segments(&self) -> usize {
-        let has_condemned = self.free.iter().any(|segment| segment.number <= self.condemned());
-        if self.wants_segment() || self.load.is_resting() || has_condemned {
+        let has_discarded = self.free.iter().any(|segment| segment.number <= self.last_to_discard());
+        if self.wants_segment() || self.load.is_resting() || has_discarded {
             0
         } else {
             KEPT_SEGMENTS
@@ -319,12 +324,17 @@ impl Queue {
 
     /// An old segment to be recycled, or deleted if no further one is wanted.
     pub(crate) fn take_free(&mut self) -> Option<Arc<Segment>> {
-        (self.free.len() > self.kept_segments()).then(|| self.free.pop())?
+        if self.free.len() <= self.kept_segments() {
+            return None;
+        }
+        self.free.pop()
     }
 
     /// Whether the preparer has nothing to do. During a `shortage` it makes no new segments.
     pub(crate) fn is_prepared(&self, shortage: bool) -> bool {
-        (shortage || !self.wants_segment()) && self.free.len() <= self.kept_segments() && self.failed.is_none()
+        let should_create = !shortage && self.wants_segment();
+        let has_surplus = self.free.len() > self.kept_segments();
+        !should_create && !has_surplus && self.failed.is_none()
     }
 
     pub(crate) fn add_segment(&mut self, segment: Arc<Segment>) {
@@ -341,21 +351,21 @@ impl Queue {
     }
 }
 
-/// For everybody.
+/// Methods for all threads.
 impl Queue {
     /// Bytes of entries that may be in flight at once. The last segment that is ready is kept for votes, truncations,
-    /// purges and for moving records; entries get what is before it.
+    /// purges and for moving records; entries may use only the space before it.
     fn capacity(&self) -> u64 {
         match self.ready.len() {
             0 => 0,
             1 => self.remaining,
-            // What waits fits one whole segment, so it cannot reach into the reserve, wherever the current one ends.
+            // Queued entries fit into one segment, so they cannot reach into the reserve, wherever the current one ends.
             _ => self.ready[0].usable(),
         }
     }
 
-    /// Whether the disk lacked space of late.
-    pub(crate) fn is_short(&self) -> bool {
+    /// Whether the last attempt to create a segment, or the last write, found no space.
+    pub(crate) fn lacks_space(&self) -> bool {
         self.shortage || self.write_shortage
     }
 
@@ -367,7 +377,7 @@ impl Queue {
 
     /// How much room there is for entries, of which `margin` bytes should be free.
     pub(crate) fn space(&self, margin: u64) -> SpaceStatus {
-        if !self.is_short() {
+        if !self.lacks_space() {
             SpaceStatus::Ok
         } else if self.write_shortage || self.capacity() < self.queued_bytes + margin {
             SpaceStatus::Full
@@ -397,7 +407,7 @@ impl Queue {
         self.retired
     }
 
-    /// Condemns all segments, and the one that the preparer may be recycling. Returns the last.
+    /// Marks all segments for erasure, including the one that the preparer may be recycling. Returns the last one's number.
     pub(crate) fn erase(&mut self) -> u32 {
         self.erased = 1 + self.ready.back().map_or(self.current, |segment| segment.number);
         self.erased
@@ -407,8 +417,8 @@ impl Queue {
         self.erased
     }
 
-    /// The last segment that the writer leaves at once, and that is never recycled.
-    pub(crate) fn condemned(&self) -> u32 {
+    /// The last retired or erased segment. The writer leaves all segments up to this one at once, and none is recycled.
+    pub(crate) fn last_to_discard(&self) -> u32 {
         self.retired.max(self.erased)
     }
 
@@ -416,7 +426,7 @@ impl Queue {
         self.ready.len() as u64
     }
 
-    /// Has the writer close the journal once it has written what waits.
+    /// Makes the writer close the journal once it has written all queued submissions.
     pub(crate) fn begin_close(&mut self) {
         self.closing = true;
     }
@@ -425,7 +435,7 @@ impl Queue {
         self.closing
     }
 
-    /// Whether the journal goes on.
+    /// Whether the journal is neither closing nor stopped.
     pub(crate) fn is_open(&self) -> bool {
         !self.closing && self.failed.is_none()
     }

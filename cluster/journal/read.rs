@@ -16,8 +16,8 @@ use crate::{
     types::{Entry, Leader, LogId, ReplicaKey, ReplicaState},
 };
 
-enum Found {
-    CachedEntry(Entry),
+enum EntrySource {
+    Cached(Entry),
     Stored(Stored),
 }
 
@@ -43,8 +43,8 @@ impl Journal {
     /// # Errors
     /// When the journal stopped, a segment cannot be read or a stored entry is damaged. Such a segment is retired.
     pub fn read(&self, key: ReplicaKey, range: Range<u64>, max_bytes: u64) -> Result<Vec<Entry>, ReadError> {
-        let found = self.find(key, range, max_bytes, false)?.unwrap_or_default();
-        fetch(&self.context, key, found)
+        let sources = self.find(key, range, max_bytes, false)?.unwrap_or_default();
+        fetch(&self.context, key, sources)
     }
 
     /// Like [`Journal::read`], but never reads from the disk. Returns `None` when an entry is not in the cache.
@@ -58,7 +58,7 @@ impl Journal {
         max_bytes: u64,
     ) -> Result<Option<Vec<Entry>>, ReadError> {
         match self.find(key, range, max_bytes, true)? {
-            Some(found) => fetch(&self.context, key, found).map(Some),
+            Some(sources) => fetch(&self.context, key, sources).map(Some),
             None => Ok(None),
         }
     }
@@ -89,7 +89,7 @@ impl Journal {
         range: Range<u64>,
         max_bytes: u64,
         cached_only: bool,
-    ) -> Result<Option<Vec<Found>>, ReadError> {
+    ) -> Result<Option<Vec<EntrySource>>, ReadError> {
         if let Some(failure) = self.failed() {
             return Err(failure.into());
         }
@@ -100,15 +100,15 @@ impl Journal {
         let Some(last) = inner.submitted.last else {
             return Ok(Some(Vec::new()));
         };
-        let mut found = Vec::new();
+        let mut sources = Vec::new();
         let mut bytes = 0;
         for index in range.start.max(inner.submitted.first)..range.end.min(last.index.saturating_add(1)) {
             if let Some(entry) = inner.submitted.cached(index) {
                 bytes += entry.payload.len() as u64;
-                if bytes > max_bytes && !found.is_empty() {
+                if bytes > max_bytes && !sources.is_empty() {
                     break;
                 }
-                found.push(Found::CachedEntry(entry.clone()));
+                sources.push(EntrySource::Cached(entry.clone()));
                 continue;
             }
             if cached_only {
@@ -116,12 +116,12 @@ impl Journal {
             }
             let stored = locate(&self.context, &inner, index)?;
             bytes += u64::from(stored.location.length);
-            if bytes > max_bytes && !found.is_empty() {
+            if bytes > max_bytes && !sources.is_empty() {
                 break;
             }
-            found.push(Found::Stored(stored));
+            sources.push(EntrySource::Stored(stored));
         }
-        Ok(Some(found))
+        Ok(Some(sources))
     }
 }
 
@@ -149,19 +149,19 @@ fn locate(context: &Context, inner: &LogState, index: u64) -> Result<Stored, Rea
     })
 }
 
-fn fetch(context: &Context, key: ReplicaKey, found: Vec<Found>) -> Result<Vec<Entry>, ReadError> {
-    let mut entries = Vec::with_capacity(found.len());
+fn fetch(context: &Context, key: ReplicaKey, sources: Vec<EntrySource>) -> Result<Vec<Entry>, ReadError> {
+    let mut entries = Vec::with_capacity(sources.len());
     let mut span: Vec<Stored> = Vec::new();
-    for item in found {
-        match item {
-            Found::Stored(stored) => {
+    for source in sources {
+        match source {
+            EntrySource::Stored(stored) => {
                 if !span.is_empty() && !continues(&span, &stored) {
                     read_span(context, key, &span, &mut entries)?;
                     span.clear();
                 }
                 span.push(stored);
             }
-            Found::CachedEntry(entry) => {
+            EntrySource::Cached(entry) => {
                 read_span(context, key, &span, &mut entries)?;
                 span.clear();
                 entries.push(entry);
@@ -207,7 +207,7 @@ fn read_records(key: ReplicaKey, span: &[Stored], entries: &mut Vec<Entry>) -> R
     };
     first.segment.file.read_at(&mut buffer, start).map_err(io)?;
     if verify_all(key, span, &buffer, start).is_err() {
-        // The page cache may be older than the disk, which decides.
+        // The page cache may be stale, so only a mismatch on the disk is damage.
         first.segment.file.forget_cached();
         first.segment.file.read_at(&mut buffer, start).map_err(io)?;
         verify_all(key, span, &buffer, start)?;
@@ -247,11 +247,9 @@ fn verify(key: ReplicaKey, stored: &Stored, bytes: &[u8]) -> Result<(), Damage> 
         .ok_or_else(|| damage("bytes that do not match their checksum".into()))?;
     let header = record.header;
     let is_entry = matches!(header.kind, Kind::Entry | Kind::Moved);
-    if !is_entry
-        || header.key != key
-        || header.id != stored.id
-        || record.payload.len() != stored.location.length as usize
-    {
+    let is_expected =
+        header.key == key && header.id == stored.id && record.payload.len() == stored.location.length as usize;
+    if !is_entry || !is_expected {
         return Err(damage(format!("a record of {:?}, {:?}", header.key, header.id)));
     }
     Ok(())

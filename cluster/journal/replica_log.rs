@@ -238,7 +238,7 @@ impl SubmittedLog {
 
 impl DiskLog {
     /// Records the location of a new or moved entry.
-    pub(crate) fn location(&mut self, id: LogId, location: RecordLocation) {
+    pub(crate) fn set_location(&mut self, id: LogId, location: RecordLocation) {
         let usage = self.usage.entry(location.segment).or_default();
         usage.entries += 1;
         usage.bytes += record_bytes(location.length as usize);
@@ -276,10 +276,10 @@ impl DiskLog {
 }
 
 fn release(usage: &mut BTreeMap<u32, Usage>, location: RecordLocation) {
-    if let Some(found) = usage.get_mut(&location.segment) {
-        found.entries -= 1;
-        found.bytes -= record_bytes(location.length as usize);
-        if found.entries == 0 {
+    if let Some(segment_usage) = usage.get_mut(&location.segment) {
+        segment_usage.entries -= 1;
+        segment_usage.bytes -= record_bytes(location.length as usize);
+        if segment_usage.entries == 0 {
             usage.remove(&location.segment);
         }
     }

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// A read during a direct write may leave an old page in the page cache. So only a repeated mismatch is damage.
-const READS: u32 = 3;
+const READ_ATTEMPTS: u32 = 3;
 const READ_PAUSE: Duration = Duration::from_millis(20);
 
 /// The position of a scrub. The default is the start of the journal.
@@ -44,17 +44,16 @@ impl Journal {
     /// Verifies about `max_bytes` of what recovery would read, and advances the cursor. Returns `None` at the end. Blocks.
     ///
     /// # Errors
-    /// When a segment cannot be read. Damage is no error.
+    /// When a segment cannot be read. Damage is reported in the result, not as an error.
     pub fn scrub(&self, cursor: &mut ScrubCursor, max_bytes: u64) -> Result<Option<Scrubbed>, ReadError> {
         let segments = self.context.needed_segments();
-        let last = *cursor
-            .last
-            .get_or_insert(segments.iter().map(|segment| segment.number).max().unwrap_or_default());
-        let left = segments
+        let newest = segments.iter().map(|segment| segment.number).max().unwrap_or_default();
+        let last = *cursor.last.get_or_insert(newest);
+        let remaining = segments
             .into_iter()
             .filter(|segment| (cursor.segment..=last).contains(&segment.number));
         // While this reference exists, the file is not recycled. It may be deleted.
-        let Some(segment) = left.min_by_key(|segment| segment.number) else {
+        let Some(segment) = remaining.min_by_key(|segment| segment.number) else {
             return Ok(None);
         };
         let from = if segment.number == cursor.segment {
@@ -64,16 +63,22 @@ impl Journal {
         };
         let synced = segment.synced_bytes.load(Ordering::Acquire);
         let mut verified = self.verify(&segment, from..synced, max_bytes, from == 0);
-        for _ in 1..READS {
+        for _ in 1..READ_ATTEMPTS {
             if matches!(verified, Err(ReadError::Damaged(_))) {
                 thread::sleep(READ_PAUSE);
                 verified = self.verify(&segment, from..synced, max_bytes, true);
             }
         }
-        (cursor.segment, cursor.offset) = match verified {
-            Ok(end) if end < synced => (segment.number, end),
-            _ => (segment.number + 1, 0),
-        };
+        match verified {
+            Ok(end) if end < synced => {
+                cursor.segment = segment.number;
+                cursor.offset = end;
+            }
+            _ => {
+                cursor.segment = segment.number + 1;
+                cursor.offset = 0;
+            }
+        }
         let (bytes, damage) = match verified {
             Ok(end) => (end - from, None),
             Err(_) if !self.context.is_needed(segment.number) => (0, None),
@@ -91,7 +96,7 @@ impl Journal {
         max_bytes: u64,
         forgets_cache: bool,
     ) -> Result<u64, ReadError> {
-        // By its name, as recovery would: the open file may have been deleted or replaced.
+        // Opened by name, as in recovery: the open file may have been deleted or replaced.
         let file = self.context.disk.open(&segment.path);
         let file = file.map_err(|error| read_error(segment, 0, error))?;
         segment.verify_name()?;

@@ -51,7 +51,10 @@ pub(crate) fn spare_path_of(dir: &Path, number: u32) -> PathBuf {
 /// Parses the number in a segment's file name.
 pub(crate) fn parse_name(name: &str) -> Option<u32> {
     let digits = name.strip_suffix(SUFFIX)?;
-    (digits.len() == 10).then(|| digits.parse().ok()).flatten()
+    if digits.len() != 10 {
+        return None;
+    }
+    digits.parse().ok()
 }
 
 /// Whether a file name is that of an incomplete segment.

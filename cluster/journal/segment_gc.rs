@@ -18,35 +18,35 @@ struct LiveEntries {
     /// Bytes of live entries.
     live_bytes: u64,
     /// Bytes of live entries in the oldest segment.
-    front_bytes: u64,
+    oldest_bytes: u64,
 }
 
 impl Writer {
     /// Checks the old segments, and plans the next step towards freeing the oldest one.
     pub(crate) fn make_plan(&mut self) {
-        self.look = false;
+        self.needs_gc_check = false;
         if self.oldest == self.current.number {
             return;
         }
         let logs = self.context.all_logs();
         let live_entries = self.live_entries(&logs);
         if live_entries.oldest_entries > self.oldest {
-            let stuck = |log: &&Arc<ReplicaLog>| {
+            let has_older_state = |log: &&Arc<ReplicaLog>| {
                 log.lock()
                     .disk
                     .meta_segment
                     .is_some_and(|segment| segment < live_entries.oldest_entries)
             };
-            self.plan.states = logs.iter().filter(stuck).cloned().collect();
+            self.plan.states = logs.iter().filter(has_older_state).cloned().collect();
             if self.plan.states.is_empty() {
                 self.oldest = live_entries.oldest_entries;
-                self.plan.announce = true;
+                self.plan.forces_frame = true;
             }
             // Once the states are written, the segments can be freed. Then the next one may be worth moving.
-            self.look = true;
+            self.needs_gc_check = true;
         } else if self.should_move(&live_entries) {
             self.plan.moves = self.choose_moves(&logs);
-            self.look = !self.plan.moves.is_empty();
+            self.needs_gc_check = !self.plan.moves.is_empty();
         }
     }
 
@@ -54,7 +54,7 @@ impl Writer {
         let mut live_entries = LiveEntries {
             oldest_entries: self.current.number,
             live_bytes: 0,
-            front_bytes: 0,
+            oldest_bytes: 0,
         };
         for log in logs {
             let inner = log.lock();
@@ -64,7 +64,7 @@ impl Writer {
             for (segment, usage) in &inner.disk.usage {
                 live_entries.live_bytes += usage.bytes;
                 if *segment == self.oldest {
-                    live_entries.front_bytes += usage.bytes;
+                    live_entries.oldest_bytes += usage.bytes;
                 }
             }
         }
@@ -74,40 +74,36 @@ impl Writer {
     /// Whether moving the live entries of the oldest segment forward is worth the writes.
     fn should_move(&self, live_entries: &LiveEntries) -> bool {
         let count = u64::from(self.current.number - self.oldest) + 1;
-        let (front, closed) = {
-            let segments = self.context.segments.read();
-            let mut sizes = segments
-                .range(self.oldest..self.current.number)
-                .map(|(_, segment)| segment.usable());
-            let front = sizes.next().unwrap_or_default();
-            (front, front + sizes.sum::<u64>())
-        };
+        let segments = self.context.segments.read();
+        let mut closed_sizes = segments
+            .range(self.oldest..self.current.number)
+            .map(|(_, segment)| segment.usable());
+        let oldest_size = closed_sizes.next().unwrap_or_default();
+        let later_size: u64 = closed_sizes.sum();
+        drop(segments);
         // At most half of the journal is live, not counting the current segment and one for rounding. So moving all
         // live entries, oldest first, frees more than it writes, and afterwards this condition is false: moving always
         // ends.
-        let mostly_dead = live_entries.live_bytes * 2 <= closed - front;
-        let (short, room, is_resting, erased) = {
-            let queue = self.context.queue();
-            (
-                queue.is_short(),
-                queue.free_bytes(),
-                queue.load.is_resting(),
-                queue.erased(),
-            )
-        };
-        if short {
+        let mostly_dead = live_entries.live_bytes * 2 <= later_size;
+        let queue = self.context.queue();
+        let lacks_space = queue.lacks_space();
+        let room = queue.free_bytes();
+        let is_resting = queue.load.is_resting();
+        let erased = queue.erased();
+        drop(queue);
+        if lacks_space {
             // A quarter more covers the overhead of frames and of segment ends.
-            let needed = live_entries.front_bytes + live_entries.front_bytes / 4 + self.reserve();
-            let gains = mostly_dead || live_entries.front_bytes * 2 <= front;
+            let needed = live_entries.oldest_bytes + live_entries.oldest_bytes / 4 + self.reserve();
+            let gains = mostly_dead || live_entries.oldest_bytes * 2 <= oldest_size;
             return gains && needed <= room;
         }
         if self.oldest <= erased {
             return self.current.number > erased;
         }
-        let is_cheap = live_entries.front_bytes * 4 <= front;
+        let is_cheap = live_entries.oldest_bytes * 4 <= oldest_size;
         if is_resting {
             // More live entries than this are likely to be purged in a moment.
-            return is_cheap || live_entries.live_bytes * 8 <= closed - front;
+            return is_cheap || live_entries.live_bytes * 8 <= later_size;
         }
         count > self.context.options.max_segments as u64 && (mostly_dead || is_cheap)
     }
@@ -136,7 +132,8 @@ impl Writer {
                 let mut left = usage.entries;
                 let mut chosen = Vec::new();
                 for (index, location, leader) in inner.disk.index.iter_from(0) {
-                    if left == 0 || (bytes >= limit && !(moves.is_empty() && chosen.is_empty())) {
+                    let has_chosen_any = !moves.is_empty() || !chosen.is_empty();
+                    if left == 0 || (bytes >= limit && has_chosen_any) {
                         break;
                     }
                     if location.segment == self.oldest && record_bytes(location.length as usize) <= largest {
@@ -168,14 +165,16 @@ impl Writer {
 
     /// Frees the segments that the synced frame recorded as not needed.
     pub(crate) fn free_segments(&mut self) {
-        if self.kept == self.oldest {
+        if self.oldest_unfreed == self.oldest {
             return;
         }
         let mut segments = self.context.segments.write();
         let mut freed = Vec::new();
-        while self.kept < self.oldest {
-            freed.extend(segments.remove(&self.kept));
-            self.kept += 1;
+        while self.oldest_unfreed < self.oldest {
+            if let Some(segment) = segments.remove(&self.oldest_unfreed) {
+                freed.push(segment);
+            }
+            self.oldest_unfreed += 1;
         }
         drop(segments);
         self.context.queue().add_free(freed);

@@ -9,7 +9,7 @@ use crate::{
     journal::Journal,
     limits::MAX_VOTE_BYTES,
     queue::{Change, WrittenBy},
-    replica_log::record_bytes,
+    replica_log::{LogState, record_bytes},
     types::{Callback, Entry, LogId, ReplicaKey},
 };
 
@@ -30,7 +30,7 @@ impl Journal {
         let bytes = append_bytes(entries.iter().map(|entry| entry.payload.len()));
         self.context.reserve_entries(bytes)?;
         let written_by = self.context.writer_for(bytes);
-        let appended = self.append_reserved(key, entries, (bytes, written_by), done);
+        let appended = self.append_reserved(key, entries, bytes, written_by, done);
         match appended {
             Ok(()) => self.context.wake_inline(written_by),
             Err(_) => self.context.unreserve(bytes),
@@ -42,7 +42,8 @@ impl Journal {
         &self,
         key: ReplicaKey,
         entries: Vec<Entry>,
-        (bytes, written_by): (u64, WrittenBy),
+        bytes: u64,
+        written_by: WrittenBy,
         done: Callback,
     ) -> Result<(), SubmitError> {
         let log = self.context.log_or_new(key);
@@ -62,7 +63,7 @@ impl Journal {
         let kept = entries.clone();
         let stamp = self
             .context
-            .push(&log, Change::Append(entries), (bytes, written_by), Some(done))?;
+            .push(&log, Change::Append(entries), bytes, written_by, Some(done))?;
         let added = inner.submitted.append(&kept, stamp);
         self.context.cache.add(&log, stamp, added);
         Ok(())
@@ -112,11 +113,8 @@ impl Journal {
     /// A refused submission has no effect, and its `done` is not called.
     pub fn purge(&self, key: ReplicaKey, upto: LogId, done: Callback) -> Result<(), SubmitError> {
         self.control(key, done, |inner| {
-            if inner
-                .submitted
-                .meta
-                .purged
-                .is_some_and(|purged| purged.index >= upto.index)
+            if let Some(purged) = inner.submitted.meta.purged
+                && purged.index >= upto.index
             {
                 return Ok((Change::Append(Vec::new()), Box::new(|_| 0)));
             }
@@ -157,7 +155,7 @@ impl Journal {
             Err(SubmitError::Removed)
         } else {
             self.context
-                .push(&log, Change::Committed, (bytes, WrittenBy::NextFrame), None)
+                .push(&log, Change::Committed, bytes, WrittenBy::NextFrame, None)
         };
         match pushed {
             Ok(_) => {
@@ -202,27 +200,34 @@ impl Journal {
         &self,
         key: ReplicaKey,
         done: Callback,
-        change: impl FnOnce(&crate::replica_log::LogState) -> Result<(Change, ApplyToView), SubmitError>,
+        change: impl FnOnce(&LogState) -> Result<(Change, ApplyToSubmitted), SubmitError>,
     ) -> Result<(), SubmitError> {
         let bytes = record_bytes(MAX_VOTE_BYTES + 64) + SUBMISSION_OVERHEAD;
         self.context.reserve_control(bytes)?;
-        let result = (|| {
-            let log = self.context.log_or_new(key);
-            let mut inner = log.lock();
-            if inner.submitted.removed {
-                return Err(SubmitError::Removed);
-            }
-            let (change, apply) = change(&inner)?;
-            self.context
-                .push(&log, change, (bytes, WrittenBy::Writer), Some(done))?;
-            let freed = apply(&mut inner);
-            self.context.cache.release(freed);
-            Ok(())
-        })();
+        let result = self.control_reserved(key, bytes, done, change);
         if result.is_err() {
             self.context.unreserve(bytes);
         }
         result
+    }
+
+    fn control_reserved(
+        &self,
+        key: ReplicaKey,
+        bytes: u64,
+        done: Callback,
+        change: impl FnOnce(&LogState) -> Result<(Change, ApplyToSubmitted), SubmitError>,
+    ) -> Result<(), SubmitError> {
+        let log = self.context.log_or_new(key);
+        let mut inner = log.lock();
+        if inner.submitted.removed {
+            return Err(SubmitError::Removed);
+        }
+        let (change, apply) = change(&inner)?;
+        self.context.push(&log, change, bytes, WrittenBy::Writer, Some(done))?;
+        let freed = apply(&mut inner);
+        self.context.cache.release(freed);
+        Ok(())
     }
 
     /// Why the journal stopped, if it did.
@@ -231,4 +236,4 @@ impl Journal {
     }
 }
 
-type ApplyToView = Box<dyn FnOnce(&mut crate::replica_log::LogState) -> u64>;
+type ApplyToSubmitted = Box<dyn FnOnce(&mut LogState) -> u64>;

@@ -1,7 +1,7 @@
 //! A file with the number of the last synced frame.
 //!
-//! Segments alone cannot tell a lost end from one that was never written. The watermark is written after each sync and is not
-//! synced itself. So it may be behind after a power loss, or missing, but it is never ahead.
+//! Segments alone do not show whether frames at the end were lost or never written. The watermark is written after each sync
+//! and is not synced itself. So it may be behind after a power loss, or missing, but it is never ahead.
 
 use std::{io, path::Path, sync::Arc};
 
@@ -50,7 +50,7 @@ impl Watermark {
         }
     }
 
-    /// Notes that `frame` is synced. After a failure, the watermark is merely behind.
+    /// Records that `frame` is synced. After a failure, the watermark is merely behind.
     pub(crate) fn set(&self, frame: u64) {
         let _ = self.file.write_at(&encode(self.seed, frame), 0);
     }

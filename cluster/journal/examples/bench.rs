@@ -48,7 +48,8 @@ fn main() -> Result<()> {
         }
         runs.sort_by(|a, b| a.entries_per_s.total_cmp(&b.entries_per_s));
         raws.sort_by(f64::total_cmp);
-        let (run, raw) = (&runs[1], raws[1]);
+        let run = &runs[1];
+        let raw = raws[1];
         println!(
             "{appenders:9} {groups:6} {:11.0} {:10.0} {:8} {:8} {raw:15.0} {:13.2}",
             run.entries_per_s,
@@ -123,7 +124,8 @@ fn journal(dir: &Path, appenders: u64, groups: u64) -> Result<Measured> {
             id: LogId::new(1, 1, index),
             payload: payload.clone(),
         };
-        let (sender, started) = (sender.clone(), Instant::now());
+        let sender = sender.clone();
+        let started = Instant::now();
         let done = Box::new(move |result: std::result::Result<(), _>| {
             let _ = sender.send((appender, started.elapsed(), result.is_ok()));
         });
@@ -134,7 +136,9 @@ fn journal(dir: &Path, appenders: u64, groups: u64) -> Result<Measured> {
         }
         Ok::<_, weir_journal::SubmitError>(())
     };
-    (0..appenders).try_for_each(&mut append)?;
+    for appender in 0..appenders {
+        append(appender)?;
+    }
     let mut latencies = Vec::new();
     let mut warm: Option<(Instant, u64, u64)> = None;
     let started = Instant::now();
@@ -190,7 +194,8 @@ fn raw(dir: &Path, bytes: u64) -> Result<f64> {
     file.sync_all()?;
     let block = vec![0x5a; bytes.max(append_bytes([PAYLOAD_BYTES]) / 2) as usize];
     let started = Instant::now();
-    let (mut offset, mut count) = (0, 0_u64);
+    let mut offset = 0;
+    let mut count = 0_u64;
     while started.elapsed() < RUN / 3 {
         if offset + block.len() as u64 > size {
             offset = 0;

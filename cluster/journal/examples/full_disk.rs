@@ -60,12 +60,12 @@ fn main() -> Result<()> {
     );
     check(&journal, held)?;
     vote(&journal, "after the restart")?;
-    let held = refused(&journal, held)?;
+    let held = append_until_refused(&journal, held)?;
 
     std::fs::remove_file(&other)?;
     let extra = fill(&journal, held)?;
     println!("the other file went: {} more entries without a restart", extra - held);
-    done(|callback| journal.purge(KEY, LogId::new(1, 1, extra - 2), callback))?;
+    submit_and_wait(|callback| journal.purge(KEY, LogId::new(1, 1, extra - 2), callback))?;
     let more = fill(&journal, extra)?;
     println!(
         "purged: {} more entries without a restart, {:?}",
@@ -98,7 +98,9 @@ fn fill(journal: &Journal, from: u64) -> Result<u64> {
         match journal.append(
             KEY,
             vec![entry(index)],
-            Box::new(move |result| drop(sender.send(result))),
+            Box::new(move |result| {
+                let _ = sender.send(result);
+            }),
         ) {
             Ok(()) => {
                 if index.is_multiple_of(64) {
@@ -115,17 +117,17 @@ fn fill(journal: &Journal, from: u64) -> Result<u64> {
             Err(other) => return Err(other.into()),
         }
     }
-    done(|callback| journal.barrier(KEY, callback))?;
+    submit_and_wait(|callback| journal.barrier(KEY, callback))?;
     Ok(index)
 }
 
-fn refused(journal: &Journal, mut index: u64) -> Result<u64> {
+fn append_until_refused(journal: &Journal, mut index: u64) -> Result<u64> {
     // The reserve takes some more entries, and then they are refused.
     for _ in 0..100_000 {
         match journal.append(KEY, vec![entry(index)], Box::new(|_| ())) {
             Ok(()) => index += 1,
             Err(SubmitError::StorageFull) => {
-                done(|callback| journal.truncate_after(KEY, Some(index - 1), callback))?;
+                submit_and_wait(|callback| journal.truncate_after(KEY, Some(index - 1), callback))?;
                 return Ok(index);
             }
             Err(other) => return Err(other.into()),
@@ -135,7 +137,7 @@ fn refused(journal: &Journal, mut index: u64) -> Result<u64> {
 }
 
 fn vote(journal: &Journal, vote: &'static str) -> Result<()> {
-    done(|callback| journal.save_vote(KEY, Bytes::from_static(vote.as_bytes()), callback))
+    submit_and_wait(|callback| journal.save_vote(KEY, Bytes::from_static(vote.as_bytes()), callback))
 }
 
 fn check(journal: &Journal, held: u64) -> Result<()> {
@@ -151,8 +153,10 @@ fn check(journal: &Journal, held: u64) -> Result<()> {
     }
 }
 
-fn done(submit: impl FnOnce(Callback) -> std::result::Result<(), SubmitError>) -> Result<()> {
+fn submit_and_wait(submit: impl FnOnce(Callback) -> std::result::Result<(), SubmitError>) -> Result<()> {
     let (sender, receiver) = mpsc::channel::<std::result::Result<(), Failure>>();
-    submit(Box::new(move |result| drop(sender.send(result))))?;
+    submit(Box::new(move |result| {
+        let _ = sender.send(result);
+    }))?;
     Ok(receiver.recv_timeout(WAIT)??)
 }

@@ -14,7 +14,7 @@ use crate::{
 const MAGIC: [u8; 8] = *b"WEIRJRNL";
 /// Version of the format. A change that an older program could misread raises it.
 pub(crate) const VERSION: u32 = 1;
-const CHECKED: usize = 72;
+const CHECKSUMMED_BYTES: usize = 72;
 
 /// The header of one segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,8 +24,8 @@ pub(crate) struct SegmentHeader {
     pub(crate) number: u64,
     /// Size of the file in bytes.
     pub(crate) bytes: u64,
-    /// Random for each use of the file, so that neither stale records nor a client's payload can pass for records of
-    /// this segment.
+    /// Random for each use of the file, so that neither stale records nor a client's payload can be mistaken for records
+    /// of this segment.
     pub(crate) salt: u64,
 }
 
@@ -61,7 +61,7 @@ impl SegmentHeader {
         page.extend_from_slice(&self.number.to_le_bytes());
         page.extend_from_slice(&self.bytes.to_le_bytes());
         page.extend_from_slice(&self.salt.to_le_bytes());
-        debug_assert_eq!(page.len(), CHECKED);
+        debug_assert_eq!(page.len(), CHECKSUMMED_BYTES);
         let crc = crc32c::crc32c(&page);
         page.extend_from_slice(&crc.to_le_bytes());
         page.resize(SEGMENT_HEADER_BYTES as usize, 0);
@@ -81,14 +81,14 @@ impl SegmentHeader {
                 found: format!("{magic:02x?}"),
             });
         }
-        let stored = take_u32(page, CHECKED).ok_or_else(short)?;
+        let stored = take_u32(page, CHECKSUMMED_BYTES).ok_or_else(short)?;
         let version = take_u32(page, 8).ok_or_else(short)?;
-        let crc = crc32c::crc32c(page.get(..CHECKED).ok_or_else(short)?);
+        let crc = crc32c::crc32c(page.get(..CHECKSUMMED_BYTES).ok_or_else(short)?);
         if crc != stored {
             // Another version may have its checksum elsewhere. Report the version instead of damage, if it is a
             // plausible one, and the checksum is not that of this version's header.
-            let as_ours = [&MAGIC[..], &VERSION.to_le_bytes(), &page[12..CHECKED]].concat();
-            if version != VERSION && version < 1000 && crc32c::crc32c(&as_ours) != stored {
+            let as_this_version = [&MAGIC[..], &VERSION.to_le_bytes(), &page[12..CHECKSUMMED_BYTES]].concat();
+            if version != VERSION && version < 1000 && crc32c::crc32c(&as_this_version) != stored {
                 return Err(HeaderError::Version { found: version });
             }
             return Err(HeaderError::Damaged {

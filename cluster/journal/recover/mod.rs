@@ -13,7 +13,7 @@ use std::{
 
 use crate::{
     disk::Disk,
-    error::{Damage, OpenError, is_space},
+    error::{Damage, OpenError, is_out_of_space},
     format::header::{HeaderError, SegmentHeader, VERSION, describe},
     limits::{MAX_SEGMENT_BYTES, Options, SEGMENT_HEADER_BYTES},
     replica_log::LogState,
@@ -113,7 +113,7 @@ pub(crate) fn load(dir: &Path, options: &Options, disk: &dyn Disk) -> Result<Opt
         offset: end.offset,
         bytes,
     });
-    settle(dir, &tail, &end, disk)?;
+    make_durable(dir, &tail, &end, disk)?;
     for inner in loaded.logs.values_mut() {
         inner.adopt_disk();
     }
@@ -250,12 +250,12 @@ fn sort_segments(
 /// Makes the recovered log durable before it is reported. After a killed process, it may be in the page cache only.
 /// After a failed sync, the page cache may have it as clean although the disk does not. So the last frame is written
 /// over itself and synced.
-fn settle(dir: &Path, tail: &Segment, end: &Walk, disk: &dyn Disk) -> Result<(), OpenError> {
+fn make_durable(dir: &Path, tail: &Segment, end: &Walk, disk: &dyn Disk) -> Result<(), OpenError> {
     if !end.last_bytes.is_empty()
         && let Err(error) = tail.file.write_at(&end.last_bytes, end.last_offset)
         // A file system that never overwrites in place may have no space for this. But it has no failed overwrites
         // either.
-        && !is_space(&error)
+        && !is_out_of_space(&error)
     {
         return Err(OpenError::Io {
             action: "write",

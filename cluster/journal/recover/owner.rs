@@ -19,8 +19,13 @@ pub fn owner(dir: &Path, disk: &dyn Disk) -> io::Result<Option<Identity>> {
         let file = disk.open(&segment::path_of(dir, number))?;
         let mut page = vec![0; file.size()?.min(SEGMENT_HEADER_BYTES) as usize];
         file.read_at(&mut page, 0)?;
-        owners.extend(SegmentHeader::decode(&page).map(|(header, _)| header.identity));
+        if let Ok((header, _)) = SegmentHeader::decode(&page) {
+            owners.push(header.identity);
+        }
     }
     owners.dedup();
-    Ok(owners.pop().filter(|_| owners.is_empty()))
+    if owners.len() > 1 {
+        return Ok(None);
+    }
+    Ok(owners.pop())
 }

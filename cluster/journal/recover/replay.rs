@@ -34,7 +34,9 @@ pub(crate) fn replay(dir: &Path, loaded: &mut Loaded, scanner: &mut Scanner) -> 
             }
             .into());
         }
-        expected = walk.last.map(|last| last.number + 1).or(expected);
+        if let Some(last) = walk.last {
+            expected = Some(last.number + 1);
+        }
         segment.synced_bytes.store(walk.offset, Ordering::Release);
         loaded.frames += walk.frames;
     }
@@ -66,7 +68,7 @@ fn apply(logs: &mut HashMap<ReplicaKey, LogState>, segment: &Segment, record: &R
             }
             let offset = record.offset as u32;
             let length = record.payload.len() as u32;
-            disk.location(
+            disk.set_location(
                 header.id,
                 RecordLocation {
                     segment: segment.number,

@@ -19,7 +19,7 @@ pub(crate) struct Walk {
     pub(crate) offset: u64,
     pub(crate) frames: u64,
     /// The last valid frame.
-    pub(crate) last: Option<Last>,
+    pub(crate) last: Option<LastFrame>,
     pub(crate) last_offset: u64,
     /// Bytes of the last valid frame, without padding.
     pub(crate) last_bytes: Vec<u8>,
@@ -29,7 +29,7 @@ pub(crate) struct Walk {
 
 /// Values from a frame's header.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Last {
+pub(crate) struct LastFrame {
     pub(crate) number: u64,
     pub(crate) oldest: u32,
 }
@@ -91,7 +91,7 @@ impl Scanner {
                 .ok_or_else(|| damage("an older segment".into(), format!("segment {}", header.oldest)))?;
             each(header, &records)?;
             walk.frames += 1;
-            walk.last = Some(Last {
+            walk.last = Some(LastFrame {
                 number: header.number,
                 oldest,
             });

@@ -29,7 +29,7 @@ fn purge(journal: &Journal, stepper: &mut Stepper, group: u64, replicated: Optio
 }
 
 #[test]
-fn a_journal_grows_under_load_and_shrinks_at_rest() {
+fn journal_grows_under_load_and_shrinks_at_rest() {
     let disk = sim_disk(5);
     let (journal, _, mut stepper) = open(&disk, options());
     settle(&mut stepper);
@@ -58,7 +58,7 @@ fn a_journal_grows_under_load_and_shrinks_at_rest() {
 }
 
 #[test]
-fn busy_groups_share_the_budget_and_a_quiet_one_keeps_its_log() {
+fn busy_groups_share_budget_and_quiet_group_keeps_log() {
     let disk = sim_disk(5);
     let (journal, _, mut stepper) = open(&disk, options());
     put(&journal, &mut stepper, 0, 0, "quiet");
@@ -77,8 +77,9 @@ fn busy_groups_share_the_budget_and_a_quiet_one_keeps_its_log() {
     }
 }
 
+/// It is not moved into a small segment either, when the journal comes to rest.
 #[test]
-fn the_largest_entry_waits_for_a_full_segment_and_is_not_moved_into_small_ones() {
+fn largest_entry_waits_for_full_size_segment() {
     let disk = sim_disk(5);
     let (journal, _, mut stepper) = open(&disk, options());
     settle(&mut stepper);
@@ -94,7 +95,7 @@ fn the_largest_entry_waits_for_a_full_segment_and_is_not_moved_into_small_ones()
 }
 
 #[test]
-fn small_segments_are_recycled_while_there_is_no_space_for_full_ones() {
+fn small_segments_are_recycled_without_space_for_full_ones() {
     let disk = sim_disk(5);
     disk.set_capacity(3 * SEGMENT);
     let (journal, _, mut stepper) = open(&disk, options());
@@ -118,7 +119,7 @@ fn full_segments_can_be_kept_at_rest() {
 }
 
 #[test]
-fn segments_stay_large_under_a_load_that_keeps_returning() {
+fn segments_stay_large_under_recurring_load() {
     let disk = sim_disk(5);
     let (journal, _, mut stepper) = open(&disk, options());
     let sizes = [0, 1, 2].map(|index| {

@@ -66,7 +66,7 @@ struct Case {
 }
 
 #[test]
-fn power_losses_lose_nothing_that_was_called_back() {
+fn power_loss_keeps_acknowledged_submissions() {
     let minutes = std::env::var("WEIR_JOURNAL_CRASH_MINUTES")
         .ok()
         .map(|text| text.parse::<f64>().unwrap());

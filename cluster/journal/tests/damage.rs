@@ -54,7 +54,7 @@ fn frame_of(disk: &SimDisk, name: &str, byte: u8) -> usize {
 }
 
 #[test]
-fn damage_between_valid_frames_is_refused_and_named() {
+fn open_reports_location_of_damage_between_frames() {
     for inside in [0, 12, 36, 40, 45, 60, 400] {
         let disk = filled(10);
         let name = first_segment(&disk);
@@ -72,7 +72,7 @@ fn damage_between_valid_frames_is_refused_and_named() {
 }
 
 #[test]
-fn every_flipped_bit_before_the_last_frame_is_refused() {
+fn open_refuses_flipped_bit_before_last_frame() {
     let disk = filled(6);
     let name = first_segment(&disk);
     let end = frame_of(&disk, &name, 5);
@@ -95,7 +95,7 @@ fn every_flipped_bit_before_the_last_frame_is_refused() {
 }
 
 #[test]
-fn a_torn_last_frame_is_cut_and_reported() {
+fn open_cuts_and_reports_torn_last_frame() {
     let disk = filled(10);
     let name = first_segment(&disk);
     let frame = frame_of(&disk, &name, 9);
@@ -113,7 +113,7 @@ fn a_torn_last_frame_is_cut_and_reported() {
 }
 
 #[test]
-fn after_a_clean_close_damage_to_the_last_entry_is_refused() {
+fn open_refuses_damaged_last_entry_after_clean_close() {
     let disk = sim_disk(1);
     let (journal, _, mut stepper) = open(&disk, small());
     for index in 0..3 {
@@ -127,7 +127,7 @@ fn after_a_clean_close_damage_to_the_last_entry_is_refused() {
 }
 
 #[test]
-fn damage_at_the_end_of_a_full_segment_is_refused() {
+fn open_refuses_damage_at_end_of_full_segment() {
     let disk = filled(60);
     let name = first_segment(&disk);
     let bytes = contents(&disk, &name);
@@ -145,7 +145,7 @@ fn damage_at_the_end_of_a_full_segment_is_refused() {
 }
 
 #[test]
-fn a_missing_segment_is_refused() {
+fn open_refuses_missing_segment() {
     let disk = filled(60);
     let segments: Vec<String> = disk.list(Path::new("/j")).unwrap();
     disk.remove(&path(&segments[1])).unwrap();
@@ -155,7 +155,7 @@ fn a_missing_segment_is_refused() {
 }
 
 #[test]
-fn a_segment_of_another_owner_is_refused() {
+fn open_refuses_segment_of_another_owner() {
     let disk = filled(1);
     for identity in [
         Identity {
@@ -174,7 +174,7 @@ fn a_segment_of_another_owner_is_refused() {
 }
 
 #[test]
-fn a_segment_under_another_name_is_refused() {
+fn open_refuses_renamed_segment() {
     let disk = filled(60);
     let names = disk.list(Path::new("/j")).unwrap();
     disk.rename(&path(&names[0]), &path(&names[1])).unwrap();
@@ -183,7 +183,7 @@ fn a_segment_under_another_name_is_refused() {
 }
 
 #[test]
-fn a_damaged_header_is_refused_while_its_segment_is_needed() {
+fn open_refuses_damaged_header_of_needed_segment() {
     let disk = filled(60);
     let names = disk.list(Path::new("/j")).unwrap();
     for name in names.iter().filter(|name| name.ends_with(".seg")) {
@@ -195,7 +195,7 @@ fn a_damaged_header_is_refused_while_its_segment_is_needed() {
 }
 
 #[test]
-fn a_shortened_segment_is_refused() {
+fn open_refuses_truncated_segment() {
     let disk = filled(3);
     let name = first_segment(&disk);
     let bytes = contents(&disk, &name);
@@ -205,7 +205,7 @@ fn a_shortened_segment_is_refused() {
 }
 
 #[test]
-fn a_damaged_entry_is_not_returned() {
+fn read_refuses_damaged_entry() {
     let disk = filled(10);
     let (journal, _, _stepper) = open(&disk, small());
     let name = first_segment(&disk);
@@ -216,8 +216,8 @@ fn a_damaged_entry_is_not_returned() {
 }
 
 #[test]
-fn a_client_cannot_write_frames_into_its_payload() {
-    // The payload is a whole valid segment, and its frame is torn. Nothing in it may pass for a later frame.
+fn open_ignores_frames_inside_payload() {
+    // The payload is a valid segment, and its frame is torn. Nothing in it may be mistaken for a later frame.
     let disk = filled(10);
     let inner = contents(&disk, &first_segment(&disk))[4096..].to_vec();
     let (journal, _, mut stepper) = open(&disk, small());

@@ -18,7 +18,7 @@ fn is_in_files(disk: &dyn Disk) -> bool {
 }
 
 #[test]
-fn purged_entries_leave_used_and_recycled_segments() {
+fn erase_clears_used_and_recycled_segments() {
     for count in [1, 30, 200] {
         let disk = sim_disk(count);
         let (journal, _, mut stepper) = open(&disk, small());
@@ -45,7 +45,7 @@ fn purged_entries_leave_used_and_recycled_segments() {
 }
 
 #[test]
-fn an_old_segment_that_was_put_back_is_erased() {
+fn remove_orphans_deletes_restored_old_segment() {
     let disk = sim_disk(1);
     let (journal, _, mut stepper) = open(&disk, small());
     put(&journal, &mut stepper, 1, 0, "kept");

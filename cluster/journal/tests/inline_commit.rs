@@ -37,7 +37,7 @@ fn counted(journal: &Journal) -> Arc<AtomicU64> {
 }
 
 #[test]
-fn a_single_caller_is_written_for_where_it_is_asked() {
+fn single_caller_commits_inline() {
     let (_dir, journal) = open();
     let alone = counted(&journal);
     let (mut here, mut index) = (0, 0);
@@ -59,8 +59,8 @@ fn a_single_caller_is_written_for_where_it_is_asked() {
                     result.unwrap();
                     here += 1;
                 }
-                // The writer's thread was just awake, as it is once a second, and does it. It may need this processor
-                // to get done, so a caller that went on without its answer would find it awake forever.
+                // The writer's thread was just awake, as it is once a second, and writes the entry. It may need this
+                // processor to finish, so a caller that did not wait for the callback would always find it awake.
                 Err(_) => {
                     response.recv_timeout(WAIT).unwrap().unwrap();
                     std::thread::sleep(Duration::from_millis(1));
@@ -77,7 +77,7 @@ fn a_single_caller_is_written_for_where_it_is_asked() {
 }
 
 #[test]
-fn callers_that_come_together_leave_it_to_the_thread() {
+fn batches_go_to_writer_thread() {
     let (_dir, journal) = open();
     let alone = counted(&journal);
     // Submissions of this size count as batches of several callers, so the waker is never called, and nothing waits for
@@ -99,7 +99,7 @@ fn callers_that_come_together_leave_it_to_the_thread() {
 }
 
 #[test]
-fn nothing_is_lost_when_nobody_writes_or_many_do() {
+fn missed_and_concurrent_wakeups_lose_nothing() {
     const EACH: u64 = 300;
     let (dir, journal) = open();
     let (wake, woken) = mpsc::sync_channel(1);

@@ -12,7 +12,7 @@ fn open_caching(disk: &SimDisk, cache_bytes: u64) -> (Journal, Recovered, Steppe
 }
 
 #[test]
-fn entries_are_readable_before_they_are_synced() {
+fn entries_are_readable_before_sync() {
     let disk = sim_disk(6);
     let (journal, _, mut stepper) = open(&disk, small());
     settle(&mut stepper);
@@ -28,7 +28,7 @@ fn entries_are_readable_before_they_are_synced() {
 }
 
 #[test]
-fn a_range_is_cut_to_what_is_held_and_to_the_bytes_wanted() {
+fn read_is_limited_to_held_entries_and_max_bytes() {
     let disk = sim_disk(6);
     let (journal, _, mut stepper) = open_caching(&disk, 0);
     for index in 0..10 {
@@ -53,7 +53,7 @@ fn a_range_is_cut_to_what_is_held_and_to_the_bytes_wanted() {
 }
 
 #[test]
-fn an_old_page_in_the_systems_cache_is_no_damage() {
+fn stale_page_cache_is_not_damage() {
     let disk = sim_disk(6);
     let (journal, _, mut stepper) = open_caching(&disk, 0);
     put(&journal, &mut stepper, 1, 0, "a");
@@ -63,7 +63,7 @@ fn an_old_page_in_the_systems_cache_is_no_damage() {
 }
 
 #[test]
-fn the_cache_keeps_its_budget_and_the_disk_gives_the_rest() {
+fn cache_stays_in_budget_and_misses_read_from_disk() {
     let disk = sim_disk(6);
     let budget = 4000;
     let (journal, _, mut stepper) = open_caching(&disk, budget);
@@ -90,7 +90,7 @@ fn the_cache_keeps_its_budget_and_the_disk_gives_the_rest() {
 }
 
 #[test]
-fn an_idle_journal_gives_its_cache_back() {
+fn idle_journal_releases_cache() {
     let disk = sim_disk(6);
     let (journal, _, mut stepper) = open_caching(&disk, 1 << 20);
     for index in 0..20 {
@@ -117,7 +117,7 @@ fn an_idle_journal_gives_its_cache_back() {
 }
 
 #[test]
-fn purged_and_truncated_entries_leave_the_cache_and_its_account() {
+fn purge_and_truncate_release_cached_bytes() {
     let disk = sim_disk(6);
     let (journal, _, mut stepper) = open_caching(&disk, 1 << 20);
     for index in 0..50 {
@@ -148,7 +148,7 @@ fn tickets_of_purged_entries_do_not_pile_up() {
 }
 
 #[test]
-fn overwritten_entries_read_as_the_new_ones() {
+fn read_after_overwrite_returns_new_entries() {
     let disk = sim_disk(6);
     let (journal, _, mut stepper) = open_caching(&disk, 0);
     for index in 0..20 {
@@ -204,7 +204,7 @@ fn holes_are_refused() {
 
 /// The hint may be written before the truncation, and before the entry that it refers to.
 #[test]
-fn a_committed_position_of_another_leader_than_the_entrys_is_not_believed() {
+fn recovery_drops_committed_position_of_other_leader() {
     let disk = sim_disk(6);
     let (journal, _, mut stepper) = open(&disk, small());
     for index in 0..8 {
@@ -224,8 +224,9 @@ fn a_committed_position_of_another_leader_than_the_entrys_is_not_believed() {
     }
 }
 
+/// The recovered position is never past the end of the log.
 #[test]
-fn the_committed_position_is_written_along_and_never_past_the_log() {
+fn committed_position_is_written_with_next_frame() {
     let disk = sim_disk(6);
     let (journal, _, mut stepper) = open(&disk, small());
     put(&journal, &mut stepper, 1, 0, "a");

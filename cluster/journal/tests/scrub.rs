@@ -1,4 +1,4 @@
-//! A scrub finds what recovery would refuse and nothing else, and the journal then gets rid of the damaged segment.
+//! A scrub finds what recovery would refuse and nothing else, and the journal then deletes the damaged segment.
 
 use std::{
     fs,
@@ -24,7 +24,7 @@ fn segment(number: u32) -> PathBuf {
 }
 
 #[test]
-fn a_damaged_segment_is_found_and_retired() {
+fn scrub_finds_and_retires_damaged_segment() {
     // An old segment, the current one and a prepared one. Without an offset, the file is deleted.
     let cases = [1, 2, 3]
         .into_iter()
@@ -61,7 +61,7 @@ fn a_damaged_segment_is_found_and_retired() {
 }
 
 #[test]
-fn a_read_and_the_writer_retire_a_damaged_segment_as_a_scrub_does() {
+fn read_and_writer_retire_damaged_segment() {
     for is_moved in [false, true] {
         let disk = sim_disk(1);
         let mut options = small();
@@ -90,7 +90,7 @@ fn a_read_and_the_writer_retire_a_damaged_segment_as_a_scrub_does() {
 }
 
 #[test]
-fn segments_that_are_written_recycled_and_deleted_meanwhile_are_not_damaged() {
+fn scrub_during_writes_and_recycling_finds_no_damage() {
     let dir = tempfile::tempdir().unwrap();
     let (journal, _) = open_threads(dir.path(), small(), RealDisk);
     let is_done = AtomicBool::new(false);
@@ -117,7 +117,7 @@ fn segments_that_are_written_recycled_and_deleted_meanwhile_are_not_damaged() {
 }
 
 #[test]
-fn the_owner_is_known_while_intact_headers_agree() {
+fn owner_is_known_while_intact_headers_agree() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     for (dir, node) in dirs.iter().zip([identity().node, [1; 16]]) {
         let mut options = small();

@@ -8,7 +8,7 @@ use weir_journal::{Journal, LogId, Options, RealDisk};
 use crate::support::{SEGMENT, all, entry, identity, ignore, key, open, power_loss, put, settle, sim_disk, small};
 
 #[test]
-fn purged_segments_are_used_again() {
+fn purged_segments_are_recycled() {
     let disk = sim_disk(5);
     let (journal, _, mut stepper) = open(&disk, small());
     for index in 0..2000 {
@@ -54,7 +54,7 @@ fn idle_groups_do_not_hold_old_segments() {
 }
 
 #[test]
-fn live_entries_are_not_moved_about_when_that_frees_nothing() {
+fn live_entries_are_not_moved_without_gain() {
     let disk = sim_disk(5);
     let (journal, _, mut stepper) = open(&disk, small());
     for index in 0..500 {
@@ -66,7 +66,7 @@ fn live_entries_are_not_moved_about_when_that_frees_nothing() {
 }
 
 #[test]
-fn a_removed_replica_holds_nothing() {
+fn removed_replica_holds_no_segments() {
     let disk = sim_disk(5);
     let (journal, _, mut stepper) = open(&disk, small());
     for index in 0..500 {
@@ -82,7 +82,7 @@ fn a_removed_replica_holds_nothing() {
 }
 
 #[test]
-fn the_segment_size_may_change_between_runs() {
+fn segment_size_may_change_between_runs() {
     let disk = sim_disk(5);
     let mut next = 0;
     for factor in [1, 3, 1, 2] {
@@ -102,7 +102,7 @@ fn the_segment_size_may_change_between_runs() {
 }
 
 #[test]
-fn an_entry_may_fill_a_segment_and_no_more() {
+fn entry_size_is_limited_to_one_segment() {
     let disk = sim_disk(5);
     let (journal, _, mut stepper) = open(
         &disk,
@@ -124,7 +124,7 @@ fn an_entry_may_fill_a_segment_and_no_more() {
 }
 
 #[test]
-fn segments_that_were_only_allocated_have_their_size_and_keep_entries() {
+fn allocated_segments_keep_size_and_entries() {
     let dir = tempfile::tempdir().unwrap();
     let options = Options {
         segment_bytes: 2 << 20,

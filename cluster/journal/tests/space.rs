@@ -54,7 +54,7 @@ fn shortage_is_reported_before_anything_is_refused() {
 }
 
 #[test]
-fn a_refused_append_leaves_no_trace() {
+fn refused_append_has_no_effect() {
     let (disk, journal, mut stepper) = full_disk(4);
     let next = fill(&journal, &mut stepper, 1, 0);
     assert_eq!(journal.state(key(1)).last, Some(LogId::new(1, 1, next - 1)));
@@ -103,7 +103,7 @@ fn votes_truncations_and_purges_work_on_a_full_disk() {
 }
 
 #[test]
-fn space_freed_outside_means_appends_again() {
+fn appends_resume_when_disk_space_returns() {
     let (disk, journal, mut stepper) = full_disk(4);
     let next = fill(&journal, &mut stepper, 1, 0);
     disk.set_capacity(8 * SEGMENT);
@@ -113,7 +113,7 @@ fn space_freed_outside_means_appends_again() {
 }
 
 #[test]
-fn a_full_disk_reopens_reads_and_takes_votes() {
+fn reopen_on_full_disk_allows_reads_and_votes() {
     let (disk, journal, mut stepper) = full_disk(4);
     let next = fill(&journal, &mut stepper, 1, 0);
     drop((journal, stepper));
@@ -140,7 +140,7 @@ fn a_full_disk_reopens_reads_and_takes_votes() {
 }
 
 #[test]
-fn an_exhausted_reserve_delays_and_does_not_fail() {
+fn exhausted_reserve_delays_without_failing() {
     let (disk, journal, mut stepper) = full_disk(3);
     let next = fill(&journal, &mut stepper, 1, 0);
     let mut last = Answer::new();
@@ -178,7 +178,7 @@ fn too_many_open_files_delay_and_do_not_fail() {
 }
 
 #[test]
-fn a_new_journal_says_that_there_is_no_space() {
+fn create_on_full_disk_reports_storage_full() {
     let disk = sim_disk(3);
     disk.set_capacity(SEGMENT / 2);
     assert!(matches!(open_error(&disk, small()), OpenError::StorageFull { .. }));
@@ -188,7 +188,7 @@ fn a_new_journal_says_that_there_is_no_space() {
 }
 
 #[test]
-fn an_idle_group_on_a_full_disk_does_not_hold_up_what_others_free() {
+fn idle_group_does_not_block_freeing_on_full_disk() {
     let (_disk, journal, mut stepper) = full_disk(6);
     journal
         .append(key(9), vec![entry(0, "idle"), entry(1, "idle")], ignore())

@@ -113,7 +113,7 @@ fn payload(group: u64, index: u64) -> Bytes {
 }
 
 #[test]
-fn closing_completes_what_was_submitted() {
+fn close_completes_queued_submissions() {
     let dir = tempfile::tempdir().unwrap();
     let (journal, _) = open_threads(dir.path(), options(), RealDisk);
     let responses: Vec<_> = (0..500)
@@ -133,7 +133,7 @@ fn closing_completes_what_was_submitted() {
 }
 
 #[test]
-fn an_end_that_was_synced_is_not_taken_for_a_torn_write() {
+fn watermark_detects_damage_to_synced_tail() {
     let (dir, killed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (journal, _) = open_threads(dir.path(), options(), RealDisk);
     for (index, payload) in [(0, "<first>"), (1, "<second>"), (2, "<third>")] {
@@ -161,7 +161,7 @@ fn an_end_that_was_synced_is_not_taken_for_a_torn_write() {
         assert!(matches!(error, OpenError::Damaged(_)), "{error}");
         assert_eq!(entries(segment, &[]).unwrap(), left);
     }
-    // A damaged watermark raises no alarm.
+    // A damaged watermark is ignored.
     assert_eq!(entries(&intact, &[0xff; 12]).unwrap(), 3);
 }
 
@@ -233,7 +233,7 @@ impl DiskFile for SwitchedFile {
 }
 
 #[test]
-fn a_failed_sync_stops_the_journal_for_good() {
+fn failed_sync_stops_journal_permanently() {
     let dir = tempfile::tempdir().unwrap();
     let disk = Switched::default();
     let (journal, _) = open_threads(dir.path(), options(), disk.clone());
@@ -277,7 +277,7 @@ fn a_failed_sync_stops_the_journal_for_good() {
 }
 
 #[test]
-fn callers_that_must_not_wait_are_told_that_there_is_no_room() {
+fn nonblocking_append_on_full_queue_returns_busy() {
     let dir = tempfile::tempdir().unwrap();
     let disk = Switched::default();
     let options = Options {
@@ -321,7 +321,7 @@ fn callers_that_must_not_wait_are_told_that_there_is_no_room() {
 }
 
 #[test]
-fn a_full_disk_is_survived_with_threads() {
+fn threaded_journal_survives_full_disk() {
     let dir = tempfile::tempdir().unwrap();
     let disk = Switched::default();
     let options = Options {
@@ -368,7 +368,7 @@ fn fill(journal: &Journal, disk: &Switched) -> u64 {
 }
 
 #[test]
-fn what_is_written_past_the_page_cache_is_read_through_it() {
+fn direct_writes_are_visible_to_buffered_reads() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("file");
     let file = RealDisk.create(&path).unwrap();

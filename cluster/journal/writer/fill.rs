@@ -14,23 +14,23 @@ use crate::{
     writer::Writer,
 };
 
-const NOBODY: LogId = LogId {
+const NO_LOG_ID: LogId = LogId {
     leader: Leader { term: 0, node: 0 },
     index: 0,
 };
 
 /// Contents of the frame under construction.
 #[derive(Default)]
-pub(super) struct Built {
+pub(super) struct BuiltFrame {
     pub(super) records: u32,
     pub(super) states: Vec<(Arc<ReplicaLog>, Meta)>,
     pub(super) moves: Vec<(Arc<ReplicaLog>, LogId, RecordLocation)>,
     /// One for each submission, from the front of the backlog.
-    pub(super) placed: Vec<Placed>,
+    pub(super) placed: Vec<PlacedSubmission>,
 }
 
 /// The part of a submission that is in the frame.
-pub(super) struct Placed {
+pub(super) struct PlacedSubmission {
     /// Number of the submission's entries that are synced once this frame is.
     pub(super) upto: usize,
     /// Offset in the segment of the submission's first record in this frame.
@@ -41,20 +41,20 @@ pub(super) struct Placed {
 
 impl Writer {
     /// Fills `self.frame` with as much as fits.
-    pub(super) fn build(&mut self, starving: bool) -> Built {
+    pub(super) fn build(&mut self, starving: bool) -> BuiltFrame {
         self.frame.clear();
         self.frame.resize(FRAME_HEADER_BYTES, 0);
-        let mut built = Built::default();
+        let mut built = BuiltFrame::default();
         let room = self.current.bytes - self.offset;
         // Without a next segment, the last bytes are reserved for records that may free one.
-        let hold = if starving { self.reserve() } else { 0 };
+        let reserved = if starving { self.reserve() } else { 0 };
         self.build_states(&mut built, room.saturating_sub(2 * FRAME_HEADER_BYTES as u64));
-        self.build_moves(&mut built, room.saturating_sub(hold));
-        self.build_submissions(&mut built, room.saturating_sub(hold));
+        self.build_moves(&mut built, room.saturating_sub(reserved));
+        self.build_submissions(&mut built, room.saturating_sub(reserved));
         built
     }
 
-    fn build_states(&mut self, built: &mut Built, room: u64) {
+    fn build_states(&mut self, built: &mut BuiltFrame, room: u64) {
         let mut later = Vec::new();
         for log in std::mem::take(&mut self.plan.states) {
             let meta = {
@@ -71,7 +71,7 @@ impl Writer {
             let header = RecordHeader {
                 kind: Kind::State,
                 key: log.key,
-                id: NOBODY,
+                id: NO_LOG_ID,
             };
             self.encode(built, &header, &meta.encode());
             built.states.push((log, meta));
@@ -79,7 +79,7 @@ impl Writer {
         self.plan.states = later;
     }
 
-    fn build_moves(&mut self, built: &mut Built, room: u64) {
+    fn build_moves(&mut self, built: &mut BuiltFrame, room: u64) {
         let mut later = Vec::new();
         for moving in std::mem::take(&mut self.plan.moves) {
             // A truncation or purge may have removed the entry since the plan was made. It must not come back.
@@ -104,12 +104,12 @@ impl Writer {
         self.plan.moves = later;
     }
 
-    fn build_submissions(&mut self, built: &mut Built, room: u64) {
+    fn build_submissions(&mut self, built: &mut BuiltFrame, room: u64) {
         let backlog = std::mem::take(&mut self.backlog);
-        let mut from = self.started;
+        let mut from = self.synced_entries;
         for submission in &backlog {
             let offset = self.offset + self.frame.len() as u64;
-            let mut placed = Placed {
+            let mut placed = PlacedSubmission {
                 upto: 0,
                 offset,
                 complete: true,
@@ -154,13 +154,13 @@ impl Writer {
         self.backlog = backlog;
     }
 
-    fn fits(&self, built: &Built, bytes: u64, room: u64) -> bool {
+    fn fits(&self, built: &BuiltFrame, bytes: u64, room: u64) -> bool {
         let length = self.frame.len() as u64 + bytes;
         length <= room && (length <= self.context.options.frame_bytes || built.records == 0)
     }
 
     /// Appends a record to the frame. Returns its offset in the segment.
-    fn encode(&mut self, built: &mut Built, header: &RecordHeader, payload: &[u8]) -> u64 {
+    fn encode(&mut self, built: &mut BuiltFrame, header: &RecordHeader, payload: &[u8]) -> u64 {
         let offset = self.offset + self.frame.len() as u64;
         record::encode(&mut self.frame, self.offset, self.current.seed, header, payload);
         built.records += 1;
@@ -190,14 +190,14 @@ fn control_record(submission: &Submission, change: &Change) -> (RecordHeader, Ve
                 Kind::TruncateAfter,
                 LogId {
                     index: *index,
-                    ..NOBODY
+                    ..NO_LOG_ID
                 },
             ),
             Vec::new(),
             None,
         ),
-        Change::Truncate(None) => (header(Kind::TruncateAll, NOBODY), Vec::new(), None),
-        Change::State(meta) => (header(Kind::State, NOBODY), meta.encode(), None),
+        Change::Truncate(None) => (header(Kind::TruncateAll, NO_LOG_ID), Vec::new(), None),
+        Change::State(meta) => (header(Kind::State, NO_LOG_ID), meta.encode(), None),
         Change::Committed => {
             let mut inner = submission.log.lock();
             inner.submitted.committed_queued = false;
@@ -206,8 +206,8 @@ fn control_record(submission: &Submission, change: &Change) -> (RecordHeader, Ve
                 committed,
                 ..Meta::default()
             };
-            (header(Kind::Committed, NOBODY), meta.encode(), committed)
+            (header(Kind::Committed, NO_LOG_ID), meta.encode(), committed)
         }
-        Change::Remove | Change::Append(_) => (header(Kind::Removed, NOBODY), Vec::new(), None),
+        Change::Remove | Change::Append(_) => (header(Kind::Removed, NO_LOG_ID), Vec::new(), None),
     }
 }

@@ -27,7 +27,7 @@ use crate::{
     watermark::Watermark,
 };
 
-use fill::{Built, Placed};
+use fill::{BuiltFrame, PlacedSubmission};
 use output::WriteError;
 
 /// Outcome of one step of the writer.
@@ -55,25 +55,25 @@ pub(crate) struct Writer {
     /// The oldest segment that recovery needs, as the next frame will record it.
     pub(crate) oldest: u32,
     /// The oldest segment not freed yet. It stays behind `oldest` until a frame that records `oldest` is synced.
-    pub(crate) kept: u32,
+    pub(crate) oldest_unfreed: u32,
     /// Submissions taken from the queue and not synced yet.
     pub(crate) backlog: VecDeque<Submission>,
     /// Number of entries of the first submission in the backlog that are already synced.
-    pub(crate) started: usize,
+    pub(crate) synced_entries: usize,
     pub(crate) frame: Vec<u8>,
     /// The frame again, laid out in pages for direct I/O.
     pub(crate) pages: Pages,
     /// Direct I/O has not been refused so far. Once it was, laying out pages is wasted work.
-    pub(crate) goes_through: bool,
+    pub(crate) uses_direct_io: bool,
     /// Old segments are due for a check.
-    pub(crate) look: bool,
+    pub(crate) needs_gc_check: bool,
     pub(crate) plan: Plan,
     /// Time that writing and syncing the last frame took.
-    pub(crate) took: Duration,
+    pub(crate) last_write_time: Duration,
     /// Stamp of the last synced submission.
-    pub(crate) synced: u64,
-    /// Value of `next_frame` at the last call of `tidy`, to tell whether the writer has been idle since.
-    pub(crate) seen_frame: u64,
+    pub(crate) synced_stamp: u64,
+    /// Value of `next_frame` at the last call of `tidy`, to detect whether the writer has been idle since.
+    pub(crate) frame_at_last_tidy: u64,
     pub(crate) watermark: Option<Watermark>,
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct Plan {
     pub(crate) states: Vec<Arc<ReplicaLog>>,
     pub(crate) moves: Vec<Move>,
     /// `oldest` advanced. The next frame is written even if it has no records, to record that.
-    pub(crate) announce: bool,
+    pub(crate) forces_frame: bool,
 }
 
 /// A live entry to be written again.
@@ -96,21 +96,21 @@ pub(crate) struct Move {
 
 impl Writer {
     /// Whether the writer is done with everything it took from the queue.
-    pub(crate) fn is_at_rest(&self) -> bool {
-        self.backlog.is_empty() && !self.look && self.plan.is_empty()
+    pub(crate) fn is_drained(&self) -> bool {
+        self.backlog.is_empty() && !self.needs_gc_check && self.plan.is_empty()
     }
 
     /// Schedules a check of old segments. If nothing was written since the last call, also releases the memory of the
     /// cache and the buffers; reads then go to the disk. Runs once per [`crate::limits::IDLE_WAKE`] while idle.
     pub(crate) fn tidy(&mut self) {
-        self.look = true;
-        if self.seen_frame == self.next_frame {
-            self.context.cache.clear(self.synced);
+        self.needs_gc_check = true;
+        if self.frame_at_last_tidy == self.next_frame {
+            self.context.cache.clear(self.synced_stamp);
             self.frame.clear();
             self.frame.shrink_to(KEPT_FRAME_BYTES);
             self.pages.shrink();
         }
-        self.seen_frame = self.next_frame;
+        self.frame_at_last_tidy = self.next_frame;
     }
 
     /// Runs one step: at most one frame.
@@ -123,10 +123,10 @@ impl Writer {
             let mut queue = self.context.queue();
             if queue.failure().is_some() {
                 drop(queue);
-                self.give_up();
+                self.fail_queued();
                 return Step::Stopped;
             }
-            let has_own_work = self.look || !self.backlog.is_empty() || !self.plan.is_empty();
+            let has_own_work = self.needs_gc_check || !self.backlog.is_empty() || !self.plan.is_empty();
             match queue.take(&mut self.backlog, has_own_work) {
                 Some(taken) => taken,
                 None => return Step::Idle,
@@ -136,15 +136,15 @@ impl Writer {
             if self.has_frames() {
                 return self.rotate();
             }
-            self.plan.announce = true;
+            self.plan.forces_frame = true;
         }
-        if self.look && self.plan.is_empty() {
+        if self.needs_gc_check && self.plan.is_empty() {
             self.make_plan();
         }
         let built = self.build(is_starving);
-        if built.records == 0 && !self.plan.announce {
+        if built.records == 0 && !self.plan.forces_frame {
             if self.backlog.is_empty() && self.plan.is_empty() {
-                return match (self.look, is_closing) {
+                return match (self.needs_gc_check, is_closing) {
                     (true, _) => Step::Worked,
                     (false, true) => self.close(),
                     (false, false) => Step::Idle,
@@ -158,7 +158,7 @@ impl Writer {
                 if !self.has_frames() {
                     // The next record was accepted before the segments became small.
                     self.context.queue().load.set_busy();
-                    self.plan.announce = true;
+                    self.plan.forces_frame = true;
                     return Step::Worked;
                 }
                 return self.rotate();
@@ -178,16 +178,16 @@ impl Writer {
     }
 
     /// Ends a step that tried to write a frame.
-    fn finish(&mut self, built: Built, written: Result<(), WriteError>) -> Step {
+    fn finish(&mut self, built: BuiltFrame, written: Result<(), WriteError>) -> Step {
         match written {
             Ok(()) => {
                 self.complete(built);
                 Step::Worked
             }
             Err(WriteError::NoSpace) => {
-                self.context.queue().note_write_shortage();
+                self.context.queue().record_write_shortage();
                 // The planned records were in the frame that was not written. Plan again.
-                self.look = true;
+                self.needs_gc_check = true;
                 Step::NoSpace
             }
             Err(WriteError::Failed(failure)) => self.fail(failure),
@@ -195,75 +195,80 @@ impl Writer {
     }
 
     /// Updates the replicas with the synced frame, and runs the callbacks.
-    fn complete(&mut self, built: Built) {
-        self.plan.announce = false;
+    fn complete(&mut self, built: BuiltFrame) {
+        self.plan.forces_frame = false;
         let segment = self.current.number;
         for (log, meta) in built.states {
             log.lock().disk.set_meta(meta, segment);
         }
         Context::count(&self.context.counters.moved, built.moves.len() as u64);
         for (log, id, location) in built.moves {
-            log.lock().disk.location(id, location);
+            log.lock().disk.set_location(id, location);
         }
         let mut done = Vec::new();
         let mut bytes = 0;
         let mut stamp = None;
-        let mut callers = 0;
+        let mut callers = 0_u32;
         for placed in built.placed {
             self.apply(&placed);
             if !placed.complete {
-                self.started = placed.upto;
+                self.synced_entries = placed.upto;
                 break;
             }
-            self.started = 0;
+            self.synced_entries = 0;
             if let Some(submission) = self.backlog.pop_front() {
                 bytes += submission.bytes;
                 stamp = Some(submission.stamp);
-                callers += u32::from(!matches!(submission.change, Change::Committed));
-                done.extend(submission.done);
+                if !matches!(submission.change, Change::Committed) {
+                    callers += 1;
+                }
+                if let Some(callback) = submission.done {
+                    done.push(callback);
+                }
             }
         }
-        let (others, waiting) = {
-            let mut queue = self.context.queue();
-            queue.note_synced(bytes, self.current.bytes - self.offset);
-            (queue.is_urgent(), queue.has_waiting())
-        };
+        let mut queue = self.context.queue();
+        queue.record_synced(bytes, self.current.bytes - self.offset);
+        let has_more_queued = queue.is_urgent();
+        let has_waiting = queue.has_waiting();
+        drop(queue);
+        let has_single_caller = callers <= 1 && !has_more_queued && is_small(bytes);
         self.context
             .recent_frames
-            .note(callers <= 1 && !others && is_small(bytes), self.took);
+            .record(has_single_caller, self.last_write_time);
         // Notifying takes a system call even if nothing waits.
-        if waiting {
+        if has_waiting {
             self.context.room.notify_all();
         }
         self.free_segments();
-        run(done, Ok(()));
+        run_callbacks(done, Ok(()));
         if let Some(stamp) = stamp {
-            self.synced = stamp;
+            self.synced_stamp = stamp;
             self.context.cache.evict(stamp);
         }
     }
 
     /// Applies the synced part of the backlog's first submission to its replica's synced log.
-    fn apply(&mut self, placed: &Placed) {
+    fn apply(&mut self, placed: &PlacedSubmission) {
         let Some(submission) = self.backlog.front() else { return };
         let mut inner = submission.log.lock();
         match &submission.change {
             Change::Append(entries) => {
                 let mut offset = placed.offset;
-                for entry in &entries[self.started..placed.upto] {
+                for entry in &entries[self.synced_entries..placed.upto] {
                     inner
                         .disk
-                        .location(entry.id, self.location(offset, entry.payload.len()));
+                        .set_location(entry.id, self.location(offset, entry.payload.len()));
                     offset += record_bytes(entry.payload.len());
                 }
             }
             Change::Truncate(keep) => {
                 inner.disk.truncate(*keep);
-                self.look = true;
+                self.needs_gc_check = true;
             }
             Change::State(meta) => {
                 inner.disk.set_meta(meta.clone(), self.current.number);
-                self.look = true;
+                self.needs_gc_check = true;
             }
             Change::Committed => inner.disk.meta.committed = placed.committed,
             Change::Remove => {
@@ -272,12 +277,12 @@ impl Writer {
                 self.context.cache.release(freed);
                 drop(inner);
                 self.context.logs.write().remove(&submission.log.key);
-                self.look = true;
+                self.needs_gc_check = true;
             }
         }
     }
 
-    /// Whether the writer may leave the current segment. Recovery takes one without a frame for a lost one.
+    /// Whether the writer may leave the current segment. Recovery treats a segment without frames as lost.
     fn has_frames(&self) -> bool {
         self.offset > SEGMENT_HEADER_BYTES
     }
@@ -294,34 +299,34 @@ impl Writer {
         self.context.segments.write().insert(next.number, next.clone());
         self.offset = next.bytes - next.usable();
         self.current = next;
-        self.look = true;
+        self.needs_gc_check = true;
         Step::Worked
     }
 
     /// Closes a journal with nothing left to write. An empty last frame marks a clean close, so that later damage to
-    /// any frame with records is not taken for a torn write.
+    /// any frame with records is not mistaken for a torn write.
     fn close(&mut self) -> Step {
         if !self.context.queue().close() {
             return Step::Worked;
         }
         if self.frame.len() as u64 <= self.current.bytes - self.offset && self.next_frame > 1 {
-            self.plan.announce = true;
+            self.plan.forces_frame = true;
             // The marker is optional: the journal is complete without it.
-            let _ = self.write(&Built::default());
+            let _ = self.write(&BuiltFrame::default());
         }
-        self.give_up();
+        self.fail_queued();
         Step::Stopped
     }
 
-    /// Stops the journal for good.
+    /// Stops the journal permanently.
     pub(crate) fn fail(&mut self, failure: Failure) -> Step {
         self.context.fail(failure);
-        self.give_up();
+        self.fail_queued();
         Step::Stopped
     }
 
     /// Fails everything that is still queued.
-    fn give_up(&mut self) {
+    fn fail_queued(&mut self) {
         let failure = {
             let mut queue = self.context.queue();
             queue.drain(&mut self.backlog);
@@ -333,7 +338,7 @@ impl Writer {
             .drain(..)
             .filter_map(|submission| submission.done)
             .collect();
-        run(done, Err(failure));
+        run_callbacks(done, Err(failure));
     }
 }
 
@@ -348,11 +353,11 @@ impl Drop for Writer {
 
 impl Plan {
     pub(crate) fn is_empty(&self) -> bool {
-        self.states.is_empty() && self.moves.is_empty() && !self.announce
+        self.states.is_empty() && self.moves.is_empty() && !self.forces_frame
     }
 }
 
-fn run(done: Vec<Callback>, result: Result<(), Failure>) {
+fn run_callbacks(done: Vec<Callback>, result: Result<(), Failure>) {
     for callback in done {
         callback(result.clone());
     }

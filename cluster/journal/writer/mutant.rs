@@ -2,12 +2,12 @@
 
 use std::time::Instant;
 
-use super::{Writer, fill::Built, output::WriteError};
+use super::{Writer, fill::BuiltFrame, output::WriteError};
 use crate::queue::{Change, Submission};
 
 impl Writer {
     /// Like [`Writer::write`], but leaves a frame of entries in the page cache.
-    pub(super) fn write_without_sync(&mut self, built: &Built) -> Result<(), WriteError> {
+    pub(super) fn write_without_sync(&mut self, built: &BuiltFrame) -> Result<(), WriteError> {
         if !self.has_only_entries(built) {
             self.sync()?;
             return self.write(built);
@@ -21,13 +21,13 @@ impl Writer {
     }
 
     /// Whether no caller waits for anything but entries in this frame.
-    fn has_only_entries(&self, built: &Built) -> bool {
-        let waits = |submission: &Submission| match &submission.change {
+    fn has_only_entries(&self, built: &BuiltFrame) -> bool {
+        let needs_sync = |submission: &Submission| match &submission.change {
             Change::Append(entries) => entries.is_empty(),
             Change::Committed => false,
             _ => true,
         };
-        let is_own = !built.states.is_empty() || !built.moves.is_empty() || self.plan.announce;
-        !is_own && !self.backlog.iter().take(built.placed.len()).any(waits)
+        let has_internal_records = !built.states.is_empty() || !built.moves.is_empty() || self.plan.forces_frame;
+        !has_internal_records && !self.backlog.iter().take(built.placed.len()).any(needs_sync)
     }
 }

@@ -2,11 +2,11 @@
 
 use std::{io, sync::atomic::Ordering, time::Instant};
 
-use super::{Writer, fill::Built};
+use super::{Writer, fill::BuiltFrame};
 use crate::{
-    error::{Failure, ReadError, is_space},
+    error::{Failure, ReadError, is_out_of_space},
     format::frame::{FrameHeader, align},
-    limits::MAX_THROUGH_BYTES,
+    limits::MAX_DIRECT_BYTES,
 };
 
 /// Why a frame is not durable.
@@ -25,14 +25,15 @@ enum Written {
 
 impl Writer {
     /// Writes and syncs the frame.
-    pub(super) fn write(&mut self, built: &Built) -> Result<(), WriteError> {
-        if built.records == 0 && !self.plan.announce {
+    pub(super) fn write(&mut self, built: &BuiltFrame) -> Result<(), WriteError> {
+        if built.records == 0 && !self.plan.forces_frame {
             // The frame has only barriers. What they wait for is synced already.
             return Ok(());
         }
         self.seal(built);
         let began = Instant::now();
-        if self.write_frame().map_err(|error| self.write_error(&error))? == Written::PageCache {
+        let written = self.write_frame().map_err(|error| self.write_error(&error))?;
+        if written == Written::PageCache {
             self.sync()?;
         }
         if let Some(watermark) = &self.watermark {
@@ -42,7 +43,7 @@ impl Writer {
         Ok(())
     }
 
-    pub(super) fn seal(&mut self, built: &Built) {
+    pub(super) fn seal(&mut self, built: &BuiltFrame) {
         let seed = self.current.seed;
         let oldest = u64::from(self.oldest);
         FrameHeader::seal(
@@ -59,11 +60,11 @@ impl Writer {
     fn write_frame(&mut self) -> io::Result<Written> {
         let segment = &self.current;
         let next = self.next_offset();
-        if self.goes_through && self.frame.len() <= MAX_THROUGH_BYTES {
-            match self.pages.lay(segment, self.offset, &self.frame) {
+        if self.uses_direct_io && self.frame.len() <= MAX_DIRECT_BYTES {
+            match self.pages.lay_out(segment, self.offset, &self.frame) {
                 Ok((pages, from)) if from + pages.len() as u64 <= segment.bytes => {
-                    self.goes_through = segment.file.write_through(pages, from)?;
-                    if self.goes_through {
+                    self.uses_direct_io = segment.file.write_through(pages, from)?;
+                    if self.uses_direct_io {
                         self.pages.keep(segment, from, next);
                         return Ok(Written::Disk);
                     }
@@ -82,7 +83,7 @@ impl Writer {
 
     pub(super) fn write_error(&self, error: &io::Error) -> WriteError {
         // With direct I/O, this may be the sync that failed. A retry is safe, as it writes all the pages again.
-        if is_space(error) {
+        if is_out_of_space(error) {
             return WriteError::NoSpace;
         }
         let path = self.current.path.display();
@@ -99,11 +100,13 @@ impl Writer {
 
     /// Moves past the written frame.
     pub(super) fn advance(&mut self, began: Instant) {
-        self.took = began.elapsed();
+        self.last_write_time = began.elapsed();
         self.next_frame += 1;
         self.offset = self.next_offset();
         self.current.synced_bytes.store(self.offset, Ordering::Release);
-        self.context.counters.wrote(self.frame.len() as u64, self.took);
+        self.context
+            .counters
+            .record_frame(self.frame.len() as u64, self.last_write_time);
     }
 
     fn next_offset(&self) -> u64 {
