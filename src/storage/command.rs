@@ -67,7 +67,7 @@ pub enum Op {
     /// Check whether this reference's fork exists, or can still be created. Changes nothing. It is a command so that its
     /// time lies after every earlier create and before every later one.
     Probe(Reference),
-    /// Something for subscriptions, which all backends keep.
+    /// A command for subscriptions. All backends store them.
     Subscription(weir_subscription::Command),
     /// Apply what follows by the rules of this version. Never goes back to an earlier one.
     Upgrade(RulesVersion),

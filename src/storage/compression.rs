@@ -15,7 +15,7 @@ impl Default for Compressor {
 }
 
 impl Compressor {
-    /// One frame. `None` unless that saves a fifth: less does not pay for decompressing it at every read.
+    /// Compresses `data` into one frame. `None` unless that saves a fifth: less is not worth decompressing it at every read.
     pub fn compress(&mut self, data: &[u8]) -> Option<Vec<u8>> {
         let frame = self.0.as_mut()?.compress(data).ok()?;
         (frame.len() <= data.len() / 5 * 4).then_some(frame)
@@ -37,6 +37,9 @@ pub(crate) fn frame_bytes(data: &[u8]) -> Option<usize> {
 #[must_use]
 pub fn decompress(frame: &[u8], max_bytes: u64) -> Option<Bytes> {
     let bytes = zstd::zstd_safe::get_frame_content_size(frame).ok()??;
-    let bytes = usize::try_from(bytes).ok().filter(|_| bytes <= max_bytes)?;
+    if bytes > max_bytes {
+        return None;
+    }
+    let bytes = usize::try_from(bytes).ok()?;
     zstd::bulk::decompress(frame, bytes).ok().map(Bytes::from)
 }

@@ -86,8 +86,10 @@ pub(crate) enum Phase {
 pub(crate) struct StreamCursor {
     /// The last stream that was verified completely.
     after: Option<StreamName>,
-    /// Stream id and position within the next one.
-    within: (u64, u64),
+    /// The id of the stream that is being verified.
+    stream_id: u64,
+    /// The position in that stream up to which it is verified.
+    position: u64,
 }
 
 /// The result of one step of a scrub.
@@ -115,17 +117,20 @@ impl StreamCursor {
         })?;
         let has_more = streams.len() == STREAMS_PER_STEP;
         for (name, record) in streams {
-            if self.within.0 != record.id {
-                self.within = (record.id, 0);
+            if self.stream_id != record.id {
+                self.stream_id = record.id;
+                self.position = 0;
             }
             for stored in record.local() {
-                self.within.1 = self.within.1.max(stored.start);
-                while self.within.1 < stored.end {
+                self.position = self.position.max(stored.start);
+                while self.position < stored.end {
                     if step.bytes >= max_bytes {
                         return Ok(Some(self));
                     }
                     let damage = self.scrub_rows(view, stored.end, max_bytes, &mut step.bytes)?;
-                    step.damage.extend(damage.map(|damage| damage.of(Some(name.clone()))));
+                    if let Some(damage) = damage {
+                        step.damage.push(damage.of(Some(name.clone())));
+                    }
                 }
             }
             self.after = Some(name);
@@ -141,8 +146,8 @@ impl StreamCursor {
         max_bytes: u64,
         bytes: &mut u64,
     ) -> Result<Option<Damage>, StorageError> {
-        let id = self.within.0;
-        let at = &mut self.within.1;
+        let id = self.stream_id;
+        let at = &mut self.position;
         let mut next_intact = tail;
         let visited = view.rows(id, *at, &mut |row| {
             if row.start > *at {
@@ -162,7 +167,8 @@ impl StreamCursor {
             Err(error) => return Err(error),
         }
         let next_intact = next_intact.min(tail);
-        let positions = std::mem::replace(at, next_intact)..next_intact;
+        let positions = *at..next_intact;
+        *at = next_intact;
         Ok(Some(Damage {
             cause: format!("the payload from byte {} to byte {}", positions.start, positions.end),
             stream: None,

@@ -36,10 +36,10 @@ pub(crate) fn entries_of(
     second: &KeyRange,
     limit: usize,
 ) -> Result<Vec<Entry>, StorageError> {
-    let mut found = view.entries(&first.0, &first.1, usize::MAX)?;
-    let room = limit.saturating_sub(found.len());
-    found.extend(view.entries(&second.0, &second.1, room)?);
-    Ok(found)
+    let mut entries = view.entries(&first.0, &first.1, usize::MAX)?;
+    let remaining = limit.saturating_sub(entries.len());
+    entries.extend(view.entries(&second.0, &second.1, remaining)?);
+    Ok(entries)
 }
 
 /// Adds a range of a view's entries to changes of another store.
@@ -64,24 +64,24 @@ pub(crate) fn encode(message: &impl Message) -> Option<Bytes> {
     Some(message.encode_to_vec().into())
 }
 
-/// Puts changes over what a view has. Both are in order, and so is the result.
-pub(crate) fn overlay(under: Vec<Entry>, changed: &ChangedEntries, range: (&str, &str), limit: usize) -> Vec<Entry> {
+/// Applies the changes within `range` to the `stored` entries. Both are sorted by key, and so is the result.
+pub(crate) fn overlay(stored: Vec<Entry>, changed: &ChangedEntries, range: (&str, &str), limit: usize) -> Vec<Entry> {
     let changed = changed.range::<str, _>((std::ops::Bound::Included(range.0), std::ops::Bound::Excluded(range.1)));
-    merge(under, changed, limit)
+    merge(stored, changed, limit)
 }
 
-/// The same for changes that are in the range already.
+/// Applies changes that are already limited to the range of the `stored` entries. See [`overlay`].
 pub(crate) fn merge<'a>(
-    under: Vec<Entry>,
+    stored: Vec<Entry>,
     changed: impl Iterator<Item = (&'a String, &'a Option<Bytes>)>,
     limit: usize,
 ) -> Vec<Entry> {
     let mut changed = changed.peekable();
     if changed.peek().is_none() {
-        return under;
+        return stored;
     }
     let mut merged: BTreeMap<String, Option<Bytes>> =
-        under.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        stored.into_iter().map(|(key, value)| (key, Some(value))).collect();
     merged.extend(changed.map(|(key, value)| (key.clone(), value.clone())));
     let kept = merged.into_iter().filter_map(|(key, value)| Some((key, value?)));
     kept.take(limit).collect()

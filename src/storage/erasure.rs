@@ -11,13 +11,13 @@ use crate::rows::Rows;
 /// How many records one step counts.
 const PAGE_STREAMS: usize = 1024;
 
-/// What a store has dropped in its life. It changes whenever anything leaves the store, and when the store is opened.
+/// The totals of all data that a store has ever dropped. The value changes with every removal, and when the store is opened.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Dropped {
     /// The streams that were removed.
     pub streams: u64,
-    /// The bytes that trims have freed in the others.
+    /// The bytes that trims have freed in the remaining streams.
     pub bytes: u64,
     generation: u64,
 }
@@ -57,7 +57,7 @@ pub struct Erasure {
 
 #[derive(Default)]
 struct Count {
-    /// Later streams are not counted.
+    /// The next stream id when counting began. Streams that were created since are not counted.
     next_id: Option<u64>,
     after: Option<StreamName>,
     streams: u64,
@@ -100,7 +100,8 @@ impl Erasure {
         self.rewritten_bytes
     }
 
-    /// A step of [`Phase::Counting`]. Pages need no common view: all three values only grow, and the erasure follows them.
+    /// A step of [`Phase::Counting`]. The pages need no common view: all three values of [`Dropped`] only grow, and the
+    /// erasure runs after the count.
     pub(crate) fn count(&mut self, view: &impl Rows, generation: u64) -> Result<(), StorageError> {
         let count = &mut self.count;
         let next_id = *count.next_id.get_or_insert(view.next_id()?);
@@ -121,7 +122,8 @@ impl Erasure {
                 bytes: count.freed_bytes,
                 generation,
             };
-            let is_erased = std::mem::replace(&mut self.erased, dropped) == dropped;
+            let is_erased = self.erased == dropped;
+            self.erased = dropped;
             self.phase = if is_erased { Phase::Done } else { Phase::Due };
         }
         Ok(())

@@ -68,11 +68,16 @@ pub struct ExtendedBatch {
 impl ExtendedBatch {
     /// Fails unless all operations are of versions 1 to 5.
     pub(crate) fn into_basic(self) -> Result<Batch, StorageError> {
-        let basic = |(at, op): (Moment, ExtendedOp)| op.into_basic().map(|op| Command { at, op });
-        let commands: Option<_> = self.commands.into_iter().map(basic).collect();
-        let unknown = || StorageError::Io("this backend has only the operations of versions 1 to 5".to_owned());
+        let mut commands = Vec::with_capacity(self.commands.len());
+        for (at, op) in self.commands {
+            let Some(op) = op.into_basic() else {
+                let text = "this backend has only the operations of versions 1 to 5";
+                return Err(StorageError::Io(text.to_owned()));
+            };
+            commands.push(Command { at, op });
+        }
         Ok(Batch {
-            commands: commands.ok_or_else(unknown)?,
+            commands,
             applied: self.applied,
             durable: self.durable,
         })

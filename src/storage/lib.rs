@@ -6,7 +6,7 @@
 //! | `replica` | the trait [`replica::ReplicaStore`]: what a cluster needs besides, and only redb implements |
 //! | `provided`, `deprecated` | bodies of the contract's provided methods; forwards for released methods that have moved |
 //! | `command` | commands, batches and their outcomes |
-//! | `extended` | the same from version 6 of the rules on, in types that can grow |
+//! | `extended` | commands and batches from version 6 of the rules on, in types that can grow |
 //! | `error` | errors of a backend |
 //! | `damage` | reports of damage, and the scrub that looks for it |
 //! | `disk_usage` | the disk space that a store takes and returns |

@@ -23,7 +23,7 @@ pub(crate) const MAX_LIFE_ERROR_MS: u64 = 1000;
 /// The most forks in a chain. A read from the beginning of the last one visits all of them.
 pub const MAX_FORK_DEPTH: u32 = 10_000;
 
-/// With more producers than this, a stream forgets those that have not written for long. This crate's own tests need fewer.
+/// Above this many producers, a stream evicts the idle ones. This crate's unit tests use a lower limit.
 pub(crate) const MAX_PRODUCERS: u32 = if cfg!(test) { 20 } else { 1_000_000 };
 
 /// How many tombstones one command removes when they lose their last fork. A thousand take about 10 ms.
@@ -52,10 +52,10 @@ pub(crate) const MIN_MARK_SPACING_MS: u64 = 1000;
 /// How long a small excess over a size limit waits for its sweep.
 pub(crate) const LAZY_SWEEP_MS: u64 = 15_000;
 
-/// An excess of this size is due at once.
+/// An excess of this size over a size limit is swept at once.
 pub(crate) const URGENT_EXCESS_BYTES: u64 = 1 << 20;
 
-/// How many pins of a source one trim reads. It treats all others as one range.
+/// How many pins of a source one trim reads. It treats the remaining pins as one range.
 pub(crate) const EXAMINED_PINS: usize = 256;
 
 /// How many streams one page of usage covers.

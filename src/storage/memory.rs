@@ -132,17 +132,17 @@ impl Storage for MemoryStorage {
 impl Tables {
     fn commit(&mut self, mut mutations: Mutations) {
         for (id, rows) in std::mem::take(&mut mutations.rows) {
-            let of_stream = self.rows.entry(id).or_default();
-            of_stream.extend(rows.into_iter().map(|row| (row.start, row)));
+            let stream_rows = self.rows.entry(id).or_default();
+            stream_rows.extend(rows.into_iter().map(|row| (row.start, row)));
         }
         for (id, range) in &mutations.freed {
             let rows = self.rows.entry(*id).or_default();
-            let hit = rows
+            let overlapping = rows
                 .range(..range.end)
                 .rev()
                 .take_while(|(_, row)| row.end() > range.start);
-            let hit: Vec<Row> = hit.map(|(_, row)| row.clone()).collect();
-            for row in hit {
+            let overlapping: Vec<Row> = overlapping.map(|(_, row)| row.clone()).collect();
+            for row in overlapping {
                 rows.remove(&row.start);
                 let kept = row.as_ref().without(std::slice::from_ref(range));
                 rows.extend(kept.into_iter().map(|part| (part.start, part)));
@@ -164,9 +164,9 @@ impl Lookup for Tables {
         let Some(rows) = self.rows.get(&id) else {
             return Ok(());
         };
-        let holds = rows.range(..=from).next_back().filter(|(_, row)| row.end() > from);
+        let containing = rows.range(..=from).next_back().filter(|(_, row)| row.end() > from);
         let after = rows.range((Bound::Excluded(from), Bound::Unbounded));
-        for (_, row) in holds.into_iter().chain(after) {
+        for (_, row) in containing.into_iter().chain(after) {
             if visit(row.as_ref()).is_break() {
                 break;
             }
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_has_only_so_many_subscriptions() {
+    fn create_subscription_is_refused_at_group_limit() {
         let storage = MemoryStorage::new();
         let create = || Action::Create(Create::default());
         let at = Timestamp::from_millis(1).into();
@@ -250,7 +250,7 @@ mod tests {
             }
         }
         let count = || storage.entries("c", "c\0", 1).unwrap().pop().unwrap().1;
-        // Those of version 3 count, too.
+        // Subscriptions that were created under version 3 count, too.
         assert_eq!(Some(count()), encode(&42_u64));
         let nearly_full = encode(&(MAX_SUBSCRIPTIONS - 1)).unwrap();
         storage

@@ -59,8 +59,9 @@ impl BudgetShare {
 
     /// Records the size of the store's memtables.
     pub(crate) fn resize(&mut self, bytes: u64) {
-        // Wraps around when they shrink.
-        let change = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
+        // If the memtables have shrunk, the difference wraps around, and adding it subtracts.
+        let change = bytes.wrapping_sub(self.bytes);
+        self.bytes = bytes;
         self.budget.used_bytes.fetch_add(change, Ordering::Relaxed);
         if self.budget.is_flush_due(bytes) {
             (self.budget.request_flush)();

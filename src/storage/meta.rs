@@ -39,20 +39,13 @@ impl Meta {
         for ((id, producer), state) in mutations.producers {
             self.set_producer(id, producer, state);
         }
-        let forks = mutations.forks.into_iter();
-        for (id, fork, is_fork) in forks.flat_map(|(id, forks)| forks.into_iter().map(move |(fork, is)| (id, fork, is)))
-        {
-            if is_fork {
-                self.forks.entry(id).or_default().insert(fork);
-            } else if let Some(forks) = self.forks.get_mut(&id) {
-                forks.remove(&fork);
-                if forks.is_empty() {
-                    self.forks.remove(&id);
-                }
+        for (source_id, forks) in mutations.forks {
+            for (fork, is_fork) in forks {
+                self.set_fork(source_id, fork, is_fork);
             }
         }
-        for ((deadline, name), is_there) in mutations.deadlines {
-            if is_there {
+        for ((deadline, name), is_indexed) in mutations.deadlines {
+            if is_indexed {
                 self.deadlines.entry(deadline).or_default().insert(name);
             } else if let Some(names) = self.deadlines.get_mut(&deadline) {
                 names.remove(&name);
@@ -68,8 +61,24 @@ impl Meta {
         if let Some(next_id) = mutations.next_id {
             self.raise_next_id(next_id);
         }
-        self.rules = mutations.rules.unwrap_or(self.rules);
-        self.applied = mutations.applied.or(self.applied.take());
+        if let Some(rules) = mutations.rules {
+            self.rules = rules;
+        }
+        if let Some(applied) = mutations.applied {
+            self.applied = Some(applied);
+        }
+    }
+
+    /// Adds or removes a fork of the stream with id `source_id`.
+    fn set_fork(&mut self, source_id: u64, fork: ForkKey, is_fork: bool) {
+        if is_fork {
+            self.forks.entry(source_id).or_default().insert(fork);
+        } else if let Some(forks) = self.forks.get_mut(&source_id) {
+            forks.remove(&fork);
+            if forks.is_empty() {
+                self.forks.remove(&source_id);
+            }
+        }
     }
 
     /// Adds a stream that was found on disk, with its fork and its deadline. Returns whether the name was free.
@@ -113,7 +122,7 @@ impl Meta {
             .collect()
     }
 
-    /// Ids below `next_id` are given away.
+    /// Marks all ids below `next_id` as allocated.
     pub(crate) fn raise_next_id(&mut self, next_id: u64) {
         self.next_id = self.next_id.max(next_id);
     }

@@ -14,8 +14,8 @@ pub struct Moment {
     pub steady: Timestamp,
     /// The wall clock's time.
     pub wall: Timestamp,
-    /// A time of day that has certainly passed, even if the wall clock is wrong now. Only creates look at it: they replace
-    /// what has expired.
+    /// A time of day that has certainly passed, even if the wall clock is wrong now. Only creates use it, to decide
+    /// whether they may replace an expired stream.
     pub settled: Timestamp,
 }
 

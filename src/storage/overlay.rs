@@ -1,7 +1,7 @@
 //! The uncommitted changes of one batch, over the view that it began with.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
-use std::ops::{Bound, ControlFlow, Range};
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -83,11 +83,11 @@ impl<'a, R: Rows> Overlay<'a, R> {
         self.cascade_left = MAX_CASCADE;
     }
 
-    /// Whether the current command may remove one more tombstone.
-    pub(crate) fn takes_cascade(&mut self) -> bool {
-        let takes = self.cascade_left > 0 || !self.rules.has(Feature::BoundedCascades);
+    /// Counts one more tombstone against the budget of the current command. Returns whether the command may remove it.
+    pub(crate) fn consume_cascade_budget(&mut self) -> bool {
+        let is_allowed = self.cascade_left > 0 || !self.rules.has(Feature::BoundedCascades);
         self.cascade_left = self.cascade_left.saturating_sub(1);
-        takes
+        is_allowed
     }
 
     /// The version of the rules in force.
@@ -115,11 +115,11 @@ impl<'a, R: Rows> Overlay<'a, R> {
         Ok(self.load_shared(name)?.as_deref().cloned())
     }
 
-    /// The same without a copy.
+    /// As [`Self::load`], but shares the record instead of copying it.
     pub(crate) fn load_shared(&mut self, name: &StreamName) -> Result<Option<Arc<StreamRecord>>, StorageError> {
         let cached = match self.streams.entry(name.clone()) {
             btree_map::Entry::Occupied(cached) => cached.into_mut(),
-            btree_map::Entry::Vacant(place) => place.insert(OverlayRecord {
+            btree_map::Entry::Vacant(vacant) => vacant.insert(OverlayRecord {
                 record: self.view.shared_stream(name)?,
                 changed: false,
             }),
@@ -178,7 +178,7 @@ impl<'a, R: Rows> Overlay<'a, R> {
     }
 
     /// Queues a release for the source's group, because the fork of `reference` is gone.
-    pub(crate) fn post(&mut self, reference: Reference) {
+    pub(crate) fn queue_release(&mut self, reference: Reference) {
         self.outbox.insert(reference.fork_id, Some(reference));
     }
 
@@ -211,8 +211,8 @@ impl<'a, R: Rows> Overlay<'a, R> {
 
     pub(crate) fn allocate_id(&mut self) -> Result<u64, StorageError> {
         let id = self.next_id()?;
-        let used_up = || StorageError::Failed("all stream ids are used up".to_owned());
-        self.next_id = Some(id.checked_add(1).ok_or_else(used_up)?);
+        let exhausted = || StorageError::Failed("all stream ids are used up".to_owned());
+        self.next_id = Some(id.checked_add(1).ok_or_else(exhausted)?);
         Ok(id)
     }
 
@@ -277,7 +277,10 @@ impl<R: Rows> Overlay<'_, R> {
         limit: usize,
     ) -> Result<Vec<(Arc<str>, ProducerState)>, StorageError> {
         let range = (Bound::Excluded((id, Arc::from(after))), Bound::Unbounded);
-        let changes = self.producers.range(range).take_while(|((of, _), _)| *of == id);
+        let changes = self
+            .producers
+            .range(range)
+            .take_while(|((stream_id, _), _)| *stream_id == id);
         let changes = changes.map(|((_, producer), state)| (Arc::clone(producer), *state));
         let mut producers = Vec::with_capacity(limit);
         visit_merged(
@@ -285,11 +288,7 @@ impl<R: Rows> Overlay<'_, R> {
             |visit| self.view.producers(id, after, visit),
             &mut |producer, state| {
                 producers.push((producer, state));
-                if producers.len() < limit {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                }
+                continue_if(producers.len() < limit)
             },
         )?;
         Ok(producers)
@@ -348,9 +347,10 @@ impl<R: Rows> Overlay<'_, R> {
 
     /// Entries, as [`Rows::entries`] shows them.
     pub(crate) fn entries(&self, from: &str, until: &str, limit: usize) -> Result<Vec<Entry>, StorageError> {
-        let more = limit.saturating_add(self.entries.len());
-        let under = self.view.entries(from, until, more)?;
-        let mut entries = entry::overlay(under, &self.entries, (from, until), limit);
+        // Each change of the batch may remove one of the stored entries.
+        let read_limit = limit.saturating_add(self.entries.len());
+        let stored = self.view.entries(from, until, read_limit)?;
+        let mut entries = entry::overlay(stored, &self.entries, (from, until), limit);
         entries.truncate(limit);
         Ok(entries)
     }
@@ -359,9 +359,9 @@ impl<R: Rows> Overlay<'_, R> {
     pub(crate) fn due(&self, cutoff: Moment, limit: usize) -> Result<Vec<(Timestamp, StreamName)>, StorageError> {
         let mut due = Vec::new();
         for (first, last) in due_ranges(cutoff) {
-            let more = limit.saturating_add(self.deadlines.len());
-            due.extend(self.view.due((first, last), more)?);
-            let added = self.deadlines.iter().filter(|(_, is_there)| **is_there);
+            let read_limit = limit.saturating_add(self.deadlines.len());
+            due.extend(self.view.due((first, last), read_limit)?);
+            let added = self.deadlines.iter().filter(|(_, is_indexed)| **is_indexed);
             let added = added.filter(|((at, _), _)| (first..=last).contains(at));
             due.extend(added.map(|(entry, _)| entry.clone()));
         }
@@ -391,13 +391,14 @@ impl<R: Rows> Lookup for Overlay<'_, R> {
             ended = flow.is_break();
             flow
         })?;
-        let Some(parts) = self.appended.get(&id).filter(|_| !ended) else {
+        if ended {
+            return Ok(());
+        }
+        let Some(parts) = self.appended.get(&id) else {
             return Ok(());
         };
-        for row in pack(&mut Packer::default(), parts)
-            .iter()
-            .filter(|row| row.end() > from)
-        {
+        let appended = pack(&mut Packer::default(), parts);
+        for row in appended.iter().filter(|row| row.end() > from) {
             if visit(row.as_ref()).is_break() {
                 break;
             }

@@ -41,7 +41,7 @@ pub(crate) struct StreamRecord {
     pub(crate) fork: Option<ForkRecord>,
     /// Whether subscriptions must be notified of the next change.
     pub(crate) is_watched: bool,
-    /// How many producers it remembers. Those from before version 4 of the rules do not count.
+    /// How many producers are stored for it. Producers from before version 4 of the rules do not count.
     pub(crate) producers: u32,
     /// The last producer that the eviction cursor passed. Empty before the first.
     pub(crate) producer_cursor: String,
@@ -154,34 +154,35 @@ impl StreamRecord {
     }
 
     pub(crate) fn is_expired(&self, now: Moment) -> bool {
-        let is_over = |deadline| match self.lifetime {
+        let has_passed = |deadline| match self.lifetime {
             Lifetime::Ttl(_) => now.steady >= deadline,
             Lifetime::Forever | Lifetime::ExpiresAt(_) => now.wall >= deadline,
         };
         match self.state {
-            State::Live => self.lifetime.deadline(self.touched_at).is_some_and(is_over),
+            State::Live => self.lifetime.deadline(self.touched_at).is_some_and(has_passed),
             State::Deleted => false,
             State::Expired => true,
         }
     }
 
-    /// Whether an expired stream has certainly expired. The wall clock alone could be wrong, so either others have confirmed
-    /// it, or the stream's life has also passed on the steady clock.
-    pub(crate) fn is_surely_over(&self, now: Moment) -> bool {
+    /// Whether an expired stream has certainly expired. The wall clock alone could be wrong, so either the deadline is not
+    /// after [`Moment::settled`], or the stream's lifetime has also elapsed on the steady clock.
+    pub(crate) fn has_surely_expired(&self, now: Moment) -> bool {
         let (State::Live, Lifetime::ExpiresAt(end)) = (self.state, self.lifetime) else {
             return true;
         };
-        let lived_ms = now.steady.as_millis().saturating_sub(self.touched_at.as_millis());
-        let was_given = end.as_millis().checked_sub(self.created_at.as_millis());
-        let has_lived = was_given.is_some_and(|given_ms| given_ms > 0 && lived_ms + MAX_LIFE_ERROR_MS >= given_ms);
-        now.settled >= end || has_lived
+        let age_ms = now.steady.as_millis().saturating_sub(self.touched_at.as_millis());
+        let lifetime_ms = end.as_millis().checked_sub(self.created_at.as_millis());
+        let has_elapsed =
+            lifetime_ms.is_some_and(|lifetime_ms| lifetime_ms > 0 && age_ms + MAX_LIFE_ERROR_MS >= lifetime_ms);
+        now.settled >= end || has_elapsed
     }
 
-    /// Its deadline for the expiry index.
+    /// The stream's deadline, as the expiry index stores it.
     pub(crate) fn deadline(&self, rules: RulesVersion) -> Option<Timestamp> {
         let deadline = self.lifetime.deadline(self.touched_at)?;
         let is_steady = rules.has(Feature::SteadyClock) && matches!(self.lifetime, Lifetime::Ttl(_));
-        // Otherwise the sweep finds TTLs of millions of years again and again.
+        // Without this cap, a TTL of millions of years is due in every sweep.
         let last = if rules.has(Feature::EndlessTtls) {
             !STEADY
         } else {
@@ -368,7 +369,10 @@ impl Encoded {
             closed_by: self.closed_by,
             last_stream_seq: self.last_stream_seq,
             indexed_deadline: self.indexed_deadline.map(Timestamp::from_millis),
-            fork: self.fork.map_or(Some(None), |fork| fork.into_record().map(Some))?,
+            fork: match self.fork {
+                Some(fork) => Some(fork.into_record()?),
+                None => None,
+            },
             is_watched: self.is_watched,
             producers: self.producers,
             producer_cursor: self.producer_cursor,
@@ -494,12 +498,12 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn records_come_back(record in record()) {
+        fn record_round_trips(record in record()) {
             prop_assert_eq!(StreamRecord::decode(&record.encode()), Ok(record));
         }
 
         #[test]
-        fn any_bytes_are_a_record_or_damage(bytes in vec(any::<u8>(), 0..200)) {
+        fn decode_of_random_bytes_gives_record_or_damage(bytes in vec(any::<u8>(), 0..200)) {
             match StreamRecord::decode(&bytes) {
                 Ok(record) => prop_assert!(record.base <= record.tail),
                 Err(error) => prop_assert!(matches!(error, StorageError::Damaged(_))),
@@ -507,7 +511,7 @@ mod tests {
         }
 
         #[test]
-        fn a_changed_record_does_not_break_the_decoder(record in record(), at: prop::sample::Index, with: u8) {
+        fn decode_of_corrupted_record_fails_or_round_trips(record in record(), at: prop::sample::Index, with: u8) {
             let mut bytes = record.encode();
             let at = at.index(bytes.len());
             bytes[at] = with;

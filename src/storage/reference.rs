@@ -10,7 +10,7 @@ use weir_protocol::{ContentType, Lifetime, Offset, Run, StreamName, Timestamp};
 use crate::error::StorageError;
 
 /// How long after a retain its fork may be created, by the clock of the fork's group. Later creates are refused, so a
-/// reference whose fork does not exist by then can be released for good.
+/// reference whose fork does not exist by then can safely be released.
 pub const RETAINED_FOR_MS: u64 = 30_000;
 
 /// Keeps a source for a fork in another group.
@@ -40,11 +40,11 @@ impl Reference {
 pub struct ForkOf {
     /// The fork.
     pub name: StreamName,
-    /// Which life of it, in its group.
+    /// The id of the fork's incarnation, in the fork's group.
     pub id: u64,
     /// Its source.
     pub source: StreamName,
-    /// Which life of the source, in the source's group.
+    /// The id of the source's incarnation, in the source's group.
     pub source_id: u64,
     /// The reference that keeps its source, if that is in another group.
     pub reference: Option<Reference>,
@@ -76,7 +76,7 @@ pub struct Boundary {
     pub base: Offset,
 }
 
-/// What was found out about a fork's origin before its create is applied.
+/// The part of a fork's origin that was resolved before its create is applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ResolvedOrigin {
     /// The source is in the fork's group. Only finding the boundary took reads from another group.
@@ -87,7 +87,7 @@ pub enum ResolvedOrigin {
     Existing,
 }
 
-/// What a fork's group knows about a reference.
+/// The state of a reference in the fork's group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Probed {
     /// The fork exists. Its group releases the reference when it is removed.
@@ -240,7 +240,7 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn forks_come_back_from_their_text(reference in reference(), local in name()) {
+        fn fork_key_round_trips(reference in reference(), local in name()) {
             let id = reference.source_id;
             prop_assert_eq!(Reference::decode(&reference.encode()), Ok(reference.clone()));
             let (remote, local) = (ForkKey::Remote(reference), ForkKey::Local(local));
@@ -251,7 +251,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_is_a_fork_or_damage(text in "\u{1}?[0-9a-f+]{0,40}[a-z/\u{1}]{0,9}") {
+        fn parse_of_random_text_fails_or_round_trips(text in "\u{1}?[0-9a-f+]{0,40}[a-z/\u{1}]{0,9}") {
             if let Ok(key) = ForkKey::parse(1, &text) {
                 prop_assert_eq!(ForkKey::parse(1, &key.text()), Ok(key));
             }

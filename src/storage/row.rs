@@ -112,7 +112,9 @@ impl RowRef<'_> {
         let mut end = 0;
         for length in &self.lengths {
             end += length;
-            continues &= end != from;
+            if end == from {
+                continues = false;
+            }
             if end > from && end <= until {
                 lengths.push((end - from).min(*length));
             }
@@ -253,7 +255,9 @@ impl Packer {
             self.pieces.swap_remove(0)
         } else {
             let mut joined = BytesMut::with_capacity(self.bytes);
-            self.pieces.drain(..).for_each(|piece| joined.put_slice(&piece));
+            for piece in self.pieces.drain(..) {
+                joined.put_slice(&piece);
+            }
             joined.freeze()
         };
         let row = Row {
@@ -366,13 +370,13 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn rows_hold_the_messages(start in 0_u64..1000, writes in writes()) {
+        fn pack_preserves_messages(start in 0_u64..1000, writes in writes()) {
             let rows = packed(start, &writes);
             prop_assert_eq!(unpacked(start, &rows), writes.concat());
         }
 
         #[test]
-        fn small_messages_are_not_torn(lengths in lengths()) {
+        fn pack_does_not_split_small_messages(lengths in lengths()) {
             let mut ends = std::collections::BTreeSet::new();
             let rows = packed(0, std::slice::from_ref(&lengths));
             ends.extend(rows.iter().map(Row::end));
@@ -387,7 +391,7 @@ mod tests {
         }
 
         #[test]
-        fn packing_rows_again_keeps_the_messages(start in 0_u64..1000, writes in writes()) {
+        fn repack_preserves_messages(start in 0_u64..1000, writes in writes()) {
             let small: Vec<Row> = writes
                 .iter()
                 .scan(start, |at, lengths| {
@@ -407,7 +411,7 @@ mod tests {
         }
 
         #[test]
-        fn a_gap_begins_a_new_row(writes in writes(), gap in 1_u64..100) {
+        fn pack_begins_new_row_after_gap(writes in writes(), gap in 1_u64..100) {
             let mut packer = Packer::default();
             let mut starts = Vec::new();
             let mut at = gap;
@@ -428,7 +432,7 @@ mod tests {
         }
 
         #[test]
-        fn heads_come_back(continues: bool, lengths in lengths(), rest in 1_usize..10) {
+        fn row_head_round_trips(continues: bool, lengths in lengths(), rest in 1_usize..10) {
             let row = Row { start: 0, continues, payload: bytes(0, sum(&lengths) + rest), lengths };
             let mut stored = Vec::new();
             row.encode_head(&mut stored);
@@ -441,7 +445,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_a_head_or_none(stored in vec(any::<u8>(), 0..100)) {
+        fn decode_of_random_bytes_stays_in_bounds(stored in vec(any::<u8>(), 0..100)) {
             if let Some(head) = RowHead::decode(&stored) {
                 prop_assert!(head.bytes + sum(&head.lengths) <= stored.len());
                 prop_assert!(head.bytes < stored.len());

@@ -35,7 +35,7 @@ pub(crate) trait Lookup {
     /// A stream's record, tombstones included.
     fn stream(&self, name: &StreamName) -> Result<Option<StreamRecord>, StorageError>;
 
-    /// The same without a copy, where the backend can share it.
+    /// As [`Lookup::stream`], but without a copy if the backend can share the record.
     fn shared_stream(&self, name: &StreamName) -> Result<Option<Arc<StreamRecord>>, StorageError> {
         Ok(self.stream(name)?.map(Arc::new))
     }
@@ -79,7 +79,7 @@ pub(crate) trait Rows: Lookup {
     /// Up to `limit` entries with keys in `from..until`, in order.
     fn entries(&self, from: &str, until: &str, limit: usize) -> Result<Vec<Entry>, StorageError>;
 
-    /// The next stream id to give away; 1 in a new store.
+    /// The next stream id to allocate; 1 in a new store.
     fn next_id(&self) -> Result<u64, StorageError>;
 }
 
@@ -117,7 +117,7 @@ pub(crate) struct Mutations {
 }
 
 impl Mutations {
-    /// Whether they may remove or replace something that a user has written.
+    /// Whether the changes may remove or replace data that a user has written.
     pub(crate) fn may_drop(&self) -> bool {
         self.streams.iter().any(|(_, record)| record.is_none())
             || self.producers.values().any(Option::is_none)
@@ -149,33 +149,39 @@ impl Mutations {
     }
 }
 
-/// Visits what a view has, with changes on top; `None` removes one. Both are in order.
+/// Visits the items of a view merged with `changes`, in which `None` removes an item. Both are sorted by key.
 pub(crate) fn visit_merged<K: Ord, V>(
     changes: impl Iterator<Item = (K, Option<V>)>,
-    under: impl FnOnce(&mut dyn FnMut(K, V) -> ControlFlow<()>) -> Result<(), StorageError>,
+    visit_stored: impl FnOnce(&mut dyn FnMut(K, V) -> ControlFlow<()>) -> Result<(), StorageError>,
     visit: &mut dyn FnMut(K, V) -> ControlFlow<()>,
 ) -> Result<(), StorageError> {
     let mut changes = changes.peekable();
     let mut flow = ControlFlow::Continue(());
-    under(&mut |key, value| {
-        while let Some((before, changed)) = changes.next_if(|(before, _)| *before < key) {
-            flow = changed.map_or(flow, |changed| visit(before, changed));
+    visit_stored(&mut |key, value| {
+        while let Some((changed_key, changed)) = changes.next_if(|(changed_key, _)| *changed_key < key) {
+            if let Some(changed) = changed {
+                flow = visit(changed_key, changed);
+            }
             if flow.is_break() {
                 return flow;
             }
         }
-        let value = match changes.next_if(|(same, _)| *same == key) {
+        let value = match changes.next_if(|(changed_key, _)| *changed_key == key) {
             Some((_, changed)) => changed,
             None => Some(value),
         };
-        flow = value.map_or(flow, |value| visit(key, value));
+        if let Some(value) = value {
+            flow = visit(key, value);
+        }
         flow
     })?;
     for (key, changed) in changes {
         if flow.is_break() {
             break;
         }
-        flow = changed.map_or(flow, |changed| visit(key, changed));
+        if let Some(changed) = changed {
+            flow = visit(key, changed);
+        }
     }
     Ok(())
 }

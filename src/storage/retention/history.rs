@@ -54,7 +54,7 @@ pub(crate) struct History {
     /// Pairs of a time and a message boundary: all bytes before the boundary were written by that time.
     #[prost(bytes = "bytes", tag = "4")]
     marks: Bytes,
-    /// The same for the tail. Unknown for a stream of an earlier version.
+    /// The time by which all bytes up to the tail were written. Unknown for a stream of an earlier version.
     #[prost(uint64, optional, tag = "5")]
     pub(super) written_at: Option<u64>,
     /// Bytes written in the minute of `written_at`, and in the one before.
@@ -73,13 +73,14 @@ pub(crate) struct History {
     /// The lengths of the name's prefixes whose quotas count this stream.
     #[prost(uint32, repeated, tag = "11")]
     pub(super) quotas: Vec<u32>,
-    /// The stream's place in the queue of sweeps.
+    /// The time under which the stream is in the queue of sweeps.
     #[prost(uint64, optional, tag = "12")]
     pub(super) sweep_at: Option<u64>,
     /// No fork with a pin has inherited anything from this position on.
     #[prost(uint64, tag = "13")]
     pub(super) pinned_until: u64,
-    /// The same for forks of earlier versions, which have no pins. Set by the first trim or pin.
+    /// No fork of an earlier version, which has no pin, has inherited anything from this position on. Set by the first trim
+    /// or pin.
     #[prost(uint64, optional, tag = "14")]
     pub(super) unpinned_until: Option<u64>,
     /// The stream's own bytes before this position are in the cold tier, unless they are freed.
@@ -114,14 +115,15 @@ impl History {
         Described::new(value, self.window(), self.snapshot.and_then(Offset::new))
     }
 
-    /// When the stream is to be deleted. One that never had a message stays.
-    pub(super) fn deleted_at(&self, tail: Offset) -> Option<u64> {
+    /// When its policy deletes the stream. A stream that never had a message is not deleted.
+    pub(super) fn deletion_time(&self, tail: Offset) -> Option<u64> {
         let applies = self.deletes_when_empty && self.own_limits.is_none() && tail > Offset::ZERO;
-        Some(
-            self.written_at
-                .filter(|_| applies)?
-                .saturating_add(self.limits().period_ms()?),
-        )
+        if !applies {
+            return None;
+        }
+        let written_at = self.written_at?;
+        let period_ms = self.limits().period_ms()?;
+        Some(written_at.saturating_add(period_ms))
     }
 
     pub(crate) fn freed(&self) -> Vec<Range<u64>> {
@@ -144,11 +146,13 @@ impl History {
     /// Hides the bytes before a position.
     pub(crate) fn trim(&mut self, before: u64) {
         self.earliest = self.earliest.max(before);
-        self.snapshot.take_if(|snapshot| *snapshot < self.earliest);
+        if self.snapshot.is_some_and(|snapshot| snapshot < self.earliest) {
+            self.snapshot = None;
+        }
         self.marks = pack(unpack(&self.marks).filter(|(_, end)| *end > self.earliest));
     }
 
-    /// Dates a write. The previous one gets a mark if it belongs to an earlier interval.
+    /// Records the time and size of a write. The previous write gets a mark if it belongs to an earlier interval.
     pub(super) fn record_write(&mut self, positions: Range<u64>, now: u64) {
         let last = self.written_at.unwrap_or(now);
         let now = now.max(last);
@@ -178,8 +182,13 @@ impl History {
 
     /// The message boundary up to which the age limit allows a trim.
     pub(super) fn age_target(&self, limits: Limits, tail: Offset, now: u64) -> u64 {
-        let is_over = |(at, _): &(u64, u64)| limits.period_ms().is_some_and(|period| at.saturating_add(period) < now);
-        self.marks(tail).take_while(is_over).last().map_or(0, |(_, end)| end)
+        let Some(period_ms) = limits.period_ms() else {
+            return 0;
+        };
+        let expired = self
+            .marks(tail)
+            .take_while(|(at, _)| at.saturating_add(period_ms) < now);
+        expired.last().map_or(0, |(_, end)| end)
     }
 
     /// Bytes written in the previous minute and in the current one.
@@ -222,7 +231,7 @@ fn pack(pairs: impl Iterator<Item = (u64, u64)>) -> Bytes {
         encode_varint(pair.1 - last.1, &mut packed);
         last = pair;
     }
-    // A record keeps it for long, so it gets no spare capacity.
+    // Copied to drop the spare capacity, as records are long-lived.
     Bytes::copy_from_slice(&packed)
 }
 
@@ -230,7 +239,9 @@ fn unpack(mut packed: &[u8]) -> impl Iterator<Item = (u64, u64)> {
     let mut last = (0, 0);
     std::iter::from_fn(move || {
         // At the end, prost would allocate an error.
-        packed.first()?;
+        if packed.is_empty() {
+            return None;
+        }
         let mut next = |after: u64| after.checked_add(decode_varint(&mut packed).ok()?);
         last = (next(last.0)?, next(last.1)?);
         Some(last)

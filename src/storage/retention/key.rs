@@ -1,5 +1,5 @@
-//! The keys of retention's entries. They begin with a capital letter, and those of subscriptions with a small one. Numbers
-//! have 16 hexadecimal digits, so that they sort as text.
+//! The keys of retention's entries. They begin with an uppercase letter, the keys of subscriptions with a lowercase one.
+//! Numbers have 16 hexadecimal digits, so that they sort as text.
 
 use super::pins::ForkId;
 use crate::entry::KeyRange;

@@ -15,7 +15,7 @@
 //! Invariants:
 //! - A trim hides bytes. They are freed only while no fork needs them.
 //! - A sweep checks the limits when it is applied, so a delayed one never drops what a later policy keeps.
-//! - Ages count on the steady clock. Bytes are never dated earlier than they were written.
+//! - Ages count on the steady clock. The recorded time of a write is never earlier than the real one.
 //! - A stream with something to drop or free is in the queue, or ahead of a scan. No other stream costs anything.
 
 pub(crate) mod history;
@@ -61,9 +61,10 @@ pub struct Command {
 /// Returns whether policies were installed.
 pub(crate) fn apply(overlay: &mut Overlay<'_, impl Rows>, command: Command, at: Moment) -> Result<bool, StorageError> {
     let now = at.steady.as_millis();
-    let installed = command
-        .install
-        .map_or(Ok(false), |set| policy::install(overlay, set.into()))?;
+    let installed = match command.install {
+        Some(set) => policy::install(overlay, set.into())?,
+        None => false,
+    };
     policy::scan(overlay, command.scan as usize, now)?;
     for sweep in &command.sweeps {
         sweep::sweep(overlay, sweep, now)?;
@@ -83,7 +84,7 @@ pub(crate) fn install(
     Ok(installed)
 }
 
-/// Gives a new stream its window, and counts it.
+/// Gives a new stream its window, and adds it to the quotas.
 pub(crate) fn created(
     overlay: &mut Overlay<'_, impl Rows>,
     name: &StreamName,
@@ -108,7 +109,7 @@ pub(crate) fn created(
     Ok(())
 }
 
-/// Dates and counts the bytes from position `start` on.
+/// Records the time of an append that begins at position `start`, and adds its bytes to the quotas.
 pub(crate) fn appended(
     overlay: &mut Overlay<'_, impl Rows>,
     name: &StreamName,

@@ -42,13 +42,16 @@ pub(crate) fn pin(
     fork: ForkId,
     boundary: Offset,
 ) -> Result<(), StorageError> {
-    let Some(mut record) = overlay.load(name)?.filter(|_| overlay.rules().has(Feature::Retention)) else {
+    let Some(mut record) = overlay.load(name)? else {
         return Ok(());
     };
+    if !overlay.rules().has(Feature::Retention) {
+        return Ok(());
+    }
     let source = record.id;
     let from = record.history.earliest;
     let until = boundary.position();
-    unpinned_until(overlay, &mut record)?;
+    update_unpinned_until(overlay, &mut record)?;
     record.history.pinned_until = record.history.pinned_until.max(until);
     overlay.put_stream(name, record);
     overlay.put_entry(
@@ -68,11 +71,12 @@ pub(crate) fn unpin(
     source: u64,
     fork: ForkId,
 ) -> Result<(), StorageError> {
-    let record = overlay.load(name)?;
-    let Some(mut record) = record.filter(|record| record.id == source && overlay.rules().has(Feature::Retention))
-    else {
+    let Some(mut record) = overlay.load(name)? else {
         return Ok(());
     };
+    if record.id != source || !overlay.rules().has(Feature::Retention) {
+        return Ok(());
+    }
     let mut from = 0;
     if record.history.earliest > 0 {
         let start = Key::PinStart { source, fork }.encode();
@@ -85,8 +89,8 @@ pub(crate) fn unpin(
     Ok(())
 }
 
-/// Gives a fork's pin, if it has one, to the same fork under another id.
-pub(crate) fn hand_over(
+/// Moves a fork's pin, if it has one, from the fork's old id to its new one.
+pub(crate) fn transfer(
     overlay: &mut Overlay<'_, impl Rows>,
     source: u64,
     old: ForkId,
@@ -150,19 +154,21 @@ pub(crate) fn free_unpinned(
 fn pinned(overlay: &Overlay<'_, impl Rows>, record: &mut StreamRecord) -> Result<Vec<Range<u64>>, StorageError> {
     let (first, last) = Key::pins(record.id);
     let pins: Vec<Pin> = entry::decode_all(&overlay.entries(&first, &last, EXAMINED_PINS + 1)?)?;
-    let others = pins
+    let unexamined = pins
         .get(EXAMINED_PINS)
         .map(|next| next.from..record.history.pinned_until);
-    let mut pinned: Vec<_> = pins.iter().map(|pin| pin.from..pin.until).chain(others).collect();
-    pinned.push(0..unpinned_until(overlay, record)?);
+    let mut pinned: Vec<_> = pins.iter().map(|pin| pin.from..pin.until).chain(unexamined).collect();
+    pinned.push(0..update_unpinned_until(overlay, record)?);
     Ok(pinned)
 }
 
-/// How far forks of earlier versions may reach. Their boundaries can be in other groups, but not beyond the tail.
-fn unpinned_until(overlay: &Overlay<'_, impl Rows>, record: &mut StreamRecord) -> Result<u64, StorageError> {
+/// Stores and returns the position up to which forks of earlier versions may have inherited bytes. Their boundaries may be
+/// recorded in other groups, but are never beyond the tail.
+fn update_unpinned_until(overlay: &Overlay<'_, impl Rows>, record: &mut StreamRecord) -> Result<u64, StorageError> {
     let mut until = record.history.unpinned_until.unwrap_or(record.tail.position());
     if until > 0 && !overlay.has_forks(record.id)? {
         until = 0;
     }
-    Ok(*record.history.unpinned_until.insert(until))
+    record.history.unpinned_until = Some(until);
+    Ok(until)
 }

@@ -20,7 +20,7 @@ pub struct Policy {
     /// The path, without slashes at its ends. Empty for all streams.
     #[prost(string, tag = "1")]
     pub prefix: String,
-    /// `None` leaves retention to shorter prefixes. Empty limits override theirs, and keep everything.
+    /// `None` leaves retention to shorter prefixes. Empty limits override those prefixes, and keep everything.
     #[prost(message, optional, tag = "2")]
     pub retention: Option<Limits>,
     /// The quota of stored bytes, in all groups together.
@@ -35,7 +35,7 @@ impl Policy {
     /// Whether it limits bytes or streams.
     #[must_use]
     pub fn has_quota(&self) -> bool {
-        self.max_bytes.or(self.max_streams).is_some()
+        self.max_bytes.is_some() || self.max_streams.is_some()
     }
 }
 
@@ -65,7 +65,7 @@ pub struct PolicyState {
     /// The revision that introduced the quota.
     #[prost(uint64, tag = "4")]
     pub(super) quota_since: u64,
-    /// Whether it applies to each child of a path apart. Its prefix then has the last segment `*`, and it has no totals.
+    /// Whether it applies to each child of a path separately. Its prefix then has the last segment `*`, and it has no totals.
     #[prost(bool, tag = "5")]
     pub each_child: bool,
     /// Whether a stream is deleted once its last message is older than the policy's age limit.
@@ -87,21 +87,30 @@ impl PolicyState {
     #[must_use]
     pub fn scope(&self) -> &str {
         let prefix = self.policy.prefix.as_str();
-        parent_of_pattern(prefix).filter(|_| self.each_child).unwrap_or(prefix)
+        if self.each_child {
+            parent_of_pattern(prefix).unwrap_or(prefix)
+        } else {
+            prefix
+        }
     }
 
     /// Whether both have the same effect.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
-        (&self.policy, self.each_child, self.delete_when_empty)
-            == (&other.policy, other.each_child, other.delete_when_empty)
+        self.policy == other.policy
+            && self.each_child == other.each_child
+            && self.delete_when_empty == other.delete_when_empty
     }
 }
 
 /// The path whose children a prefix such as `users/*` stands for.
 #[must_use]
 pub fn parent_of_pattern(prefix: &str) -> Option<&str> {
-    prefix.strip_suffix("/*").or((prefix == "*").then_some(""))
+    if prefix == "*" {
+        Some("")
+    } else {
+        prefix.strip_suffix("/*")
+    }
 }
 
 /// The prefix of the policy for a path and its siblings. `None` for the empty path.
@@ -164,7 +173,7 @@ impl Scan {
         overlay.put_entry(Key::Scan(&self.prefix).encode(), entry::encode(self));
     }
 
-    /// Begins again. An unfinished scan of a policy for each child keeps its wider scope.
+    /// Restarts the scan from the first stream. An unfinished scan of a policy for each child keeps its wider scope.
     fn restart(mut self, overlay: &mut Overlay<'_, impl Rows>) -> Result<(), StorageError> {
         let unfinished: Option<Self> = overlay.entry(&Key::Scan(&self.prefix).encode())?;
         self.scope = self.scope.or(unfinished.and_then(|scan| scan.scope));
@@ -221,11 +230,13 @@ pub(super) fn install(overlay: &mut Overlay<'_, impl Rows>, set: GroupPolicies) 
         if state.is_same(&new) {
             continue;
         }
-        let toggles_quota = (state.policy.has_quota(), state.each_child) != (new.policy.has_quota(), new.each_child);
-        let retention = |state: &PolicyState| (state.policy.retention, state.delete_when_empty);
-        let needs_scan = toggles_quota || retention(&state) != retention(&new);
+        let toggles_quota = state.policy.has_quota() != new.policy.has_quota() || state.each_child != new.each_child;
+        let changes_retention =
+            state.policy.retention != new.policy.retention || state.delete_when_empty != new.delete_when_empty;
+        let needs_scan = toggles_quota || changes_retention;
         if needs_scan {
-            Scan::of(if state.each_child { &state } else { &new }).restart(overlay)?;
+            let widest = if state.each_child { &state } else { &new };
+            Scan::of(widest).restart(overlay)?;
         }
         let changed = PolicyState {
             used: if toggles_quota { Totals::default() } else { state.used },
@@ -265,12 +276,9 @@ pub(super) fn scan(overlay: &mut Overlay<'_, impl Rows>, limit: usize, now: u64)
         return Ok(());
     }
     overlay.put_entry(Key::Scan(&prefix).encode(), None);
-    if let Some(state) = overlay.entry(&Key::Policy(&prefix).encode())? {
-        PolicyState {
-            pending: false,
-            ..state
-        }
-        .save(overlay);
+    if let Some(mut state) = overlay.entry::<PolicyState>(&Key::Policy(&prefix).encode())? {
+        state.pending = false;
+        state.save(overlay);
     }
     Ok(())
 }
@@ -286,14 +294,21 @@ pub(super) fn refresh(
     if revision == record.history.revision {
         return Ok(());
     }
-    // With the path that each covers, the longest first. A path's own policy precedes that of all its siblings.
+    // The policies that cover the stream, each with its path, longest path first. A path's own policy precedes the pattern
+    // that it shares with its siblings.
     let mut covering: Vec<(&str, PolicyState)> = Vec::new();
     for path in prefixes(name.as_str()) {
-        let own = overlay.entry::<PolicyState>(&Key::Policy(path).encode())?;
-        covering.extend(own.filter(|state| !state.each_child).map(|state| (path, state)));
-        if let Some(pattern) = pattern_of(path).filter(|_| overlay.rules().has(Feature::PolicyOptions)) {
-            let shared = overlay.entry::<PolicyState>(&Key::Policy(&pattern).encode())?;
-            covering.extend(shared.filter(|state| state.each_child).map(|state| (path, state)));
+        if let Some(state) = overlay.entry::<PolicyState>(&Key::Policy(path).encode())?
+            && !state.each_child
+        {
+            covering.push((path, state));
+        }
+        if overlay.rules().has(Feature::PolicyOptions)
+            && let Some(pattern) = pattern_of(path)
+            && let Some(state) = overlay.entry::<PolicyState>(&Key::Policy(&pattern).encode())?
+            && state.each_child
+        {
+            covering.push((path, state));
         }
     }
     let retaining = covering.iter().find(|(_, state)| state.policy.retention.is_some());

@@ -2,7 +2,7 @@
 //!
 //! A quota counts the streams whose records reflect at least the revision that introduced it. So each stream is added
 //! once, whatever happens to it during the scan. The children of a policy such as `users/*` have an entry each instead, and a
-//! record names those that count it.
+//! record lists the children that count its stream.
 
 use weir_protocol::StreamName;
 
@@ -34,26 +34,30 @@ pub(super) fn enroll(
     record: &mut StreamRecord,
     policies: Vec<(&str, PolicyState)>,
 ) -> Result<(), StorageError> {
-    let own = Totals::of_stream(record.stored_bytes());
-    leave_children(overlay, name, record)?;
+    let stream_totals = Totals::of_stream(record.stored_bytes());
+    remove_from_child_totals(overlay, name, record)?;
     record.history.quotas.clear();
     record.history.children.clear();
     for (path, mut state) in policies.into_iter().filter(|(_, state)| state.policy.has_quota()) {
         if state.each_child {
-            record.history.children.extend(u32::try_from(path.len()));
+            if let Ok(length) = u32::try_from(path.len()) {
+                record.history.children.push(length);
+            }
             continue;
         }
-        record.history.quotas.extend(u32::try_from(path.len()));
+        if let Ok(length) = u32::try_from(path.len()) {
+            record.history.quotas.push(length);
+        }
         if !state.counts(record) {
-            state.used += own;
+            state.used += stream_totals;
             state.save(overlay);
         }
     }
-    update_children(overlay, name, record, |used| *used += own)
+    update_children(overlay, name, record, |used| *used += stream_totals)
 }
 
 /// Takes a stream out of the totals of the children that count it.
-pub(crate) fn leave_children(
+pub(crate) fn remove_from_child_totals(
     overlay: &mut Overlay<'_, impl Rows>,
     name: &StreamName,
     record: &StreamRecord,
@@ -71,12 +75,13 @@ fn update_children(
         let key = Key::Child(child).encode();
         let mut used: Totals = overlay.entry(&key)?.unwrap_or_default();
         change(&mut used);
-        overlay.put_entry(key, entry::encode(&used).filter(|_| used.streams > 0));
+        let value = if used.streams > 0 { entry::encode(&used) } else { None };
+        overlay.put_entry(key, value);
     }
     Ok(())
 }
 
-/// What a store has at and below a child of a policy's prefix.
+/// The totals of a store's streams at and below a child of a policy's prefix.
 pub fn child_totals(storage: &dyn Storage, child: &str, now: Moment) -> Result<Totals, StorageError> {
     if split::ownership(storage).phase() != Some(Phase::Dropping) {
         let (from, until) = entry::only(Key::Child(child).encode());
@@ -84,7 +89,7 @@ pub fn child_totals(storage: &dyn Storage, child: &str, now: Moment) -> Result<T
             .pop()
             .unwrap_or_default());
     }
-    // The running total still has some of the streams that have left.
+    // The running total still includes some of the streams that a split has moved, so add up the streams instead.
     let mut query = UsageQuery::default();
     let mut totals = Totals::default();
     query.prefix = child.to_owned();

@@ -2,22 +2,22 @@
 
 use std::ops::Range;
 
-/// The parts of `whole` that none of `holes` covers. Holes may overlap.
-pub(crate) fn without(whole: Range<u64>, holes: &[Range<u64>]) -> Vec<Range<u64>> {
+/// The parts of `range` that none of `holes` covers. Holes may overlap.
+pub(crate) fn without(range: Range<u64>, holes: &[Range<u64>]) -> Vec<Range<u64>> {
     let mut parts = Vec::new();
-    let mut at = whole.start;
+    let mut at = range.start;
     for hole in holes
         .iter()
         .filter(|hole| !hole.is_empty())
-        .take_while(|hole| hole.start < whole.end)
+        .take_while(|hole| hole.start < range.end)
     {
         if hole.start > at {
             parts.push(at..hole.start);
         }
         at = at.max(hole.end);
     }
-    if at < whole.end {
-        parts.push(at..whole.end);
+    if at < range.end {
+        parts.push(at..range.end);
     }
     parts
 }

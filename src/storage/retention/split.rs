@@ -18,22 +18,27 @@ pub(crate) fn pins(source: u64) -> [KeyRange; 2] {
 }
 
 /// Subtracts the child's streams from the parent's quotas.
-pub(crate) fn uncount(
+pub(crate) fn subtract_from_quotas(
     overlay: &mut Overlay<'_, impl Rows>,
     quotas: &BTreeMap<String, Totals>,
 ) -> Result<(), StorageError> {
-    for (prefix, left) in quotas {
+    for (prefix, moved) in quotas {
         if let Some(mut state) = overlay.entry::<PolicyState>(&Key::Policy(prefix).encode())? {
-            state.used.bytes = state.used.bytes.saturating_sub(left.bytes);
-            state.used.streams = state.used.streams.saturating_sub(left.streams);
+            state.used.bytes = state.used.bytes.saturating_sub(moved.bytes);
+            state.used.streams = state.used.streams.saturating_sub(moved.streams);
             state.save(overlay);
         }
     }
     Ok(())
 }
 
-/// The parent's policies by prefix, with the totals of the child's streams; and those of the children of their prefixes.
-pub(crate) struct ChildPolicies(BTreeMap<String, PolicyState>, BTreeMap<String, Totals>);
+/// The policies and totals of a split's child, while its streams are added.
+pub(crate) struct ChildPolicies {
+    /// The parent's policies by prefix, with the totals of the streams that move to the child.
+    states: BTreeMap<String, PolicyState>,
+    /// The totals of the same streams for each [`Key::Child`], by encoded key.
+    child_totals: BTreeMap<String, Totals>,
+}
 
 impl ChildPolicies {
     pub(crate) fn begin(view: &impl Rows) -> Result<Self, StorageError> {
@@ -43,17 +48,21 @@ impl ChildPolicies {
             let used = Totals::default();
             states.insert(state.policy.prefix.clone(), PolicyState { used, ..state });
         }
-        Ok(Self(states, BTreeMap::new()))
+        Ok(Self {
+            states,
+            child_totals: BTreeMap::new(),
+        })
     }
 
     pub(crate) fn add(&mut self, name: &StreamName, record: &StreamRecord, child: &mut ChangedEntries) {
         for prefix in quota::prefixes(name, record) {
-            if let Some(state) = self.0.get_mut(prefix).filter(|state| state.counts(record)) {
+            if let Some(state) = self.states.get_mut(prefix).filter(|state| state.counts(record)) {
                 state.used += Totals::of_stream(record.stored_bytes());
             }
         }
         for path in quota::children(name, record) {
-            *self.1.entry(Key::Child(path).encode()).or_default() += Totals::of_stream(record.stored_bytes());
+            let used = self.child_totals.entry(Key::Child(path).encode()).or_default();
+            *used += Totals::of_stream(record.stored_bytes());
         }
         if let Some(at) = record.history.sweep_at {
             let stream = name.as_str();
@@ -61,7 +70,7 @@ impl ChildPolicies {
         }
     }
 
-    /// Returns the totals of the quotas.
+    /// Adds the policies, the scans and the totals to the child's entries. Returns the totals of the quotas, by prefix.
     pub(crate) fn finish(
         &self,
         view: &impl Rows,
@@ -69,11 +78,15 @@ impl ChildPolicies {
     ) -> Result<BTreeMap<String, Totals>, StorageError> {
         entry::copy(view, &entry::only(Key::Revision.encode()), child)?;
         entry::copy(view, &Key::scans(), child)?;
-        child.extend(self.1.iter().map(|(key, used)| (key.clone(), entry::encode(used))));
+        for (key, used) in &self.child_totals {
+            child.insert(key.clone(), entry::encode(used));
+        }
         let mut quotas = BTreeMap::new();
-        for (prefix, state) in &self.0 {
+        for (prefix, state) in &self.states {
             child.insert(Key::Policy(prefix).encode(), entry::encode(state));
-            quotas.extend(state.policy.has_quota().then(|| (prefix.clone(), state.used)));
+            if state.policy.has_quota() {
+                quotas.insert(prefix.clone(), state.used);
+            }
         }
         Ok(quotas)
     }

@@ -57,7 +57,7 @@ pub(super) fn sweep(overlay: &mut Overlay<'_, impl Rows>, sweep: &Sweep, now: u6
         return Ok(());
     }
     policy::refresh(overlay, &name, &mut record, now)?;
-    if record.state == State::Live && record.history.deleted_at(record.tail).is_some_and(|at| at < now) {
+    if record.state == State::Live && record.history.deletion_time(record.tail).is_some_and(|at| at < now) {
         if !is_wake_stream(overlay, &record)? {
             overlay.begin_command();
             return rules::delete_live(overlay, &name, record);
@@ -86,7 +86,9 @@ pub(super) fn sweep(overlay: &mut Overlay<'_, impl Rows>, sweep: &Sweep, now: u6
 pub(super) fn schedule(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, record: &mut StreamRecord, now: u64) {
     schedule_by_age(overlay, name, record);
     let excess = excess_bytes(record);
-    if let Some(limit) = record.history.limits().bytes.filter(|_| excess > 0) {
+    if excess > 0
+        && let Some(limit) = record.history.limits().bytes
+    {
         let delay = if excess < limit.min(URGENT_EXCESS_BYTES) {
             LAZY_SWEEP_MS
         } else {
@@ -96,9 +98,9 @@ pub(super) fn schedule(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, 
     }
 }
 
-/// Whether a subscription has announced wakes in it. That would fail from now on if it were deleted.
+/// Whether a subscription has appended wake events to the stream. Its later appends would fail if the stream were deleted.
 fn is_wake_stream(overlay: &Overlay<'_, impl Rows>, record: &StreamRecord) -> Result<bool, StorageError> {
-    /// Applications may have named some of their producers alike.
+    /// More than one, as an application's producers may have ids with the same prefix.
     const CANDIDATES: usize = 16;
     let is_subscription = |number: &str| number.len() == 16 && u64::from_str_radix(number, 16).is_ok();
     let next = overlay.producers(record.id, PRODUCER_PREFIX, CANDIDATES)?;
@@ -114,10 +116,8 @@ fn schedule_by_age(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, reco
     let oldest = record.history.marks(record.tail).next();
     if let Some((written_at, _)) = oldest {
         enqueue(overlay, name, record, written_at.saturating_add(period));
-    } else if let Some(at) = record
-        .history
-        .deleted_at(record.tail)
-        .filter(|_| record.state == State::Live)
+    } else if record.state == State::Live
+        && let Some(at) = record.history.deletion_time(record.tail)
     {
         enqueue(overlay, name, record, at);
     }
@@ -140,26 +140,14 @@ pub(super) fn enqueue(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, r
     if record.history.sweep_at.is_none_or(|queued| at < queued) {
         dequeue(overlay, name, record);
         record.history.sweep_at = Some(at);
-        overlay.put_entry(
-            Key::Due {
-                at,
-                stream: name.as_str(),
-            }
-            .encode(),
-            entry::encode(&name.to_string()),
-        );
+        let stream = name.as_str();
+        overlay.put_entry(Key::Due { at, stream }.encode(), entry::encode(&name.to_string()));
     }
 }
 
 pub(crate) fn dequeue(overlay: &mut Overlay<'_, impl Rows>, name: &StreamName, record: &mut StreamRecord) {
     if let Some(at) = record.history.sweep_at.take() {
-        overlay.put_entry(
-            Key::Due {
-                at,
-                stream: name.as_str(),
-            }
-            .encode(),
-            None,
-        );
+        let stream = name.as_str();
+        overlay.put_entry(Key::Due { at, stream }.encode(), None);
     }
 }

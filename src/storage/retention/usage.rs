@@ -1,7 +1,7 @@
 //! Adds up the streams below a prefix, page by page. Pages of any groups merge into one result of bounded size.
 
 use std::collections::BTreeMap;
-use std::ops::AddAssign;
+use std::ops::{AddAssign, ControlFlow};
 
 use weir_protocol::StreamName;
 
@@ -19,7 +19,7 @@ pub struct Totals {
     /// Stored bytes of messages.
     #[prost(uint64, tag = "1")]
     pub bytes: u64,
-    /// Streams, with those that are kept only for their forks.
+    /// Streams, including tombstones that are kept only for their forks.
     #[prost(uint64, tag = "2")]
     pub streams: u64,
 }
@@ -76,13 +76,13 @@ pub struct StreamUsage {
 /// What the streams below a prefix store.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Usage {
-    /// All of them.
+    /// The totals of all these streams.
     #[prost(message, required, tag = "1")]
     pub total: Totals,
     /// The streams below each prefix that is one segment longer.
     #[prost(btree_map = "string, message", tag = "2")]
     pub prefixes: BTreeMap<String, Totals>,
-    /// Whether `prefixes` lacks the last ones.
+    /// Whether the last entries of `prefixes` were left out.
     #[prost(bool, tag = "3")]
     pub truncated: bool,
     /// The largest streams, in descending order.
@@ -168,31 +168,49 @@ pub(crate) fn usage(
     let mut visit = |name: StreamName, record: StreamRecord| {
         if ownership.owns(name.as_str()) {
             page.add(&query.prefix, &name, &record, now);
-            let shared = |path| previewed.get(pattern_of(path)?.as_str());
-            let mut paths = prefixes(name.as_str()).filter(|_| !previewed.is_empty());
-            let limits = paths.find_map(|path| previewed.get(path).or_else(|| shared(path)));
-            page.drops += limits
-                .and_then(|limits| drops(&record, *limits, now))
-                .unwrap_or_default();
+            if let Some(limits) = previewed_limits(&previewed, name.as_str())
+                && let Some(dropped) = drops(&record, limits, now)
+            {
+                page.drops += dropped;
+            }
         }
         visited += 1;
         page.next = (visited == USAGE_PAGE_STREAMS).then(|| name.to_string());
         continue_if(page.next.is_none())
     };
-    // Other names that begin with the path may be many: `users/1` must not read those of `users/10`.
+    // Visit the stream at the path, then the streams below it. Many other names may begin with the same bytes: a query for
+    // `users/1` must not read the streams below `users/10`.
     let mut below = query.prefix.clone();
     if !below.is_empty() {
         view.streams(&below, query.after.as_deref(), &mut |name, record| {
             if name.as_str() == below {
                 let _ = visit(name, record);
             }
-            continue_if(false)
+            ControlFlow::Break(())
         })?;
         below.push('/');
     }
     view.streams(&below, query.after.as_deref(), &mut visit)?;
     page.rank(query.ranked);
     Ok(page)
+}
+
+/// The limits of the previewed policy with the longest prefix that covers a stream.
+fn previewed_limits(previewed: &BTreeMap<&str, Limits>, name: &str) -> Option<Limits> {
+    if previewed.is_empty() {
+        return None;
+    }
+    for path in prefixes(name) {
+        if let Some(limits) = previewed.get(path) {
+            return Some(*limits);
+        }
+        if let Some(pattern) = pattern_of(path)
+            && let Some(limits) = previewed.get(pattern.as_str())
+        {
+            return Some(*limits);
+        }
+    }
+    None
 }
 
 /// What a policy with these limits would trim from a stream.

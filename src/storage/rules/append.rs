@@ -13,10 +13,11 @@ use crate::retention;
 use crate::rows::Rows;
 use crate::rules::{Stop, producers, unmarked, watch};
 
-/// `record` is the stream's current one.
+/// `record` is the stream's current record, which the caller has loaded.
 pub(crate) fn append<R: Rows>(
     overlay: &mut Overlay<'_, R>,
-    (name, record): (&StreamName, Option<&StreamRecord>),
+    name: &StreamName,
+    record: Option<&StreamRecord>,
     append: Append,
     at: Moment,
 ) -> Result<Appended, Stop<AppendError>> {
@@ -26,8 +27,8 @@ pub(crate) fn append<R: Rows>(
         return Err(Stop::Refused(AppendError::Gone));
     }
     if record.closed {
-        let response = repeated_close(&record, &append).map_err(Stop::Refused)?;
-        return Ok(unchanged(overlay, name, record, response, at));
+        let producer = repeated_close(&record, &append).map_err(Stop::Refused)?;
+        return Ok(unchanged(overlay, name, record, producer, at));
     }
     if !append.payload.is_empty() {
         check_content_type(&record, append.content_type.as_ref()).map_err(Stop::Refused)?;
@@ -98,7 +99,7 @@ pub(crate) fn append<R: Rows>(
     Ok(response)
 }
 
-/// Whether an append stores nothing wherever the stream ends. That outcome takes precedence over an unexpected tail: a
+/// Whether an append stores nothing, whatever the stream's tail. That outcome takes precedence over an unexpected tail: a
 /// producer's retry finds the tail that its first attempt moved.
 pub(super) fn is_duplicate_or_refused<R: Rows>(
     overlay: &mut Overlay<'_, R>,

@@ -20,12 +20,12 @@ pub(crate) fn create<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     name: &StreamName,
     create: Create,
-    given: Option<ResolvedOrigin>,
+    resolved: Option<ResolvedOrigin>,
     window: Window,
     at: Moment,
 ) -> Result<Created, Stop<CreateError>> {
     if let Some(mut record) = overlay.load(name)? {
-        if is_made_by(&record, name, given.as_ref()) {
+        if is_retried_create(&record, name, resolved.as_ref()) {
             return Ok(response(CreateStreamResult::Created, &record));
         }
         if !record.is_expired(at) {
@@ -36,9 +36,9 @@ pub(crate) fn create<R: Rows>(
             return Ok(confirmed);
         }
         if overlay.rules().has(Feature::ConfirmedExpiry)
-            && let Some(kept) = keep_doubtful(&record, &create, window, at)
+            && let Some(result) = protect_expired(&record, &create, window, at)
         {
-            return kept.map_err(Stop::Refused);
+            return result.map_err(Stop::Refused);
         }
         if overlay.has_forks(record.id)? {
             return Err(Stop::Refused(CreateError::NameHeld));
@@ -48,7 +48,7 @@ pub(crate) fn create<R: Rows>(
     }
     let content_type = create.content_type.as_ref();
     let lifetime = create.lifetime;
-    let origin = match (&create.fork, given) {
+    let origin = match (&create.fork, resolved) {
         (Some(_), Some(ResolvedOrigin::Existing)) => return Err(Stop::Refused(CreateError::Elsewhere)),
         (Some(request), Some(ResolvedOrigin::Retained(retained))) => {
             remote::adopt(retained, window.earliest, request, at)?
@@ -117,20 +117,20 @@ pub(crate) fn create<R: Rows>(
 }
 
 /// Whether this same command, now retried, created `record`.
-fn is_made_by(record: &StreamRecord, name: &StreamName, given: Option<&ResolvedOrigin>) -> bool {
-    match given {
+fn is_retried_create(record: &StreamRecord, name: &StreamName, resolved: Option<&ResolvedOrigin>) -> bool {
+    match resolved {
         Some(ResolvedOrigin::Retained(retained)) => record.reference(name).as_ref() == Some(&retained.reference),
         _ => false,
     }
 }
 
-/// The response if `record`, which has expired, must not be replaced. If a wall clock that is ahead replaced it, the stream
-/// would be empty once the clock is right.
+/// Returns a response if the expired `record` must not be replaced. The wall clock may be ahead: replacing the stream would
+/// then leave it empty once the clock is corrected.
 ///
-/// A request for the same instant gets the response that it would get before that: a new stream would have expired already,
-/// so replacing this one gains nothing. Any other request has to wait if the stream may not have expired. After an ordinary
-/// expiry there is no doubt, and it replaces the stream at once.
-fn keep_doubtful(
+/// A request with the same `ExpiresAt` gets the same response as before the expiry. A new stream would be expired already, so
+/// replacing this one gains nothing. Any other request is refused as unavailable while the expiry is not certain. After an
+/// ordinary expiry it is certain, and the request replaces the stream at once.
+fn protect_expired(
     record: &StreamRecord,
     create: &Create,
     window: Window,
@@ -140,8 +140,10 @@ fn keep_doubtful(
     if record.state == State::Live && is_instant && create.lifetime == record.lifetime {
         return Some(confirm(record, create, window));
     }
-    let unsettled = || Err(CreateError::Fault(Fault::Unavailable(UNSETTLED_END)));
-    (!record.is_surely_over(at)).then(unsettled)
+    if record.has_surely_expired(at) {
+        return None;
+    }
+    Some(Err(CreateError::Fault(Fault::Unavailable(UNSETTLED_END))))
 }
 
 /// The name is taken: a matching request succeeds, any other is a conflict.
@@ -192,10 +194,10 @@ fn same_fork(record: &StreamRecord, create: &Create) -> bool {
     match (&record.fork, &create.fork) {
         (None, None) => true,
         (Some(fork), Some(request)) => {
-            let is_offset = request.offset.is_none() || fork.requested_offset == request.offset;
-            let as_told = is_offset && fork.sub_offset == request.sub_offset;
+            let offset_matches = request.offset.is_none() || fork.requested_offset == request.offset;
+            let as_requested = offset_matches && fork.sub_offset == request.sub_offset;
             let as_resolved = request.offset == Some(record.base) && request.sub_offset == 0;
-            fork.source == request.source && (as_told || as_resolved)
+            fork.source == request.source && (as_requested || as_resolved)
         }
         _ => false,
     }

@@ -32,7 +32,7 @@ pub(crate) fn delete_live<R: Rows>(
 ) -> Result<(), StorageError> {
     overlay.notify(name, TailEvent::Gone);
     if overlay.has_forks(record.id)? {
-        bury(overlay, name, record, State::Deleted);
+        make_tombstone(overlay, name, record, State::Deleted);
     } else {
         remove(overlay, name, record)?;
     }
@@ -40,7 +40,12 @@ pub(crate) fn delete_live<R: Rows>(
 }
 
 /// Turns a stream into a tombstone: clients no longer see it, its forks still have its bytes.
-pub(crate) fn bury<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, mut record: StreamRecord, state: State) {
+pub(crate) fn make_tombstone<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    name: &StreamName,
+    mut record: StreamRecord,
+    state: State,
+) {
     overlay.set_deadline(name, record.indexed_deadline, None);
     record.indexed_deadline = None;
     watch::gone(overlay, name, &mut record);
@@ -53,17 +58,16 @@ pub(crate) fn bury<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, mut
 pub(crate) fn remove<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     name: &StreamName,
-    record: StreamRecord,
+    mut record: StreamRecord,
 ) -> Result<(), StorageError> {
     let mut name = name.clone();
-    let mut record = record;
     watch::gone(overlay, &name, &mut record);
     loop {
         retention::removed(overlay, &name, &mut record)?;
         tier::removed(overlay, &record);
         overlay.remove_stream(&name, &record);
         if let Some(reference) = record.reference(&name) {
-            overlay.post(reference);
+            overlay.queue_release(reference);
             return Ok(());
         }
         let Some(fork) = record.fork else {
@@ -73,11 +77,11 @@ pub(crate) fn remove<R: Rows>(
         let source = overlay.load(&fork.source)?.filter(|source| source.id == fork.source_id);
         match source {
             Some(mut source) if source.state != State::Live && !overlay.has_forks(source.id)? => {
-                if !overlay.takes_cascade() {
+                if !overlay.consume_cascade_budget() {
                     // This deadline is always due, so the next expiry sweep continues here.
-                    let now = Some(Timestamp::default());
-                    overlay.set_deadline(&fork.source, source.indexed_deadline, now);
-                    source.indexed_deadline = now;
+                    let always_due = Some(Timestamp::default());
+                    overlay.set_deadline(&fork.source, source.indexed_deadline, always_due);
+                    source.indexed_deadline = always_due;
                     overlay.put_stream(&fork.source, source);
                     return Ok(());
                 }

@@ -9,13 +9,13 @@ use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::State;
 use crate::rows::Rows;
-use crate::rules::delete::{bury, remove};
+use crate::rules::delete::{make_tombstone, remove};
 
 /// The index has the deadline from when the stream was created or last swept, so that a renewal costs no write to the
-/// index. The sweep enters streams again that were renewed since.
+/// index. The sweep gives a stream that was renewed since then its new deadline.
 ///
-/// The cutoff's wall clock has certainly passed, so it may be minutes behind that of the command. A stream whose instant lies
-/// between the two is removed if it has also lived for as long as it was given.
+/// The cutoff's wall clock has certainly passed, so it may be minutes behind that of the command. A stream whose `ExpiresAt`
+/// lies between the two is removed if its lifetime has also elapsed on the steady clock.
 pub(crate) fn expire<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     cutoff: Moment,
@@ -23,19 +23,19 @@ pub(crate) fn expire<R: Rows>(
     at: Moment,
 ) -> Result<Expired, StorageError> {
     let cutoff = weir_mutant::instead(Mutant::ExpireByLocalClock, cutoff, local_clock);
-    let mut reach = cutoff;
+    let mut latest_cutoff = cutoff;
     if overlay.rules().has(Feature::ExpiryByLife) {
-        reach.wall = reach.wall.max(at.wall);
+        latest_cutoff.wall = latest_cutoff.wall.max(at.wall);
     }
     let certain = Moment {
         settled: cutoff.wall,
         ..at
     };
-    // Streams in doubt must not hold up the others.
+    // Streams that are certainly due come first, so that those with an unconfirmed expiry cannot block them.
     let mut due = overlay.due(cutoff, limit)?;
-    if reach != cutoff && due.len() < limit {
-        let mut later = overlay.due(reach, limit)?;
-        later.retain(|(deadline, _)| *deadline > cutoff.wall && *deadline <= reach.wall);
+    if latest_cutoff != cutoff && due.len() < limit {
+        let mut later = overlay.due(latest_cutoff, limit)?;
+        later.retain(|(deadline, _)| *deadline > cutoff.wall && *deadline <= latest_cutoff.wall);
         later.truncate(limit - due.len());
         due.extend(later);
     }
@@ -43,9 +43,9 @@ pub(crate) fn expire<R: Rows>(
         removed: 0,
         more: limit > 0 && due.len() == limit,
     };
-    let mut doubtful = 0;
+    let mut unconfirmed = 0;
     for (indexed, name) in due {
-        // A stream that has left in a split expires in its new group.
+        // A stream that a split has moved expires in its new group.
         let is_owned = overlay.ownership().owns(name.as_str());
         let record = overlay
             .load(&name)?
@@ -60,27 +60,29 @@ pub(crate) fn expire<R: Rows>(
             remove(overlay, &name, record)?;
             continue;
         }
-        if !record.is_expired(reach) {
+        if !record.is_expired(latest_cutoff) {
             let deadline = record.deadline(overlay.rules());
             overlay.set_deadline(&name, Some(indexed), deadline);
             record.indexed_deadline = deadline;
             overlay.put_stream(&name, record);
             continue;
         }
-        if !record.is_surely_over(certain) {
-            doubtful += 1;
+        if !record.has_surely_expired(certain) {
+            unconfirmed += 1;
             continue;
         }
         overlay.notify(&name, TailEvent::Gone);
         expired.removed += 1;
         if overlay.has_forks(record.id)? {
-            bury(overlay, &name, record, State::Expired);
+            make_tombstone(overlay, &name, record, State::Expired);
         } else {
             remove(overlay, &name, record)?;
         }
     }
-    // The next command would find the same ones.
-    expired.more &= doubtful < limit;
+    if unconfirmed >= limit {
+        // The next command would find the same streams.
+        expired.more = false;
+    }
     Ok(expired)
 }
 

@@ -25,14 +25,14 @@ pub(crate) struct Origin {
     pub(crate) fork: Option<ForkRecord>,
 }
 
-/// Checks a fork's request against its source, and finds the boundary. `known` is the boundary if it was found by reading
-/// from other groups or from the cold tier.
+/// Checks a fork's request against its source, and finds the boundary. `resolved` is the boundary if it was found by
+/// reading from other groups or from the cold tier.
 pub(crate) fn resolve<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     request: &ForkRequest,
     content_type: Option<&ContentType>,
     lifetime: Lifetime,
-    known: Option<Boundary>,
+    resolved: Option<Boundary>,
     at: Moment,
 ) -> Result<Origin, Stop<CreateError>> {
     let refused = |error| Err(Stop::Refused(error));
@@ -57,9 +57,9 @@ pub(crate) fn resolve<R: Rows>(
     if anchor < earliest {
         return refused(CreateError::ForkOffsetTrimmed(earliest));
     }
-    let known = known.filter(|known| known.source_id == source.id && known.base <= source.tail);
-    let base = match known {
-        Some(known) => known.base,
+    let resolved = resolved.filter(|resolved| resolved.source_id == source.id && resolved.base <= source.tail);
+    let base = match resolved {
+        Some(resolved) => resolved.base,
         None => boundary(overlay, &source, anchor, request.sub_offset).map_err(|stop| match stop {
             // Applying never waits for the bucket, so the caller finds the boundary by reading.
             Stop::Storage(StorageError::Tiered) => Stop::Refused(CreateError::Elsewhere),
@@ -131,16 +131,16 @@ fn nth_end<L: Lookup>(lookup: &L, source: &StreamRecord, from: u64, count: u64) 
         return Ok(Some(from));
     }
     let mut left = count;
-    let mut found = None;
+    let mut position = None;
     chain::visit(lookup, source, from, &mut |piece| {
         for end in piece.ends() {
             left -= 1;
             if left == 0 {
-                found = Some(end);
+                position = Some(end);
                 return ControlFlow::Break(());
             }
         }
         ControlFlow::Continue(())
     })?;
-    Ok(found)
+    Ok(position)
 }

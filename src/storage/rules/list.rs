@@ -47,19 +47,19 @@ pub(crate) fn fork_names<R: Rows>(
         return Ok(Vec::new());
     };
     // Forks in other groups are not stored in the order of their names.
-    let mut first = BTreeSet::new();
+    let mut page = BTreeSet::new();
     rows.forks(source.id, &mut |fork| {
         let name = match fork {
             ForkKey::Local(name) => name,
             ForkKey::Remote(reference) => reference.fork,
         };
         if name.as_str().starts_with(&request.prefix) && Some(name.as_str()) > request.after.as_deref() {
-            first.insert(name);
+            page.insert(name);
         }
-        if first.len() > request.limit {
-            first.pop_last();
+        if page.len() > request.limit {
+            page.pop_last();
         }
         ControlFlow::Continue(())
     })?;
-    Ok(first.into_iter().collect())
+    Ok(page.into_iter().collect())
 }

@@ -5,7 +5,7 @@
 //! | `create`, `append`, `trim`, `delete`, `touch`, `expire` | writes |
 //! | `precondition` | conditional writes |
 //! | `snapshot` | the pointer to a stream's snapshot |
-//! | `producers` | which producers a stream remembers |
+//! | `producers` | evicts a stream's idle producers |
 //! | `read`, `head`, `list` | reads |
 //! | `fork` | where a fork leaves its source |
 //! | `chain` | a fork's bytes together with those that it inherited |
@@ -80,12 +80,12 @@ pub(crate) fn run<R: Rows>(
     let mut overlay = Overlay::new(view, rules, ownership);
     let mut outcomes = Vec::with_capacity(batch.commands.len());
     for (at, op) in batch.commands {
-        outcomes.push(match op {
+        let outcome = match op {
             op if !overlay.ownership().admits(&op) => split::REFUSED,
             ExtendedOp::Basic(op) => step(&mut overlay, Command { at, op: *op })?,
             ExtendedOp::If(condition, op) if overlay.rules().has(Feature::Retention) || !op.needs_retention() => {
                 overlay.begin_command();
-                Outcome::If(settle(precondition::apply_if(&mut overlay, condition, op, at))?)
+                Outcome::If(to_outcome(precondition::apply_if(&mut overlay, condition, op, at))?)
             }
             ExtendedOp::Retain(retain, fork_time) => {
                 overlay.begin_command();
@@ -115,17 +115,19 @@ pub(crate) fn run<R: Rows>(
             | ExtendedOp::Split(_)
             | ExtendedOp::Snapshot(..)
             | ExtendedOp::Install(..) => Outcome::If(Err(Unmet::Unsupported)),
-        });
+        };
+        outcomes.push(outcome);
     }
     let (mut mutations, changes): (Mutations, Vec<Change>) = overlay.finish();
     mutations.applied = batch.applied;
+    let has_work = mutations
+        .entries
+        .iter()
+        .any(|(key, value)| value.is_some() && is_work(key));
     let applied = Applied {
         outcomes,
         changes,
-        has_work: mutations
-            .entries
-            .iter()
-            .any(|(key, value)| value.is_some() && is_work(key)),
+        has_work,
     };
     Ok((applied, mutations))
 }
@@ -136,7 +138,7 @@ fn retain_source<R: Rows>(
     at: Moment,
     retained_at: Timestamp,
 ) -> Result<Outcome, StorageError> {
-    Ok(match settle(remote::retain(overlay, retain, at, retained_at))? {
+    Ok(match to_outcome(remote::retain(overlay, retain, at, retained_at))? {
         Ok((retained, Offset::ZERO)) => Outcome::Retain(Ok(retained)),
         Ok((retained, earliest)) => Outcome::RetainTrimmed(retained, earliest),
         Err(error) => Outcome::Retain(Err(error)),
@@ -156,16 +158,21 @@ fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outco
     Ok(match op {
         // Windows do not nest.
         Op::Windowed(..) => Outcome::If(Err(Unmet::Unsupported)),
-        Op::Create(name, create) => Outcome::Create(settle(create::create(overlay, &name, create, None, window, at))?),
-        Op::Fork(name, create, given) => {
-            Outcome::Create(settle(create::create(overlay, &name, create, Some(given), window, at))?)
+        Op::Create(name, create) => {
+            let result = create::create(overlay, &name, create, None, window, at);
+            Outcome::Create(to_outcome(result)?)
+        }
+        Op::Fork(name, create, resolved) => {
+            let result = create::create(overlay, &name, create, Some(resolved), window, at);
+            Outcome::Create(to_outcome(result)?)
         }
         Op::Append(name, append) => {
             let record = overlay.load_shared(&name)?;
-            Outcome::Append(settle(append::append(overlay, (&name, record.as_deref()), append, at))?)
+            let result = append::append(overlay, &name, record.as_deref(), append, at);
+            Outcome::Append(to_outcome(result)?)
         }
-        Op::Delete(name) => Outcome::Delete(settle(delete::delete(overlay, &name, at))?),
-        Op::Trim(name, before) => Outcome::Trim(settle(trim::trim(overlay, &name, before, at))?),
+        Op::Delete(name) => Outcome::Delete(to_outcome(delete::delete(overlay, &name, at))?),
+        Op::Trim(name, before) => Outcome::Trim(to_outcome(trim::trim(overlay, &name, before, at))?),
         Op::Retention(command) => Outcome::Retention {
             installed: retention::apply(overlay, command, at)?,
         },
@@ -173,7 +180,7 @@ fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outco
             tier::apply(overlay, *command, at)?;
             Outcome::Tier
         }
-        Op::If(condition, op) => Outcome::If(settle(precondition::apply_if(overlay, condition, op, at))?),
+        Op::If(condition, op) => Outcome::If(to_outcome(precondition::apply_if(overlay, condition, op, at))?),
         Op::Touch(name) => {
             touch::touch(overlay, &name, at)?;
             Outcome::Touch
@@ -198,7 +205,7 @@ fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outco
 }
 
 /// Turns a refusal into an outcome, and leaves a failure of the store as an error.
-fn settle<T, E>(result: Result<T, Stop<E>>) -> Result<Result<T, E>, StorageError> {
+fn to_outcome<T, E>(result: Result<T, Stop<E>>) -> Result<Result<T, E>, StorageError> {
     match result {
         Ok(value) => Ok(Ok(value)),
         Err(Stop::Refused(error)) => Ok(Err(error)),

@@ -7,7 +7,7 @@ use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::{State, StreamRecord};
 use crate::rows::Rows;
-use crate::rules::{Stop, append, settle, step};
+use crate::rules::{Stop, append, step, to_outcome};
 
 pub(crate) fn apply_if<R: Rows>(
     overlay: &mut Overlay<'_, R>,
@@ -15,22 +15,22 @@ pub(crate) fn apply_if<R: Rows>(
     op: Box<Op>,
     at: Moment,
 ) -> Result<Written<Box<Outcome>>, Stop<Unmet>> {
-    let Some(name) = target(&op)
-        .filter(|_| overlay.rules().has(Feature::Preconditions))
-        .cloned()
-    else {
-        precondition.require_none().map_err(Stop::Refused)?;
-        return Ok(Written::unidentified(Box::new(step(overlay, Command { at, op: *op })?)));
+    let name = match target(&op) {
+        Some(name) if overlay.rules().has(Feature::Preconditions) => name.clone(),
+        _ => {
+            precondition.require_none().map_err(Stop::Refused)?;
+            let outcome = step(overlay, Command { at, op: *op })?;
+            return Ok(Written::unidentified(Box::new(outcome)));
+        }
     };
     let stored = overlay.load_shared(&name)?;
     let record = stored
         .as_deref()
         .filter(|record| record.state == State::Live && !record.is_expired(at));
+    let is_create = matches!(*op, Op::Create(..) | Op::Fork(..) | Op::Windowed(..));
     match record {
         Some(record) => check(overlay, precondition, record, &op)?,
-        None if matches!(*op, Op::Create(..) | Op::Fork(..) | Op::Windowed(..))
-            && precondition != Precondition::default() =>
-        {
+        None if is_create && precondition != Precondition::default() => {
             return Err(Stop::Refused(Unmet::Incarnation(None)));
         }
         // An append or delete reports the missing stream itself (RFC 9110 section 13.2.1).
@@ -38,7 +38,8 @@ pub(crate) fn apply_if<R: Rows>(
     }
     let outcome = match *op {
         Op::Append(_, append) => {
-            Outcome::Append(settle(append::append(overlay, (&name, stored.as_deref()), append, at))?)
+            let result = append::append(overlay, &name, stored.as_deref(), append, at);
+            Outcome::Append(to_outcome(result)?)
         }
         op => step(overlay, Command { at, op })?,
     };

@@ -1,8 +1,8 @@
-//! Which producers a stream remembers.
+//! Evicts a stream's idle producers, with the clock algorithm.
 //!
-//! From version 4 on, a stream that has more than [`MAX_PRODUCERS`] forgets some. With each new one, a cursor passes a few of
-//! the others. It marks them, and a write takes the mark away. A producer that still has its mark when the cursor comes by
-//! again is forgotten. So the limit is exceeded by at most a third, unless more producers keep writing.
+//! From version 4 on, a stream that has more than [`MAX_PRODUCERS`] evicts some. Each new producer advances a cursor over a few
+//! stored ones. The cursor marks them, and a write clears the mark. A producer that is still marked when the cursor reaches it
+//! again is evicted. So the limit is exceeded by at most a third, unless more producers keep writing.
 
 use weir_protocol::producer::ProducerState;
 
@@ -12,11 +12,11 @@ use crate::overlay::Overlay;
 use crate::record::StreamRecord;
 use crate::rows::Rows;
 
-/// How many producers the cursor passes for a new one. With fewer, the excess would be larger; with more, producers would
-/// be forgotten sooner.
-const PASSED: usize = 4;
+/// How many producers the cursor passes for each new one. With fewer, the excess would be larger; with more, producers would
+/// be evicted sooner.
+const CURSOR_STEP: usize = 4;
 
-/// The mark, in the sequence number: that never has this bit ([`weir_protocol::producer::MAX_SAFE_INTEGER`]).
+/// The mark is this bit of the stored sequence number. No real one has it ([`weir_protocol::producer::MAX_SAFE_INTEGER`]).
 const MARK: u64 = 1 << 63;
 
 /// A producer's state without its mark.
@@ -27,28 +27,32 @@ pub(crate) fn unmarked(stored: ProducerState) -> ProducerState {
     }
 }
 
-/// Counts a new producer that is about to be stored, and forgets another one if there are too many.
+/// Counts a new producer that is about to be stored, and evicts another one if there are too many.
 pub(super) fn count<R: Rows>(overlay: &mut Overlay<'_, R>, record: &mut StreamRecord) -> Result<(), StorageError> {
     record.producers = record.producers.saturating_add(1);
     if record.producers <= MAX_PRODUCERS {
         return Ok(());
     }
-    let mut passed = overlay.producers(record.id, &record.producer_cursor, PASSED)?;
+    let mut passed = overlay.producers(record.id, &record.producer_cursor, CURSOR_STEP)?;
     if passed.is_empty() {
-        passed = overlay.producers(record.id, "", PASSED)?;
+        passed = overlay.producers(record.id, "", CURSOR_STEP)?;
     }
     for (producer, state) in passed {
         if record.producers <= MAX_PRODUCERS {
             break;
         }
         let is_marked = state.last_seq & MARK != 0;
-        let marked = ProducerState {
-            last_seq: state.last_seq | MARK,
-            ..state
-        };
-        overlay.set_producer(record.id, &producer, (!is_marked).then_some(marked));
+        if is_marked {
+            overlay.set_producer(record.id, &producer, None);
+            record.producers -= 1;
+        } else {
+            let marked = ProducerState {
+                last_seq: state.last_seq | MARK,
+                ..state
+            };
+            overlay.set_producer(record.id, &producer, Some(marked));
+        }
         record.producer_cursor = producer.to_string();
-        record.producers -= u32::from(is_marked);
     }
     Ok(())
 }
@@ -108,14 +112,14 @@ mod tests {
     }
 
     #[test]
-    fn who_writes_is_remembered_and_who_stopped_is_not() {
+    fn eviction_keeps_active_and_drops_idle_producers() {
         let storage = MemoryStorage::new();
         apply(&storage, &create(RulesVersion::NEWEST));
         for number in 0..MAX_PRODUCERS * 10 {
             let ops = [append(&session(number), 0), append("steady", number.into())];
             assert!(apply(&storage, &ops).iter().all(is_taken));
         }
-        // The first session is forgotten, and begins again like a new producer.
+        // The first session was evicted, and begins again like a new producer.
         let expected = Err(AppendError::SequenceGap {
             expected: 0,
             received: 1,
@@ -129,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn before_version_4_all_are_remembered() {
+    fn no_eviction_before_version_4() {
         let storage = MemoryStorage::new();
         apply(&storage, &create(RulesVersion::new(3).unwrap()));
         for seq in 0..2 {
@@ -145,7 +149,7 @@ mod tests {
         format!("{:08x}", number.wrapping_mul(0x9E37_79B9))
     }
 
-    /// Sessions of two writes. After each third one, another that may be long over writes again.
+    /// Sessions of two writes. After every third one, an earlier session writes again, which may have been evicted.
     fn history() -> Vec<Op> {
         let mut ops = create(RulesVersion::NEWEST);
         for number in 0..MAX_PRODUCERS * 30 {
@@ -158,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn all_backends_forget_the_same_producers() {
+    fn all_backends_evict_same_producers() {
         let dir = tempfile::tempdir().unwrap();
         let ops = history();
         let expected = apply(&MemoryStorage::new(), &ops);

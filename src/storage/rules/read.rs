@@ -49,7 +49,10 @@ pub(crate) fn read_if_short<L: Lookup>(
         from.resolve(record.history.window().earliest, record.tail)
             .is_ok_and(|start| start < record.base || record.tail.position() - start.position() > SHORT_READ_BYTES)
     });
-    (!is_long).then(|| read_record(lookup, record, from, max_bytes, now))
+    if is_long {
+        return None;
+    }
+    Some(read_record(lookup, record, from, max_bytes, now))
 }
 
 fn read_record<L: Lookup>(
@@ -68,10 +71,8 @@ fn read_record<L: Lookup>(
     let described = record.history.describe(());
     let start = from.resolve(described.window.earliest, record.tail)?;
     let position = start.position();
-    if chain::remote_range(lookup, &record, position)
-        .map_err(Fault::from)?
-        .is_some()
-    {
+    let remote = chain::remote_range(lookup, &record, position).map_err(Fault::from)?;
+    if remote.is_some() {
         return Err(ReadError::Elsewhere);
     }
     let Collected { runs, taken } = collect(lookup, &record, start, max_bytes)?;
@@ -119,43 +120,45 @@ pub(crate) fn inherited<L: Lookup>(
 /// Reads what a fork in another group inherited from a stream of this store, which may be a tombstone.
 pub(crate) fn fetch<L: Lookup>(
     lookup: &L,
-    place: &RemoteRange,
+    inherited: &RemoteRange,
     from: Offset,
     max_bytes: u64,
 ) -> Result<Fetched, ReadError> {
-    let record = lookup.stream(&place.source).map_err(Fault::from)?;
-    let is_behind = |record: &StreamRecord| record.id != place.source_id || record.tail < place.until;
-    let Some(mut record) = record.filter(|record| !is_behind(record)) else {
+    let record = lookup.stream(&inherited.source).map_err(Fault::from)?;
+    let record = record.filter(|record| record.id == inherited.source_id && record.tail >= inherited.until);
+    let Some(mut record) = record else {
         return Ok(Fetched::Behind);
     };
-    // A reader can outlive its fork, and with it the pin. The gap is no damage then.
+    // The fork, and with it the pin, may have been deleted during the read. A gap is then not damage.
     let freed = record.history.freed();
     if freed
         .iter()
-        .any(|range| range.start < place.until.position() && from.position() < range.end)
+        .any(|range| range.start < inherited.until.position() && from.position() < range.end)
     {
         return Err(ReadError::NotFound);
     }
     // For the fork the stream ends here, and so does a message that continues past this offset.
-    record.tail = place.until;
-    record.base = record.base.min(place.until);
-    if let Some(place) = chain::remote_range(lookup, &record, from.position()).map_err(Fault::from)? {
-        return Ok(Fetched::RemoteRange(place));
+    record.tail = inherited.until;
+    record.base = record.base.min(inherited.until);
+    if let Some(remote) = chain::remote_range(lookup, &record, from.position()).map_err(Fault::from)? {
+        return Ok(Fetched::RemoteRange(remote));
     }
-    let start = from.min(place.until);
+    let start = from.min(inherited.until);
     let Collected { runs, taken } = collect(lookup, &record, start, max_bytes)?;
     let next_offset = start.checked_add(taken).ok_or(ReadError::OffsetBeyondTail)?;
     Ok(Fetched::Messages { runs, next_offset })
 }
 
 fn ttl_deadline(record: &StreamRecord, now: Moment) -> Option<Timestamp> {
-    let deadline = record.expires_at(now);
-    deadline.filter(|_| matches!(record.lifetime, Lifetime::Ttl(_)))
+    match record.lifetime {
+        Lifetime::Ttl(_) => record.expires_at(now),
+        Lifetime::Forever | Lifetime::ExpiresAt(_) => None,
+    }
 }
 
 struct Collected {
     runs: Vec<Run>,
-    /// Their size in bytes.
+    /// The size of the runs in bytes.
     taken: u64,
 }
 
@@ -166,27 +169,27 @@ fn collect<L: Lookup>(
     max_bytes: u64,
 ) -> Result<Collected, ReadError> {
     let left = record.tail.position() - start.position();
-    let mut gatherer = Gatherer::new(max_bytes, left);
+    let mut collector = Collector::new(max_bytes, left);
     let needs_boundary = record.content_type.is_json() && max_bytes != Read::TO_BOUNDARY;
-    let mut misplaced = false;
+    let mut is_invalid_offset = false;
     let result = chain::visit(lookup, record, start.position(), &mut |piece| {
-        misplaced = gatherer.is_new() && piece.continues && needs_boundary;
-        if misplaced {
+        is_invalid_offset = collector.is_empty() && piece.continues && needs_boundary;
+        if is_invalid_offset {
             return ControlFlow::Break(());
         }
-        gatherer.add(&piece)
+        collector.add(&piece)
     });
     result.map_err(|error: StorageError| Fault::from(error))?;
-    if misplaced {
+    if is_invalid_offset {
         return Err(ReadError::OffsetInvalid);
     }
-    Ok(gatherer.finish())
+    Ok(collector.finish())
 }
 
-/// Collects whole messages up to a size limit.
-struct Gatherer {
+/// Collects complete messages up to a size limit.
+struct Collector {
     max_bytes: u64,
-    /// Size of the whole messages so far.
+    /// The size of the complete messages so far.
     taken: u64,
     runs: Vec<Run>,
     /// The current run, and possibly the beginning of a message that continues in the next piece.
@@ -194,11 +197,11 @@ struct Gatherer {
     /// The size for which the buffer was taken.
     capacity: usize,
     lengths: Vec<u32>,
-    /// How much of the buffer is whole messages.
-    whole: usize,
+    /// How many bytes of the buffer belong to complete messages.
+    complete_bytes: usize,
 }
 
-impl Gatherer {
+impl Collector {
     fn new(max_bytes: u64, left: u64) -> Self {
         let capacity = usize::try_from(max_bytes.min(left)).unwrap_or(usize::MAX).min(8 << 20);
         Self {
@@ -208,20 +211,20 @@ impl Gatherer {
             buffer: read_buffers::take(capacity),
             capacity,
             lengths: Vec::new(),
-            whole: 0,
+            complete_bytes: 0,
         }
     }
 
-    fn is_new(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.taken == 0 && self.buffer.is_empty()
     }
 
     fn add(&mut self, piece: &Piece<'_>) -> ControlFlow<()> {
-        let waiting = self.buffer.len() - self.whole;
+        let partial_bytes = self.buffer.len() - self.complete_bytes;
         let mut fitting = 0;
         let mut end = piece.range.start;
         for length in &piece.lengths {
-            let begun = if fitting == 0 { waiting as u64 } else { 0 };
+            let begun = if fitting == 0 { partial_bytes as u64 } else { 0 };
             let message = begun + u64::from(*length);
             if self.taken > 0 && self.taken + message > self.max_bytes {
                 break;
@@ -234,7 +237,7 @@ impl Gatherer {
         let is_last = fitting < piece.lengths.len();
         let rest = piece.range.end - end;
         let shared = matches!(piece.row.payload, PayloadRef::Shared(_))
-            && waiting == 0
+            && partial_bytes == 0
             && end - piece.range.start >= SHARED_FROM_BYTES;
         if shared {
             self.flush();
@@ -244,15 +247,17 @@ impl Gatherer {
             });
         } else if fitting > 0 {
             piece.row.payload.put(piece.range.start..end, &mut self.buffer);
-            let first = u32::try_from(waiting).unwrap_or(u32::MAX).saturating_add(lengths[0]);
+            let first = u32::try_from(partial_bytes)
+                .unwrap_or(u32::MAX)
+                .saturating_add(lengths[0]);
             self.lengths.push(first);
             self.lengths.extend_from_slice(&lengths[1..]);
-            self.whole = self.buffer.len();
+            self.complete_bytes = self.buffer.len();
         }
         if is_last {
             return ControlFlow::Break(());
         }
-        let begun = (self.buffer.len() - self.whole + rest) as u64;
+        let begun = (self.buffer.len() - self.complete_bytes + rest) as u64;
         // The next message to end has more than `begun` bytes. The first message is taken whatever its length.
         let is_full = self.taken > 0 && self.taken + begun >= self.max_bytes;
         if is_full {
@@ -264,12 +269,12 @@ impl Gatherer {
     }
 
     fn flush(&mut self) {
-        if self.whole > 0 {
+        if self.complete_bytes > 0 {
             self.runs.push(Run {
-                payload: self.buffer.split_to(self.whole).freeze(),
+                payload: self.buffer.split_to(self.complete_bytes).freeze(),
                 lengths: std::mem::take(&mut self.lengths),
             });
-            self.whole = 0;
+            self.complete_bytes = 0;
         }
     }
 

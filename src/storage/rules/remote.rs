@@ -72,14 +72,14 @@ pub(crate) fn probe<R: Rows>(
     at: Moment,
 ) -> Result<Probed, StorageError> {
     let record = overlay.load(&reference.fork)?;
-    let held = record.and_then(|record| record.reference(&reference.fork));
+    let stored_reference = record.and_then(|record| record.reference(&reference.fork));
     Ok(Probed {
-        exists: held.as_ref() == Some(reference),
+        exists: stored_reference.as_ref() == Some(reference),
         decided: reference.is_decided(at.steady),
     })
 }
 
-/// In the fork's group: the new fork's origin, unless the retention ran out.
+/// In the fork's group: the new fork's origin. Fails once [`crate::RETAINED_FOR_MS`] have passed since the retain.
 pub(crate) fn adopt(
     retained: Retained,
     earliest: Offset,

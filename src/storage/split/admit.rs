@@ -1,4 +1,4 @@
-//! Which commands a store takes: those for its own slots, and those for the whole group unless a split has stopped them.
+//! Which commands a store accepts: commands for its own slots, and group-wide commands unless a split has paused them.
 
 use weir_mutant::Mutant;
 use weir_subscription::Action;
@@ -15,7 +15,7 @@ impl Ownership {
             ExtendedOp::Basic(op) | ExtendedOp::If(_, op) | ExtendedOp::Snapshot(_, op) => self.admits_basic(op),
             ExtendedOp::Retain(retain, _) => self.owns(retain.request.source.as_str()),
             ExtendedOp::Bucket(_) => self.admits_tier(),
-            ExtendedOp::Install(..) => self.admits_whole(),
+            ExtendedOp::Install(..) => self.admits_group_command(),
             ExtendedOp::Split(_) => true,
         }
     }
@@ -33,7 +33,7 @@ impl Ownership {
             Op::Release(reference) => self.owns(reference.source.as_str()),
             Op::Probe(reference) => self.owns(reference.fork.as_str()) || weir_mutant::is(Mutant::ProbeOldOwner),
             Op::Subscription(command) => self.admits_subscription(command),
-            Op::Expire { .. } | Op::Retention(_) => self.admits_whole(),
+            Op::Expire { .. } | Op::Retention(_) => self.admits_group_command(),
             Op::Tier(_) => self.admits_tier(),
             // The outbox stays with the parent, and the fence records the child's version.
             Op::Acknowledge { .. } | Op::Upgrade(_) => true,
@@ -44,13 +44,13 @@ impl Ownership {
         match &command.action {
             Some(Action::Watch(_)) => self.owns(&command.key),
             Some(Action::Settle(notification)) => self.owns(&notification.stream),
-            Some(Action::SetPattern(_) | Action::DropPattern(_) | Action::Repair(_)) => self.admits_whole(),
+            Some(Action::SetPattern(_) | Action::DropPattern(_) | Action::Repair(_)) => self.admits_group_command(),
             Some(Action::KeepSecrets(_) | Action::RotateKey(_) | Action::TurnKeys(_)) => self.owns_subscription(""),
             _ => self.owns_subscription(&command.key),
         }
     }
 
-    fn admits_whole(&self) -> bool {
+    fn admits_group_command(&self) -> bool {
         self.phase() != Some(Phase::Fenced)
     }
 

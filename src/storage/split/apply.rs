@@ -9,8 +9,10 @@ use crate::overlay::Overlay;
 use crate::rows::Rows;
 use crate::{retention, subscriptions, tier};
 
-/// How many streams an abort looks at, and how long their clients get to renew them beyond the length of the pause.
+/// How many streams an abort examines at most to extend their TTLs.
 const MAX_EXTENDED_TTLS: usize = 100_000;
+
+/// How long clients get to renew those streams, in addition to the length of the pause.
 const RENEWAL_MS: u64 = 1000;
 
 pub(crate) fn apply(overlay: &mut Overlay<'_, impl Rows>, command: Command, at: Moment) -> Result<(), StorageError> {
@@ -30,10 +32,12 @@ pub(crate) fn apply(overlay: &mut Overlay<'_, impl Rows>, command: Command, at: 
                 ..Split::default()
             });
         }
-        // Its `Prepare` may still be on the way.
+        // The split's `Prepare` may still be in flight. Recording the id makes the store ignore it.
         (None, Step::Abort(())) => ownership.last_split = ownership.last_split.max(command.id),
         (None, Step::Own(slots)) => {
-            (ownership.foreign, ownership.last_split, ownership.table_version) = (slots.complement(), 0, 0)
+            ownership.foreign = slots.complement();
+            ownership.last_split = 0;
+            ownership.table_version = 0;
         }
         _ => return Ok(()),
     }
@@ -54,7 +58,8 @@ fn advance(
         (Phase::Copying, Step::Seal(())) if tier::split::is_intact(overlay)? => split.set_phase(Phase::Sealed),
         (Phase::Copying | Phase::Sealed, Step::Fence(())) => {
             split.set_phase(Phase::Fenced);
-            (split.fenced_at, split.next_id) = (at.steady.as_millis(), overlay.next_id()?);
+            split.fenced_at = at.steady.as_millis();
+            split.next_id = overlay.next_id()?;
             split.rules = overlay.rules().number();
             ownership.foreign = ownership.foreign.with(&split.leaving);
         }
@@ -63,7 +68,8 @@ fn advance(
             split.set_phase(Phase::Dropping);
             split.next_entry = Some(subscriptions::split::all().0);
             ownership.table_version = table_version;
-            retention::split::uncount(overlay, &split.built.take().unwrap_or_default().quotas)?;
+            let built = split.built.take().unwrap_or_default();
+            retention::split::subtract_from_quotas(overlay, &built.quotas)?;
         }
         (Phase::Dropping, Step::Continue(limit)) => {
             let has_more = drop::step(overlay, &mut split, limit as usize)?;
@@ -82,14 +88,21 @@ fn advance(
     Ok(Some(split))
 }
 
-/// Takes the pause off the age of the streams that are about to expire, as nobody could renew them behind the fence.
+/// Extends the TTLs of leaving streams that are about to expire by the length of the pause, as the fence refused renewals.
 fn extend_ttls(overlay: &mut Overlay<'_, impl Rows>, split: &Split, at: Moment) -> Result<(), StorageError> {
     let pause = at.steady.as_millis().saturating_sub(split.fenced_at);
     let later = |time: Timestamp, by: u64| Timestamp::from_millis(time.as_millis().saturating_add(by));
-    let steady = |steady| Moment { steady, ..at };
-    let fence = steady(Timestamp::from_millis(split.fenced_at));
-    for (_, name) in overlay.due(steady(later(at.steady, pause + RENEWAL_MS)), MAX_EXTENDED_TTLS)? {
-        if let Some(mut record) = overlay.load(&name)?.filter(|_| split.takes(&name))
+    let fence = Moment {
+        steady: Timestamp::from_millis(split.fenced_at),
+        ..at
+    };
+    let cutoff = Moment {
+        steady: later(at.steady, pause + RENEWAL_MS),
+        ..at
+    };
+    for (_, name) in overlay.due(cutoff, MAX_EXTENDED_TTLS)? {
+        if let Some(mut record) = overlay.load(&name)?
+            && split.takes(&name)
             && matches!(record.lifetime, Lifetime::Ttl(_))
             && !record.is_expired(fence)
         {

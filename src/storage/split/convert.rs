@@ -1,4 +1,4 @@
-//! Turns the forks that cross the cut into references, as if they had been created between two groups.
+//! Converts the forks that a split separates from their sources into references, as if they had been created between groups.
 
 use weir_mutant::Mutant;
 use weir_protocol::StreamName;
@@ -35,19 +35,15 @@ pub(super) fn step(
     Ok(())
 }
 
-/// Converts a new fork, if it crosses the cut of a split in progress. The caller stores the record.
+/// Converts a new fork, if the split in progress separates it from its source. The caller stores the record.
 pub(crate) fn created(
     overlay: &mut Overlay<'_, impl Rows>,
     name: &StreamName,
     record: &mut StreamRecord,
     at: Moment,
 ) -> Result<(), StorageError> {
-    if overlay
-        .ownership()
-        .split
-        .as_ref()
-        .is_some_and(|split| crosses(split, name, record))
-    {
+    let split = overlay.ownership().split.as_ref();
+    if split.is_some_and(|split| crosses(split, name, record)) {
         convert(overlay, name, record, at)?;
     }
     Ok(())
@@ -66,7 +62,7 @@ fn convert(
     record: &mut StreamRecord,
     at: Moment,
 ) -> Result<(), StorageError> {
-    // An incarnation is converted at most once. The id is no seed, as XXH3 only XORs a seed with a short input.
+    // An incarnation is converted at most once. The id is not used as a seed, as XXH3 only XORs a seed with a short input.
     let incarnation = format!("{} {} {name}", record.id, record.created_at.as_millis());
     let fork_id = xxh3_64(incarnation.as_bytes());
     let retained_at = at.steady.as_millis();
@@ -79,5 +75,5 @@ fn convert(
     let source = reference.source_id;
     overlay.set_fork(source, ForkKey::Local(name.clone()), false);
     overlay.set_fork(source, ForkKey::Remote(reference), true);
-    pins::hand_over(overlay, source, ForkId::Local(record.id), ForkId::Remote(fork_id))
+    pins::transfer(overlay, source, ForkId::Local(record.id), ForkId::Remote(fork_id))
 }

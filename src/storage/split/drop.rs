@@ -1,4 +1,4 @@
-//! Removes the entries and the streams of the slots that have left, in bounded steps.
+//! Removes the entries and the streams of the slots that have moved to the child, in bounded steps.
 
 use weir_protocol::StreamName;
 
@@ -41,7 +41,8 @@ pub(super) fn step(
     Ok(has_more)
 }
 
-/// Removes a stream, unless it has more forks and pins than the `budget`. Its local forks and its local source leave too.
+/// Removes a stream, unless it has more forks and pins than the `budget`. Returns whether it was removed.
+/// Its local forks and its local source have moved to the child too.
 fn remove(
     overlay: &mut Overlay<'_, impl Rows>,
     name: &StreamName,
@@ -56,16 +57,18 @@ fn remove(
         *budget -= pins.len();
         let forks = overlay.forks(record.id, *budget)?;
         *budget -= forks.len();
-        pins.into_iter().for_each(|(key, _)| overlay.put_entry(key, None));
-        forks
-            .into_iter()
-            .for_each(|fork| overlay.set_fork(record.id, fork, false));
+        for (key, _) in pins {
+            overlay.put_entry(key, None);
+        }
+        for fork in forks {
+            overlay.set_fork(record.id, fork, false);
+        }
         if *budget == 0 {
             return Ok(false);
         }
     }
     retention::sweep::dequeue(overlay, name, &mut record);
-    retention::quota::leave_children(overlay, name, &record)?;
+    retention::quota::remove_from_child_totals(overlay, name, &record)?;
     tier::removed(overlay, &record);
     overlay.remove_stream(name, &record);
     Ok(true)

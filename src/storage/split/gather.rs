@@ -15,7 +15,7 @@ use crate::{retention, subscriptions, tier};
 
 const PAGE_ENTRIES: usize = 16 * 1024;
 
-/// What the leaving streams add up to.
+/// The state of the child that is accumulated while the leaving streams are added.
 pub(crate) struct Gathered {
     policies: retention::split::ChildPolicies,
     tier: tier::split::ChildIndex,
@@ -85,7 +85,7 @@ impl Gathered {
         Ok(self.next_entry.is_some())
     }
 
-    /// Adds what depends on all streams.
+    /// Adds the state that depends on all streams: the tier's objects, the policies' totals and the ownership.
     pub(crate) fn finish(
         &self,
         view: &impl Rows,
@@ -93,7 +93,8 @@ impl Gathered {
         child: &mut Mutations,
     ) -> Result<Built, StorageError> {
         self.tier.finish(view, &mut child.entries)?;
-        (child.next_id, child.rules) = (Some(split.next_id), Some(RulesVersion::new(split.rules)?));
+        child.rules = Some(RulesVersion::new(split.rules)?);
+        child.next_id = Some(split.next_id);
         child.ownership = Some(Arc::new(Ownership {
             foreign: split.leaving.complement(),
             parent: split.parent,

@@ -3,16 +3,16 @@
 //! | file | contents |
 //! |---|---|
 //! | `slots` | sets of slots |
-//! | `admit` | which commands a store takes in each phase |
+//! | `admit` | which commands a store accepts in each phase |
 //! | `apply` | the commands that change the phase |
-//! | `convert` | turns the forks that cross the cut into references |
-//! | `drop` | removes what has left |
+//! | `convert` | converts the forks that the split separates from their sources into references |
+//! | `drop` | removes the data that has moved to the child |
 //! | `gather` | reads what the child gets, besides rows |
 //!
 //! Invariants:
-//! - From [`Phase::Copying`] on, no fork in the store has its source on the other side of the cut.
+//! - From [`Phase::Copying`] on, every local fork ends up in the same group as its source.
 //! - Nothing that the child gets changes during [`Phase::Fenced`]. So every replica builds the same child, whenever it does.
-//! - Removing what has left has no effect outside the store: no release, no notification, no event.
+//! - Removing the moved data has no effect outside the store: no release, no notification, no event.
 //! - A command of an earlier split changes nothing.
 
 mod admit;
@@ -39,7 +39,7 @@ pub const TEXTS: [&str; 2] = [
     "the group of the fork's source is being split",
 ];
 
-/// The group does not own the slot, or takes no such command until a split has moved on. Nothing was done.
+/// The group does not own the slot, or refuses such commands in this phase of a split. Nothing was done.
 pub const WRONG_GROUP: Fault = Fault::Unavailable(TEXTS[0]);
 
 /// The group owns a new fork's slot, but no longer its source's. Nothing was done.
@@ -52,8 +52,8 @@ pub const REFUSED: Outcome = Outcome::Delete(Err(DeleteError::Fault(WRONG_GROUP)
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 #[non_exhaustive]
 pub struct Ownership {
-    /// The slots that it refuses. Before its first split it need not know them: requests for a slot only ever reach its owner,
-    /// or an earlier one.
+    /// The slots that the store refuses. Before its first split this may be empty, as requests for a slot only reach the slot's
+    /// current owner or an earlier one.
     #[prost(message, required, tag = "1")]
     pub foreign: SlotSet,
     /// The first version of the routing table that has all children of this group.
@@ -111,7 +111,7 @@ pub struct Size {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[non_exhaustive]
 pub enum Phase {
-    /// Forks that cross the cut become references.
+    /// Forks that the split separates from their sources become references.
     Converting = 0,
     /// Replicas copy the leaving streams' rows, and the leader copies their objects.
     Copying = 1,
@@ -119,9 +119,9 @@ pub enum Phase {
     Sealed = 2,
     /// The leaving slots are refused, and so is whatever concerns the whole group.
     Fenced = 3,
-    /// The child serves them, and their data is removed.
+    /// The child serves the leaving slots, and the parent removes their data.
     Dropping = 4,
-    /// The slots stay.
+    /// The leaving slots stay with the parent.
     Aborted = 5,
 }
 
@@ -199,7 +199,7 @@ pub enum Step {
     /// Converts or drops about this many streams or entries. The last such step ends the phase.
     #[prost(uint32, tag = "3")]
     Continue(u32),
-    /// Stops the cold tier, unless some of its data is lost or in doubt.
+    /// Stops the cold tier, unless some of its data is lost or suspected to be.
     #[prost(message, tag = "4")]
     Seal(()),
     /// Freezes the leaving slots. Only a forced new cluster does that without [`Step::Seal`].
@@ -235,8 +235,8 @@ impl Ownership {
         self.split.as_ref().map(Split::phase)
     }
 
-    /// The next step that ends the split in progress without the meta group: it is finished if it drops already, and otherwise
-    /// aborted. For a restored or forced cluster.
+    /// The next step that ends the split in progress without the meta group. A split in [`Phase::Dropping`] is finished, any
+    /// other is aborted. For a restored or forced cluster.
     #[must_use]
     pub fn ending_step(&self, limit: u32) -> Option<Step> {
         Some(match self.phase()? {
@@ -260,13 +260,13 @@ impl Ownership {
 
     /// Fails unless the store serves this stream.
     pub fn require(&self, name: &str) -> Result<(), Fault> {
-        self.owns(name).then_some(()).ok_or(WRONG_GROUP)
+        if self.owns(name) { Ok(()) } else { Err(WRONG_GROUP) }
     }
 
     /// Fails unless the store has all slots that this version of the routing table gives its group.
     pub fn require_all(&self, table_version: u64) -> Result<(), Fault> {
         let has_all = self.phase() != Some(Phase::Fenced) && table_version >= self.table_version;
-        has_all.then_some(()).ok_or(WRONG_GROUP)
+        if has_all { Ok(()) } else { Err(WRONG_GROUP) }
     }
 }
 
