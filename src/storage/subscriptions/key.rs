@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_have_their_released_bytes_and_round_trip() {
+    fn keys_keep_released_encoding_and_round_trip() {
         let id = "é/1";
         let stream = "a/b";
         let prefix = "";

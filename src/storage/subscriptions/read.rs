@@ -19,14 +19,22 @@ pub enum Links {
     None,
     /// Links that are not quiet: see [`weir_subscription::Linked::is_quiet`].
     Active,
-    /// The active ones, and those of these streams.
+    /// The active links, and the links to these streams.
     Named(Vec<String>),
-    /// The active ones, and quiet ones up to [`MAX_TOLD`] in all.
+    /// The active links, and quiet links up to [`MAX_TOLD`] in all.
     All,
 }
 
 fn scan(storage: &dyn Storage, (from, until): &KeyRange, limit: usize) -> Result<Vec<Entry>, StorageError> {
     storage.entries(from, until, limit)
+}
+
+/// The key at which the page after `page` begins. `None` if `page` is not full, and so is the last.
+fn next_page_key(page: &[Entry], limit: usize) -> Option<String> {
+    if page.len() != limit {
+        return None;
+    }
+    page.last().map(|(key, _)| entry::successor(key))
 }
 
 /// Reads a subscription.
@@ -141,8 +149,7 @@ pub fn conditions(
 ) -> Result<(Vec<Condition>, Option<String>), StorageError> {
     let (first, until) = Kind::Subscription.range();
     let entries = storage.entries(from.max(&first), &until, limit)?;
-    let next = entries.last().filter(|_| entries.len() == limit);
-    let next = next.map(|(key, _)| entry::successor(key));
+    let next = next_page_key(&entries, limit);
     let heads = entries
         .iter()
         .filter(|(key, _)| matches!(EntryKey::decode(key), Ok(EntryKey::Subscription { .. })));
@@ -152,8 +159,8 @@ pub fn conditions(
 
 /// The cluster's secrets, if this store has them.
 pub fn secrets(storage: &dyn Storage) -> Result<Option<Secrets>, StorageError> {
-    let found = scan(storage, &EntryKey::Secrets.range(), 1)?;
-    found.first().map(|(_, value)| entry::decode(value)).transpose()
+    let entries = scan(storage, &EntryKey::Secrets.range(), 1)?;
+    entries.first().map(|(_, value)| entry::decode(value)).transpose()
 }
 
 /// When a subscription is due, in milliseconds of the steady clock, and its id.
@@ -178,14 +185,17 @@ pub fn queued(
             if let EntryKey::Queued { at, id, .. } = EntryKey::decode(key)?
                 && (id == super::REPAIR_ID || ownership.owns_subscription(id))
             {
-                entries.extend(Some((at, id.to_owned())).filter(&wanted));
+                let candidate = (at, id.to_owned());
+                if wanted(&candidate) {
+                    entries.push(candidate);
+                }
             }
             if entries.len() == limit {
                 return Ok(entries);
             }
         }
-        match page.last().filter(|_| page.len() == limit) {
-            Some((last, _)) => from = entry::successor(last),
+        match next_page_key(&page, limit) {
+            Some(next) => from = next,
             None => return Ok(entries),
         }
     }
@@ -301,8 +311,8 @@ pub fn notes(
                 return Ok(notes);
             }
         }
-        match page.last().filter(|_| page.len() == limit) {
-            Some((last, _)) => from = entry::successor(last),
+        match next_page_key(&page, limit) {
+            Some(next) => from = next,
             None => return Ok(notes),
         }
     }
@@ -340,8 +350,8 @@ fn notification(
             }
             notification.watchers.push(watcher);
         }
-        match page.last().filter(|_| page.len() == WATCHERS_PER_READ) {
-            Some((last, _)) => from = entry::successor(last),
+        match next_page_key(&page, WATCHERS_PER_READ) {
+            Some(next) => from = next,
             None => break,
         }
     }
@@ -349,14 +359,14 @@ fn notification(
     Ok(notification)
 }
 
-/// Whether a watcher needs the notification for `seen`. One that knows a later position waits for the next
+/// Whether a watcher needs the notification for `seen`. A watcher at a later position waits for the next
 /// notification.
 fn needs_notification(seen: &StreamPosition, watcher: &Watcher) -> bool {
-    let known = &watcher.seen;
-    let is_later = if known.incarnation == seen.incarnation {
-        (known.gone, known.tail) > (seen.gone, seen.tail)
+    let watched = &watcher.seen;
+    let is_later = if watched.incarnation == seen.incarnation {
+        (watched.gone, watched.tail) > (seen.gone, seen.tail)
     } else {
-        known.incarnation > seen.incarnation
+        watched.incarnation > seen.incarnation
     };
-    watcher.matched.is_some() || (known.differs(seen) && !is_later)
+    watcher.matched.is_some() || (watched.differs(seen) && !is_later)
 }

@@ -20,7 +20,7 @@ use crate::version::RulesVersion;
 /// Stands for the repair in the upkeep queue. No subscription's id has a control character.
 pub const REPAIR_ID: &str = "\u{7f}repair";
 
-/// Sorts after the watches that are due, so that the repair does not outrun them. Its value is a [`Cursor`].
+/// Sorts after the watches that are due, so that they are set before the next step of the repair. Its value is a [`Cursor`].
 const QUEUED: EntryKey<'static> = EntryKey::Queued {
     queue: Queue::Upkeep,
     at: 1,

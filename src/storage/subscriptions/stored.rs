@@ -28,24 +28,27 @@ impl Stored {
         let (from, until) = Kind::Subscription.range_of(id);
         let mut subscription = assemble(overlay.entries(&from, &until, usize::MAX)?)?;
         let mut quiet = BTreeSet::new();
-        if let Some(subscription) = subscription.as_mut().filter(|_| rules.stores_quiet_links_apart()) {
-            let found = match action {
+        if rules.stores_quiet_links_apart()
+            && let Some(subscription) = subscription.as_mut()
+        {
+            let quiet_entries = match action {
                 Action::Create(_) | Action::Delete(_) => {
                     let (from, until) = Kind::QuietLink.range_of(id);
                     // A create only lists them in its response.
                     let is_delete = matches!(action, Action::Delete(_));
-                    overlay.entries(&from, &until, if is_delete { usize::MAX } else { MAX_TOLD })?
+                    let limit = if is_delete { usize::MAX } else { MAX_TOLD };
+                    overlay.entries(&from, &until, limit)?
                 }
                 _ => {
-                    let mut found = Vec::new();
+                    let mut quiet_entries = Vec::new();
                     for stream in action.streams() {
                         let (from, until) = EntryKey::QuietLink { id, stream }.range();
-                        found.extend(overlay.entries(&from, &until, 1)?);
+                        quiet_entries.extend(overlay.entries(&from, &until, 1)?);
                     }
-                    found
+                    quiet_entries
                 }
             };
-            add_links(subscription, found, |stream| {
+            add_links(subscription, quiet_entries, |stream| {
                 quiet.insert(stream.to_owned());
             })?;
         }
@@ -80,15 +83,15 @@ impl Stored {
         for (stream, link) in new {
             let is_quiet = (rules.stores_quiet_links_apart() && link.is_quiet(is_webhook))
                 || (rules.parks_idle_links() && link.awaits_stream(is_webhook));
-            if let Some(after) = after.as_mut().filter(|_| is_quiet) {
+            if is_quiet && let Some(after) = after.as_mut() {
                 after.links_apart += 1;
             }
-            let was = old.remove(&stream);
+            let old_link = old.remove(&stream);
             let was_quiet = was_quiet.contains(&stream);
-            if was.is_some() && was_quiet != is_quiet {
+            if old_link.is_some() && was_quiet != is_quiet {
                 overlay.put_entry(key(&id, &stream, was_quiet), None);
             }
-            if was.as_ref() != Some(&link) || was_quiet != is_quiet {
+            if old_link.as_ref() != Some(&link) || was_quiet != is_quiet {
                 overlay.put_entry(key(&id, &stream, is_quiet), entry::encode(&link));
             }
         }
@@ -162,19 +165,20 @@ fn split(subscription: Option<Subscription>, quiet: usize) -> (Option<Subscripti
     }
 }
 
-pub(super) fn move_in_queues<R: Rows>(overlay: &mut Overlay<'_, R>, id: &str, was: Due, is: Due) {
-    for (queue, was, is) in [
-        (Queue::Upkeep, was.upkeep, is.upkeep),
-        (Queue::Webhooks, was.webhook, is.webhook),
+/// Moves a subscription's entries in both queues from the times `before` to the times `after`.
+pub(super) fn move_in_queues<R: Rows>(overlay: &mut Overlay<'_, R>, id: &str, before: Due, after: Due) {
+    for (queue, before, after) in [
+        (Queue::Upkeep, before.upkeep, after.upkeep),
+        (Queue::Webhooks, before.webhook, after.webhook),
     ] {
         // An entry that is still due immediately is rewritten, which wakes the leader for the remaining work.
-        if was == is && is != Some(0) {
+        if before == after && after != Some(0) {
             continue;
         }
-        if let Some(at) = was {
+        if let Some(at) = before {
             overlay.put_entry(EntryKey::Queued { queue, at, id }.encode(), None);
         }
-        if let Some(at) = is {
+        if let Some(at) = after {
             overlay.put_entry(EntryKey::Queued { queue, at, id }.encode(), Some(bytes::Bytes::new()));
         }
     }

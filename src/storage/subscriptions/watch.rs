@@ -17,7 +17,7 @@ pub(crate) fn done() -> Response {
     Response::Done(Nothing {})
 }
 
-fn seen(record: &StreamRecord) -> StreamPosition {
+fn position_of(record: &StreamRecord) -> StreamPosition {
     StreamPosition {
         incarnation: record.id,
         tail: record.tail.position(),
@@ -37,20 +37,20 @@ pub(crate) fn watch<R: Rows>(
     let name = StreamName::new(stream).map_err(|error| StorageError::Damaged(error.to_string()))?;
     let record = overlay.load(&name)?;
     // A read that began before the TTL ended may still renew an expired stream. Otherwise its removal fires the watch.
-    let is_over = |record: &StreamRecord| !rules.watches_expired_streams() && record.is_expired(at);
-    let record = record.filter(|record| record.state == State::Live && !is_over(record));
-    let now = match &record {
-        Some(record) => seen(record),
+    let counts_as_gone = |record: &StreamRecord| !rules.watches_expired_streams() && record.is_expired(at);
+    let record = record.filter(|record| record.state == State::Live && !counts_as_gone(record));
+    let current = match &record {
+        Some(record) => position_of(record),
         None => StreamPosition {
             gone: true,
             ..watcher.seen
         },
     };
-    if watcher.seen.differs(&now) {
-        return Ok(Response::Moved(now));
+    if watcher.seen.differs(&current) {
+        return Ok(Response::Moved(current));
     }
     if rules.fences_watches()
-        && !now.exists()
+        && !current.exists()
         && let Some(notified) = value::<StreamPosition>(overlay, EntryKey::Notification { stream })?
         && notified.incarnation > watcher.seen.incarnation
     {
@@ -67,17 +67,19 @@ pub(crate) fn watch<R: Rows>(
 
 /// Stores a notification after an append to a watched stream. An unwatched stream costs only a flag check.
 pub(crate) fn appended<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, record: &mut StreamRecord) {
-    if std::mem::take(&mut record.is_watched) {
-        store_notification(overlay, name, seen(record));
+    if record.is_watched {
+        record.is_watched = false;
+        store_notification(overlay, name, position_of(record));
     }
 }
 
 /// Stores a notification after a watched stream was deleted or has expired.
 pub(crate) fn gone<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, record: &mut StreamRecord) {
-    if std::mem::take(&mut record.is_watched) {
+    if record.is_watched {
+        record.is_watched = false;
         let gone = StreamPosition {
             gone: true,
-            ..seen(record)
+            ..position_of(record)
         };
         store_notification(overlay, name, gone);
     }
@@ -105,7 +107,7 @@ pub(crate) fn created<R: Rows>(
         put_watch(overlay, name.as_str(), &watcher)?;
     }
     if is_awaited {
-        store_notification(overlay, name, seen(record));
+        store_notification(overlay, name, position_of(record));
     }
     Ok(())
 }
@@ -135,8 +137,8 @@ pub(crate) fn settle<R: Rows>(
         let id = &watcher.id;
         for number in [None, Some(watcher.number)] {
             // The watch may have been set again in the meantime.
-            remove_if(overlay, EntryKey::Watch { stream, id, number }, |known: Watcher| {
-                known == *watcher
+            remove_if(overlay, EntryKey::Watch { stream, id, number }, |existing: Watcher| {
+                existing == *watcher
             })?;
         }
     }
@@ -154,7 +156,9 @@ fn put_watch<R: Rows>(overlay: &mut Overlay<'_, R>, stream: &str, watcher: &Watc
     let id = &watcher.id;
     let key = |number| EntryKey::Watch { stream, id, number };
     // An earlier version may have stored it without its number.
-    remove_if(overlay, key(None), |known: Watcher| known.number == watcher.number)?;
+    remove_if(overlay, key(None), |existing: Watcher| {
+        existing.number == watcher.number
+    })?;
     let number = fences_watches(overlay).then_some(watcher.number);
     overlay.put_entry(key(number).encode(), entry::encode(watcher));
     Ok(())
@@ -163,9 +167,9 @@ fn put_watch<R: Rows>(overlay: &mut Overlay<'_, R>, stream: &str, watcher: &Watc
 fn remove_if<M: prost::Message + Default>(
     overlay: &mut Overlay<'_, impl Rows>,
     key: EntryKey<'_>,
-    is_meant: impl FnOnce(M) -> bool,
+    predicate: impl FnOnce(M) -> bool,
 ) -> Result<(), StorageError> {
-    if value(overlay, key)?.is_some_and(is_meant) {
+    if value(overlay, key)?.is_some_and(predicate) {
         overlay.put_entry(key.encode(), None);
     }
     Ok(())
@@ -194,17 +198,17 @@ pub(crate) fn drop_pattern<R: Rows>(overlay: &mut Overlay<'_, R>, pattern: &Patt
     let id = &pattern.id;
     for number in [None, Some(pattern.number)] {
         let key = EntryKey::Pattern { prefix, id, number };
-        remove_if(overlay, key, |known: Pattern| known.number == pattern.number)?;
+        remove_if(overlay, key, |existing: Pattern| existing.number == pattern.number)?;
     }
     Ok(done())
 }
 
 /// The patterns that match a name. Only patterns whose literal prefix is a prefix of the name are read.
 fn matching<R: Rows>(overlay: &Overlay<'_, R>, name: &str) -> Result<Vec<Pattern>, StorageError> {
-    let mut found = Vec::new();
+    let mut patterns = Vec::new();
     let (first, last) = Kind::Pattern.range();
     if overlay.entries(&first, &last, 1)?.is_empty() {
-        return Ok(found);
+        return Ok(patterns);
     }
     let ends = name.match_indices('/').map(|(at, _)| at);
     for end in [0].into_iter().chain(ends).chain([name.len()]) {
@@ -212,9 +216,9 @@ fn matching<R: Rows>(overlay: &Overlay<'_, R>, name: &str) -> Result<Vec<Pattern
         for (_, value) in overlay.entries(&from, &until, usize::MAX)? {
             let pattern: Pattern = entry::decode(&value)?;
             if pattern.matches(name) {
-                found.push(pattern);
+                patterns.push(pattern);
             }
         }
     }
-    Ok(found)
+    Ok(patterns)
 }
