@@ -4,7 +4,7 @@
 //! length (4, little-endian) | flags (1) | count (varint) | count x length (varint) | payload
 //! ```
 //!
-//! The checksum is in the index, and covers the stream's id and the position too. So no other block passes for this one.
+//! The checksum is in the index, and covers the stream's id and the position too. So one block cannot be mistaken for another.
 //!
 //! Where a new block's rows are cut depends only on its messages, not on the rows that it was made of. So any copy of those
 //! messages yields the block again, and the checksum proves it.
@@ -47,7 +47,10 @@ impl Block {
         let mut rows = Vec::new();
         while !rest.is_empty() {
             let length = rest.try_get_u32_le().ok()? as usize;
-            let mut row = (length <= rest.len()).then(|| rest.split_to(length))?;
+            if length > rest.len() {
+                return None;
+            }
+            let mut row = rest.split_to(length);
             let head = RowHead::decode(&row)?;
             let row = Row {
                 start,
@@ -75,8 +78,8 @@ impl Block {
         Self::decode(extent, encoded)
     }
 
-    /// The block for a [`super::Recall`], with zeros in the place of all payload but the `kept` ranges. The log would keep
-    /// trimmed bytes that an erasure has passed already.
+    /// The block for a [`super::Recall`], with zeros in the place of all payload but the `kept` ranges. Otherwise the log
+    /// would store trimmed bytes again that an erasure has already removed.
     #[must_use]
     pub fn masked(&self, extent: &Extent, kept: &[Range<u64>]) -> Bytes {
         let mut rows = Vec::with_capacity(self.encoded.len());
@@ -100,10 +103,11 @@ impl Block {
         Self::decode(&Extent { checksum, ..*extent }, encoded.slice_ref(rest))
     }
 
-    /// Those of the `positions` that it has, if any.
+    /// The part of `positions` that the block contains, if any.
     pub(super) fn part_of(&self, positions: Range<u64>) -> Option<Range<u64>> {
-        let (first, last) = self.rows.first().zip(self.rows.last())?;
-        Some(first.start.max(positions.start)..last.end().min(positions.end)).filter(|part| !part.is_empty())
+        let start = self.rows.first()?.start.max(positions.start);
+        let end = self.rows.last()?.end().min(positions.end);
+        (start < end).then_some(start..end)
     }
 
     /// The block without compression.
@@ -114,8 +118,8 @@ impl Block {
 }
 
 pub(super) fn checksum(stream_id: u64, start: u64, encoded: &[u8]) -> u32 {
-    let place = (u128::from(stream_id) << 64 | u128::from(start)).to_be_bytes();
-    crc32c::crc32c_append(crc32c::crc32c(&place), encoded)
+    let location = (u128::from(stream_id) << 64 | u128::from(start)).to_be_bytes();
+    crc32c::crc32c_append(crc32c::crc32c(&location), encoded)
 }
 
 /// Collects consecutive bytes of a stream for a block.
@@ -135,7 +139,8 @@ impl Builder {
             self.continues = row.continues;
         }
         for length in &row.lengths {
-            self.lengths.push(std::mem::take(&mut self.open_bytes) + length);
+            self.lengths.push(self.open_bytes + length);
+            self.open_bytes = 0;
         }
         self.open_bytes += row.payload.len() as u32 - row.lengths.iter().sum::<u32>();
         self.payload.put_slice(row.payload.as_slice());
@@ -154,7 +159,9 @@ impl Builder {
     pub(super) fn encode(self, object: &mut Vec<u8>) {
         let mut packer = Packer::default();
         packer.add(0, self.continues, self.lengths, &self.payload.freeze());
-        packer.finish().iter().for_each(|row| put_row(object, row));
+        for row in packer.finish() {
+            put_row(object, &row);
+        }
     }
 }
 

@@ -51,7 +51,7 @@ pub struct LocalBoundary {
 
 /// See [`crate::replica::ReplicaStore::local_boundary`].
 pub(crate) fn find(view: &impl Lookup, query: &BoundaryQuery) -> Result<LocalBoundary, StorageError> {
-    let mut found = LocalBoundary::default();
+    let mut result = LocalBoundary::default();
     let mut query = query.clone();
     while let Ok(name) = StreamName::new(&query.stream) {
         let record = view.stream(&name)?;
@@ -63,31 +63,36 @@ pub(crate) fn find(view: &impl Lookup, query: &BoundaryQuery) -> Result<LocalBou
         let base = record.base.position();
         let start = query.from.max(record.history.tiered_until).max(base);
         if base < query.until && start > base {
-            found.position = first_boundary(view, record.id, start..query.until)?.or(found.position);
+            if let Some(position) = first_boundary(view, record.id, start..query.until)? {
+                result.position = Some(position);
+            }
             break;
         }
         if base < query.until {
-            found.position = Some(base);
+            result.position = Some(base);
         }
-        let Some(fork) = record.fork.filter(|_| query.from < base) else {
+        if query.from >= base {
+            break;
+        }
+        let Some(fork) = record.fork else {
             break;
         };
         query = BoundaryQuery::new(&fork.source, fork.source_id, query.from..query.until.min(base));
         if fork.remote.is_some() {
-            found.elsewhere = Some(query);
+            result.elsewhere = Some(query);
             break;
         }
     }
-    Ok(found)
+    Ok(result)
 }
 
-/// The first boundary among a stream's own rows. A gap is no damage, as a trim may have overtaken the reader.
+/// The first boundary among a stream's own rows. A gap is not damage, as a concurrent trim may have freed the rows.
 fn first_boundary(view: &impl Lookup, id: u64, positions: Range<u64>) -> Result<Option<u64>, StorageError> {
     if positions.is_empty() {
         return Ok(None);
     }
     let mut at = positions.start;
-    let mut found = None;
+    let mut first = None;
     view.rows(id, at, &mut |row| {
         if row.start > at {
             return ControlFlow::Break(());
@@ -97,9 +102,9 @@ fn first_boundary(view: &impl Lookup, id: u64, positions: Range<u64>) -> Result<
             Some(*end)
         });
         let mut boundaries = (!row.continues).then_some(row.start).into_iter().chain(ends);
-        found = boundaries.find(|boundary| *boundary >= positions.start);
+        first = boundaries.find(|boundary| *boundary >= positions.start);
         at = row.end();
-        continue_if(found.is_none() && at < positions.end)
+        continue_if(first.is_none() && at < positions.end)
     })?;
-    Ok(found.filter(|boundary| *boundary < positions.end))
+    Ok(first.filter(|boundary| *boundary < positions.end))
 }

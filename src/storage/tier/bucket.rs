@@ -1,4 +1,4 @@
-//! What a group knows about its bucket, from version 6 of the rules on, and the command that changes it.
+//! The state that a group records about its bucket, from version 6 of the rules on, and the command that changes it.
 
 use super::index::get;
 use super::{Extent, Key, ObjectId, Publish, change};
@@ -8,20 +8,21 @@ use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::rows::Rows;
 
-/// Every command of the tier reads them.
+/// The limit of [`BucketState::suspects`]. It is low because every command of the tier reads the list.
 const MAX_SUSPECTS: usize = 256;
 
-/// What a group knows about its bucket.
+/// The state that a group records about its bucket.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 #[non_exhaustive]
 pub struct BucketState {
-    /// The URL of the bucket that has its objects. Empty if it has none, or if nobody has looked for those of version 5 yet.
+    /// The URL of the bucket with the group's objects. Empty if the group has none, or if its objects from version 5 have not
+    /// been located yet.
     #[prost(string, tag = "1")]
     pub location: String,
     /// Whether another cluster may still use the objects of earlier lineages, as after a forced new cluster.
     #[prost(bool, tag = "2")]
     pub is_shared: bool,
-    /// How many objects of other lineages the last listing had, and the index did not.
+    /// How many objects of other lineages were in the last listing, but not in the index.
     #[prost(uint64, tag = "3")]
     pub unknown_objects: u64,
     /// The payload in lost extents.
@@ -56,7 +57,7 @@ impl BucketState {
         since.any(|lineage| *lineage == other.lineage())
     }
 
-    /// Whether an object may be among those that a node cannot read. Any may be, while [`Self::suspects`] has no room.
+    /// Whether an object may be unreadable for a node. True for every object while [`Self::suspects`] is full.
     #[must_use]
     pub fn doubts(&self, id: ObjectId) -> bool {
         self.suspects.len() >= MAX_SUSPECTS || self.suspects.contains(&id)
@@ -109,7 +110,7 @@ pub struct Update {
     /// Sets [`BucketState::verify_from`].
     #[prost(message, optional, tag = "11")]
     pub verify_from: Option<ObjectId>,
-    /// Clears it.
+    /// Clears [`BucketState::verify_from`].
     #[prost(bool, tag = "12")]
     pub end_scrub: bool,
     /// Sets [`BucketState::erased_at`].
@@ -118,7 +119,7 @@ pub struct Update {
     /// Removed from [`BucketState::suspects`].
     #[prost(message, repeated, tag = "14")]
     pub cleared: Vec<ObjectId>,
-    /// Added to them, while there is room.
+    /// Added to [`BucketState::suspects`], up to its limit.
     #[prost(message, repeated, tag = "15")]
     pub suspected: Vec<ObjectId>,
 }
@@ -132,7 +133,9 @@ pub(crate) fn update(overlay: &mut Overlay<'_, impl Rows>, update: Update, at: M
             state.epoch = u64::from(lineage) << u32::BITS;
             bucket.is_shared = true;
         }
-        bucket.is_shared &= !update.unshare;
+        if update.unshare {
+            bucket.is_shared = false;
+        }
         if update.relocate || state.objects == 0 {
             bucket.location = update.location;
             bucket.scrubbed_at = index.now;
@@ -146,14 +149,22 @@ pub(crate) fn update(overlay: &mut Overlay<'_, impl Rows>, update: Update, at: M
         if let Some(publish) = update.publish.filter(|publish| !state.recalls || only_moves(publish)) {
             index.publish(publish)?;
         }
-        update.lost.iter().try_for_each(|extent| index.set_lost(extent, true))?;
+        for extent in &update.lost {
+            index.set_lost(extent, true)?;
+        }
         for extent in update.found.iter().filter(|extent| !extent.is_gap()) {
             index.set_lost(extent, false)?;
         }
-        update.damaged.into_iter().try_for_each(|id| index.set_damaged(id))?;
+        for id in update.damaged {
+            index.set_damaged(id)?;
+        }
         let bucket = &mut index.bucket;
-        bucket.unknown_objects = update.unknown_objects.unwrap_or(bucket.unknown_objects);
-        bucket.erased_at = update.erased_at.unwrap_or(bucket.erased_at);
+        if let Some(count) = update.unknown_objects {
+            bucket.unknown_objects = count;
+        }
+        if let Some(erased_at) = update.erased_at {
+            bucket.erased_at = erased_at;
+        }
         bucket
             .suspects
             .retain(|id| !update.cleared.contains(id) && !update.suspected.contains(id));
@@ -163,12 +174,17 @@ pub(crate) fn update(overlay: &mut Overlay<'_, impl Rows>, update: Update, at: M
             bucket.scrubbed_at = index.now;
             bucket.verify_from.get_or_insert_default();
         }
-        bucket.verify_from = update.verify_from.or(bucket.verify_from).filter(|_| !update.end_scrub);
+        if let Some(id) = update.verify_from {
+            bucket.verify_from = Some(id);
+        }
+        if update.end_scrub {
+            bucket.verify_from = None;
+        }
         Ok(())
     })
 }
 
-/// What a store knows about its bucket.
+/// Reads a store's [`BucketState`].
 ///
 /// # Errors
 /// If the store cannot be read.

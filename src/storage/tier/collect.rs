@@ -1,6 +1,6 @@
 //! Drops the extents of trimmed and removed streams, and forgets deleted objects.
 //!
-//! A stream may have a million extents. So a trim or a delete only queues a range, and the leader works the queue off in
+//! A stream may have a million extents. So a trim or a delete only queues a range, and the leader drains the queue in
 //! bounded commands.
 
 use std::ops::Range;
@@ -35,8 +35,8 @@ fn enqueue(overlay: &mut Overlay<'_, impl Rows>, stream_id: u64, Range { start, 
 pub(crate) fn freed(overlay: &mut Overlay<'_, impl Rows>, record: &StreamRecord, added: &[Range<u64>]) {
     let tiered = added.iter().filter(|range| range.start < record.history.tiered_until);
     for added in tiered {
-        let whole = record.history.freed().into_iter();
-        for range in whole.filter(|range| range.contains(&added.start)) {
+        let all_freed = record.history.freed().into_iter();
+        for range in all_freed.filter(|range| range.contains(&added.start)) {
             enqueue(overlay, record.id, range);
         }
     }
@@ -50,36 +50,38 @@ pub(crate) fn removed(overlay: &mut Overlay<'_, impl Rows>, record: &StreamRecor
 }
 
 impl<R: Rows> Index<'_, '_, R> {
-    pub(super) fn collect(&mut self, mut left: usize) -> Result<(), StorageError> {
-        if left == 0 {
+    pub(super) fn collect(&mut self, mut budget: usize) -> Result<(), StorageError> {
+        if budget == 0 {
             return Ok(());
         }
         let (from, until) = Key::dead_ranges();
-        for (key, value) in self.overlay.entries(&from, &until, left)? {
+        for (key, value) in self.overlay.entries(&from, &until, budget)? {
             let DeadRange { stream_id, start, end } = entry::decode(&value)?;
             let (from, until) = Key::extents(stream_id, start..end);
-            // The first of them may begin before the range, and then stays.
-            let extents: Vec<Extent> = entry::decode_all(&self.overlay.entries(&from, &until, left + 1)?)?;
+            // The first extent may begin before the range, and is then kept.
+            let extents: Vec<Extent> = entry::decode_all(&self.overlay.entries(&from, &until, budget + 1)?)?;
             for extent in extents.iter().filter(|extent| extent.start >= start) {
                 self.drop_extent(extent)?;
             }
-            if extents.len() > left {
+            if extents.len() > budget {
                 break;
             }
             self.overlay.put_entry(key, None);
-            left -= extents.len();
+            budget -= extents.len();
         }
         Ok(())
     }
 
     pub(super) fn forget(&mut self, id: ObjectId) -> Result<(), StorageError> {
         let object: Option<Object> = self.overlay.entry(&Key::Object(id).encode())?;
-        if let Some((at, bytes)) = object.and_then(|object| Some((object.dead_at?, object.bytes))) {
+        if let Some(object) = object
+            && let Some(at) = object.dead_at
+        {
             for key in [Key::Object(id), Key::Contents(id), Key::Dead { at, id }] {
                 self.overlay.put_entry(key.encode(), None);
             }
             self.state.objects -= 1;
-            self.state.object_bytes -= bytes;
+            self.state.object_bytes -= object.bytes;
         }
         Ok(())
     }

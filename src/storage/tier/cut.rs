@@ -37,7 +37,7 @@ pub struct Cut {
 /// Follows the fields of a gap in its entry.
 #[derive(Clone, Copy, prost::Message)]
 struct Origin {
-    /// The extent that it was a part of. Only that one's checksum can prove a copy of its bytes.
+    /// The extent that the gap was a part of. Only its checksum can verify a copy of the gap's bytes.
     #[prost(message, optional, tag = "8")]
     extent: Option<Extent>,
 }
@@ -106,15 +106,19 @@ fn at_ends(view: &impl Rows, stream_id: u64, freed: &[Range<u64>]) -> Result<Vec
     for position in freed.iter().flat_map(|range| [range.start, range.end - 1]) {
         let (from, until) = Key::extents(stream_id, position..u64::MAX);
         let next = entry::decode_all::<Extent>(&view.entries(&from, &until, 1)?)?.pop();
-        extents.extend(next.filter(|extent| extent.start <= position));
+        if let Some(extent) = next
+            && extent.start <= position
+        {
+            extents.push(extent);
+        }
     }
     extents.dedup();
     Ok(extents)
 }
 
 impl<R: Rows> Index<'_, '_, R> {
-    /// Drops the extent whose pieces `parts` begins with, if it is still in `from`. Returns how many pieces there are, and
-    /// those that replace it.
+    /// Drops the extent whose pieces `parts` begins with, if it is still in `from`. Returns how many parts were
+    /// consumed, and the extents that replace the dropped one.
     pub(super) fn cut(&mut self, from: ObjectId, parts: &[Part]) -> Result<(usize, Vec<Extent>), StorageError> {
         let Some(Part {
             extent: first, stream, ..
@@ -124,18 +128,19 @@ impl<R: Rows> Index<'_, '_, R> {
         };
         let (key, until) = Key::extents(first.stream_id, first.start..u64::MAX);
         let old = entry::decode_all::<Extent>(&self.overlay.entries(&key, &until, 1)?)?.pop();
-        let record = StreamName::new(stream).ok().map(|name| self.overlay.load(&name));
-        let record = record
-            .transpose()?
-            .flatten()
-            .filter(|record| record.id == first.stream_id);
-        let Some((old, record)) = old.filter(|old| old.object == from).zip(record) else {
+        let old = old.filter(|old| old.object == from);
+        let record = match StreamName::new(stream) {
+            Ok(name) => self.overlay.load(&name)?,
+            Err(_) => None,
+        };
+        let record = record.filter(|record| record.id == first.stream_id);
+        let (Some(old), Some(record)) = (old, record) else {
             return Ok((1, Vec::new()));
         };
         let is_piece = |part: &&Part| {
-            (part.from, part.extent.stream_id, &part.stream) == (Some(from), old.stream_id, stream)
-                && old.start <= part.extent.start
-                && part.extent.end <= old.end
+            let is_same_stream = part.extent.stream_id == old.stream_id && part.stream == *stream;
+            let is_within = old.start <= part.extent.start && part.extent.end <= old.end;
+            part.from == Some(from) && is_same_stream && is_within
         };
         let mut pieces = Vec::from_iter(parts.iter().take_while(is_piece).map(|part| part.extent));
         if pieces.is_empty() {
@@ -152,7 +157,7 @@ impl<R: Rows> Index<'_, '_, R> {
         Ok((count, pieces))
     }
 
-    /// Drops an extent, but for these positions. They stay with its object, and are lost.
+    /// Drops an extent, except for the positions in `gaps`. Those keep referring to its object, and are recorded as lost.
     fn replace_with_gaps(&mut self, old: &Extent, gaps: &[Range<u64>]) -> Result<(), StorageError> {
         if gaps.is_empty() {
             return self.drop_extent(old);
@@ -161,7 +166,7 @@ impl<R: Rows> Index<'_, '_, R> {
         let origin = Origin {
             extent: earlier.and_then(|origin| origin.extent).or(Some(*old)),
         };
-        // First, as an object that has died stays dead.
+        // Count the gaps before dropping the extent: an object whose live bytes reach zero stays dead.
         let (mut object, condition) = self.object_of(old)?;
         object.live_bytes += gaps.len() as u64 * (GAP_BYTES + condition.entry_bytes);
         self.put_object(object, condition);

@@ -24,7 +24,7 @@ pub struct ObjectId {
     /// The [`State::epoch`] in which it may be published.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
-    /// Tells it from the others of that epoch.
+    /// Distinguishes the objects of one epoch.
     #[prost(fixed64, tag = "2")]
     pub random: u64,
 }
@@ -33,7 +33,7 @@ impl ObjectId {
     /// The length of its text.
     pub const DIGITS: usize = 32;
 
-    /// Tells apart clusters that share a folder, because one was forced from a node of the other. It is the upper half of the
+    /// Distinguishes clusters that share a folder, because one was forced from a node of the other. It is the upper half of the
     /// epoch: 0 at first, and random after each forced new cluster.
     #[must_use]
     pub fn lineage(self) -> u32 {
@@ -85,7 +85,7 @@ pub struct Extent {
 }
 
 impl Extent {
-    /// The block's place in the object.
+    /// The block's byte range in the object.
     #[must_use]
     pub fn range(&self) -> Range<u64> {
         self.offset..self.offset + self.bytes
@@ -162,7 +162,7 @@ pub struct State {
     /// The number of objects, with those that wait to be deleted.
     #[prost(uint64, tag = "5")]
     pub objects: u64,
-    /// Their size.
+    /// The total size of those objects.
     #[prost(uint64, tag = "6")]
     pub object_bytes: u64,
 }
@@ -175,7 +175,7 @@ impl State {
     }
 }
 
-/// What version 6 has added to an [`Object`]. Its fields follow that one's in the same entry.
+/// What version 6 has added to an [`Object`]. Its fields follow those of the object in the same entry.
 #[derive(Clone, Copy, prost::Message)]
 pub(super) struct Condition {
     /// The bytes that each extent takes in the object's own index.
@@ -273,7 +273,7 @@ impl<R: Rows> Index<'_, '_, R> {
             self.overlay.put_entry(Key::Repack(id).encode(), entry::encode(&id));
         }
         if condition.is_damaged {
-            let queued = entry::encode(&id).filter(|_| has_intact_extents);
+            let queued = if has_intact_extents { entry::encode(&id) } else { None };
             self.overlay.put_entry(Key::Rewrite(id).encode(), queued);
         }
         let value = [object.encode_to_vec(), condition.encode_to_vec()].concat();
@@ -323,15 +323,15 @@ pub fn live_objects(storage: &dyn Storage, limit: usize) -> Result<Vec<ObjectId>
 /// # Errors
 /// If the store cannot be read.
 pub fn live_objects_from(storage: &dyn Storage, first: ObjectId, limit: usize) -> Result<Vec<Object>, StorageError> {
-    let mut found = Vec::new();
+    let mut live = Vec::new();
     let mut from = Key::Object(first).encode();
-    while found.len() < limit {
-        let page: Vec<Object> = list(storage, (from, Key::objects().1), PAGE_OBJECTS.min(limit - found.len()))?;
+    while live.len() < limit {
+        let page: Vec<Object> = list(storage, (from, Key::objects().1), PAGE_OBJECTS.min(limit - live.len()))?;
         let Some(last) = page.last() else { break };
         from = entry::successor(&Key::Object(last.id).encode());
-        found.extend(page.into_iter().filter(|object| object.dead_at.is_none()));
+        live.extend(page.into_iter().filter(|object| object.dead_at.is_none()));
     }
-    Ok(found)
+    Ok(live)
 }
 
 /// Up to `limit` damaged objects whose intact extents must move to a new one.
@@ -403,16 +403,16 @@ pub fn contents(storage: &dyn Storage, id: ObjectId) -> Result<Vec<(u64, u64)>, 
     Ok(stream_ids.into_iter().zip(ends).collect())
 }
 
-/// The objects that have blocks to which no extent refers, with those that have no others.
+/// The objects that have blocks to which no extent refers, including dead objects.
 ///
 /// # Errors
 /// If the store cannot be read.
 pub fn objects_with_dead_blocks(storage: &dyn Storage) -> Result<Vec<ObjectId>, StorageError> {
-    let mut found = Vec::new();
+    let mut ids = Vec::new();
     let (mut from, until) = Key::objects();
     loop {
         let page = storage.entries(&from, &until, PAGE_OBJECTS)?;
-        let Some((last, _)) = page.last() else { return Ok(found) };
+        let Some((last, _)) = page.last() else { return Ok(ids) };
         from = entry::successor(last);
         for (_, value) in &page {
             let object: Object = entry::decode(value)?;
@@ -421,7 +421,9 @@ pub fn objects_with_dead_blocks(storage: &dyn Storage) -> Result<Vec<ObjectId>, 
                 0 => MAGIC.len() as u64,
                 _ => indexed_bytes(0),
             };
-            found.extend((object.live_bytes + header_bytes < object.bytes).then_some(object.id));
+            if object.live_bytes + header_bytes < object.bytes {
+                ids.push(object.id);
+            }
         }
     }
 }

@@ -18,8 +18,8 @@ use crate::rows::Rows;
 /// How many records one page of a scan reads, and how many extents it reads at a time.
 const PAGE_ENTRIES: usize = 1024;
 
-/// How many forks a [`LostStream`] names.
-const NAMED_FORKS: usize = 8;
+/// How many forks a [`LostStream`] lists at most.
+const MAX_LISTED_FORKS: usize = 8;
 
 /// A stream whose own tiered payload is partly lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,8 +31,8 @@ pub struct LostStream {
     pub ranges: Vec<Range<u64>>,
     /// Whether it is deleted, and only kept for its forks.
     pub is_deleted: bool,
-    /// Some of the forks that have inherited lost bytes, or may have, if they are from before version 5. Of a deleted
-    /// stream any fork, as each keeps all of it.
+    /// Some of the forks that have inherited lost bytes, or may have, if they are from before version 5. For a deleted
+    /// stream any fork qualifies, as each one keeps the entire stream stored.
     pub forks: Vec<StreamName>,
 }
 
@@ -58,16 +58,18 @@ impl<R: Rows> Index<'_, '_, R> {
             return Ok(());
         }
         let (object, mut condition) = self.object_of(extent)?;
-        let count = if is_lost {
-            u64::saturating_add
+        let stored_bytes = extent.bytes + condition.entry_bytes;
+        let payload_bytes = extent.end - extent.start;
+        if is_lost {
+            condition.lost_bytes = condition.lost_bytes.saturating_add(stored_bytes);
+            self.bucket.lost_bytes = self.bucket.lost_bytes.saturating_add(payload_bytes);
         } else {
-            u64::saturating_sub
-        };
-        condition.lost_bytes = count(condition.lost_bytes, extent.bytes + condition.entry_bytes);
+            condition.lost_bytes = condition.lost_bytes.saturating_sub(stored_bytes);
+            self.bucket.lost_bytes = self.bucket.lost_bytes.saturating_sub(payload_bytes);
+        }
         condition.is_damaged = true;
-        self.bucket.lost_bytes = count(self.bucket.lost_bytes, extent.end - extent.start);
         self.put_object(object, condition);
-        let value = entry::encode(extent).filter(|_| is_lost);
+        let value = if is_lost { entry::encode(extent) } else { None };
         self.overlay.put_entry(key(extent).encode(), value);
         Ok(())
     }
@@ -153,9 +155,11 @@ fn describe(view: &impl Rows, name: StreamName, record: &StreamRecord) -> Result
     let has_lost_bytes = |pin: Range<u64>| ranges.iter().any(|lost| lost.start < pin.end && pin.start < lost.end);
     let is_deleted = record.state == State::Deleted;
     for fork in candidates {
-        if forks.len() < NAMED_FORKS
-            && (is_deleted || pins::inherited(view, record.id, &fork)?.is_none_or(has_lost_bytes))
-        {
+        if forks.len() == MAX_LISTED_FORKS {
+            break;
+        }
+        let is_affected = is_deleted || pins::inherited(view, record.id, &fork)?.is_none_or(has_lost_bytes);
+        if is_affected {
             forks.push(match fork {
                 ForkKey::Local(name) => name,
                 ForkKey::Remote(reference) => reference.fork,

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `key` | the keys of entries |
 //! | `index` | extents, objects and their totals |
-//! | `bucket` | what a group knows about its bucket: the location, other clusters' objects, the progress of scrubs |
+//! | `bucket` | what a group records about its bucket: the location, other clusters' objects, the progress of scrubs |
 //! | `block` | the format of an extent's bytes |
 //! | `object` | the format of an object |
 //! | `scan` | finds the streams that have something to upload or to recall |
@@ -21,8 +21,8 @@
 //!
 //! Invariants:
 //! - A stream's tiered bytes are a prefix of its own bytes. Each of them that is not freed is in exactly one extent.
-//! - An object is published only in the epoch that its id names. So one of an earlier epoch of the same lineage that the index
-//!   lacks is an orphan for good.
+//! - An object is published only in the epoch that its id names. So an object of an earlier epoch of the same lineage that is
+//!   not in the index is permanently an orphan.
 //! - An object without extents never gets one again, so any node may delete it, unless another cluster may share it.
 //! - A block's checksum never changes, wherever the block moves, and whether or not it is compressed there.
 
@@ -124,7 +124,7 @@ fn change<R: Rows>(
     if index.state.objects == 0 {
         index.bucket.forget_location();
     }
-    // An initial state has no entry, however a group came to it.
+    // A default state is stored as no entry, whether it was never changed or has returned to the default.
     let unless_initial = |value: Option<bytes::Bytes>| value.filter(|value| !value.is_empty());
     if index.state != state {
         let value = unless_initial(entry::encode(&index.state));
@@ -140,19 +140,26 @@ fn change<R: Rows>(
 pub(crate) fn apply(overlay: &mut Overlay<'_, impl Rows>, command: Command, at: Moment) -> Result<(), StorageError> {
     change(overlay, at, |index| {
         let state = &mut index.state;
-        let recalled = state.recalls;
-        state.recalls = command.set_recalls.unwrap_or(recalled);
-        state.epoch += u64::from(command.fence || state.recalls != recalled);
+        let was_recalling = state.recalls;
+        state.recalls = command.set_recalls.unwrap_or(was_recalling);
+        if command.fence || state.recalls != was_recalling {
+            state.epoch += 1;
+        }
         if command.hold_ms > 0 {
             state.held_until = state.held_until.max(index.now.saturating_add(command.hold_ms));
         }
-        if let Some(publish) = command.publish.filter(|_| !state.recalls) {
+        if !state.recalls
+            && let Some(publish) = command.publish
+        {
             index.publish(publish)?;
         }
         for recall in command.recalls {
             index.recall(recall)?;
         }
         index.collect(command.collect as usize)?;
-        command.forget.into_iter().try_for_each(|id| index.forget(id))
+        for id in command.forget {
+            index.forget(id)?;
+        }
+        Ok(())
     })
 }

@@ -19,7 +19,7 @@ use crate::limits::MAX_ROW_BYTES;
 pub(super) const MAGIC: &[u8] = b"weirtier\x01";
 const INDEXED_MAGIC: &[u8] = b"weirtier\x02";
 
-/// The first bytes of an object, which tell the size of its index. Every object has more.
+/// The first bytes of an object, which give the size of its index. Every object has more.
 pub const HEADER_BYTES: u64 = 13;
 
 pub(super) const ENTRY_BYTES: u64 = 32;
@@ -82,20 +82,31 @@ pub fn read_index(object: ObjectId, data: &[u8]) -> Option<Vec<Extent>> {
 
 /// Where the rows and the compressed blocks of an object begin, and the last one ends. Needs no intact header.
 pub(super) fn row_starts(data: &[u8]) -> Vec<usize> {
-    let rows_from = |first: usize| {
-        let next = |at: &usize| {
-            let mut rest = data.get(*at..)?;
-            if is_compressed(rest) {
-                return Some(at + frame_bytes(rest)?);
-            }
-            let length = rest.try_get_u32_le().ok()? as usize;
-            Some(at + 4 + length).filter(|end| (1..=MAX_ROW_BYTES).contains(&length) && *end <= data.len())
-        };
-        Vec::from_iter(std::iter::successors(Some(first), next))
-    };
     let declared = index_bytes(data).map_or(MAGIC.len(), |bytes| bytes as usize);
     let possible = (0..=OBJECT_EXTENTS).map(|count| indexed_bytes(count) as usize);
-    let mut whole = [declared, MAGIC.len()].into_iter().chain(possible).map(rows_from);
-    let is_whole = |starts: &Vec<usize>| starts.len() > 1 && starts.last() == Some(&data.len());
-    whole.find(is_whole).unwrap_or_else(|| rows_from(declared))
+    // Try each possible size of the header, until the rows after it end exactly where the object does.
+    for header_bytes in [declared, MAGIC.len()].into_iter().chain(possible) {
+        let starts = row_starts_from(data, header_bytes);
+        if starts.len() > 1 && starts.last() == Some(&data.len()) {
+            return starts;
+        }
+    }
+    row_starts_from(data, declared)
+}
+
+/// `first`, and the ends of the consecutive rows and compressed blocks from there on.
+fn row_starts_from(data: &[u8], first: usize) -> Vec<usize> {
+    std::iter::successors(Some(first), |start| row_end(data, *start)).collect()
+}
+
+/// The end of the row or compressed block at `start`. `None` if there is no valid one.
+fn row_end(data: &[u8], start: usize) -> Option<usize> {
+    let mut rest = data.get(start..)?;
+    if is_compressed(rest) {
+        return Some(start + frame_bytes(rest)?);
+    }
+    let length = rest.try_get_u32_le().ok()? as usize;
+    let end = start + 4 + length;
+    let is_valid = (1..=MAX_ROW_BYTES).contains(&length) && end <= data.len();
+    is_valid.then_some(end)
 }

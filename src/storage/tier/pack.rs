@@ -54,7 +54,7 @@ impl Pack {
         }
     }
 
-    /// The same in format 2, which has an index and compression. It needs [`weir_protocol::Feature::BucketState`].
+    /// An empty object of format 2, which has an index and compression. It needs [`weir_protocol::Feature::BucketState`].
     #[must_use]
     pub fn with_index(id: ObjectId, payload_bytes: u64) -> Self {
         Self {
@@ -69,13 +69,13 @@ impl Pack {
         self.parts.is_empty()
     }
 
-    /// Whether it takes nothing more.
+    /// Whether no further block may be added.
     #[must_use]
     pub fn is_full(&self) -> bool {
         !self.has_room(1, 1) || self.name_bytes >= NAME_BYTES
     }
 
-    /// Whether it takes so many more extents, of this size in all.
+    /// Whether `extents` more extents with a total size of `bytes` fit.
     #[must_use]
     pub fn has_room(&self, extents: usize, bytes: u64) -> bool {
         self.data.len() as u64 + bytes <= OBJECT_BYTES && self.parts.len() + extents <= OBJECT_EXTENTS
@@ -120,7 +120,7 @@ impl Pack {
                 builder.push(&row.as_ref().slice(part).as_ref());
             }
         }
-        self.add_built(builder, (old.stream_id, name), positions, Some(old.object));
+        self.add_built(builder, old.stream_id, name, positions, Some(old.object));
     }
 
     /// The object, and the command that publishes it; `None` if it is empty.
@@ -132,9 +132,9 @@ impl Pack {
         } else {
             MAGIC.len() as u64
         };
-        self.parts
-            .iter_mut()
-            .for_each(|part| part.extent.offset += header_bytes);
+        for part in &mut self.parts {
+            part.extent.offset += header_bytes;
+        }
         let header = if self.has_index {
             encode_index(self.parts.iter().map(|part| &part.extent))
         } else {
@@ -147,10 +147,13 @@ impl Pack {
             checksum: crc32c::crc32c(&self.data),
             parts: self.parts,
         };
-        (!publish.parts.is_empty()).then(|| (self.data.into(), publish))
+        if publish.parts.is_empty() {
+            return None;
+        }
+        Some((self.data.into(), publish))
     }
 
-    /// Each block on its own, so that a read fetches only those that it needs.
+    /// Compresses each block separately, so that a read fetches only the blocks that it needs.
     fn compress(&mut self) {
         let mut compressor = Compressor::default();
         let mut end = 0;
@@ -189,14 +192,15 @@ impl Pack {
         if at == positions.start {
             return Err(StorageError::Damaged(format!("a stream has no bytes at position {at}")));
         }
-        self.add_built(builder, (stream.id, stream.name.as_str()), positions.start..at, None);
+        self.add_built(builder, stream.id, stream.name.as_str(), positions.start..at, None);
         Ok(at)
     }
 
     fn add_built(
         &mut self,
         builder: Builder,
-        (stream_id, name): (u64, &str),
+        stream_id: u64,
+        name: &str,
         positions: Range<u64>,
         from: Option<ObjectId>,
     ) {
@@ -223,12 +227,12 @@ impl Pack {
 /// See [`crate::replica::ReplicaStore::pack`].
 pub(crate) fn pack(view: &impl Lookup, pack: &mut Pack, stream: &mut Candidate) -> Result<(), StorageError> {
     let record = view.stream(&stream.name)?.filter(|record| record.id == stream.id);
-    let mut left = record.map_or_else(Vec::new, |record| record.local_before(stream.until));
-    for range in &mut left {
+    let mut remaining = record.map_or_else(Vec::new, |record| record.local_before(stream.until));
+    for range in &mut remaining {
         while !range.is_empty() && !pack.is_full() {
             range.start = pack.add_rows(view, stream, range.clone())?;
         }
     }
-    stream.due_bytes = ranges::size(&left);
+    stream.due_bytes = ranges::size(&remaining);
     Ok(())
 }

@@ -9,8 +9,8 @@ use crate::entry;
 use crate::error::StorageError;
 use crate::rows::Rows;
 
-/// An object with less than this part of both limits is merged into a later one.
-const SMALL_PART: u64 = 4;
+/// An object below both limits divided by this number is small, and is merged into a later one.
+const SMALL_OBJECT_DIVISOR: u64 = 4;
 
 /// An object that is stored and verified.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -51,8 +51,8 @@ impl<R: Rows> Index<'_, '_, R> {
             return Ok(());
         }
         let decoded_bytes: u64 = publish.parts.iter().map(|part| part.extent.decoded_bytes()).sum();
-        let is_small = publish.bytes.max(decoded_bytes) < OBJECT_BYTES / SMALL_PART
-            && (publish.parts.len() as u64) < OBJECT_EXTENTS as u64 / SMALL_PART;
+        let is_small = publish.bytes.max(decoded_bytes) < OBJECT_BYTES / SMALL_OBJECT_DIVISOR
+            && (publish.parts.len() as u64) < OBJECT_EXTENTS as u64 / SMALL_OBJECT_DIVISOR;
         let has_index = publish
             .parts
             .first()
@@ -69,16 +69,15 @@ impl<R: Rows> Index<'_, '_, R> {
         let mut live_bytes = 0;
         let mut parts = &publish.parts[..];
         while let Some(Part { extent, stream, from }) = parts.first() {
-            let whole = |is_taken: bool| (1, Vec::from_iter(is_taken.then_some(*extent)));
-            let (count, taken) = match *from {
+            let (count, accepted) = match *from {
                 Some(from) if !stream.is_empty() && self.overlay.rules().has(Feature::BucketState) => {
                     self.cut(from, parts)?
                 }
-                Some(from) => whole(self.take_from(from, extent)?),
-                None => whole(self.offload(stream, extent)?),
+                Some(from) => single_part(extent, self.release_moved(from, extent)?),
+                None => single_part(extent, self.offload(stream, extent)?),
             };
             parts = &parts[count..];
-            for extent in taken {
+            for extent in accepted {
                 self.overlay.put_entry(extent.key(), entry::encode(&extent));
                 contents.stream_ids.push(extent.stream_id);
                 contents.ends.push(extent.end);
@@ -103,8 +102,8 @@ impl<R: Rows> Index<'_, '_, R> {
         Ok(())
     }
 
-    /// Releases an extent's old object, if it is still there.
-    fn take_from(&mut self, from: ObjectId, extent: &Extent) -> Result<bool, StorageError> {
+    /// Subtracts a moved extent from its old object `from`, if it is still there. Returns whether it was.
+    fn release_moved(&mut self, from: ObjectId, extent: &Extent) -> Result<bool, StorageError> {
         let old: Option<Extent> = self.overlay.entry(&extent.key())?;
         let is_same = |old: &Extent| old.checksum == extent.checksum || (old.is_gap() && old.start == extent.start);
         let Some(old) = old.filter(|old| old.object == from && is_same(old)) else {
@@ -134,4 +133,10 @@ impl<R: Rows> Index<'_, '_, R> {
         }
         Ok(continues)
     }
+}
+
+/// The result for a part that is not cut, in the form of [`Index::cut`]: one part is consumed, and yields its extent or none.
+fn single_part(extent: &Extent, is_accepted: bool) -> (usize, Vec<Extent>) {
+    let accepted = if is_accepted { vec![*extent] } else { Vec::new() };
+    (1, accepted)
 }

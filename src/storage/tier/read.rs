@@ -21,7 +21,7 @@ pub const TIERED: Fault = Fault::Unavailable("this part of the stream is in obje
 /// How many extents one attempt reports as missing.
 const MISSING_EXTENTS: usize = 128;
 
-/// The blocks of one read, and what its last attempt lacked.
+/// The blocks of one read, and the extents that its last attempt was missing.
 #[derive(Debug, Default)]
 pub struct Blocks {
     /// By stream id and start. Repacking moves a block, but never changes it.
@@ -29,7 +29,7 @@ pub struct Blocks {
     /// The blocks that the bucket did not have intact, by the same key.
     unreadable: BTreeSet<(u64, u64)>,
     missing: RefCell<Option<Missing>>,
-    has_met_loss: Cell<bool>,
+    hit_lost_extent: Cell<bool>,
 }
 
 /// Where a read stopped for lack of a block.
@@ -37,7 +37,7 @@ pub struct Blocks {
 pub struct Missing {
     /// The position in the stream.
     pub at: u64,
-    /// The extent that has it, and some that follow.
+    /// The extent that contains the position, and some that follow.
     pub extents: Vec<Extent>,
 }
 
@@ -53,16 +53,13 @@ impl Blocks {
         self.unreadable.insert((extent.stream_id, extent.start));
     }
 
-    /// Moves the error of a read that met lost extents to the inner result. It says nothing about the store.
+    /// Moves the error of a read that hit lost extents to the inner result, as it does not mean that the store is damaged.
     pub(crate) fn separate_loss<T, E>(&self, result: Result<T, E>) -> Result<Result<T, E>, E> {
-        if self.has_met_loss.take() {
-            Ok(result)
-        } else {
-            result.map(Ok)
-        }
+        let is_loss = self.hit_lost_extent.take();
+        if is_loss { Ok(result) } else { result.map(Ok) }
     }
 
-    /// Takes what the last attempt lacked.
+    /// Takes the extents that the last attempt was missing.
     pub fn take_missing(&mut self) -> Option<Missing> {
         self.missing.take()
     }
@@ -86,8 +83,8 @@ impl<R: Rows> Lookup for WithBlocks<'_, R> {
     fn tiered_rows(&self, id: u64, positions: Range<u64>, visit: VisitRow<'_>) -> Result<(), StorageError> {
         let mut at = positions.start;
         while at < positions.end {
-            let holder = self.blocks.fetched.range((id, 0)..=(id, at)).next_back();
-            let rows = holder.map_or(&[][..], |(_, block)| &block.rows);
+            let containing = self.blocks.fetched.range((id, 0)..=(id, at)).next_back();
+            let rows = containing.map_or(&[][..], |(_, block)| &block.rows);
             let rows = &rows[rows.partition_point(|row| row.end() <= at)..];
             if rows.is_empty() {
                 return Err(self.missing(id, at..positions.end));
@@ -130,7 +127,7 @@ impl<R: Rows> WithBlocks<'_, R> {
             Ok(lost) => lost.into_iter().next().filter(|lost| lost.contains(&positions.start))?,
             Err(error) => return Some(error),
         };
-        self.blocks.has_met_loss.set(true);
+        self.blocks.hit_lost_extent.set(true);
         Some(StorageError::DamagedRows {
             from: positions.start,
             until: Some(lost.end.min(positions.end)),

@@ -31,7 +31,10 @@ pub struct Recall {
 
 impl<R: Rows> Index<'_, '_, R> {
     pub(super) fn recall(&mut self, Recall { stream, end, block }: Recall) -> Result<(), StorageError> {
-        let Some(name) = StreamName::new(&stream).ok().filter(|_| self.state.recalls) else {
+        if !self.state.recalls {
+            return Ok(());
+        }
+        let Ok(name) = StreamName::new(&stream) else {
             return Ok(());
         };
         let Some(mut record) = self.overlay.load(&name)? else {
@@ -39,15 +42,15 @@ impl<R: Rows> Index<'_, '_, R> {
         };
         let stream_id = record.id;
         let extent: Option<Extent> = self.overlay.entry(&Key::Extent { stream_id, end }.encode())?;
-        let last = record.tiered().pop();
-        let is_last = |extent: &Extent| {
-            last.as_ref()
-                .is_some_and(|last| extent.start < last.end && last.end <= end)
+        let Some(extent) = extent else {
+            return Ok(());
         };
-        let Some((extent, block)) = extent
-            .filter(is_last)
-            .and_then(|extent| Some((extent, Block::decode_recalled(&extent, block)?)))
-        else {
+        let last_tiered = record.tiered().pop();
+        let is_last = last_tiered.is_some_and(|last| extent.start < last.end && last.end <= end);
+        if !is_last {
+            return Ok(());
+        }
+        let Some(block) = Block::decode_recalled(&extent, block) else {
             return Ok(());
         };
         let freed = record.history.freed();
@@ -84,7 +87,7 @@ pub fn last_extents(
 }
 
 /// Recalled rows that are not in the file yet, by stream id and position. They precede the stream's other rows, and replace
-/// what is left of those that were freed at their positions.
+/// any freed rows that are still stored at their positions.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Recalled(OrdMap<(u64, u64), Arc<Row>>);
 
@@ -103,8 +106,11 @@ impl Recalled {
 
     /// A stream's rows that end after `from`.
     fn after(&self, id: u64, from: u64) -> impl Iterator<Item = &Arc<Row>> {
-        let holder = self.0.get_prev(&(id, from)).filter(|((of, _), _)| *of == id);
-        let first = holder.map_or((id, from), |(key, _)| *key);
+        let containing = self
+            .0
+            .get_prev(&(id, from))
+            .filter(|((stream_id, _), _)| *stream_id == id);
+        let first = containing.map_or((id, from), |(key, _)| *key);
         let rows = self.0.range((Bound::Included(first), Bound::Included((id, u64::MAX))));
         rows.map(|(_, row)| row).filter(move |row| row.end() > from)
     }
@@ -120,8 +126,8 @@ impl Recalled {
         }
     }
 
-    /// Visits the recalled rows that continue position `from`. Returns the position at which the other rows take over, unless
-    /// the visitor has had enough.
+    /// Visits the recalled rows that continue position `from`. Returns the position at which the stored rows continue, or
+    /// `None` if the visitor broke off.
     pub(crate) fn visit(&self, id: u64, mut from: u64, visit: VisitRow<'_>) -> Option<u64> {
         if self.is_empty() {
             return Some(from);

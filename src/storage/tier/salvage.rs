@@ -30,7 +30,7 @@ pub struct Salvage {
 }
 
 impl Salvage {
-    /// A search for these extents. Their places in objects do not matter.
+    /// A search for these extents. It matches their positions in streams, not their offsets in objects.
     pub fn new(wanted: impl IntoIterator<Item = Extent>) -> Self {
         let entry = |extent: Extent| ((extent.stream_id, extent.end), (extent, Vec::new()));
         Self {
@@ -67,13 +67,13 @@ impl Salvage {
         let key = (extent.stream_id, extent.end);
         let is_same = |(wanted, _): &(Extent, _)| (wanted.start, wanted.checksum) == (extent.start, extent.checksum);
         if self.wanted.get(&key).is_some_and(is_same) {
-            self.found
-                .extend(self.wanted.remove(&key).map(|(wanted, _)| (wanted, block)));
+            if let Some((wanted, _)) = self.wanted.remove(&key) {
+                self.found.push((wanted, block));
+            }
         } else {
-            block
-                .rows
-                .iter()
-                .for_each(|row| self.offer_row(extent.stream_id, &row.as_ref()));
+            for row in &block.rows {
+                self.offer_row(extent.stream_id, &row.as_ref());
+            }
         }
     }
 
@@ -96,16 +96,21 @@ impl Salvage {
             by_size.entry(extent.bytes).or_default().push_back(*extent);
         }
         let starts = row_starts(data);
-        let mut trials = 0..MAX_TRIALS;
+        let mut trials_left = MAX_TRIALS;
         for (number, start) in starts.iter().enumerate() {
             for end in &starts[number + 1..] {
                 let Some(candidates) = by_size.get_mut(&((end - start) as u64)) else {
                     continue;
                 };
-                let mut tried = candidates.iter().zip(&mut trials).enumerate();
-                let found =
-                    tried.find_map(|(at, (extent, _))| Some((at, Block::decode(extent, data.slice(*start..*end))?)));
-                if let Some((at, block)) = found {
+                let mut matched = None;
+                for (at, extent) in candidates.iter().enumerate().take(trials_left) {
+                    trials_left -= 1;
+                    if let Some(block) = Block::decode(extent, data.slice(*start..*end)) {
+                        matched = Some((at, block));
+                        break;
+                    }
+                }
+                if let Some((at, block)) = matched {
                     // Blocks are mostly in the order of their extents, so the next search begins behind this one.
                     candidates.rotate_left(at);
                     if let Some(extent) = candidates.pop_front() {
@@ -120,7 +125,7 @@ impl Salvage {
     /// Takes what is wanted from a chunk of an export.
     ///
     /// # Errors
-    /// [`StorageError::Damaged`] if it is none.
+    /// [`StorageError::Damaged`] if `chunk` is not a valid chunk.
     pub fn offer_chunk(&mut self, chunk: &Bytes) -> Result<(), StorageError> {
         visit_exported_rows(chunk.clone(), |stream_id, row| self.offer_row(stream_id, &row))?;
         visit_exported_entries(chunk.clone(), |key, value| {
@@ -141,14 +146,18 @@ impl Salvage {
     /// Moves found blocks to an object until that is full. Publishing it moves their extents there.
     pub fn pack(&mut self, pack: &mut Pack) {
         let mut found = std::mem::take(&mut self.found).into_iter();
-        while let Some((extent, block)) = (!pack.is_full()).then(|| found.next()).flatten() {
+        while !pack.is_full()
+            && let Some((extent, block)) = found.next()
+        {
             let is_part =
                 |gap: &&Extent| gap.stream_id == extent.stream_id && extent.start <= gap.start && gap.end <= extent.end;
             let mut gaps = self.gaps.iter().filter(is_part).peekable();
             if gaps.peek().is_none() {
                 pack.add_block(&extent, &block);
             }
-            gaps.for_each(|gap| pack.add_piece(gap, "", &block, gap.start..gap.end));
+            for gap in gaps {
+                pack.add_piece(gap, "", &block, gap.start..gap.end);
+            }
         }
         self.found.extend(found);
     }
@@ -168,11 +177,15 @@ impl Salvage {
             };
             parts.push(row.slice(row.start.max(extent.start)..row.end().min(extent.end)));
             parts.sort_by_key(|part| part.start);
-            match join(&extent, &parts).map(|encoded| Block::decode(&extent, encoded)) {
-                Some(Some(block)) => self.found.push((extent, block)),
-                // They are of another history, or the block was cut by an earlier release. Another source may have it.
-                Some(None) => drop(self.wanted.insert(key, (extent, Vec::new()))),
-                None => drop(self.wanted.insert(key, (extent, parts))),
+            let Some(encoded) = join(&extent, &parts) else {
+                self.wanted.insert(key, (extent, parts));
+                continue;
+            };
+            if let Some(block) = Block::decode(&extent, encoded) {
+                self.found.push((extent, block));
+            } else {
+                // The rows are from another history, or an earlier release cut the block. Another source may have it.
+                self.wanted.insert(key, (extent, Vec::new()));
             }
         }
     }
@@ -180,8 +193,14 @@ impl Salvage {
 
 /// The block of these sorted parts, which may overlap. `None` unless they cover the extent.
 fn join(extent: &Extent, parts: &[Row]) -> Option<Bytes> {
-    let covered = |at: u64, part: &Row| (part.start <= at).then(|| at.max(part.end()));
-    if parts.iter().try_fold(extent.start, covered)? < extent.end {
+    let mut covered_until = extent.start;
+    for part in parts {
+        if part.start > covered_until {
+            return None;
+        }
+        covered_until = covered_until.max(part.end());
+    }
+    if covered_until < extent.end {
         return None;
     }
     let mut builder = Builder::default();

@@ -34,8 +34,8 @@ pub struct LeavingPage {
 impl ObjectId {
     /// The id of this object's copy for the child of a split. `lineage` is the parent's.
     ///
-    /// No two splits share an id, and its epoch is before the child's first. So whatever an aborted split has left in a folder
-    /// is an orphan to the child of a later one.
+    /// No two splits share an id, and its epoch is before the child's first. So the child of a later split treats the
+    /// objects that an aborted split has left in the folder as orphans.
     #[must_use]
     pub fn in_child(self, split_id: u64, lineage: u32) -> Self {
         Self {
@@ -74,7 +74,9 @@ pub(crate) fn leaving_objects(
     let mut leaving = Vec::new();
     view.streams("", after.map(StreamName::as_str), &mut |name, record| {
         visited += 1;
-        leaving.extend(split.takes(&name).then_some(record));
+        if split.takes(&name) {
+            leaving.push(record);
+        }
         page.next = (visited == PAGE_STREAMS).then_some(name);
         continue_if(page.next.is_none())
     })?;
@@ -105,8 +107,8 @@ impl ChildIndex {
     }
 
     fn id_of(&self, id: ObjectId) -> ObjectId {
-        let own = id.in_child(self.split_id, self.parent.lineage());
-        weir_mutant::instead(Mutant::ShareObjects, own, || id)
+        let copy_id = id.in_child(self.split_id, self.parent.lineage());
+        weir_mutant::instead(Mutant::ShareObjects, copy_id, || id)
     }
 
     pub(crate) fn add(
@@ -154,7 +156,7 @@ impl ChildIndex {
         Ok(())
     }
 
-    /// Returns the object's size.
+    /// Adds the entries of the child's copy of an object. Returns the object's size.
     fn add_object(
         &self,
         view: &impl Rows,
